@@ -1,6 +1,7 @@
 //! Node configuration from flags, environment variables and a file, in that order of precedence.
 //! All three use the same names, and an error names the flag.
 
+mod client_tls;
 mod environment;
 mod file;
 
@@ -24,6 +25,7 @@ use crate::interfaces::{EtcdOptions, ZeoOptions};
 use crate::limits::{LOG_RETAIN_MIN_BYTES, SEGMENT_MIN_BYTES};
 use crate::tls::ClientTls;
 
+pub use client_tls::{ClientTlsOptions, TlsVersion};
 use file::{command_line, config_file, file_arguments};
 
 /// A node of a Standby cluster: a primary, its synchronous standby, or a read replica.
@@ -31,14 +33,15 @@ use file::{command_line, config_file, file_arguments};
 /// In Kubernetes, the operator starts nodes and assigns their roles. With --standalone, a single
 /// node serves etcd v3 or ZEO without replication, for evaluation and test suites.
 #[derive(Clone, Debug, Parser)]
-#[command(name = "standby-node", version, max_term_width = 100, after_help = crate::transfer::HELP)]
+#[command(name = "standby-node", version, max_term_width = 100, args_override_self = true,
+          after_help = crate::transfer::HELP)]
 pub struct Config {
     /// Run a single unreplicated node for local clients, without peers or an operator.
     #[arg(long, env = "STANDBY_STANDALONE", conflicts_with_all = ["cluster_id", "tls_dir"])]
     pub standalone: bool,
 
     /// Name of this node; the pod's name in Kubernetes.
-    #[arg(long, env = "STANDBY_NAME", default_value = "standalone", value_parser = node_name)]
+    #[arg(long, env = "STANDBY_NAME", default_value = "standalone")]
     pub name: String,
 
     /// ID of the cluster. Required without --standalone.
@@ -58,8 +61,13 @@ pub struct Config {
     pub data_dir: PathBuf,
 
     /// Listen address for clients. Default: port 2379 for etcd and 8100 for ZEO, on 0.0.0.0, or on
-    /// 127.0.0.1 with --standalone. A standalone ZEO node also takes the path of a Unix socket.
-    #[arg(long, env = "STANDBY_CLIENT_LISTEN", value_name = "ADDRESS:PORT")]
+    /// 127.0.0.1 with --standalone. A standalone node also takes the path of a Unix socket.
+    #[arg(
+        long,
+        env = "STANDBY_CLIENT_LISTEN",
+        value_name = "ADDRESS:PORT",
+        conflicts_with = "listen_client_urls"
+    )]
     pub client_listen: Option<ListenAddress>,
 
     /// Listen address for the other nodes.
@@ -155,6 +163,10 @@ pub struct Config {
     /// and environment variables take precedence.
     #[arg(long, env = "STANDBY_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
+
+    /// The flags for TLS on the client ports.
+    #[command(flatten)]
+    pub tls: ClientTlsOptions,
 
     /// The flags of the etcd interface.
     #[command(flatten)]
@@ -261,19 +273,6 @@ fn log_filter(text: &str) -> Result<String, String> {
     parsed.map(|_| text.to_owned())
 }
 
-fn node_name(text: &str) -> Result<String, String> {
-    let fits = !text.is_empty()
-        && text.len() <= 63
-        && text
-            .bytes()
-            .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
-    if fits {
-        Ok(text.to_owned())
-    } else {
-        Err("must be 1 to 63 characters from a-z, 0-9 and -".to_owned())
-    }
-}
-
 impl Config {
     /// Reads the command line, the environment, and the config file that either names. Prints a
     /// message and exits on invalid input or --help.
@@ -368,7 +367,27 @@ impl Config {
             [0, 0, 0, 0]
         };
         let default = ListenAddress::Tcp((ip, self.interface_options().client_port()).into());
-        self.client_listen.clone().unwrap_or(default)
+        let given = self.etcd.listen.client_address();
+        given
+            .or(self.client_listen.as_ref())
+            .cloned()
+            .unwrap_or(default)
+    }
+
+    /// The flag that sets [`Config::client_address`].
+    #[must_use]
+    pub fn client_flag(&self) -> &'static str {
+        match self.etcd.listen.client_address() {
+            Some(_) => "--listen-client-urls",
+            None => "--client-listen",
+        }
+    }
+
+    /// Whether the client ports have a certificate.
+    #[must_use]
+    pub fn has_client_tls(&self) -> bool {
+        let from_cluster = self.tls_dir.is_some() && self.client_tls != ClientTls::Disabled;
+        from_cluster || self.tls.has_certificate()
     }
 
     /// The listen address for read-only clients, if they have a port of their own.
@@ -377,15 +396,19 @@ impl Config {
         self.interface_options().read_only_address(self.standalone)
     }
 
-    /// The default client URL.
+    /// The client URLs until the operator sets one, separated by commas.
     #[must_use]
     pub fn client_url(&self) -> String {
-        let scheme = if self.tls_dir.is_some() && self.client_tls != ClientTls::Disabled {
-            "https"
-        } else {
-            "http"
+        if let Some(urls) = self.etcd.listen.advertised() {
+            return urls.to_owned();
+        }
+        let address = self.client_address();
+        let scheme = match address {
+            ListenAddress::Tcp(_) => "http",
+            ListenAddress::Unix(_) => "unix",
         };
-        format!("{scheme}://{}", self.client_address())
+        let secure = if self.has_client_tls() { "s" } else { "" };
+        format!("{scheme}{secure}://{address}")
     }
 
     /// The listen address for probes and metrics, if enabled.
@@ -411,6 +434,8 @@ impl Config {
     fn check(&self, matches: &ArgMatches) -> Result<(), String> {
         self.interface.refuse_other_flags(matches)?;
         self.interface_options().check(self.standalone)?;
+        self.check_name()?;
+        self.check_client_tls()?;
         self.check_segment_size()?;
         let addresses = [
             ("--client-listen", Some(self.client_address())),
@@ -435,6 +460,40 @@ impl Config {
         Ok(())
     }
 
+    /// In a cluster, the name is a DNS label in the node's certificate. Otherwise any is valid, as
+    /// in etcd.
+    fn check_name(&self) -> Result<(), String> {
+        let name = &self.name;
+        let in_label = |it: char| it.is_ascii_lowercase() || it.is_ascii_digit() || it == '-';
+        let (max, is_valid, valid) = if self.standalone {
+            (
+                255,
+                !name.contains(char::is_control),
+                "without control characters",
+            )
+        } else {
+            (63, name.chars().all(in_label), "from a-z, 0-9 and -")
+        };
+        if is_valid && (1..=max).contains(&name.len()) {
+            return Ok(());
+        }
+        Err(format!(
+            "--name is {name:?}, but must be 1 to {max} characters {valid}"
+        ))
+    }
+
+    fn check_client_tls(&self) -> Result<(), String> {
+        let cluster = self.tls_dir.as_ref().map(|_| self.client_tls);
+        self.tls.check(self.standalone, cluster)?;
+        if !self.has_client_tls() {
+            return self.etcd.listen.refuse_tls();
+        }
+        if self.zeo.tls_cert.is_some() {
+            return Err("--zeo-tls-cert cannot be used with --cert-file or --auto-tls".to_owned());
+        }
+        Ok(())
+    }
+
     /// An entry that does not fit in a log segment would be fatal.
     fn check_segment_size(&self) -> Result<(), String> {
         match (self.etcd.max_request_bytes, self.log_segment_bytes) {
@@ -454,9 +513,6 @@ impl Config {
                     tcp.port()
                 ))
             }
-            ListenAddress::Unix(_) if !self.interface_options().supports_unix_sockets() => Err(
-                format!("--interface {} does not serve Unix sockets", self.interface),
-            ),
             ListenAddress::Unix(_) if !self.standalone => {
                 Err("a Unix socket requires --standalone".to_owned())
             }

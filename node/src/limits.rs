@@ -162,6 +162,8 @@ pub const REPORT_PACE_MS: u64 = 5;
 pub const WRITE_STALL_REPORT_MS: u64 = 150;
 /// Interval between certificate reloads.
 pub const TLS_RELOAD_MS: u64 = 30_000;
+/// Interval between checks for changed TLS files of the client ports, such as a revocation list.
+pub const CLIENT_TLS_POLL_MS: u64 = 2_000;
 /// How long a primary waits for its interface to finish the work in progress before it steps down.
 pub const QUIESCE_MS: u64 = 50;
 /// How long a terminating primary waits for a switchover.

@@ -34,7 +34,7 @@ use crate::peers::network::Tcp;
 use crate::peers::{PeerContext, dialer, listener, views};
 use crate::probe;
 use crate::replication::{ApplyJob, Command, LogJob, NodeReplication, Notification};
-use crate::tls::Tls;
+use crate::tls::{ClientPortTls, Tls};
 
 use engine::Engine;
 pub(crate) use engine::STANDALONE_CLUSTER;
@@ -92,7 +92,7 @@ async fn serve<I: Interface>(
     control_runtime: &Handle,
     signals: Signals,
 ) -> anyhow::Result<()> {
-    let tls = start_tls::<I>(config)?;
+    let (tls, client_tls) = start_tls::<I>(config)?;
     let ports = Ports::open(config, &engine.handles.driver_thread).await?;
     let terminate_requested = signals.graceful();
     let shutdown = CancellationToken::new();
@@ -128,10 +128,10 @@ async fn serve<I: Interface>(
         .map(|port| port.address().to_string());
     let clients = Arc::clone(&engine.interface).serve(ServeParts {
         replication: engine.replication(),
-        host: engine.host(tls.clone()),
+        tls: client_tls.as_ref().map(ClientPortTls::source),
+        host: engine.host(tls, client_tls),
         client_port: ports.client,
         read_only_port: ports.read_only,
-        tls: tls.and_then(|tls| tls.client_source()),
         registry,
         standalone: config.standalone,
         shutdown: shutdown.clone(),
@@ -161,13 +161,18 @@ async fn serve<I: Interface>(
 }
 
 /// Loads the certificates, if there are any, and keeps reloading them.
-fn start_tls<I: Interface>(config: &Config) -> anyhow::Result<Option<Tls>> {
-    let Some(dir) = &config.tls_dir else {
-        return Ok(None);
-    };
-    let tls = Tls::load(dir, config.client_tls, I::ALPN)?;
-    tokio::spawn(tls.clone().reload_periodically());
-    Ok(Some(tls))
+fn start_tls<I: Interface>(
+    config: &Config,
+) -> anyhow::Result<(Option<Tls>, Option<ClientPortTls>)> {
+    let cluster = config.tls_dir.as_deref().map(Tls::load).transpose()?;
+    let clients = ClientPortTls::load(config, I::ALPN)?;
+    if let Some(tls) = &cluster {
+        tokio::spawn(tls.clone().reload_periodically());
+    }
+    if let Some(tls) = &clients {
+        tokio::spawn(tls.clone().reload_periodically());
+    }
+    Ok((cluster, clients))
 }
 
 /// Lets the interface finish its work in progress, unless the replica will ignore the command to
@@ -297,11 +302,12 @@ impl<I: Interface> Engine<I> {
         })
     }
 
-    fn host(&self, tls: Option<Tls>) -> Arc<NodeHost> {
+    fn host(&self, tls: Option<Tls>, client_tls: Option<ClientPortTls>) -> Arc<NodeHost> {
         Arc::new(NodeHost {
             shared: Arc::clone(&self.shared),
             addresses: self.handles.addresses.clone(),
             tls,
+            client_tls,
         })
     }
 

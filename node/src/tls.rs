@@ -1,6 +1,7 @@
 //! TLS certificates, loaded from a directory and reloaded periodically. Each handshake uses the
 //! latest ones. Callers authorize peers by the DNS names in their certificates.
 
+mod clients;
 mod feed;
 
 use std::io;
@@ -13,10 +14,10 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use standby_interface::TlsSource;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
+pub use self::clients::ClientPortTls;
 pub use self::feed::{CertifiedSite, SiteCredential};
 use crate::limits::TLS_RELOAD_MS;
 
@@ -81,35 +82,27 @@ pub enum ClientTls {
     Disabled,
 }
 
-/// A list of ALPN protocol names.
-type Alpn = &'static [&'static [u8]];
-
 #[derive(Debug)]
 struct Configs {
     mutual: Arc<ServerConfig>,
-    clients: Arc<ServerConfig>,
     dial: Arc<ClientConfig>,
     /// For other sites on the feed port.
     sites: Option<Arc<ServerConfig>>,
 }
 
-/// The certificates of this node. Cheap to clone.
+/// The certificates of this node, for all ports but those of clients. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Tls {
     dir: PathBuf,
-    clients: ClientTls,
-    client_alpn: Alpn,
     configs: Arc<RwLock<Arc<Configs>>>,
 }
 
 impl Tls {
-    /// Reads `tls.crt`, `tls.key` and `ca.crt` in `dir`. The client ports offer `client_alpn`.
-    pub fn load(dir: &Path, client_tls: ClientTls, client_alpn: Alpn) -> Result<Self, TlsError> {
-        let configs = Arc::new(RwLock::new(Arc::new(read(dir, client_tls, client_alpn)?)));
+    /// Reads `tls.crt`, `tls.key` and `ca.crt` in `dir`.
+    pub fn load(dir: &Path) -> Result<Self, TlsError> {
+        let configs = Arc::new(RwLock::new(Arc::new(read(dir)?)));
         Ok(Self {
             dir: dir.to_owned(),
-            clients: client_tls,
-            client_alpn,
             configs,
         })
     }
@@ -118,7 +111,7 @@ impl Tls {
     pub async fn reload_periodically(self) {
         loop {
             tokio::time::sleep(Duration::from_millis(TLS_RELOAD_MS)).await;
-            match read(&self.dir, self.clients, self.client_alpn) {
+            match read(&self.dir) {
                 Ok(configs) => *self.configs.write() = Arc::new(configs),
                 Err(error) => tracing::warn!(%error, "cannot reload the certificates"),
             }
@@ -127,17 +120,6 @@ impl Tls {
 
     fn configs(&self) -> Arc<Configs> {
         Arc::clone(&self.configs.read())
-    }
-
-    /// Returns a source of the client port's current configuration, to call for each connection;
-    /// `None` if client TLS is disabled.
-    #[must_use]
-    pub fn client_source(&self) -> Option<TlsSource> {
-        if self.clients == ClientTls::Disabled {
-            return None;
-        }
-        let tls = self.clone();
-        Some(Arc::new(move || Arc::clone(&tls.configs().clients)))
     }
 
     /// Accepts a connection whose peer must present a certificate from the cluster's CA.
@@ -213,30 +195,20 @@ fn roots(dir: &Path, name: &str) -> Result<Arc<RootCertStore>, TlsError> {
     Ok(Arc::new(roots))
 }
 
-fn read(dir: &Path, client_tls: ClientTls, client_alpn: Alpn) -> Result<Configs, TlsError> {
+fn read(dir: &Path) -> Result<Configs, TlsError> {
     let chain = certificates(dir, "tls.crt")?;
     let key = private_key(dir, "tls.key")?;
     let roots = roots(dir, "ca.crt")?;
     let verifier = WebPkiClientVerifier::builder(Arc::clone(&roots)).build()?;
-    let mutual = ServerConfig::builder()
-        .with_client_cert_verifier(Arc::clone(&verifier))
+    let mut control = ServerConfig::builder()
+        .with_client_cert_verifier(verifier)
         .with_single_cert(chain.clone(), key.clone_key())?;
-    let mut clients = if client_tls == ClientTls::Mutual {
-        mutual.clone()
-    } else {
-        ServerConfig::builder()
-            .with_no_client_auth()
-            .with_single_cert(chain.clone(), key.clone_key())?
-    };
-    clients.alpn_protocols = client_alpn.iter().map(|name| name.to_vec()).collect();
-    let mut control = mutual;
     control.alpn_protocols = vec![standby_control::session::PROTOCOL.to_vec()];
     let dial = ClientConfig::builder()
         .with_root_certificates(roots)
         .with_client_auth_cert(chain, key)?;
     Ok(Configs {
         mutual: Arc::new(control),
-        clients: Arc::new(clients),
         dial: Arc::new(dial),
         sites: feed::read_site_config(dir),
     })

@@ -1,5 +1,5 @@
-//! The etcd-compatible HTTP endpoints on the client port: health, version and metrics. The checks
-//! themselves are in [`crate::health`].
+//! The etcd-compatible HTTP endpoints on the client port: health, version, metrics and variables.
+//! The checks themselves are in [`crate::health`].
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -15,6 +15,16 @@ use crate::health::{Check, HealthSource};
 pub const ETCD_VERSION: &str = "3.7.3";
 /// The cluster and storage version that etcd 3.7.3 reports.
 pub const ETCD_CLUSTER_VERSION: &str = "3.7.0";
+
+/// The paths, each with those below it.
+const ROOTS: [&str; 6] = [
+    "/health",
+    "/livez",
+    "/readyz",
+    "/version",
+    "/metrics",
+    "/debug/vars",
+];
 
 const LIVEZ: [Check; 1] = [Check::SerializableRead];
 const READYZ: [Check; 4] = [
@@ -56,6 +66,11 @@ impl HttpApi {
         })
     }
 
+    /// Whether `path` belongs to one of the endpoints.
+    pub(crate) fn serves(path: &str) -> bool {
+        root_of(path).is_some()
+    }
+
     /// Handles one request.
     pub async fn handle<B>(&self, request: &Request<B>) -> Response<Body> {
         let path = request.uri().path().to_owned();
@@ -65,13 +80,8 @@ impl HttpApi {
     }
 
     async fn route(&self, path: &str, get: bool, query: &Query) -> Response<Body> {
-        let known = ["/health", "/livez", "/readyz", "/version", "/metrics"];
-        let root = known.iter().find(|root| {
-            path.strip_prefix(**root)
-                .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        });
-        let Some(root) = root else {
-            return plain(StatusCode::NOT_FOUND, "404 page not found\n");
+        let Some(root) = root_of(path) else {
+            return not_found();
         };
         if !get {
             let mut response = plain(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
@@ -80,13 +90,14 @@ impl HttpApi {
                 .insert(header::ALLOW, HeaderValue::from_static("GET"));
             return response;
         }
-        match (*root, &path[root.len()..]) {
+        match (root, &path[root.len()..]) {
             ("/health", "") => self.health(query).await,
             ("/livez", rest) => self.checks(&LIVEZ, rest, query).await,
             ("/readyz", rest) => self.checks(&READYZ, rest, query).await,
             ("/version", "") => version(),
             ("/metrics", "") => self.metrics(),
-            _ => plain(StatusCode::NOT_FOUND, "404 page not found\n"),
+            ("/debug/vars", "") => variables(),
+            _ => not_found(),
         }
     }
 
@@ -142,7 +153,7 @@ impl HttpApi {
                 .collect(),
         };
         if chosen.is_empty() && !rest.is_empty() {
-            return plain(StatusCode::NOT_FOUND, "404 page not found\n");
+            return not_found();
         }
         let mut report = String::new();
         let mut failed = false;
@@ -186,6 +197,25 @@ impl HttpApi {
     }
 }
 
+fn root_of(path: &str) -> Option<&'static str> {
+    ROOTS.into_iter().find(|root| {
+        let rest = path.strip_prefix(root);
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    })
+}
+
+/// Of Go's `expvar` variables, the one that has a meaning here. The flags name files, but hold no
+/// secrets.
+fn variables() -> Response<Body> {
+    let arguments = std::env::args_os().map(|it| it.to_string_lossy().into_owned());
+    let text = serde_json::json!({ "cmdline": arguments.collect::<Vec<_>>() }).to_string();
+    build_response(
+        StatusCode::OK,
+        "application/json; charset=utf-8",
+        text + "\n",
+    )
+}
+
 fn write(report: &mut String, line: std::fmt::Arguments<'_>) {
     report
         .write_fmt(line)
@@ -197,6 +227,10 @@ fn version() -> Response<Body> {
         r#"{{"etcdserver":"{ETCD_VERSION}","etcdcluster":"{ETCD_CLUSTER_VERSION}","storage":"{ETCD_CLUSTER_VERSION}"}}"#
     );
     build_response(StatusCode::OK, "application/json", text)
+}
+
+pub(crate) fn not_found() -> Response<Body> {
+    plain(StatusCode::NOT_FOUND, "404 page not found\n")
 }
 
 fn plain(status: StatusCode, text: impl Into<bytes::Bytes>) -> Response<Body> {

@@ -3,6 +3,7 @@
 mod clients;
 mod compaction;
 mod import;
+mod listen;
 mod options;
 mod quota;
 mod retention;
@@ -11,21 +12,19 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use standby_interface::{
-    Interface, Listener, MachineError, Replication, ServeError, ServeParts, StateDir,
-    warn_if_exposed,
-};
+use standby_interface::{Interface, MachineError, Replication, ServeError, ServeParts, StateDir};
 use standby_store::engine::FjallOptions;
 
 use crate::limits::{DEFAULT_QUOTA_BYTES, FORWARD_BEFORE_EXIT_MS};
 use crate::memory::Memory;
-use crate::server::{ALPN_PROTOCOLS, EtcdServer, Forwarder, ServerOptions};
+use crate::server::{ALPN_PROTOCOLS, EndpointTls, EtcdServer, Forwarder, ServerOptions};
 use crate::services::node::{MonotonicClock, Node, NodeParts};
 use crate::state::{EtcdState, HOT_KEYS_FROM, Outcome, ReadView};
 use crate::watch::WatchHub;
 
-use clients::Clients;
+use clients::{Clients, log_when_ready};
 use compaction::compact;
+pub use listen::ListenOptions;
 pub use options::{EtcdOptions, Quota};
 use quota::watch_quota;
 pub use retention::{CompactionMode, CompactionOptions};
@@ -86,14 +85,19 @@ impl Interface for Etcd {
         self: Arc<Self>,
         parts: ServeParts<Outcome>,
     ) -> Result<impl Future<Output = Result<(), ServeError>> + Send + 'static, ServeError> {
-        let Listener::Tcp(listener) = parts.client_port.listen()? else {
-            return Err("etcd is served only over TCP".into());
-        };
-        if parts.standalone {
-            warn_if_exposed(&parts.client_port);
-        }
+        let (listen, host) = (&self.options.listen, Arc::clone(&parts.host));
+        let tls = parts.tls.map(|config| EndpointTls {
+            config,
+            identify: Arc::new(move |chain| host.identify(chain)),
+            allows_plaintext: false,
+        });
+        let (reserved, endpoints) =
+            listen.open(parts.client_port, tls.as_ref(), parts.standalone)?;
         let (replication, host): (Log, _) = (parts.replication, parts.host);
         let role = replication.role();
+        if parts.standalone {
+            tokio::spawn(log_when_ready(role.clone()));
+        }
         let quota = self.options.quota_backend_bytes;
         let node_parts = NodeParts {
             replication,
@@ -115,6 +119,8 @@ impl Interface for Etcd {
             watch_progress_interval_ms: self.options.watch_progress_interval_ms,
             registry: parts.registry,
             forwarder: self.forwarder.clone(),
+            max_concurrent_streams: listen.max_concurrent_streams,
+            without_gateway: listen.enable_grpc_gateway == Some(false),
         };
         let server = EtcdServer::new(node, self.hub.clone(), options);
         let clients = Clients {
@@ -123,9 +129,10 @@ impl Interface for Etcd {
             host,
         };
         tokio::spawn(clients.run());
-        let (tls, shutdown) = (parts.tls, parts.shutdown);
+        let shutdown = parts.shutdown;
         Ok(async move {
-            let result = server.serve(vec![listener], tls, shutdown).await;
+            let result = server.serve(endpoints, shutdown).await;
+            drop(reserved);
             result.map_err(ServeError::from)
         })
     }

@@ -8,6 +8,7 @@ pub mod auth;
 mod codec;
 pub mod command;
 pub mod error;
+mod gateway;
 pub mod health;
 pub mod http;
 pub mod interface;

@@ -208,6 +208,26 @@ pub const H2_RESETS_PENDING_MAX: usize = 4_096;
 pub const H2_KEEPALIVE_INTERVAL_MS: u64 = 60_000;
 /// Timeout of those pings.
 pub const H2_KEEPALIVE_TIMEOUT_MS: u64 = 20_000;
+/// Minimum interval between warnings of failed TLS handshakes.
+pub const HANDSHAKE_WARNING_EVERY_MS: u64 = 10_000;
+/// A smaller response is not compressed.
+pub const GZIP_MIN_BYTES: usize = 1 << 10;
+/// A response of at least this size is compressed on a blocking thread.
+pub const GZIP_INLINE_BYTES: usize = 256 << 10;
+/// A JSON request may be this many times the size of the largest gRPC message.
+pub const GATEWAY_JSON_FACTOR: usize = 2;
+/// Maximum nesting of JSON objects and arrays. This is etcd's.
+pub const GATEWAY_JSON_DEPTH_MAX: usize = 10_000;
+/// Maximum nesting of messages in a JSON request, as in the protobuf decoder.
+pub const GATEWAY_MESSAGE_DEPTH_MAX: usize = 100;
+/// An error quotes at most this much of a JSON request.
+pub const GATEWAY_QUOTED_BYTES: usize = 256;
+/// Timeout for the body of a JSON request that is not a stream.
+pub const GATEWAY_BODY_MS: u64 = 60_000;
+/// How long the unused rest of such a body is read.
+pub const GATEWAY_DISCARD_MS: u64 = 2_000;
+/// How long a JSON request waits for others to end under `--max-concurrent-streams`.
+pub const GATEWAY_QUEUED_MS: u64 = 30_000;
 /// Timeout of an HTTP health check.
 pub const HEALTH_CHECK_MS: u64 = 5_000;
 /// Number of shards in the key index. A growing shard is copied while readers wait, for an

@@ -8,21 +8,55 @@ mod authority;
 mod concurrency;
 mod connections;
 mod dispatch;
+mod endpoint;
 mod etcd;
 mod forward;
 mod frame_cursor;
+mod front;
+mod gzip;
 mod listen;
-mod not_primary;
+pub(crate) mod messages;
+pub(crate) mod not_primary;
+mod peer;
 mod ping_acks;
 mod preface;
 mod request_size;
+
+use std::convert::Infallible;
+
+use http::{Request, Response};
+use tonic::body::Body;
+use tower::Service;
 
 pub use auth::AuthHandler;
 pub use concurrency::ConcurrencyServices;
 pub use connections::CloseSignals;
 pub use dispatch::{Dispatch, GrpcServices};
+pub use endpoint::{Endpoint, EndpointTls, Identify, Traffic};
 pub use etcd::{EtcdServer, ServerOptions};
 pub use forward::Forwarder;
 pub use listen::{ALPN_PROTOCOLS, ClientServer};
+pub use peer::Peer;
 pub use request_size::MessageLimits;
 pub use standby_interface::TlsSource;
+
+/// A service that answers HTTP requests, is always ready, and is cloned for each request.
+pub trait Handler:
+    Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send + 'static>
+    + Clone
+    + Send
+    + 'static
+{
+}
+
+impl<S> Handler for S where
+    S: Service<
+            Request<Body>,
+            Response = Response<Body>,
+            Error = Infallible,
+            Future: Send + 'static,
+        > + Clone
+        + Send
+        + 'static
+{
+}

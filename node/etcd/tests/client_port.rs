@@ -3,6 +3,10 @@
 
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 
+#[path = "client_port/gateway.rs"]
+mod gateway;
+#[path = "client_port/gzip.rs"]
+mod gzip;
 #[path = "client_port/real_clients.rs"]
 mod real_clients;
 mod support;
@@ -25,8 +29,8 @@ use standby_etcd::pb::etcdserverpb::{
     AlarmRequest, AlarmType, PutRequest, RangeRequest, WatchCreateRequest, WatchRequest,
     WatchResponse,
 };
-use standby_etcd::server::{ALPN_PROTOCOLS, TlsSource};
-use standby_interface::Role;
+use standby_etcd::server::{ALPN_PROTOCOLS, Endpoint, EndpointTls, TlsSource};
+use standby_interface::{ClientIdentity, Role};
 use support::LocalServer;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -184,6 +188,7 @@ async fn tls_offers_both_protocols_and_picks_up_a_rotated_certificate() {
     let port = standby_etcd::server::ClientServer::new(
         standby_etcd::server::CloseSignals::default(),
         None,
+        None,
     );
     let service = tower::service_fn(async |_| {
         Ok(http::Response::new(tonic::body::Body::new(
@@ -191,8 +196,15 @@ async fn tls_offers_both_protocols_and_picks_up_a_rotated_certificate() {
         )))
     });
     let until = shutdown.clone();
-    let serving =
-        tokio::spawn(async move { port.serve(listener, Some(source), service, until).await });
+    let endpoint = Endpoint {
+        tls: Some(EndpointTls {
+            config: source,
+            identify: Arc::new(|_| ClientIdentity::default()),
+            allows_plaintext: false,
+        }),
+        ..Endpoint::plaintext(listener)
+    };
+    let serving = tokio::spawn(async move { port.serve(endpoint, service, until).await });
 
     for protocol in ALPN_PROTOCOLS {
         let stream = tls(&url, &first, protocol).await.unwrap();

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use prometheus::Registry;
 use rustls::ServerConfig;
+use rustls::pki_types::CertificateDer;
 use standby_core::NodeId;
 use standby_store::engine::{Engine, FjallOptions};
 use tokio_util::sync::CancellationToken;
@@ -93,11 +94,6 @@ pub trait InterfaceOptions {
         None
     }
 
-    /// Whether clients can connect through a Unix socket.
-    fn supports_unix_sockets(&self) -> bool {
-        false
-    }
-
     /// Validates what clap cannot check. The error names the flag.
     fn check(&self, _standalone: bool) -> Result<(), String> {
         Ok(())
@@ -133,7 +129,7 @@ pub struct ServeParts<O> {
     pub client_port: Port,
     /// The port of [`InterfaceOptions::read_only_address`].
     pub read_only_port: Option<Port>,
-    /// The cluster's certificates, unless the client ports are plaintext.
+    /// The TLS configuration, unless the client ports are plaintext.
     pub tls: Option<TlsSource>,
     /// The registry that `/metrics` exposes.
     pub registry: Registry,
@@ -146,6 +142,15 @@ pub struct ServeParts<O> {
 /// The future returned by [`Host::connect`].
 pub type Connecting<'a> = Pin<Box<dyn Future<Output = io::Result<Box<dyn Stream>>> + Send + 'a>>;
 
+/// Who a client is, by its certificate.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClientIdentity {
+    /// The subject's common name, if the node is configured to take it as a user name.
+    pub common_name: Option<String>,
+    /// Whether the client is another node of the cluster.
+    pub is_node: bool,
+}
+
 /// Services of the node process other than replication.
 pub trait Host: Send + Sync + 'static {
     /// The size of the volume's disk at the last poll.
@@ -157,6 +162,9 @@ pub trait Host: Send + Sync + 'static {
     /// Publishes the memory that the state takes, and whether writes are refused because of it.
     /// Returns the previous value of `full`.
     fn set_memory(&self, state_bytes: u64, full: bool) -> bool;
+
+    /// Who has `chain`, which a handshake on a client port has verified.
+    fn identify(&self, chain: &[CertificateDer<'_>]) -> ClientIdentity;
 
     /// Connects to another node's client port, with TLS if that node uses it.
     fn connect<'a>(&'a self, node: &'a NodeId) -> Connecting<'a>;

@@ -13,8 +13,8 @@ mod writer;
 
 pub use connections::{ConnectionLimits, ConnectionSlots};
 pub use interface::{
-    Connecting, DamageHandler, Host, Interface, InterfaceOptions, OutcomeOf, ServeError,
-    ServeParts, StateDir, TlsSource, warn_if_exposed,
+    ClientIdentity, Connecting, DamageHandler, Host, Interface, InterfaceOptions, OutcomeOf,
+    ServeError, ServeParts, StateDir, TlsSource, warn_if_exposed,
 };
 pub use machine::{Jump, MachineError, Rebase, SnapshotChunk, SnapshotSource, StateMachine};
 pub use memory::cgroup_memory_limit;

@@ -117,11 +117,7 @@ impl Archiver {
         let Some(address) = self.options.control_address() else {
             return Ok(());
         };
-        let tls = self
-            .options
-            .tls_dir
-            .as_deref()
-            .map(|dir| Tls::load(dir, crate::tls::ClientTls::Disabled, &[]));
+        let tls = self.options.tls_dir.as_deref().map(Tls::load);
         let tls = tls.transpose().map_err(Error::configuration)?;
         if let Some(tls) = &tls {
             tokio::spawn(tls.clone().reload_periodically());

@@ -30,8 +30,31 @@ fn invalid_value_names_its_flag() {
             .expect_err("invalid address")
             .contains("--client-listen")
     );
-    let error = parse(&["--standalone", "--data-dir", "d", "--name", "No_Name"]);
+    let error = parse(&[&CLUSTER_ZEO[..], &["--name", "No_Name"]].concat());
     assert!(error.expect_err("invalid name").contains("--name"));
+    let error = parse(&["--standalone", "--data-dir", "d", "--name", "a\nb"]);
+    assert!(error.expect_err("invalid name").contains("--name"));
+}
+
+#[test]
+fn standalone_node_takes_the_flags_of_etcd() {
+    let config = parse(&[
+        "--standalone",
+        "--data-dir=d",
+        "--name=first",
+        "--name=Etcd_1.example",
+        "--listen-client-urls=http://localhost:4001,unix:///run/etcd.sock",
+        "--watch-progress-notify-interval=10m0s",
+        "--enable-grpc-gateway",
+    ]);
+    let config = config.expect("valid arguments");
+    assert_eq!(config.name, "Etcd_1.example");
+    assert_eq!(config.client_address().to_string(), "127.0.0.1:4001");
+    assert_eq!(
+        config.client_url(),
+        "http://localhost:4001,unix:///run/etcd.sock"
+    );
+    assert_eq!(config.etcd.watch_progress_interval_ms, Some(600_000));
 }
 
 #[test]
@@ -155,12 +178,6 @@ fn standalone_only_zeo_flags_are_refused_in_a_cluster() {
         let error = parse(&[&CLUSTER_ZEO, flags].concat()).expect_err("not standalone");
         assert!(error.contains("requires --standalone"), "{error}");
     }
-    let error = parse(&[
-        "--standalone",
-        "--data-dir=d",
-        "--client-listen=/run/etcd.sock",
-    ]);
-    assert!(error.expect_err("not TCP").contains("Unix sockets"));
 }
 
 /// The loopback addresses that `--insecure-loopback` requires.

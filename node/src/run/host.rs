@@ -5,20 +5,22 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use rustls_pki_types::CertificateDer;
 use standby_core::NodeId;
-use standby_interface::{Connecting, Host, Stream};
+use standby_interface::{ClientIdentity, Connecting, Host, Stream};
 
 use crate::limits::HANDSHAKE_MS;
 use crate::peers::dialer::{Addresses, connect};
 use crate::peers::network::Tcp;
 use crate::replication::Shared;
-use crate::tls::Tls;
+use crate::tls::{ClientPortTls, Tls};
 
 /// The node's implementation of [`Host`].
 pub(super) struct NodeHost {
     pub(super) shared: Arc<Shared>,
     pub(super) addresses: Addresses,
     pub(super) tls: Option<Tls>,
+    pub(super) client_tls: Option<ClientPortTls>,
 }
 
 impl Host for NodeHost {
@@ -34,6 +36,11 @@ impl Host for NodeHost {
         let memory = &self.shared.memory;
         memory.state_bytes.store(state_bytes, Ordering::Relaxed);
         memory.full.swap(full, Ordering::Relaxed)
+    }
+
+    fn identify(&self, chain: &[CertificateDer<'_>]) -> ClientIdentity {
+        let tls = self.client_tls.as_ref();
+        tls.map(|tls| tls.identify(chain)).unwrap_or_default()
     }
 
     fn connect<'a>(&'a self, node: &'a NodeId) -> Connecting<'a> {

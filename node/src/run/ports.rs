@@ -30,7 +30,7 @@ pub(super) struct Ports {
 
 impl Ports {
     pub(super) async fn open(config: &Config, driver_thread: &Handle) -> anyhow::Result<Self> {
-        let client = reserve("--client-listen", &config.client_address())?;
+        let client = reserve(config.client_flag(), &config.client_address())?;
         let read_only = config.read_only_address();
         let read_only = read_only
             .map(|address| reserve("--read-only-listen", &address))

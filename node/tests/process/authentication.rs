@@ -1,6 +1,8 @@
 //! Authentication on the peer and control ports. Pod IPs are reused, so only the names in
 //! certificates identify a peer.
 
+mod client_ports;
+
 use std::path::Path;
 use std::time::Duration;
 
@@ -8,7 +10,7 @@ use standby_core::log_index::LogOutline;
 use standby_core::message::{Hello, Message};
 use standby_core::{Index, NodeId};
 use standby_node::peers::wire;
-use standby_node::tls::{ClientTls, Tls, TlsError};
+use standby_node::tls::{Tls, TlsError};
 use standby_testkit::{Certificates, LoopbackCluster};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -30,7 +32,7 @@ fn cluster_ca(cluster: &LoopbackCluster) -> &Certificates {
 
 fn node_of(certificates: &Certificates, name: &str) -> Tls {
     let dir = certificates.for_node(name).expect("issue a certificate");
-    Tls::load(&dir, ClientTls::Mutual, &[]).expect("load the certificate")
+    Tls::load(&dir).expect("load the certificate")
 }
 
 async fn dial(tls: &Tls, address: String, name: &str) -> Result<TlsStream<TcpStream>, TlsError> {

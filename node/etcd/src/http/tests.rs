@@ -128,3 +128,11 @@ async fn metrics_expose_the_registry() {
     assert_eq!(status, 200);
     assert!(body.contains("etcd_server_health_success 0"), "{body}");
 }
+
+#[tokio::test]
+async fn debug_vars_has_the_command_line() {
+    let (status, body) = get(HEALTHY, "/debug/vars").await;
+    let variables: serde_json::Value = serde_json::from_str(&body).unwrap();
+    assert_eq!(status, 200);
+    assert_eq!(variables["cmdline"][0], std::env::args().next().unwrap());
+}

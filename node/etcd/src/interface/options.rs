@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use standby_interface::InterfaceOptions;
 use standby_interface::units::{parse_count, parse_milliseconds, parse_size};
 
+use super::listen::ListenOptions;
 use super::retention::{CompactionOptions, Retention};
 use crate::auth::AuthOptions;
 use crate::limits::{
@@ -41,6 +42,7 @@ pub struct EtcdOptions {
     /// Interval between progress notifications, for watchers that request them: milliseconds or a
     /// duration such as 30s. Default: 5s.
     #[arg(long, env = "STANDBY_WATCH_PROGRESS_INTERVAL_MS", value_name = "MS",
+          visible_alias = "watch-progress-notify-interval",
           value_parser = progress_interval_ms)]
     pub watch_progress_interval_ms: Option<u64>,
 
@@ -57,6 +59,10 @@ pub struct EtcdOptions {
     /// Authentication.
     #[command(flatten)]
     pub auth: AuthOptions,
+
+    /// Where and how to listen.
+    #[command(flatten)]
+    pub listen: ListenOptions,
 
     /// The node's memory limit in bytes, from `--memory-limit` or its cgroup.
     #[arg(skip)]
@@ -94,7 +100,8 @@ impl InterfaceOptions for EtcdOptions {
         CLIENT_PORT
     }
 
-    fn check(&self, _standalone: bool) -> Result<(), String> {
+    fn check(&self, standalone: bool) -> Result<(), String> {
+        self.listen.check(standalone)?;
         if self.compaction.retention()?.is_some() && self.auto_compaction_retention_ms.is_some() {
             let both = "--auto-compaction-retention and --auto-compaction-retention-ms";
             return Err(format!("{both} are alternatives; give only one"));

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use http::{Request, Response, header};
-use hyper::body::Incoming;
 use tonic::Status;
 use tonic::body::Body;
 use tonic_health::pb::health_server::{Health, HealthServer};
@@ -115,7 +114,7 @@ impl<K, W, L, M, C, H> Clone for Dispatch<K, W, L, M, C, H> {
 pub(super) type ResponseFuture =
     Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
 
-impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Service<Request<Incoming>>
+impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Service<Request<Body>>
     for Dispatch<K, W, L, M, C, H>
 {
     type Response = Response<Body>;
@@ -126,7 +125,7 @@ impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Service<R
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request<Incoming>) -> ResponseFuture {
+    fn call(&mut self, request: Request<Body>) -> ResponseFuture {
         let servers = &self.servers;
         if !servers.forwarder.is_active() || !belongs_to_primary(&request) {
             return servers.handle(request);
@@ -142,7 +141,7 @@ impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Service<R
 }
 
 impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Servers<K, W, L, M, C, H> {
-    fn handle(&self, request: Request<Incoming>) -> ResponseFuture {
+    fn handle(&self, request: Request<Body>) -> ResponseFuture {
         // Cloning a server only increments a reference count.
         let servers = self;
         let path = request.uri().path();
@@ -159,16 +158,17 @@ impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Servers<K
             Some("etcdserverpb.Lease") => servers.lease.clone().call(request),
             Some("etcdserverpb.Maintenance") => servers.maintenance.clone().call(request),
             Some("etcdserverpb.Cluster") => servers.cluster.clone().call(request),
-            Some("v3lockpb.Lock") => (servers.concurrency.lock)(request.map(Body::new)),
-            Some("v3electionpb.Election") => (servers.concurrency.election)(request.map(Body::new)),
+            Some("v3lockpb.Lock") => (servers.concurrency.lock)(request),
+            Some("v3electionpb.Election") => (servers.concurrency.election)(request),
             Some("grpc.health.v1.Health") => servers.health.clone().call(request),
-            Some("etcdserverpb.Auth") => (servers.auth.0)(request.map(Body::new)),
+            Some("etcdserverpb.Auth") => (servers.auth.0)(request),
             _ if is_grpc(&request) => {
                 let message = format!("{path} is not served by this version of Standby");
                 Box::pin(async move { Ok(Status::unimplemented(message).into_http()) })
             }
             _ => {
                 let http = Arc::clone(&servers.http);
+                let request = request.map(drop);
                 Box::pin(async move { Ok(http.handle(&request).await) })
             }
         }
@@ -177,7 +177,7 @@ impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Servers<K
 
 /// Whether the request should be forwarded to the primary. This includes serializable reads,
 /// because request bodies are not parsed here. Watches stay local.
-fn belongs_to_primary(request: &Request<Incoming>) -> bool {
+fn belongs_to_primary(request: &Request<Body>) -> bool {
     let path = request.uri().path();
     let services = [
         "/etcdserverpb.KV/",
@@ -189,7 +189,7 @@ fn belongs_to_primary(request: &Request<Incoming>) -> bool {
     services.iter().any(|service| path.starts_with(service))
 }
 
-fn is_grpc(request: &Request<Incoming>) -> bool {
+pub(super) fn is_grpc(request: &Request<Body>) -> bool {
     let content = request.headers().get(header::CONTENT_TYPE);
     content.is_some_and(|content| content.as_bytes().starts_with(b"application/grpc"))
 }

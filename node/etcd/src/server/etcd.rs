@@ -1,26 +1,23 @@
 //! Assembles a node's client-facing server: the gRPC services, health checks, HTTP endpoints and
 //! background tasks.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
-use http::{Request, Response};
-use hyper::body::Incoming;
 use prometheus::Registry;
-use standby_interface::{Replication, TlsSource};
-use tokio::net::TcpListener;
+use standby_interface::Replication;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use tonic::body::Body;
-use tower::Service;
 
 use super::auth::AuthHandler;
 use super::concurrency::ConcurrencyServices;
 use super::connections::CloseSignals;
 use super::dispatch::{Dispatch, GrpcServices};
 use super::forward::Forwarder;
+use super::front::{Conversions, Front};
 use super::listen::ClientServer;
 use super::request_size::MessageLimits;
+use super::{Endpoint, Handler};
+use crate::gateway::Gateway;
 use crate::health::{HealthChecks, grpc_health};
 use crate::http::HttpApi;
 use crate::metrics::{self, Measured};
@@ -42,6 +39,10 @@ pub struct ServerOptions {
     pub registry: Registry,
     /// Forwards requests to the new primary after a switchover.
     pub forwarder: Forwarder,
+    /// The limit on the concurrent calls of each HTTP/2 connection, and of the JSON gateway.
+    pub max_concurrent_streams: Option<u32>,
+    /// Whether the JSON gateway is off.
+    pub without_gateway: bool,
 }
 
 /// A node's etcd-compatible server. Cheap to clone.
@@ -59,7 +60,11 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
     #[must_use]
     pub fn new(node: Node<R>, hub: WatchHub, options: ServerOptions) -> Self {
         let close_signals = CloseSignals::default();
-        let connections = ClientServer::new(close_signals.clone(), node.view().memory().limit());
+        let connections = ClientServer::new(
+            close_signals.clone(),
+            node.view().memory().limit(),
+            options.max_concurrent_streams,
+        );
         Self {
             node,
             hub,
@@ -75,27 +80,34 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
         &self.options.forwarder
     }
 
-    /// Serves on all `listeners` until `shutdown`, and returns once all connections are closed.
-    /// Without `tls` it serves plaintext. Call it only once.
+    /// Serves on all `endpoints` until `shutdown`, and returns once all connections are closed.
+    /// Call it only once.
     ///
     /// # Errors
     /// If the registry already has a server's metrics.
     pub async fn serve(
         &self,
-        listeners: Vec<TcpListener>,
-        tls: Option<TlsSource>,
+        endpoints: Vec<Endpoint>,
         shutdown: CancellationToken,
     ) -> Result<(), prometheus::Error> {
         let role = self.node.replication().role();
         let (health, follow_role) = grpc_health(role.clone());
-        let service = self.service(health)?;
+        let limits = MessageLimits::new(self.node.limits(), self.node.view().memory().clone());
+        let services = self.service(health, limits.clone())?;
+        let gateway = || Gateway::new(limits.clone(), self.options.max_concurrent_streams);
+        let gateway = (!self.options.without_gateway).then(gateway);
+        let conversions = Arc::new(Conversions { gateway, limits });
         let mut background = JoinSet::new();
         background.spawn(follow_role);
         background.spawn(self.node.clone().run_leases());
         background.spawn(self.node.clone().run_auth());
-        let serving = listeners.into_iter().map(|listener| {
-            self.connections
-                .serve(listener, tls.clone(), service.clone(), shutdown.clone())
+        let serving = endpoints.into_iter().map(|endpoint| {
+            let front = Front {
+                services: services.clone(),
+                conversions: Arc::clone(&conversions),
+                traffic: endpoint.traffic,
+            };
+            self.connections.serve(endpoint, front, shutdown.clone())
         });
         futures::future::join_all(serving).await;
         background.shutdown().await;
@@ -111,13 +123,8 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
     fn service<H: tonic_health::pb::health_server::Health>(
         &self,
         health: tonic_health::pb::health_server::HealthServer<H>,
-    ) -> Result<
-        impl Service<Request<Incoming>, Response = Response<Body>, Error = Infallible, Future: Send>
-        + Clone
-        + Send
-        + 'static,
-        prometheus::Error,
-    > {
+        limits: MessageLimits,
+    ) -> Result<impl Handler + use<R, H>, prometheus::Error> {
         let node = &self.node;
         let role = node.replication().role();
         let kv = KvService::new(node.clone());
@@ -145,7 +152,7 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
             kv: kv.clone(),
             auth: AuthHandler::new(node),
             concurrency: ConcurrencyServices::new(node, &self.hub),
-            limits: MessageLimits::new(node.limits(), node.view().memory().clone()),
+            limits,
         };
         crate::watch::register_metrics(&self.hub, &self.options.registry)?;
         let checks = Arc::new(HealthChecks::new(kv, role, alarms));

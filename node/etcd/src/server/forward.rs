@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use http::{Request, Response};
-use hyper::body::Incoming;
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -17,6 +16,7 @@ use tokio::task::JoinHandle;
 use tonic::Status;
 use tonic::body::Body;
 
+use super::Peer;
 use crate::limits::{
     FORWARD_KEEPALIVE_MS, FORWARD_KEEPALIVE_TIMEOUT_MS, H2_SHARED_WINDOW_BYTES,
     H2_STREAM_WINDOW_BYTES, REQUESTS_HELD_MAX, REQUESTS_HELD_MS,
@@ -31,7 +31,7 @@ enum Destination {
     /// Not known yet: this node has stepped down and is waiting for the next view.
     Pending,
     /// On the new primary.
-    Remote(SendRequest<Incoming>),
+    Remote(SendRequest<Body>),
 }
 
 /// Holds or forwards requests around a switchover. Cheap to clone.
@@ -113,14 +113,15 @@ impl Forwarder {
     /// Forwards the request, or returns it as the error if it must be handled locally.
     pub(super) async fn forward(
         &self,
-        request: Request<Incoming>,
-    ) -> Result<Response<Body>, Request<Incoming>> {
+        mut request: Request<Body>,
+    ) -> Result<Response<Body>, Request<Body>> {
         let Some(mut requests) = self.await_destination().await else {
             return Err(request);
         };
         if requests.ready().await.is_err() {
             return Err(request);
         }
+        Peer::forward(&mut request);
         Ok(match requests.send_request(request).await {
             Ok(response) => response.map(Body::new),
             // The outcome is unknown, as with any broken connection.
@@ -133,7 +134,7 @@ impl Forwarder {
 
     /// Waits for the destination. Returns `None` if it is this node, too many requests are held, or
     /// the wait times out.
-    async fn await_destination(&self) -> Option<SendRequest<Incoming>> {
+    async fn await_destination(&self) -> Option<SendRequest<Body>> {
         let mut destination = self.shared.destination.subscribe();
         let _held = self.shared.held.try_acquire().ok()?;
         let known =

@@ -3,35 +3,31 @@
 //! Bounds the number of connections, the handshake, the wait for a client's first bytes, and the
 //! grace period on close.
 
-use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use http::{Request, Response};
+use http::Request;
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
+use parking_lot::Mutex;
 use rustls::CertificateError;
-use socket2::{SockRef, TcpKeepalive};
-use standby_interface::{ConnectionLimits, ConnectionSlots, TlsSource};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
+use standby_interface::{ConnectionLimits, ConnectionSlots, Stream};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
-use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
-use tower::Service;
 
 use super::authority::LenientAuthority;
 use super::connections::{CloseSignals, Generation};
-use super::not_primary;
 use super::ping_acks::DelayedPingAcks;
 use super::preface::PrefaceTimeout;
+use super::{Endpoint, EndpointTls, Handler, Peer, not_primary};
 use crate::limits::{
-    ACCEPT_RETRY_MS, CLIENT_CONNECTIONS_MAX, CLIENT_HANDSHAKE_MS, CLIENT_KEEPALIVE_INTERVAL_MS,
-    CLIENT_KEEPALIVE_MS, CLIENT_KEEPALIVES_MAX, CLOSE_GRACE_MS, H2_CONNECTION_WINDOW_BYTES,
-    H2_KEEPALIVE_INTERVAL_MS, H2_KEEPALIVE_TIMEOUT_MS, H2_RESETS_PENDING_MAX,
-    H2_STREAM_WINDOW_BYTES,
+    ACCEPT_RETRY_MS, CLIENT_CONNECTIONS_MAX, CLIENT_HANDSHAKE_MS, CLOSE_GRACE_MS,
+    H2_CONNECTION_WINDOW_BYTES, H2_KEEPALIVE_INTERVAL_MS, H2_KEEPALIVE_TIMEOUT_MS,
+    H2_RESETS_PENDING_MAX, H2_STREAM_WINDOW_BYTES, HANDSHAKE_WARNING_EVERY_MS,
 };
 
 /// The ALPN protocols that the TLS configuration must offer for gRPC and HTTP/1.1 clients.
@@ -42,13 +38,21 @@ pub const ALPN_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 pub struct ClientServer {
     close_signals: CloseSignals,
     slots: ConnectionSlots,
+    /// The limit on the concurrent streams of an HTTP/2 connection.
+    streams_max: Option<u32>,
+    /// When a failed handshake was last logged as a warning.
+    warned: Arc<Mutex<Option<Instant>>>,
 }
 
 impl ClientServer {
     /// Creates a server whose connections and streams close on `close_signals`. `memory_limit` is
     /// the process's, in bytes.
     #[must_use]
-    pub fn new(close_signals: CloseSignals, memory_limit: Option<u64>) -> Self {
+    pub fn new(
+        close_signals: CloseSignals,
+        memory_limit: Option<u64>,
+        streams_max: Option<u32>,
+    ) -> Self {
         let slots = ConnectionSlots::new(ConnectionLimits {
             max: CLIENT_CONNECTIONS_MAX,
             files_each: 1,
@@ -57,57 +61,70 @@ impl ClientServer {
         Self {
             close_signals,
             slots,
+            streams_max,
+            warned: Arc::default(),
         }
     }
 
-    /// Serves `service` on `listener` until `shutdown`, then closes all connections gracefully and
-    /// returns. It may run on several listeners at once; the first shutdown closes the connections
+    /// Serves `service` on `endpoint` until `shutdown`, then closes all connections gracefully and
+    /// returns. It may run on several endpoints at once; the first shutdown closes the connections
     /// of all.
-    pub async fn serve<S>(
+    pub async fn serve(
         &self,
-        listener: TcpListener,
-        tls: Option<TlsSource>,
-        service: S,
+        endpoint: Endpoint,
+        service: impl Handler,
         shutdown: CancellationToken,
-    ) where
-        S: Service<Request<Incoming>, Response = Response<Body>, Error = Infallible>
-            + Clone
-            + Send
-            + 'static,
-        S::Future: Send,
-    {
-        loop {
-            let accepted = tokio::select! {
-                () = shutdown.cancelled() => break,
-                accepted = self.accept(&listener) => accepted,
-            };
-            let Some((stream, slot)) = accepted else {
+    ) {
+        while let Some(accepted) = shutdown.run_until_cancelled(self.accept(&endpoint)).await {
+            let Some((stream, address, slot)) = accepted else {
                 continue;
             };
             let connection = Connection {
+                server: self.clone(),
                 service: service.clone(),
+                address,
                 slot,
             };
             let generation = self.close_signals.current();
             let tracker = generation.connections.clone();
-            tracker.spawn(connection.run(stream, tls.clone(), generation));
+            tracker.spawn(connection.run(stream, endpoint.tls.clone(), generation));
         }
-        drop(listener);
+        drop(endpoint);
         self.close_all().await;
     }
 
-    async fn accept(&self, listener: &TcpListener) -> Option<(TcpStream, OwnedSemaphorePermit)> {
+    async fn accept(
+        &self,
+        endpoint: &Endpoint,
+    ) -> Option<(Box<dyn Stream>, Option<SocketAddr>, OwnedSemaphorePermit)> {
         let slot = self.slots.acquire().await?;
-        match listener.accept().await {
-            Ok((stream, _)) => {
-                set_socket_options(&stream);
-                Some((stream, slot))
-            }
+        match endpoint.accept().await {
+            Ok((stream, address)) => Some((stream, address, slot)),
             Err(error) => {
                 tracing::warn!(%error, "accepting a client connection failed");
                 tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
                 None
             }
+        }
+    }
+
+    /// Warns of errors of TLS itself, at a limited rate. Probes that just disconnect are not such.
+    fn log_failed_handshake(&self, peer: Option<SocketAddr>, error: &io::Error) {
+        let cause: Option<&rustls::Error> = error.get_ref().and_then(|it| it.downcast_ref());
+        let mut warned = self.warned.lock();
+        let interval = Duration::from_millis(HANDSHAKE_WARNING_EVERY_MS);
+        match cause {
+            Some(rustls::Error::InvalidCertificate(
+                CertificateError::Expired | CertificateError::ExpiredContext { .. },
+            )) => tracing::warn!(
+                ?peer,
+                "rejected a client whose certificate has expired; it must reload the Secret"
+            ),
+            Some(_) if warned.is_none_or(|at| at.elapsed() >= interval) => {
+                *warned = Some(Instant::now());
+                tracing::warn!(?peer, %error, "rejected connection on client endpoint");
+            }
+            _ => tracing::debug!(?peer, %error, "a client's TLS handshake failed"),
         }
     }
 
@@ -126,50 +143,38 @@ impl ClientServer {
 }
 
 struct Connection<S> {
+    server: ClientServer,
     service: S,
+    address: Option<SocketAddr>,
     slot: OwnedSemaphorePermit,
 }
 
-impl<S> Connection<S>
-where
-    S: Service<Request<Incoming>, Response = Response<Body>, Error = Infallible>
-        + Clone
-        + Send
-        + 'static,
-    S::Future: Send,
-{
-    async fn run(self, stream: TcpStream, tls: Option<TlsSource>, generation: Generation) {
+impl<S: Handler> Connection<S> {
+    async fn run(self, stream: Box<dyn Stream>, tls: Option<EndpointTls>, generation: Generation) {
         let Some(tls) = tls else {
-            return self.serve_http(stream, generation).await;
+            return self.serve_http(stream, None, generation).await;
         };
-        let peer = stream.peer_addr().ok();
-        let handshake = TlsAcceptor::from(tls()).accept(stream);
         let limit = Duration::from_millis(CLIENT_HANDSHAKE_MS);
         let handshake = tokio::select! {
             () = generation.closing.cancelled() => return,
-            handshake = tokio::time::timeout(limit, handshake) => handshake,
+            handshake = tokio::time::timeout(limit, tls.handshake(stream)) => handshake,
         };
         match handshake {
-            Ok(Ok(stream)) => self.serve_http(stream, generation).await,
-            Ok(Err(error)) if has_expired(&error) => {
-                tracing::warn!(
-                    ?peer,
-                    "rejected a client whose certificate has expired; it must reload the Secret"
-                );
-            }
-            Ok(Err(error)) => tracing::debug!(%error, "a client's TLS handshake failed"),
+            Ok(Ok((stream, peer))) => self.serve_http(stream, peer, generation).await,
+            Ok(Err(error)) => self.server.log_failed_handshake(self.address, &error),
             Err(_) => tracing::debug!("a client's TLS handshake timed out"),
         }
     }
 
-    async fn serve_http<IO>(self, io: IO, generation: Generation)
-    where
-        IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    {
-        let Self { service, slot } = self;
+    async fn serve_http(self, io: Box<dyn Stream>, peer: Option<Peer>, generation: Generation) {
+        let (service, slot) = (self.service, self.slot);
         let rejected = Arc::new(Notify::new());
         let on_reject = Arc::clone(&rejected);
-        let handler = hyper::service::service_fn(move |request| {
+        let handler = hyper::service::service_fn(move |request: Request<Incoming>| {
+            let mut request = request.map(Body::new);
+            if let Some(peer) = &peer {
+                peer.attach(&mut request);
+            }
             let (response, on_reject) = (service.clone().call(request), Arc::clone(&on_reject));
             async move {
                 let response = response.await;
@@ -180,7 +185,7 @@ where
             }
         });
         let io = crate::metrics::count_traffic(io);
-        let builder = http_settings();
+        let builder = http_settings(self.server.streams_max);
         let connection = builder.serve_connection(
             TokioIo::new(DelayedPingAcks::new(LenientAuthority::new(
                 PrefaceTimeout::new(io),
@@ -211,25 +216,9 @@ where
     }
 }
 
-/// Disables Nagle's algorithm, because responses are small and latency matters. Enables TCP
-/// keepalive, so that a vanished host frees its slot whatever the protocol.
-fn set_socket_options(stream: &TcpStream) {
-    let keepalive = TcpKeepalive::new()
-        .with_time(Duration::from_millis(CLIENT_KEEPALIVE_MS))
-        .with_interval(Duration::from_millis(CLIENT_KEEPALIVE_INTERVAL_MS))
-        .with_retries(CLIENT_KEEPALIVES_MAX);
-    let set = stream
-        .set_nodelay(true)
-        .and_then(|()| SockRef::from(stream).set_tcp_keepalive(&keepalive));
-    if let Err(error) = set {
-        // A socket that rejects options is about to close anyway.
-        tracing::debug!(%error, "cannot set options on a client socket");
-    }
-}
-
 /// HTTP settings: windows large enough for a thousand small requests or a large range, and pings
 /// that detect a vanished client.
-fn http_settings() -> Builder<TokioExecutor> {
+fn http_settings(streams_max: Option<u32>) -> Builder<TokioExecutor> {
     let mut builder = Builder::new(TokioExecutor::new());
     builder
         .http2()
@@ -238,7 +227,7 @@ fn http_settings() -> Builder<TokioExecutor> {
         .auto_date_header(false)
         .initial_stream_window_size(H2_STREAM_WINDOW_BYTES)
         .initial_connection_window_size(H2_CONNECTION_WINDOW_BYTES)
-        .max_concurrent_streams(None)
+        .max_concurrent_streams(streams_max)
         .max_pending_accept_reset_streams(Some(H2_RESETS_PENDING_MAX))
         // h2 counts these over a connection's whole life, which may be months.
         .max_local_error_reset_streams(None)
@@ -246,15 +235,4 @@ fn http_settings() -> Builder<TokioExecutor> {
         .keep_alive_timeout(Duration::from_millis(H2_KEEPALIVE_TIMEOUT_MS));
     builder.http1().timer(TokioTimer::new());
     builder
-}
-
-/// Whether the handshake failed because the client's certificate has expired.
-fn has_expired(error: &std::io::Error) -> bool {
-    let error = error.get_ref().and_then(|error| error.downcast_ref());
-    matches!(
-        error,
-        Some(rustls::Error::InvalidCertificate(
-            CertificateError::Expired | CertificateError::ExpiredContext { .. }
-        ))
-    )
 }

@@ -21,12 +21,21 @@ pub(super) async fn reconnect_delay(rejected: &Notify) {
     sleep(Duration::from_millis(RECONNECT_DELAY_MS)).await;
 }
 
+/// Marks a response that rejects a primary-only request in a format other than gRPC.
+#[derive(Clone, Copy)]
+pub(crate) struct NotPrimary;
+
 /// Whether the response rejects a primary-only request.
 pub(super) fn is_not_primary(response: &Response<Body>) -> bool {
     // A successful response has its status in the trailers, not in the headers.
-    response.headers().contains_key(Status::GRPC_STATUS)
-        && Status::from_header_map(response.headers()).is_some_and(|status| {
-            let expected = EtcdError::NotSupportedForLearner;
-            status.code() == expected.code() && status.message() == expected.to_string()
-        })
+    let headers = response.headers();
+    response.extensions().get::<NotPrimary>().is_some()
+        || headers.contains_key(Status::GRPC_STATUS)
+            && Status::from_header_map(headers).is_some_and(|status| is_refusal(&status))
+}
+
+/// Whether `status` rejects a primary-only request.
+pub(crate) fn is_refusal(status: &Status) -> bool {
+    let expected = EtcdError::NotSupportedForLearner;
+    status.code() == expected.code() && status.message() == expected.to_string()
 }

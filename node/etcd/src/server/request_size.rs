@@ -5,16 +5,14 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use hyper::body::{Body, Frame, Incoming};
+use hyper::body::{Body, Frame};
 use tonic::Status;
 
+use super::messages::PREFIX_BYTES;
 use crate::error::EtcdError;
 use crate::limits::GRPC_OVERHEAD_BYTES;
 use crate::memory::{Memory, Reservation};
 use crate::services::node::RequestLimits;
-
-/// A gRPC message starts with a compression flag and its length.
-const PREFIX_BYTES: usize = 5;
 
 /// The limits on the one message of a request.
 #[derive(Clone, Debug)]
@@ -34,11 +32,20 @@ impl MessageLimits {
     }
 
     /// A larger message is rejected before it reaches a service.
-    pub(super) const fn message_bytes(&self) -> usize {
+    pub(crate) const fn message_bytes(&self) -> usize {
         self.message_bytes
     }
 
-    pub(super) fn apply(&self, body: Incoming) -> Limited {
+    pub(crate) const fn memory(&self) -> &Memory {
+        &self.memory
+    }
+
+    /// The error for a message of `bytes`, which is too large.
+    pub(crate) fn exceeded_by(&self, bytes: u64) -> Status {
+        too_large(bytes, self.message_bytes)
+    }
+
+    pub(super) fn apply(&self, body: tonic::body::Body) -> Limited {
         Limited {
             body,
             max_bytes: self.message_bytes,
@@ -49,9 +56,14 @@ impl MessageLimits {
     }
 }
 
+fn too_large(given: u64, max: usize) -> Status {
+    let text = format!("grpc: received message larger than max ({given} vs. {max})");
+    Status::resource_exhausted(text)
+}
+
 /// A request body that fails when it exceeds a limit.
 pub(super) struct Limited {
-    body: Incoming,
+    body: tonic::body::Body,
     max_bytes: usize,
     prefix: [u8; PREFIX_BYTES],
     prefix_seen: usize,
@@ -67,8 +79,7 @@ impl Limited {
         let [_, length @ ..] = self.prefix;
         let (given, max) = (u32::from_be_bytes(length) as usize, self.max_bytes);
         if self.prefix_seen == PREFIX_BYTES && given > max {
-            let text = format!("grpc: received message larger than max ({given} vs. {max})");
-            return Err(Status::resource_exhausted(text));
+            return Err(too_large(given as u64, max));
         }
         let memory = self.memory.as_mut();
         if memory.is_some_and(|memory| !memory.grow(data.len() as u64)) {
@@ -88,7 +99,7 @@ impl Body for Limited {
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
         Poll::Ready(frame.map(|frame| {
-            let frame = frame.map_err(|error| Status::from_error(error.into()))?;
+            let frame = frame?;
             frame.data_ref().map_or(Ok(()), |data| self.check(data))?;
             Ok(frame)
         }))

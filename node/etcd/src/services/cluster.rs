@@ -42,13 +42,7 @@ fn member<R: Replication<Outcome>>(node: &Node<R>, info: MemberInfo) -> Member {
         peer_url,
         client_url,
     } = info;
-    let urls = |url: String| {
-        if url.is_empty() {
-            Vec::new()
-        } else {
-            vec![url]
-        }
-    };
+    let urls = |list: String| list.split_terminator(',').map(str::to_owned).collect();
     Member {
         id,
         name,

@@ -15,6 +15,7 @@ use crate::auth::{Access, AuthOptions, AuthStore, Passwords, Permission, Tokens}
 use crate::command::Caller;
 use crate::error::{AuthError, EtcdError};
 use crate::limits::{AUTH_READY_POLL_MS, AUTH_READY_WAIT_MS};
+use crate::server::Peer;
 use crate::state::{Outcome, ReadView};
 
 /// A request extension that marks the node's own health checks. A client cannot set extensions.
@@ -109,8 +110,11 @@ impl Guard {
     }
 
     fn identify(&self, store: &AuthStore, who: &Credentials) -> Result<Option<Caller>, AuthError> {
-        let identify = |token| self.tokens.identify(store, token, unix_time());
-        who.token().map(identify).transpose()
+        if let Some(token) = who.token() {
+            return self.tokens.identify(store, token, unix_time()).map(Some);
+        }
+        let peer = who.extensions.get::<Peer>();
+        Ok(peer.and_then(Peer::common_name).map(Caller::named))
     }
 
     /// Applies `rule` to the request's user, and returns that user if auth is on.

@@ -11,8 +11,8 @@ use standby_etcd::pb::etcdserverpb::response_op::Response as OpResponse;
 use standby_etcd::pb::etcdserverpb::watch_client::WatchClient;
 use standby_etcd::pb::mvccpb::KeyValue;
 use tonic::Status;
-use tonic::transport::Channel;
 
+use super::json_channel::{self, Channel, Transport};
 use super::op::{Op, SERVER_CHOSEN_LEASES};
 use super::watch_stream::Stream;
 
@@ -39,9 +39,8 @@ pub struct Client {
 
 impl Client {
     /// Connects and opens `streams` watch streams.
-    pub async fn connect(url: &str, streams: usize) -> Self {
-        let endpoint = Channel::from_shared(url.to_owned()).expect("valid URL");
-        let channel = endpoint.connect().await.expect("connect to the server");
+    pub async fn connect(url: &str, transport: Transport, streams: usize) -> Self {
+        let channel = json_channel::connect(url, transport).await;
         let kv = KvClient::new(channel.clone()).max_decoding_message_size(MESSAGE_BYTES);
         let lease = LeaseClient::new(channel.clone());
         let watch = WatchClient::new(channel).max_decoding_message_size(MESSAGE_BYTES);

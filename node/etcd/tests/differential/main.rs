@@ -10,7 +10,9 @@
 mod auth;
 mod client;
 mod concurrency;
+mod gateway;
 mod generate;
+mod json_channel;
 mod op;
 mod pair;
 mod real_etcd;
@@ -22,12 +24,15 @@ mod watch_stream;
 use std::path::Path;
 
 use generate::{Generator, STREAMS};
+use json_channel::Transport;
 use op::{Op, Put, Txn, TxnOp};
 use pair::{Difference, Pair};
 use real_etcd::RealEtcd;
 use support::LocalServer;
 
 const STEPS: u64 = 4_000;
+/// The steps through the JSON gateway are the number of steps divided by this.
+const JSON_STEPS_DIVISOR: u64 = 4;
 /// Steps before both servers are recreated. Short sequences are easier to debug.
 const STEPS_PER_RUN: u64 = 500;
 /// Maximum number of steps between comparisons of the watches.
@@ -49,9 +54,13 @@ struct Servers {
 }
 
 async fn fresh() -> Servers {
+    fresh_over(Transport::Grpc).await
+}
+
+async fn fresh_over(transport: Transport) -> Servers {
     let ours = LocalServer::start().await;
     let real = RealEtcd::start().await;
-    let pair = Pair::connect(&real.url, &ours.url, STREAMS).await;
+    let pair = Pair::connect(&real.url, &ours.url, transport, STREAMS).await;
     Servers { real, ours, pair }
 }
 
@@ -78,10 +87,19 @@ fn fail(done: &[Op], what: &str, difference: &Difference) -> ! {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_steps_match_etcd() {
+    run_random_steps(Transport::Grpc, number("STANDBY_DIFFERENTIAL_STEPS", STEPS)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn random_steps_over_json_match_etcd() {
     let steps = number("STANDBY_DIFFERENTIAL_STEPS", STEPS);
+    run_random_steps(Transport::Json, steps.div_ceil(JSON_STEPS_DIVISOR)).await;
+}
+
+async fn run_random_steps(transport: Transport, steps: u64) {
     let seed = number("STANDBY_DIFFERENTIAL_SEED", 1);
     for seed in seed..seed + steps.div_ceil(STEPS_PER_RUN) {
-        let mut servers = fresh().await;
+        let mut servers = fresh_over(transport).await;
         let mut generator = Generator::new(seed);
         let mut done = Vec::new();
         let compares_hashes = seed.is_multiple_of(2);

@@ -7,6 +7,7 @@ use standby_etcd::pb::etcdserverpb::watch_request::RequestUnion;
 use standby_etcd::pb::etcdserverpb::{WatchCancelRequest, WatchProgressRequest};
 
 use super::client::{Client, NormalizedResponse};
+use super::json_channel::Transport;
 use super::op::{Op, Put, Watch};
 use super::watch_stream::{Log, MARKER, MARKER_WATCH, Stream, WAIT_LIMIT};
 
@@ -40,10 +41,12 @@ pub struct Pair {
 }
 
 impl Pair {
-    pub async fn connect(real: &str, ours: &str, streams: usize) -> Self {
-        let mut real = Client::connect(real, streams).await;
+    /// Only Standby is reached by `transport`: etcd's gateway cannot take further requests on a
+    /// watch stream over HTTP/1.1.
+    pub async fn connect(real: &str, ours: &str, transport: Transport, streams: usize) -> Self {
+        let mut real = Client::connect(real, Transport::Grpc, streams).await;
         let probe = real.open_stream().await;
-        let ours = Client::connect(ours, streams).await;
+        let ours = Client::connect(ours, transport, streams).await;
         let wants_prev_kv = (0..streams)
             .map(|stream| ((stream, MARKER_WATCH), vec![false]))
             .collect();

@@ -10,6 +10,7 @@ use standby_etcd::state::{EtcdState, Import};
 use standby_store::engine::MemoryEngine;
 
 use super::generate::Generator;
+use super::json_channel::Transport;
 use super::op::{Delete, Op, Put, Range};
 use super::pair::{Difference, Pair};
 use super::real_etcd::{RealEtcd, etcdutl};
@@ -175,7 +176,7 @@ async fn a_snapshot_moves_from_etcd_to_standby_and_back() {
     let real = restore(snapshot(&ours.url).await, &[]).await;
     assert_same_hashes(&real.url, &ours.url).await;
 
-    let mut pair = Pair::connect(&real.url, &ours.url, STREAMS).await;
+    let mut pair = Pair::connect(&real.url, &ours.url, Transport::Grpc, STREAMS).await;
     run(&mut pair, read_everything()).await;
     // The compaction makes etcd rebalance the whole written tree.
     run(&mut pair, [Op::Revoke { lease: -7 }, delete_all()]).await;
@@ -191,7 +192,7 @@ async fn an_empty_store_and_a_bumped_revision_survive_a_round_trip() {
     let bump = ["--bump-revision=1000", "--mark-compacted"];
     let real = restore(snapshot(&empty.url).await, &bump).await;
     let ours = import(snapshot(&real.url).await).await;
-    let mut pair = Pair::connect(&real.url, &ours.url, STREAMS).await;
+    let mut pair = Pair::connect(&real.url, &ours.url, Transport::Grpc, STREAMS).await;
     run(&mut pair, [put("a", 1)]).await;
     assert_eq!(pair.revision, 1_001);
 }

@@ -9,7 +9,8 @@ use standby_etcd::pb::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResp
 use standby_etcd::pb::mvccpb::Event;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Channel;
+
+use super::json_channel::Channel;
 
 /// Every stream watches this key under this ID, to show how far delivery has progressed.
 pub const MARKER: &str = "~marker";

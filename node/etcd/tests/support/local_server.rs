@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use standby_etcd::auth::AuthOptions;
-use standby_etcd::server::{EtcdServer, ServerOptions};
+use standby_etcd::server::{Endpoint, EtcdServer, ServerOptions};
 use standby_etcd::services::node::{MonotonicClock, Node, NodeParts, RequestLimits};
 use standby_etcd::state::{EtcdState, Outcome};
 use standby_etcd::watch::WatchHub;
@@ -74,7 +74,7 @@ impl LocalServer {
         let until = shutdown.clone();
         tokio::spawn(async move {
             serving
-                .serve(vec![listener], None, until)
+                .serve(vec![Endpoint::plaintext(listener)], until)
                 .await
                 .expect("metrics are registered once");
         });

@@ -1,6 +1,7 @@
 //! Shared test support: in-process fake replication and a server on top of it.
 #![allow(dead_code, reason = "each test binary uses a subset")]
 
+pub mod json;
 mod local_replication;
 mod local_server;
 

@@ -8,7 +8,7 @@ fn mistyped_and_etcd_variables_are_named_with_the_closest_setting() {
     for (name, hint) in [
         ("STANDBY_QUOTA_BACKEND_BYTE", "STANDBY_QUOTA_BACKEND_BYTES?"),
         ("ETCD_QUOTA_BACKEND_BYTES", "STANDBY_QUOTA_BACKEND_BYTES?"),
-        ("ETCD_AUTO_COMPACTION_RETENTION", "RETENTION_MS?"),
+        ("ETCD_AUTO_COMPACTION_RETENTION", "COMPACTION_RETENTION?"),
         ("ETCD_INITIAL_CLUSTER", "--help"),
     ] {
         let text = warning(&Config::command(), name).expect(name);

@@ -92,10 +92,6 @@ impl InterfaceOptions for ZeoOptions {
         given.or((!standalone).then_some(default))
     }
 
-    fn supports_unix_sockets(&self) -> bool {
-        true
-    }
-
     fn check(&self, standalone: bool) -> Result<(), String> {
         self.server.check(standalone)?;
         let refusal = if !standalone && self.blob_dir.is_some() {

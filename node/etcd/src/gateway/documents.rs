@@ -1,0 +1,97 @@
+//! Splits a request's body into JSON values while it arrives, within the size and memory limits.
+
+use std::time::Duration;
+
+use bytes::{Buf as _, Bytes};
+use http_body_util::BodyExt as _;
+use hyper::body::{Body as _, Frame};
+use tonic::Status;
+use tonic::body::Body;
+
+use super::scanner::Scanner;
+use crate::error::EtcdError;
+use crate::limits::{GATEWAY_DISCARD_MS, GATEWAY_JSON_FACTOR};
+use crate::server::MessageLimits;
+
+/// The JSON values of a body.
+pub(super) struct Documents {
+    /// `None` after its end.
+    body: Option<Body>,
+    /// Received, but not scanned yet.
+    rest: Bytes,
+    limits: MessageLimits,
+}
+
+impl Documents {
+    pub(super) fn new(body: Body, limits: MessageLimits) -> Self {
+        Self {
+            body: Some(body),
+            rest: Bytes::new(),
+            limits,
+        }
+    }
+
+    /// The next value, whose syntax is valid; `None` at the end of the body.
+    pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
+        let (mut scanner, mut joined) = (Scanner::default(), Vec::new());
+        let mut memory = self.limits.memory().request();
+        loop {
+            if joined.is_empty() {
+                let spaces = self.rest.iter().take_while(|it| Scanner::is_space(**it));
+                self.rest.advance(spaces.count());
+            }
+            let end = scanner.feed(&self.rest).map_err(Status::invalid_argument)?;
+            let part = self.rest.split_to(end.unwrap_or(self.rest.len()));
+            if end.is_some() && joined.is_empty() {
+                return Ok(Some(part));
+            }
+            let size = joined.len() + part.len();
+            if size > self.limits.message_bytes() * GATEWAY_JSON_FACTOR {
+                let unread = self.body.as_ref().map_or(0, |it| it.size_hint().lower());
+                return Err(self.limits.exceeded_by(size as u64 + unread));
+            }
+            if (memory.as_mut()).is_some_and(|it| !it.grow(part.len() as u64)) {
+                return Err(EtcdError::TooManyRequests.into());
+            }
+            joined.extend_from_slice(&part);
+            if end.is_some() {
+                return Ok(Some(joined.into()));
+            }
+            if !self.receive().await? {
+                if joined.is_empty() {
+                    return Ok(None);
+                }
+                scanner.finish().map_err(Status::invalid_argument)?;
+                return Ok(Some(joined.into()));
+            }
+        }
+    }
+
+    /// Replaces `rest` with more of the body. Returns `false` at its end.
+    async fn receive(&mut self) -> Result<bool, Status> {
+        while let Some(body) = &mut self.body {
+            match body.frame().await.map(|frame| frame.map(Frame::into_data)) {
+                Some(Ok(Ok(data))) => {
+                    self.rest = data;
+                    return Ok(true);
+                }
+                Some(Ok(Err(_trailers))) => {}
+                Some(Err(status)) => {
+                    self.body = None;
+                    return Err(status);
+                }
+                None => self.body = None,
+            }
+        }
+        Ok(false)
+    }
+
+    /// Reads the body to its end, for a limited time. Most clients read the response only after
+    /// they have sent the whole request, and would otherwise see a reset connection.
+    pub(super) async fn discard_rest(mut self) {
+        if self.body.as_ref().is_some_and(|body| !body.is_end_stream()) {
+            let discard = async { while matches!(self.receive().await, Ok(true)) {} };
+            let _ = tokio::time::timeout(Duration::from_millis(GATEWAY_DISCARD_MS), discard).await;
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! A listening socket with its TLS settings, and the steps from an accepted connection to its first
+//! HTTP byte.
+
+use std::io::{self, Cursor};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::pki_types::CertificateDer;
+use socket2::{SockRef, TcpKeepalive};
+use standby_interface::{ClientIdentity, Listener, Stream, TlsSource};
+use tokio::io::AsyncReadExt as _;
+use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::TlsAcceptor;
+
+use super::Peer;
+use crate::limits::{CLIENT_KEEPALIVE_INTERVAL_MS, CLIENT_KEEPALIVE_MS, CLIENT_KEEPALIVES_MAX};
+
+/// The first byte of a TLS connection: the type of a handshake record (RFC 8446 §5.1).
+const TLS_HANDSHAKE: u8 = 22;
+
+/// Tells who has a verified certificate chain.
+pub type Identify = Arc<dyn Fn(&[CertificateDer<'_>]) -> ClientIdentity + Send + Sync>;
+
+/// What a port serves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Traffic {
+    /// gRPC and HTTP.
+    All,
+    /// Only gRPC.
+    Grpc,
+    /// The JSON gateway and the other HTTP endpoints.
+    Http,
+    /// The HTTP endpoints without the gateway.
+    Metrics,
+}
+
+/// A client port.
+pub struct Endpoint {
+    /// Its socket.
+    pub listener: Listener,
+    /// `None` for plaintext only.
+    pub tls: Option<EndpointTls>,
+    /// What it serves.
+    pub traffic: Traffic,
+}
+
+/// The TLS settings of a port. Cheap to clone.
+#[derive(Clone)]
+pub struct EndpointTls {
+    /// The configuration for each new connection.
+    pub config: TlsSource,
+    /// Identifies clients.
+    pub identify: Identify,
+    /// Whether the port also serves clients that do not start a handshake.
+    pub allows_plaintext: bool,
+}
+
+impl Endpoint {
+    /// A port that serves everything without TLS.
+    #[must_use]
+    pub fn plaintext(listener: TcpListener) -> Self {
+        Self {
+            listener: Listener::Tcp(listener),
+            tls: None,
+            traffic: Traffic::All,
+        }
+    }
+
+    /// Accepts a connection. A client on a Unix socket has no address.
+    pub(super) async fn accept(&self) -> io::Result<(Box<dyn Stream>, Option<SocketAddr>)> {
+        match &self.listener {
+            Listener::Tcp(listener) => {
+                let (stream, address) = listener.accept().await?;
+                set_socket_options(&stream);
+                Ok((Box::new(stream), Some(address)))
+            }
+            Listener::Unix(listener) => Ok((Box::new(listener.accept().await?.0), None)),
+        }
+    }
+}
+
+impl EndpointTls {
+    /// Performs the handshake. The caller applies the timeout.
+    pub(super) async fn handshake(
+        &self,
+        mut stream: Box<dyn Stream>,
+    ) -> io::Result<(Box<dyn Stream>, Option<Peer>)> {
+        if self.allows_plaintext {
+            let first = stream.read_u8().await?;
+            let (reader, writer) = tokio::io::split(stream);
+            stream = Box::new(tokio::io::join(Cursor::new([first]).chain(reader), writer));
+            if first != TLS_HANDSHAKE {
+                return Ok((stream, None));
+            }
+        }
+        let stream = TlsAcceptor::from((self.config)()).accept(stream).await?;
+        let chain = stream.get_ref().1.peer_certificates();
+        let peer = chain.map(|chain| Peer::from((self.identify)(chain)));
+        Ok((Box::new(stream), peer))
+    }
+}
+
+/// Disables Nagle's algorithm, because responses are small and latency matters. Enables TCP
+/// keepalive, so that a vanished host frees its slot whatever the protocol.
+fn set_socket_options(stream: &TcpStream) {
+    let keepalive = TcpKeepalive::new()
+        .with_time(Duration::from_millis(CLIENT_KEEPALIVE_MS))
+        .with_interval(Duration::from_millis(CLIENT_KEEPALIVE_INTERVAL_MS))
+        .with_retries(CLIENT_KEEPALIVES_MAX);
+    let set = stream
+        .set_nodelay(true)
+        .and_then(|()| SockRef::from(stream).set_tcp_keepalive(&keepalive));
+    if let Err(error) = set {
+        // A socket that rejects options is about to close anyway.
+        tracing::debug!(%error, "cannot set options on a client socket");
+    }
+}

@@ -1,0 +1,114 @@
+//! The framing of gRPC messages in a body: a compression flag, a length, and the message.
+
+use bytes::{Buf as _, Bytes};
+use http::HeaderMap;
+use http_body_util::BodyExt as _;
+use tonic::Status;
+use tonic::body::Body;
+
+use super::MessageLimits;
+use crate::error::EtcdError;
+
+/// Size of the compression flag and the length.
+pub(crate) const PREFIX_BYTES: usize = 5;
+
+/// Fills in the prefix of a message that follows [`PREFIX_BYTES`] placeholders.
+pub(crate) fn finish(mut framed: Vec<u8>, is_compressed: bool) -> Result<Bytes, Status> {
+    let length = u32::try_from(framed.len() - PREFIX_BYTES);
+    let length = length.map_err(|_| Status::resource_exhausted("grpc: message too large"))?;
+    framed[0] = is_compressed.into();
+    framed[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
+    Ok(framed.into())
+}
+
+/// A part of a gRPC body.
+pub(crate) enum Item {
+    Message { is_compressed: bool, bytes: Bytes },
+    Trailers(HeaderMap),
+}
+
+/// Reads a body message by message.
+pub(crate) struct Messages {
+    body: Body,
+    buffered: Bytes,
+    trailers: Option<HeaderMap>,
+    limits: Option<MessageLimits>,
+}
+
+impl Messages {
+    /// A body from a client needs `limits`.
+    pub(crate) fn new(body: Body, limits: Option<MessageLimits>) -> Self {
+        Self {
+            body,
+            buffered: Bytes::new(),
+            trailers: None,
+            limits,
+        }
+    }
+
+    /// The next part; `None` at the end of the body. Not cancel-safe.
+    pub(crate) async fn next(&mut self) -> Result<Option<Item>, Status> {
+        if !self.fill(PREFIX_BYTES).await? {
+            return Ok(self.trailers.take().map(Item::Trailers));
+        }
+        let is_compressed = self.buffered.get_u8() != 0;
+        let length = self.buffered.get_u32() as usize;
+        if let Some(limits) = &self.limits
+            && length > limits.message_bytes()
+        {
+            return Err(limits.exceeded_by(length as u64));
+        }
+        if !self.fill(length).await? {
+            return Err(truncated());
+        }
+        let bytes = self.buffered.split_to(length);
+        Ok(Some(Item::Message {
+            is_compressed,
+            bytes,
+        }))
+    }
+
+    /// Buffers at least `needed` bytes. Returns `false` if the body ends without any.
+    async fn fill(&mut self, needed: usize) -> Result<bool, Status> {
+        if self.buffered.len() >= needed {
+            return Ok(true);
+        }
+        let mut joined = std::mem::take(&mut self.buffered).to_vec();
+        let mut memory = self.limits.as_ref().and_then(|it| it.memory().request());
+        while joined.len() < needed {
+            let Some(data) = self.receive().await? else {
+                return if joined.is_empty() {
+                    Ok(false)
+                } else {
+                    Err(truncated())
+                };
+            };
+            if joined.is_empty() && data.len() >= needed {
+                self.buffered = data;
+                return Ok(true);
+            }
+            if (memory.as_mut()).is_some_and(|it| !it.grow(data.len() as u64)) {
+                return Err(EtcdError::TooManyRequests.into());
+            }
+            joined.extend_from_slice(&data);
+        }
+        self.buffered = joined.into();
+        Ok(true)
+    }
+
+    /// The next data; `None` once only trailers are left.
+    async fn receive(&mut self) -> Result<Option<Bytes>, Status> {
+        let frame = self.body.frame().await.transpose()?;
+        match frame.map(hyper::body::Frame::into_data) {
+            Some(Ok(data)) => return Ok(Some(data)),
+            Some(Err(frame)) => self.trailers = frame.into_trailers().ok(),
+            None => {}
+        }
+        self.body = Body::empty();
+        Ok(None)
+    }
+}
+
+fn truncated() -> Status {
+    Status::internal("grpc: the stream ended within a message")
+}

@@ -1,0 +1,187 @@
+//! TLS on the client ports: the cluster's certificates, the user's, or both.
+
+mod files;
+mod self_signed;
+mod verifier;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use parking_lot::RwLock;
+use rustls::ServerConfig;
+use rustls::crypto::CryptoProvider;
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+use rustls_pki_types::CertificateDer;
+use standby_interface::{ClientIdentity, TlsSource};
+
+use super::ClientTls;
+use crate::config::{ClientTlsOptions, Config};
+use crate::limits::{CLIENT_TLS_POLL_MS, TLS_RELOAD_MS};
+
+use files::Files;
+use verifier::Verifier;
+
+/// A list of ALPN protocol names.
+type Alpn = &'static [&'static [u8]];
+
+/// The TLS configuration of the client ports. Cheap to clone.
+#[derive(Clone)]
+pub struct ClientPortTls {
+    settings: Arc<Settings>,
+    current: Arc<RwLock<Arc<Loaded>>>,
+}
+
+struct Settings {
+    options: ClientTlsOptions,
+    /// The `--tls-dir`.
+    cluster_dir: Option<std::path::PathBuf>,
+    /// Whether clients with a certificate from the cluster's CA are accepted.
+    trusts_cluster: bool,
+    node_name: String,
+    alpn: Alpn,
+}
+
+/// What was built from one reading of the files.
+struct Loaded {
+    files: Files,
+    at: Instant,
+    config: Arc<ServerConfig>,
+    verifier: Option<Arc<Verifier>>,
+}
+
+impl ClientPortTls {
+    /// Reads the files that `config` names; `None` if the client ports are plaintext.
+    pub fn load(config: &Config, alpn: Alpn) -> anyhow::Result<Option<Self>> {
+        if !config.has_client_tls() {
+            return Ok(None);
+        }
+        let mut options = config.tls.clone();
+        if options.auto_tls && options.cert_file.is_none() {
+            let (certificate, key) = self_signed::ensure(config).context("--auto-tls")?;
+            (options.cert_file, options.key_file) = (Some(certificate), Some(key));
+        }
+        let settings = Settings {
+            options,
+            cluster_dir: config.tls_dir.clone(),
+            trusts_cluster: config.tls_dir.is_some() && config.client_tls == ClientTls::Mutual,
+            node_name: config.name.clone(),
+            alpn,
+        };
+        let loaded = settings.build(settings.read()?)?;
+        Ok(Some(Self {
+            settings: Arc::new(settings),
+            current: Arc::new(RwLock::new(Arc::new(loaded))),
+        }))
+    }
+
+    /// Follows changes of the files, keeping the current configuration while they are unusable.
+    pub async fn reload_periodically(self) {
+        let mut reported = None;
+        loop {
+            tokio::time::sleep(Duration::from_millis(CLIENT_TLS_POLL_MS)).await;
+            let error = self.reload().err().map(|error| format!("{error:#}"));
+            if let Some(error) = error.as_ref().filter(|_| error != reported) {
+                tracing::warn!(error, "cannot reload the certificates for clients");
+            }
+            reported = error;
+        }
+    }
+
+    fn reload(&self) -> anyhow::Result<()> {
+        let (files, current) = (self.settings.read()?, self.loaded());
+        // A new configuration also forgets the sessions, which resume without any verification.
+        if files != current.files || current.at.elapsed() >= Duration::from_millis(TLS_RELOAD_MS) {
+            let loaded = self.settings.build(files)?;
+            *self.current.write() = Arc::new(loaded);
+        }
+        Ok(())
+    }
+
+    fn loaded(&self) -> Arc<Loaded> {
+        Arc::clone(&self.current.read())
+    }
+
+    /// Returns a source of the current configuration, to call for each connection.
+    #[must_use]
+    pub fn source(&self) -> TlsSource {
+        let tls = self.clone();
+        Arc::new(move || Arc::clone(&tls.loaded().config))
+    }
+
+    /// Who has `chain`, which a handshake has verified.
+    #[must_use]
+    pub fn identify(&self, chain: &[CertificateDer<'_>]) -> ClientIdentity {
+        let (settings, loaded) = (&self.settings, self.loaded());
+        let names_user = settings.trusts_cluster || settings.options.client_cert_auth;
+        let leaf = chain.first().filter(|_| names_user);
+        ClientIdentity {
+            common_name: leaf.and_then(verifier::common_name),
+            is_node: (loaded.verifier.as_ref()).is_some_and(|it| it.is_node(chain)),
+        }
+    }
+}
+
+impl Settings {
+    fn read(&self) -> anyhow::Result<Files> {
+        Files::read(&self.options, self.cluster_dir.as_deref())
+    }
+
+    fn build(&self, files: Files) -> anyhow::Result<Loaded> {
+        let provider = Arc::new(self.provider());
+        let certificates = ServerCertificates {
+            node_name: self.node_name.clone(),
+            cluster: files.cluster_key(&provider)?,
+            user: files.user_key(&provider)?,
+        };
+        let verifier = Verifier::new(&files, self, &provider)?.map(Arc::new);
+        let builder = ServerConfig::builder_with_provider(provider)
+            .with_protocol_versions(&self.options.versions())
+            .context("--cipher-suites has none for --tls-max-version")?;
+        let builder = match verifier.clone() {
+            Some(verifier) => builder.with_client_cert_verifier(verifier),
+            None => builder.with_no_client_auth(),
+        };
+        let mut config = builder.with_cert_resolver(Arc::new(certificates));
+        config.alpn_protocols = self.alpn.iter().map(|name| name.to_vec()).collect();
+        Ok(Loaded {
+            files,
+            at: Instant::now(),
+            config: Arc::new(config),
+            verifier,
+        })
+    }
+
+    fn provider(&self) -> CryptoProvider {
+        let mut provider = rustls::crypto::ring::default_provider();
+        if let Some(chosen) = &self.options.cipher_suites {
+            let suites = &mut provider.cipher_suites;
+            suites.retain(|suite| suite.tls13().is_some() || chosen.contains(suite));
+        }
+        provider
+    }
+}
+
+/// Chooses the certificate to present. A node that forwards requests asks for this node by name,
+/// and trusts only the cluster's CA.
+#[derive(Debug)]
+struct ServerCertificates {
+    node_name: String,
+    cluster: Option<Arc<CertifiedKey>>,
+    user: Option<Arc<CertifiedKey>>,
+}
+
+impl ResolvesServerCert for ServerCertificates {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let (cluster, user) = (self.cluster.as_ref(), self.user.as_ref());
+        if hello.server_name() == Some(self.node_name.as_str()) {
+            cluster.or(user).cloned()
+        } else {
+            user.or(cluster).cloned()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
