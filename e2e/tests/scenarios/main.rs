@@ -1,5 +1,6 @@
 //! The end-to-end tests. Each is a module with a `run` function, listed below in execution order.
 
+mod backups;
 mod forced_promotion;
 mod groups;
 mod runner;
@@ -69,6 +70,9 @@ scenarios! {
     group_puller_killed: AllFailures.both_interfaces(),
     group_partitioned: AllFailures.both_interfaces(),
     group_home_lost: AllFailures.both_interfaces(),
+    backup_restore: AllFailures.both_interfaces().timeout(backups::TIMEOUT),
+    backup_bad_input: AllFailures.etcd_only().timeout(backups::TIMEOUT),
+    backup_etcd_snapshot: AllFailures.etcd_only(),
     site_bad_input: AllFailures.etcd_only(),
     site_switchover: AllFailures.both_interfaces().two_clusters().timeout(site_switchover::TIMEOUT),
 

@@ -3,19 +3,21 @@
 
 use serde_json::Value;
 use standby_e2e::command::poll_until;
-use standby_e2e::database::{NODE_CONTAINER, manifest};
+use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::interface::Interface;
 use standby_e2e::limits::FAILOVER_TIMEOUT;
 use standby_e2e::prometheus::{Prometheus, Sample};
 use standby_e2e::{faults, operator};
 
+use crate::backups::{Store, plugin};
 use crate::runner::TestEnv;
 
 const DASHBOARD: &str = include_str!("../../../charts/standby/files/dashboard.json");
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let single = manifest("zodb").replace("instances: 3", "instances: 1\n  durability: Available");
+    let store = Store::start(env).await?;
+    let single = store.small_sample().replace("name: db", "name: zodb");
     let with_group = single + "  replicaGroups: [{name: eu}]\n";
     env.database_with(&Interface::Zeo.select_in(&with_group))
         .await?;
@@ -23,6 +25,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let api = &env.cluster.api;
     let in_sync = "kubectl wait --for=condition=GroupsInSync sbc/zodb --timeout=1m";
     api.shell(&env.namespace, in_sync).await?;
+    plugin(env, "backup zodb --verify --wait --timeout 2m").await?;
     let prometheus = Prometheus::start(&env.cluster, &env.namespace).await?;
     expect(&prometheus, "count(up == 1) == 7", has_number).await?;
 
@@ -65,7 +68,8 @@ async fn check_panels(prometheus: &Prometheus, namespace: &str) -> Result<()> {
     let queries: Vec<&str> = queries.collect();
     ensure(!queries.is_empty(), || "no panel has a query".to_owned())?;
     for query in queries {
-        let is_zeo = query.contains("standby_zeo_") || query.contains("standby_operator_group_");
+        let of_zodb = ["standby_zeo_", "_operator_group_", "_operator_backup_"];
+        let is_zeo = of_zodb.iter().any(|prefix| query.contains(prefix));
         let query = query
             .replace("$namespace", namespace)
             .replace("$cluster", if is_zeo { "zodb" } else { "db" })
