@@ -107,7 +107,7 @@ impl<'a> Database<'a> {
         .await
     }
 
-    /// Waits until the cluster is Ready and Safe for the current generation of its spec.
+    /// Waits until the cluster is Ready and can fail over, for the current generation of its spec.
     pub async fn wait_until_ready(&self, limit: Duration) -> Result<()> {
         let resource = self.resource();
         poll_until(&format!("{} to be Ready", self.name), limit, async || {
@@ -122,7 +122,10 @@ impl<'a> Database<'a> {
             condition(&status, "Ready")?;
             // A single node is never Safe, and neither is a replica of another site.
             let is_home = status.site.iter().all(|site| site.role == SiteRole::Home);
-            if object.spec.instances == 1 || !is_home {
+            // With more nodes than hosts, the standby may share the primary's.
+            let single_host = ConditionReason::SingleHost.as_str();
+            let shares_host = status.conditions.iter().any(|it| it.reason == single_host);
+            if object.spec.instances == 1 || !is_home || shares_host {
                 return Ok(());
             }
             condition(&status, "Safe")

@@ -7,7 +7,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 
 use super::cgroup;
-use super::layout::{API_PORT, Layout};
+use super::layout::{API_PORT, Ipv6Layout, Layout};
 use super::pid_file::PidFile;
 use super::process::Daemon;
 use crate::command::poll_until;
@@ -149,6 +149,8 @@ fn etcd(layout: Layout) -> Vec<String> {
 
 fn api_server(layout: Layout) -> Vec<String> {
     let address = layout.control_address();
+    let mut services = vec![layout.service_subnet()];
+    services.extend(layout.ipv6().map(Ipv6Layout::service_subnet));
     vec![
         format!("--advertise-address={address}"),
         format!("--bind-address={address}"),
@@ -176,7 +178,7 @@ fn api_server(layout: Layout) -> Vec<String> {
             "--service-account-signing-key-file={}",
             pki(layout, "accounts.key")
         ),
-        format!("--service-cluster-ip-range={}", layout.service_subnet()),
+        format!("--service-cluster-ip-range={}", services.join(",")),
         format!(
             "--requestheader-client-ca-file={}",
             pki(layout, "ca-front.crt")

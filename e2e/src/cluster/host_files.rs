@@ -11,6 +11,8 @@ use crate::go_binaries::Programs;
 /// The sandbox image.
 pub const PAUSE_IMAGE: &str = "docker.io/local/pause:1";
 
+const CNI_FILE: &str = "cni/10-bridge.conflist";
+
 /// Writes all files of a host.
 pub fn write(host: Host, programs: &Programs) -> Result<()> {
     let directory = host.directory();
@@ -27,7 +29,7 @@ pub fn write(host: Host, programs: &Programs) -> Result<()> {
     }
     let files = [
         ("containerd.toml", containerd(host, programs)),
-        ("cni/10-bridge.conflist", pretty(&cni(host))),
+        (CNI_FILE, pretty(&cni(host, true))),
         ("kubelet.json", pretty(&kubelet(host))),
         ("kube-proxy.json", pretty(&kube_proxy(host))),
         ("init", init(host, programs)),
@@ -37,6 +39,13 @@ pub fn write(host: Host, programs: &Programs) -> Result<()> {
         std::fs::write(&path, text).map_err(Error::file("write", path))?;
     }
     Ok(())
+}
+
+/// Makes a dual-stack host give new pods only an IPv6 address. containerd reloads the file after a
+/// write, but not after a rename.
+pub fn drop_pod_ipv4(host: Host) -> Result<()> {
+    let path = host.directory().join(CNI_FILE);
+    std::fs::write(&path, pretty(&cni(host, false))).map_err(Error::file("write", &path))
 }
 
 /// The configuration of the switch's kube-proxy, which gives the test machine access to Services.
@@ -100,7 +109,17 @@ disabled_plugins = [
     )
 }
 
-fn cni(host: Host) -> Value {
+fn cni(host: Host, with_ipv4: bool) -> Value {
+    let ipv4 = with_ipv4.then(|| (host.layout.pod_subnet(host.name), "0.0.0.0/0"));
+    let ipv6 = host
+        .layout
+        .ipv6()
+        .map(|it| (it.pod_subnet(host.name), "::/0"));
+    let (ranges, routes): (Vec<Value>, Vec<Value>) = ipv4
+        .into_iter()
+        .chain(ipv6)
+        .map(|(subnet, all)| (json!([{"subnet": subnet}]), json!({"dst": all})))
+        .unzip();
     json!({
         "cniVersion": "1.0.0",
         "name": "pods",
@@ -113,8 +132,8 @@ fn cni(host: Host) -> Value {
             "ipam": {
                 "type": "host-local",
                 "dataDir": "/run/cni-ipam",
-                "ranges": [[{"subnet": host.layout.pod_subnet(host.name)}]],
-                "routes": [{"dst": "0.0.0.0/0"}],
+                "ranges": ranges,
+                "routes": routes,
             },
         }],
     })
@@ -137,7 +156,7 @@ fn kubelet(host: Host) -> Value {
         "authorization": {"mode": "Webhook"},
         "tlsCertFile": format!("{pki}/{node}.crt"),
         "tlsPrivateKeyFile": format!("{pki}/{node}.key"),
-        "address": host.layout.host_address(host.name),
+        "address": host.layout.host_addresses(host.name)[0],
         "readOnlyPort": 0,
         "healthzBindAddress": "127.0.0.1",
         "clusterDNS": [host.layout.dns_address()],
@@ -201,7 +220,7 @@ fn init(host: Host, programs: &Programs) -> String {
     let node = host.node();
     let pki = host.layout.pki();
     let pki = pki.display();
-    let (zone, address) = (host.name, host.layout.host_address(host.name));
+    let (zone, address) = (host.name, host.layout.host_addresses(host.name).join(","));
     let path = [
         programs.directory_of("containerd").display().to_string(),
         programs.directory_of("runc").display().to_string(),

@@ -36,6 +36,7 @@ impl HostName {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Layout {
     number: u8,
+    dual_stack: bool,
 }
 
 impl Layout {
@@ -48,7 +49,30 @@ impl Layout {
             number <= HIGHEST_NUMBER,
             "cluster numbers go from 0 to {HIGHEST_NUMBER}"
         );
-        Self { number }
+        Self {
+            number,
+            dual_stack: false,
+        }
+    }
+
+    /// The same layout with IPv6 too. Hosts and pods have it first, and Services second.
+    #[must_use]
+    pub fn with_ipv6(self) -> Self {
+        Self {
+            dual_stack: true,
+            ..self
+        }
+    }
+
+    /// The cluster's IPv6 addresses, if it has any.
+    pub fn ipv6(self) -> Option<Ipv6Layout> {
+        self.dual_stack.then_some(Ipv6Layout(self.number))
+    }
+
+    /// All addresses of a host, in the order of its Node.
+    pub fn host_addresses(self, host: HostName) -> Vec<String> {
+        let ipv6 = self.ipv6().map(|ipv6| ipv6.host_address(host));
+        ipv6.into_iter().chain([self.host_address(host)]).collect()
     }
 
     /// The number of the cluster.
@@ -215,6 +239,37 @@ impl Layout {
     /// The host with the given Node name.
     pub fn host_of_node(self, node: &str) -> Option<HostName> {
         HOSTS.into_iter().find(|host| self.node_name(*host) == node)
+    }
+}
+
+/// The IPv6 addresses of a dual-stack cluster. Cluster C uses `fd00:5b:C::/48`.
+#[derive(Clone, Copy, Debug)]
+pub struct Ipv6Layout(u8);
+
+impl Ipv6Layout {
+    /// The test machine's address.
+    pub fn control_address(self) -> String {
+        format!("fd00:5b:{}::1", self.0)
+    }
+
+    /// The switch's own address.
+    pub fn switch_address(self) -> String {
+        format!("fd00:5b:{}::10", self.0)
+    }
+
+    /// The address of a host.
+    pub fn host_address(self, host: HostName) -> String {
+        format!("fd00:5b:{}::1{}", self.0, host.index())
+    }
+
+    /// The pod CIDR of a host.
+    pub fn pod_subnet(self, host: HostName) -> String {
+        format!("fd00:5b:{}:{}::/64", self.0, host.index())
+    }
+
+    /// The Service CIDR.
+    pub fn service_subnet(self) -> String {
+        format!("fd00:5b:{}:80::/112", self.0)
     }
 }
 

@@ -49,9 +49,13 @@ pub struct Cluster {
 impl Cluster {
     /// Creates cluster `number`, after removing any leftovers of an earlier run.
     pub async fn up(number: u8, progress: &Progress) -> Result<Self> {
-        lock::acquire(number)?;
+        Self::up_with(Layout::new(number), progress).await
+    }
+
+    /// Like [`Cluster::up`], for any layout.
+    pub async fn up_with(layout: Layout, progress: &Progress) -> Result<Self> {
+        lock::acquire(layout.number())?;
         let programs = go_binaries::build_all(progress)?;
-        let layout = Layout::new(number);
         let step = progress.step("removing leftovers of an earlier run");
         remove(layout).await?;
         step.done();
@@ -146,6 +150,12 @@ impl Cluster {
         let name = self.layout.host_of_node(node);
         name.map(|name| self.host(name))
             .ok_or_else(|| Error::Unexpected(format!("no host has the Node name {node}")))
+    }
+
+    /// Makes a dual-stack cluster give new pods only an IPv6 address.
+    pub fn drop_pod_ipv4(&self) -> Result<()> {
+        let mut hosts = HOSTS.into_iter();
+        hosts.try_for_each(|name| host_files::drop_pod_ipv4(self.host(name)))
     }
 
     /// Imports image archives on every host that is powered on.

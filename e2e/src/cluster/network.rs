@@ -1,7 +1,7 @@
 //! The network of a local cluster: a bridge in its own namespace (the switch), with a veth pair to
 //! each host, to the ZEO clients and to the test machine. It has no external connectivity.
 
-use super::layout::{HOSTS, HostName, Layout};
+use super::layout::{HOSTS, HostName, Ipv6Layout, Layout};
 use crate::command::{line, run};
 use crate::error::Result;
 
@@ -58,7 +58,56 @@ pub async fn create(layout: Layout) -> Result<()> {
     let clients = layout.clients();
     attach(layout, &clients, "clients", &layout.clients_address()).await?;
     routes(layout, &clients, None).await?;
+    if let Some(ipv6) = layout.ipv6() {
+        add_ipv6(layout, ipv6).await?;
+    }
     sysctl(&clients, &CLIENT_SYSCTLS).await
+}
+
+/// Gives the test machine, the switch and the hosts IPv6 addresses and routes.
+async fn add_ipv6(layout: Layout, ipv6: Ipv6Layout) -> Result<()> {
+    const FORWARD: &str = "net.ipv6.conf.all.forwarding=1";
+    let switch = layout.switch();
+    let mut members = vec![
+        (
+            "ip".to_owned(),
+            layout.root_link(),
+            ipv6.control_address(),
+            None,
+        ),
+        (
+            format!("ip -n {switch}"),
+            "br0".to_owned(),
+            ipv6.switch_address(),
+            None,
+        ),
+    ];
+    sysctl(&switch, &[FORWARD]).await?;
+    let _ = sysctl(&switch, &["net.bridge.bridge-nf-call-ip6tables=0"]).await;
+    for host in HOSTS {
+        let name = layout.node_name(host);
+        sysctl(&name, &[FORWARD]).await?;
+        let _ = sysctl(&name, &["net.bridge.bridge-nf-call-ip6tables=1"]).await;
+        let address = ipv6.host_address(host);
+        members.push((
+            format!("ip -n {name}"),
+            "eth0".to_owned(),
+            address,
+            Some(host),
+        ));
+    }
+    let (services, gateway) = (ipv6.service_subnet(), ipv6.switch_address());
+    for (ip, device, address, own) in members {
+        line(&format!("{ip} addr add {address}/64 dev {device} nodad")).await?;
+        if address != gateway {
+            line(&format!("{ip} route add {services} via {gateway}")).await?;
+        }
+        for host in HOSTS.into_iter().filter(|host| Some(*host) != own) {
+            let (pods, via) = (ipv6.pod_subnet(host), ipv6.host_address(host));
+            line(&format!("{ip} route add {pods} via {via}")).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Creates the network of a control plane without hosts. Its address and those of the simulated

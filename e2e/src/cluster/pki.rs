@@ -89,7 +89,7 @@ pub fn create(layout: Layout) -> Result<()> {
     for host in HOSTS {
         let node = layout.node_name(host);
         let name = format!("system:node:{node}");
-        let addresses = [node.clone(), layout.host_address(host)];
+        let addresses = [vec![node.clone()], layout.host_addresses(host)].concat();
         kube.issue(
             &directory,
             &Subject::new(&node, &name).of("system:nodes").at(addresses),

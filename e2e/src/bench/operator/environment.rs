@@ -228,12 +228,8 @@ impl Environment {
 }
 
 fn is_ready(cluster: &StandbyCluster) -> bool {
-    let conditions = cluster.status.iter().flat_map(|status| &status.conditions);
-    conditions
-        .filter(|one| one.status == "True")
-        .filter(|one| one.type_ == "Ready" || one.type_ == "Safe")
-        .count()
-        == 2
+    let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
+    conditions.any(|one| one.type_ == "Ready" && one.status == "True")
 }
 
 /// A manifest with the given heartbeat interval and a silence threshold of at least two heartbeats.
