@@ -145,6 +145,8 @@ fn autoscalers_may_evict_only_a_node_that_the_others_can_do_without() {
         update(json!({ "instances": 2 }), "db-1", Some("true")),
         Some(Update::Remove)
     );
+    let archiver = update(json!({ "instances": 2 }), "db-backup", Some("true"));
+    assert_eq!(archiver, None);
     let available = json!({ "instances": 2, "durability": "Available" });
     assert_eq!(update(available, "db-1", None), Some(Update::FromVolume));
     let lone = json!({ "replicaGroups": [{ "name": "eu" }] });

@@ -3,6 +3,8 @@
 
 use standby_api::Durability;
 
+use crate::resources::meta::serial_of;
+use crate::spec::groups::member_of;
 use crate::spec::validate::ValidatedCluster;
 
 /// The annotation that cluster-autoscaler reads.
@@ -17,12 +19,15 @@ pub enum Update {
     Remove,
 }
 
-/// The update for the pod `name`, whose annotation has the value `current`.
+/// The update for the pod `name`, whose annotation has the value `current`. Only nodes get one.
 #[must_use]
 pub fn update(cluster: &ValidatedCluster, name: &str, current: Option<&str>) -> Option<Update> {
-    if cluster
-        .pod_annotations
-        .contains_key(ANNOTATION_SAFE_TO_EVICT)
+    let is_node =
+        serial_of(&cluster.name, name).is_some() || member_of(&cluster.name, name).is_some();
+    if !is_node
+        || cluster
+            .pod_annotations
+            .contains_key(ANNOTATION_SAFE_TO_EVICT)
     {
         return None;
     }
