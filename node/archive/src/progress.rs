@@ -137,10 +137,11 @@ impl Progress {
         self.is_diverged |= self.cursor == Some(at);
     }
 
-    /// The log continues in a new history.
+    /// The log continues in a new history, which a listing may have shown already.
     pub fn history_began(&mut self, history: Epoch) {
-        if history > self.history {
-            (self.history, self.cursor) = (history, None);
+        self.history = self.history.max(history);
+        if self.cursor.is_some_and(|cursor| cursor.history < history) {
+            self.cursor = self.next_start(None);
         }
     }
 

@@ -58,7 +58,7 @@ impl LoopbackCluster {
         ]);
         if let Some(certificates) = &self.certificates {
             let (tls, site) = (dir.path().join("tls"), dir.path().join("site"));
-            certificates.for_archiver(NAME, &tls)?;
+            certificates.for_server(NAME, &tls)?;
             certificates.for_site(SITE, &site, Validity::Current)?;
             command
                 .arg("--tls-dir")

@@ -79,8 +79,8 @@ impl Certificates {
         sign(&self.issuer, &params)
     }
 
-    /// Fills `dir`, for the `--tls-dir` of the archiver `name`.
-    pub fn for_archiver(&self, name: &str, dir: &Path) -> anyhow::Result<()> {
+    /// Writes `tls.crt`, `tls.key` and `ca.crt` to `dir`, for a server such as an archiver.
+    pub fn for_server(&self, name: &str, dir: &Path) -> anyhow::Result<()> {
         let (certificate, key) = self.server_only(name)?;
         fs::create_dir_all(dir)?;
         fs::write(dir.join("tls.crt"), certificate)?;

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
-use crate::{POLL_MS, WAIT_MS, free_port};
+use crate::{Certificates, POLL_MS, WAIT_MS, free_port};
 
 /// The ID of the server's only key.
 pub const ACCESS_KEY: &str = "standby-test";
@@ -29,6 +29,8 @@ pub struct S3Process {
     program: PathBuf,
     address: SocketAddr,
     dir: TempDir,
+    /// The flags that enable TLS.
+    tls: Vec<String>,
 }
 
 impl S3Process {
@@ -39,6 +41,7 @@ impl S3Process {
             program: program.to_owned(),
             address: SocketAddr::new(ip, free_port()?),
             dir: tempfile::tempdir_in(parent)?,
+            tls: Vec::new(),
         };
         let credentials = server.credentials_dir();
         fs::create_dir_all(server.bucket_dir())?;
@@ -52,7 +55,22 @@ impl S3Process {
     /// The server's URL.
     #[must_use]
     pub fn endpoint(&self) -> String {
-        format!("http://{}", self.address)
+        let scheme = if self.tls.is_empty() { "http" } else { "https" };
+        format!("{scheme}://{}", self.address)
+    }
+
+    /// Restarts the server with TLS. Returns a directory for `--ca-dir`.
+    pub async fn enable_tls(&mut self) -> anyhow::Result<PathBuf> {
+        let (tls, ca) = (self.dir.path().join("tls"), self.dir.path().join("ca"));
+        Certificates::make()?.for_server(&self.address.ip().to_string(), &tls)?;
+        fs::create_dir(&ca)?;
+        fs::rename(tls.join("ca.crt"), ca.join("ca.crt"))?;
+        let tls = tls.display();
+        self.tls = vec![
+            format!("--cert={tls}/tls.crt"),
+            format!("--key={tls}/tls.key"),
+        ];
+        self.restart().await.map(|()| ca)
     }
 
     /// The directory in which each object of [`BUCKET`] is a file.
@@ -99,6 +117,7 @@ impl S3Process {
             .args([
                 "--access", ACCESS_KEY, "--secret", SECRET_KEY, "--region", REGION,
             ])
+            .args(&self.tls)
             .arg("posix")
             .arg(self.dir.path().join("buckets"))
             .env_clear()

@@ -131,3 +131,19 @@ fn a_request_is_satisfied_once_even_if_the_sources_clock_is_behind() {
     progress.log_uploaded(cursor(0, 11), log(12, 20), LOG_PER_BASE_BYTES + 1);
     assert_eq!(progress.base_due(500), Some(Cause::LongLog));
 }
+
+#[test]
+fn a_new_history_continues_from_another_archivers_base_if_there_is_one() {
+    let (mut alone, mut second) = (listed(catalog(&[10], &[])), listed(catalog(&[10], &[])));
+    second.listed(catalog(&[10], &[]).with(7, &[12], &[]));
+    alone.history_began(Epoch(7));
+    second.history_began(Epoch(7));
+    assert_eq!(
+        (alone.cursor(), alone.base_due(0)),
+        (None, Some(Cause::Unanchored))
+    );
+    assert_eq!(
+        (second.cursor(), second.base_due(0)),
+        (Some(cursor(7, 12)), None)
+    );
+}

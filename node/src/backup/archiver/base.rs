@@ -53,6 +53,7 @@ impl Archiver {
             let (cause, source) = self.wait_for(ready).await;
             tracing::debug!(?cause, source = source.name, "a base backup is due");
             let Err(error) = self.take_base(&source).await else {
+                self.set_failure(Task::Base, None);
                 self.base_added.notify_one();
                 continue;
             };

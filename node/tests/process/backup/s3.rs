@@ -7,8 +7,8 @@ use std::sync::OnceLock;
 
 use etcd_client::Client;
 use standby_control::archive::{
-    ACCESS_DENIED, BUCKET_NOT_FOUND, INVALID_CONFIGURATION, STORE_UNREACHABLE, TARGET_OUT_OF_RANGE,
-    VERIFIED,
+    ACCESS_DENIED, ARCHIVE_NOT_FOUND, BUCKET_NOT_FOUND, INVALID_CONFIGURATION, STORE_UNREACHABLE,
+    TARGET_OUT_OF_RANGE, VERIFIED,
 };
 use standby_node::replication::unix_ms;
 use standby_testkit::s3::{BUCKET, S3Process, SECRET_KEY};
@@ -100,6 +100,22 @@ async fn wrong_credentials_and_a_missing_bucket_are_named_and_heal_without_a_res
         .await
         .assert(VERIFIED, "equals");
     assert_holds::<Client>(&bucket.restore::<Client>(&[], 1).await, 0, 5).await;
+}
+
+#[tokio::test]
+async fn a_stores_own_ca_is_trusted_only_if_it_is_given() {
+    let (mut server, mut bucket) = start_server().await;
+    let ca = server.enable_tls().await.expect("restart with TLS");
+    bucket.flags = server.flags(&format!("s3://{BUCKET}"));
+    bucket
+        .run::<Client>("restore", &[])
+        .await
+        .assert(STORE_UNREACHABLE, "UnknownIssuer");
+    let trusting = format!("--ca-dir={}", ca.display());
+    bucket
+        .run::<Client>("restore", &[&trusting])
+        .await
+        .assert(ARCHIVE_NOT_FOUND, "holds no archive");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
