@@ -94,7 +94,8 @@ pub struct Config {
     pub probe_listen: Option<SocketAddr>,
 
     /// Listen address for replica groups and other sites. The port is open only while the operator
-    /// has configured a feed. Default: port 2383 on the address of --peer-listen.
+    /// has configured a feed. Default: port 2383 on the address of --peer-listen. With --standalone, a
+    /// loopback address for `standby-node archive`, and disabled unless given.
     #[arg(long, env = "STANDBY_FEED_LISTEN", value_name = "ADDRESS:PORT")]
     pub feed_listen: Option<SocketAddr>,
 

@@ -105,6 +105,9 @@ enum Bench {
     Zeo(bench::zeo::Options),
     /// Measure what a remote replica group costs the writers at home, and how far it lags.
     Groups(bench::groups::Options),
+    /// Measure what archiving costs the writers, how fast a restore is, the archiver's memory, and
+    /// the recovery point.
+    Backup(bench::backup::Options),
     /// Compare the commit log with plain synced appends.
     Log,
     /// Measure the memory and CPU usage of an idle cluster, and the image sizes.
@@ -221,6 +224,7 @@ async fn measure(number: u8, what: Bench, json: Option<&Path>) -> Result<()> {
         }
         Bench::Etcd { only, rounds } => bench::etcd::run(&only, rounds, json).await?,
         Bench::Zeo(options) => bench::zeo::run(&options, number, json).await?,
+        Bench::Backup(options) => bench::backup::run(&options, json).await?,
         Bench::Groups(options) => bench::groups::run(&options, json).await?,
         Bench::Log => bench::log::run(json).await?,
         Bench::Detection {
