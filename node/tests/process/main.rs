@@ -32,5 +32,6 @@ mod snapshot;
 mod support;
 mod switchover;
 mod transfer;
+mod users;
 mod workload;
 mod zeo;
