@@ -4,14 +4,15 @@ mod grpc;
 
 use std::sync::LazyLock;
 
-use prometheus::{IntCounter, PullingGauge, Registry, Result};
+use prometheus::{IntCounter, IntGauge, Opts, PullingGauge, Registry, Result};
 use standby_interface::Replication;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::io::{InspectReader, InspectWriter};
 
 pub(crate) use self::grpc::Measured;
+use crate::http::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 use crate::services::node::Node;
-use crate::state::Outcome;
+use crate::state::{Outcome, counters};
 
 /// The traffic of all client connections of this process.
 static TRAFFIC: LazyLock<Traffic> = LazyLock::new(|| {
@@ -42,16 +43,31 @@ pub(crate) fn count_traffic(
     InspectWriter::new(io, add_to(&TRAFFIC.sent))
 }
 
-/// Registers the traffic counters, and the sizes that `Status` reports.
+/// Registers the counters, and the versions and sizes that `Status` reports.
 #[expect(clippy::cast_precision_loss, reason = "Prometheus samples are floats")]
 pub(crate) fn register<R: Replication<Outcome>>(node: &Node<R>, registry: &Registry) -> Result<()> {
     registry.register(Box::new(TRAFFIC.sent.clone()))?;
     registry.register(Box::new(TRAFFIC.received.clone()))?;
-    let gauge = |name: &str, help: &str, bytes: fn(&Node<R>) -> u64| {
+    registry.register(Box::new(counters::PUTS.clone()))?;
+    registry.register(Box::new(counters::DELETES.clone()))?;
+    let minor = ETCD_CLUSTER_VERSION.trim_end_matches(".0");
+    for (name, label, version) in [
+        ("etcd_server_version", "server_version", ETCD_VERSION),
+        ("etcd_cluster_version", "cluster_version", minor),
+    ] {
+        let options = Opts::new(name, "1, labeled with the version of etcd's API.");
+        let gauge = IntGauge::with_opts(options.const_label(label, version))?;
+        gauge.set(1);
+        registry.register(Box::new(gauge))?;
+    }
+    let gauge = |name: &str, help: &str, value: fn(&Node<R>) -> u64| {
         let node = node.clone();
-        let sample = Box::new(move || bytes(&node) as f64);
+        let sample = Box::new(move || value(&node) as f64);
         registry.register(Box::new(PullingGauge::new(name, help, sample)?))
     };
+    gauge("etcd_debugging_mvcc_keys_total", "Existing keys.", |node| {
+        node.view().key_count()
+    })?;
     gauge(
         "etcd_mvcc_db_total_size_in_bytes",
         "Size of the database, as the quota counts it.",

@@ -55,6 +55,7 @@ pub(crate) struct KeyIndex {
     /// Selects the shard. Randomly keyed, like the shards, because clients choose the keys.
     hasher: RandomState,
     footprint: Footprint,
+    existing: u64,
 }
 
 type Shard = IndexMap<Key, Generations>;
@@ -106,11 +107,17 @@ impl KeyIndex {
             ordered: BTreeMap::new(),
             hasher: RandomState::new(),
             footprint: Footprint::default(),
+            existing: 0,
         }
     }
 
     pub const fn footprint(&self) -> Footprint {
         self.footprint
+    }
+
+    /// The number of keys whose newest change is not a deletion.
+    pub const fn existing(&self) -> u64 {
+        self.existing
     }
 
     #[cfg(test)]
@@ -217,9 +224,12 @@ impl KeyIndex {
     fn add_version<T>(&mut self, key: &[u8], add: impl FnOnce(&mut Generations) -> T) -> T {
         let generations = self.find_or_insert(key);
         let before = generations.footprint(key);
+        let existed = generations.at(i64::MAX).is_some();
         let added = add(generations);
+        let exists = generations.at(i64::MAX).is_some();
         let after = generations.footprint(key);
         self.footprint = self.footprint + after + Footprint::versions(1) - before;
+        self.existing = self.existing + u64::from(exists) - u64::from(existed);
         added
     }
 

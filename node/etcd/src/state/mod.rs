@@ -7,6 +7,7 @@
 mod alarms;
 mod apply;
 mod core;
+pub(crate) mod counters;
 mod etcd_file;
 mod events;
 mod hash;
@@ -103,6 +104,8 @@ pub struct EtcdState {
     /// The state was dropped to make disk space for the restore in progress.
     discarded: bool,
     groups: u32,
+    /// Payload bytes applied since the size on disk was last refreshed.
+    unmeasured_bytes: u64,
 }
 
 impl EtcdState {
@@ -144,6 +147,7 @@ impl EtcdState {
             restore,
             discarded: false,
             groups: 0,
+            unmeasured_bytes: 0,
         })
     }
 
@@ -230,14 +234,22 @@ impl EtcdState {
         }
         self.restore
             .discard_if_passed(&*self.shared.engine, self.applied);
+        self.refresh_size_if_due(entries);
+        Ok(outcomes)
+    }
+
+    /// Refreshes periodically, and sooner near the quota, which a few large writes could exceed.
+    fn refresh_size_if_due(&mut self, applied: &[Entry]) {
         self.groups = self.groups.wrapping_add(1);
-        if self
-            .groups
-            .is_multiple_of(crate::limits::DISK_BYTES_EVERY_GROUPS)
+        let payloads = applied.iter().map(|entry| entry.payload.len() as u64);
+        self.unmeasured_bytes += payloads.sum::<u64>();
+        let period = crate::limits::DISK_BYTES_EVERY_GROUPS;
+        if self.groups.is_multiple_of(period)
+            || self.unmeasured_bytes >= self.shared.space.headroom() / 2
         {
+            self.unmeasured_bytes = 0;
             self.shared.refresh_size();
         }
-        Ok(outcomes)
     }
 
     /// Frees the in-memory state, and fails reads until a restore finishes.

@@ -45,6 +45,12 @@ impl Space {
     pub fn used(&self) -> u64 {
         self.used.load(Ordering::Relaxed)
     }
+
+    /// What is left of the quota.
+    pub fn headroom(&self) -> u64 {
+        let quota = self.quota.load(Ordering::Relaxed);
+        quota.saturating_sub(self.used())
+    }
 }
 
 /// Whether the growth from `merged` to `used` exceeds the headroom left below `capacity`. The

@@ -109,6 +109,11 @@ impl ReadView {
         Ok(receiver.await.map_err(|_| EtcdError::Stopped)??)
     }
 
+    /// The number of existing keys.
+    pub(crate) fn key_count(&self) -> u64 {
+        self.shared.core.read().index.existing()
+    }
+
     /// Returns the lease `id` with its keys.
     #[must_use]
     pub fn lease(&self, id: i64) -> Option<LeaseInfo> {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use standby_store::engine::{Batch, Engine};
 
 use super::core::{Core, decode, fetch, missing};
+use super::counters::{DELETES, PUTS};
 use super::index::{KeyRange, Located, Rev};
 use super::{EventSink, range, records};
 use crate::error::EtcdError;
@@ -137,6 +138,7 @@ impl<'a> WriteTxn<'a> {
 
     /// Puts `key`. The caller has checked that the lease exists.
     pub fn put(&mut self, key: &Bytes, value: Bytes, lease: i64) -> Result<(), EtcdError> {
+        PUTS.inc();
         let rev = self.next_rev();
         let (previous, located) = self.core.index.put(key, rev);
         let interest = self.interest(key);
@@ -159,6 +161,7 @@ impl<'a> WriteTxn<'a> {
 
     /// Deletes the range's existing keys, and returns how many there were.
     pub fn delete_range(&mut self, key: &[u8], range_end: &[u8]) -> Result<i64, EtcdError> {
+        DELETES.inc();
         let range = KeyRange::new(key, range_end);
         let keys = self.core.index.keys(range, self.newest());
         for key in &keys {

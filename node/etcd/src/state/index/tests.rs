@@ -26,6 +26,18 @@ fn at(index: &KeyIndex, revision: i64) -> Option<(i64, i64, i64)> {
 }
 
 #[test]
+fn existing_keys_are_counted_through_deletions_and_sweeps() {
+    let mut index = index();
+    index.put(b"other", rev(9, 0));
+    index.put(b"other", rev(10, 0));
+    assert_eq!(index.existing(), 2);
+    index.delete(b"k", rev(11, 0));
+    assert_eq!(index.existing(), 1);
+    index.sweep(12, None, ALL, &mut Vec::new());
+    assert_eq!(index.existing(), 1);
+}
+
+#[test]
 fn lookup_returns_the_version_at_each_revision() {
     let index = index();
     let expected = [
