@@ -4,6 +4,15 @@
 # One-member tests of features that Standby has, which it cannot pass. They count as skipped.
 # docs/reference/etcd-conformance.md must list them.
 exceptions:
+  - reason: expects NOSPACE to last until it is disarmed, but Standby clears it once space is free
+    tests:
+      - common/TestAlarm
+  - reason: expects the hash that etcd computes and caches during a compaction
+    tests:
+      - common/TestVerifyHashKVAfterCompactAndDefrag
+  - reason: expects storage version 3.7.0, but Standby writes 3.6.0 so that etcd 3.6 can restore the snapshot too
+    tests:
+      - e2e/TestCtlV3SnapshotVersion
   - reason: expects the cluster ID that etcd computes from its peer URLs and cluster token
     tests:
       - e2e/TestCtlV3GetFormat
@@ -20,7 +29,6 @@ partial:
   - reason: the other cases start three members
     cases: [NoTLS]
     tests:
-      - common/TestVerifyHashKVAfterCompactAndDefrag
       - common/TestKVPut
       - common/TestKVGet
       - common/TestKVGetStream
@@ -218,8 +226,11 @@ notApplicable:
     tests:
       - common/TestAuthority
 
-# Tests that measure latency or load every CPU, and so run with no other test.
+# Tests that have deadlines of about 100 ms or load every CPU, and so run with no other test.
 alone:
+  - kube-etcd3/TestCompact
+  - e2e/TestCtlV3Elect
+  - e2e/TestCtlV3Lock
   - e2e/TestCtlV3AuthCertCNWithWithConcurrentOperation
   - e2e/TestCurlV3_MaxStreams_BelowLimit_NoTLS_Medium
   - e2e/TestCurlV3_MaxStreamsNoTLS_BelowLimit_Large
@@ -233,7 +244,6 @@ alone:
 
 # The subset that `cargo xtask test` runs.
 quick:
-  - common/TestAlarm
   - common/TestAuthPrefixPerm
   - common/TestAuthJWTOnly
   - common/TestKVDelete
@@ -241,6 +251,7 @@ quick:
   - e2e/TestConnectionMultiplexing
   - e2e/TestCtlV3AuthCertCN
   - e2e/TestCtlV3Snapshot
+  - e2e/TestHTTPHealthHandler
   - e2e/TestV3MetricsInsecure
   - e2e/TestCurlV3CipherSuitesValid
   - e2e/TestCurlV3Auth

@@ -54,6 +54,14 @@ const BROWSER_PACKAGES: &[(&str, &str)] = &[
     ("chromedriver", "chromium-driver"),
 ];
 
+/// Files needed to run the Java and Node.js examples of the manual, each with its Debian package.
+const CLIENT_PACKAGES: &[(&str, &str)] = &[
+    ("javac", "default-jdk-headless"),
+    ("mvn", "maven"),
+    ("node", "nodejs"),
+    ("npm", "npm"),
+];
+
 /// The oldest Go that builds Kubernetes.
 const GO_MIN: (u32, u32) = (1, 26);
 
@@ -96,6 +104,11 @@ pub fn prepare(needs: Needs) -> Result<()> {
 /// Installs a headless browser if there is none.
 pub fn prepare_browser() -> Result<()> {
     install_missing(BROWSER_PACKAGES)
+}
+
+/// Installs Java and Node.js if they are missing.
+pub fn prepare_clients() -> Result<()> {
+    install_missing(CLIENT_PACKAGES)
 }
 
 fn install_missing(required: &[(&str, &'static str)]) -> Result<()> {

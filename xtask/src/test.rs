@@ -23,7 +23,7 @@ pub struct Options {
     #[arg(long)]
     all_failures: bool,
     /// Run everything: --all-failures, the upgrade from the last release, the long simulation and
-    /// model tests, and the whole ZEO conformance suite.
+    /// model tests, and the whole conformance suites.
     #[arg(long)]
     full: bool,
     /// Continue after a failure, and list all failures at the end.
@@ -53,7 +53,7 @@ pub fn run(options: &Options) -> Result<()> {
         ),
     ];
     if options.full {
-        steps.push(("long simulation, model and ZEO tests", long_tests));
+        steps.push(("long simulation, model and conformance tests", long_tests));
     }
     if !options.no_cluster {
         steps.push(("e2e tests", e2e_tests));
@@ -131,6 +131,7 @@ fn default_tests(options: &Options) -> Result<()> {
 }
 
 fn long_tests(options: &Options) -> Result<()> {
+    machine::prepare_clients()?;
     cargo::run(cargo_test(options, "none").args(["--tests", "--", "--ignored"]))
 }
 

@@ -10,7 +10,7 @@ use standby_e2e::cargo::Profile;
 use standby_e2e::cluster::Cluster;
 use standby_e2e::interface::Interface;
 use standby_e2e::progress::Progress;
-use standby_e2e::{bench, demo, dist, go_binaries, images, paths, soak};
+use standby_e2e::{bench, conformance, demo, dist, go_binaries, images, paths, soak};
 
 /// A local Kubernetes for trying, testing and measuring Standby.
 #[derive(Parser)]
@@ -69,6 +69,9 @@ enum Task {
         #[arg(long, value_name = "FILE", value_parser = bench::parse_output_path)]
         json: Option<PathBuf>,
     },
+    /// Run the published tests of etcd and of Kubernetes' storage layer against a standalone node.
+    #[command(override_usage = "cargo xtask conformance etcd [OPTIONS]")]
+    ConformanceEtcd(conformance::Options),
     /// Generate the custom resource definitions and the API reference from the Rust types.
     Crds {
         /// Do not write; fail if the files are out of date.
@@ -197,6 +200,7 @@ async fn run(arguments: Arguments) -> Result<()> {
             })
             .await?;
         }
+        Task::ConformanceEtcd(options) => drop(conformance::run(&options).await?),
         Task::Crds { check } => crds(check)?,
         Task::HelmPath => print_helm_path(&progress)?,
         Task::Dist(options) => {

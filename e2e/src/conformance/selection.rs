@@ -105,7 +105,10 @@ impl Selection {
                 test.plan = plan.clone();
             }
         }
-        for name in &self.alone {
+        // The quick subset lists no tests of Kubernetes.
+        let has_kube = tests.iter().any(|test| test.suite.starts_with("kube-"));
+        let is_listed = |name: &&String| has_kube || !name.starts_with("kube-");
+        for name in self.alone.iter().filter(is_listed) {
             find(&mut tests, name)?.alone = true;
         }
         for name in &self.quick {

@@ -122,7 +122,8 @@ async fn wait_for_writes(histories: [&History; 2]) -> Result<()> {
         let count = || history.acknowledged.borrow().len();
         let wanted = count() + WRITES;
         poll_until("writes to the API server", FAILOVER_TIMEOUT, async || {
-            let observed = format!("{} of {wanted}; {:?}", count(), history.errors.borrow());
+            let last = history.errors.borrow().last().cloned();
+            let observed = format!("{} of {wanted}; last error: {last:?}", count());
             (count() >= wanted).then_some(()).ok_or(observed)
         })
         .await?;
@@ -165,9 +166,9 @@ impl History {
             if *self.lists.borrow() == 0 {
                 continue;
             }
-            let metadata = json!({"labels": {"write": number.to_string()}});
-            let object = json!({"apiVersion": "v1", "kind": K::kind(&()), "metadata": metadata});
             let name = format!("object-{}", number % OBJECTS);
+            let metadata = json!({"name": name, "labels": {"write": number.to_string()}});
+            let object = json!({"apiVersion": "v1", "kind": K::kind(&()), "metadata": metadata});
             match api.patch(&name, &params, &Patch::Apply(object)).await {
                 Ok(object) => self.acknowledged.borrow_mut().push(version(&object)),
                 Err(error) => self.errors.borrow_mut().push(format!("write: {error}")),
