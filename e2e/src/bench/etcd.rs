@@ -1,6 +1,9 @@
 //! `bench etcd`: runs etcd's load generator alternately against a primary with a synchronous
 //! standby and against a three-member etcd. Both run on loopback, without TLS, with data on disk.
 
+mod auth;
+mod json;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -21,6 +24,10 @@ use crate::progress::Progress;
 /// The default number of rounds. The median is reported.
 pub const ROUNDS: usize = 3;
 
+const PUT_100: &str = "--conns=100 --clients=100 put --total=150000 --key-size=8 --val-size=256 \
+                       --key-space-size=100000";
+const PUT_100_AUTH: &str = "put-100-auth";
+
 /// The name and load generator arguments of each workload.
 const LOADS: &[(&str, &str)] = &[
     (
@@ -28,11 +35,9 @@ const LOADS: &[(&str, &str)] = &[
         "--conns=1 --clients=1 put --total=6000 --key-size=8 --val-size=256 \
       --key-space-size=100000",
     ),
-    (
-        "put-100",
-        "--conns=100 --clients=100 put --total=150000 --key-size=8 --val-size=256 \
-      --key-space-size=100000",
-    ),
+    ("put-100", PUT_100),
+    (PUT_100_AUTH, PUT_100),
+    (json::NAME, ""),
     (
         "put-1000",
         "--conns=100 --clients=1000 put --total=200000 --key-size=8 --val-size=256 \
@@ -76,21 +81,27 @@ pub(super) struct Report {
     p99_ms: f64,
 }
 
-/// Runs the workloads named in `only`, or all of them, `rounds` times.
-pub async fn run(only: &[String], rounds: usize, json: Option<&Path>) -> Result<()> {
+/// Runs the workloads named in `only`, or all of them, `rounds` times. Without `node`, it compiles a
+/// release build.
+pub async fn run(
+    only: &[String],
+    rounds: usize,
+    node: Option<PathBuf>,
+    json: Option<&Path>,
+) -> Result<()> {
     let loads = select_by_name(LOADS, |(name, _)| *name, only)?;
     let progress = Progress::new();
     let programs = go_binaries::build_benchmark(&progress)?;
-    cargo::compile(
-        Profile::Release,
-        &["standby-node"],
-        &["standby-node"],
-        &progress,
-    )
-    .await?;
+    let node = if let Some(node) = node {
+        std::fs::canonicalize(&node).map_err(Error::file("find", &node))?
+    } else {
+        let names = ["standby-node"];
+        cargo::compile(Profile::Release, &names, &names, &progress).await?;
+        Profile::Release.binary(names[0])
+    };
     let directory = cache_directory().join(format!("bench-{}", std::process::id()));
     std::fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
-    let outcome = measure(&programs, &directory, (&loads, rounds), &progress).await;
+    let outcome = measure(&programs, (&node, &directory), (&loads, rounds), &progress).await;
     std::fs::remove_dir_all(&directory).map_err(Error::file("remove", &directory))?;
     let results = outcome?;
     for (name, ratio) in &results.ratios {
@@ -101,14 +112,14 @@ pub async fn run(only: &[String], rounds: usize, json: Option<&Path>) -> Result<
 
 async fn measure(
     programs: &Programs,
-    directory: &Path,
+    (node, directory): (&Path, &Path),
     (loads, rounds): (&[&(&'static str, &str)], usize),
     progress: &Progress,
 ) -> Result<Results> {
     let members = etcd::start(programs, directory, 3).await?;
     let theirs: Vec<&str> = members.iter().map(|member| member.url.as_str()).collect();
     let theirs = theirs.join(",");
-    let pair = LoopbackCluster::start(&Profile::Release.binary("standby-node"), 2, Some(directory))
+    let mut pair = LoopbackCluster::start(node, 2, Some(directory))
         .await
         .map_err(|error| {
             Error::Unexpected(format!("cannot start two nodes on loopback: {error:#}"))
@@ -126,10 +137,17 @@ async fn measure(
             }
             for (side, endpoints) in sides {
                 step.set_message(&format!("{name} on {side}"));
-                report
-                    .entry((name, side))
-                    .or_default()
-                    .push(once(programs, endpoints, load).await?);
+                let measured = match *name {
+                    json::NAME => json::once(endpoints).await?,
+                    PUT_100_AUTH => {
+                        pair.raise_level().await.map_err(|error| {
+                            Error::Unexpected(format!("cannot raise the format level: {error:#}"))
+                        })?;
+                        Box::pin(auth::once_as_user(programs, endpoints, load)).await?
+                    }
+                    _ => once(programs, endpoints, load).await?,
+                };
+                report.entry((name, side)).or_default().push(measured);
                 step.inc(1);
             }
         }

@@ -102,6 +102,9 @@ enum Bench {
         /// The number of rounds. The median is reported.
         #[arg(long, default_value_t = bench::etcd::ROUNDS)]
         rounds: usize,
+        /// Run this standby-node instead of compiling a release build.
+        #[arg(long, value_name = "FILE")]
+        node: Option<PathBuf>,
     },
     /// Compare Standby with stock runzeo, and measure starts, large transactions, pack, resync and
     /// failover of a ZEO cluster.
@@ -226,7 +229,7 @@ async fn measure(number: u8, what: Bench, json: Option<&Path>) -> Result<()> {
         Bench::Failover { kills, only } => {
             bench::failover::run(number, kills, &only, json).await?;
         }
-        Bench::Etcd { only, rounds } => bench::etcd::run(&only, rounds, json).await?,
+        Bench::Etcd { only, rounds, node } => bench::etcd::run(&only, rounds, node, json).await?,
         Bench::Zeo(options) => bench::zeo::run(&options, number, json).await?,
         Bench::Backup(options) => bench::backup::run(&options, json).await?,
         Bench::Groups(options) => bench::groups::run(&options, json).await?,
