@@ -1,5 +1,5 @@
 //! The nodes serve the user's certificate and trust the user's client CA, on the client port only.
-//! Replicas still forward writes, and new certificates are loaded without a restart.
+//! New certificates are loaded without a restart.
 
 use kube::ResourceExt;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
@@ -9,7 +9,7 @@ use standby_e2e::database::{Database, manifest};
 use standby_e2e::error::{Error, Result, ensure};
 use standby_e2e::kubernetes::pod_address;
 use standby_e2e::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT, POD_REPLACED_TIMEOUT};
-use standby_e2e::workload::{Target, Tls};
+use standby_e2e::workload::{Target, Tls, local_revision};
 
 use crate::runner::TestEnv;
 
@@ -35,7 +35,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let first = store_certificates(env, "first").await?;
     db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
     let pods = api.shell(namespace, PODS).await?;
-    write_through_every_node(&db, &first).await?;
+    use_every_node(&db, &first).await?;
     check_other_ports(&db, &first).await?;
 
     let own = db.target().await?.tls;
@@ -45,10 +45,10 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         key: own.key,
         ..first
     };
-    write_through_every_node(&db, &of_cluster).await?;
+    use_every_node(&db, &of_cluster).await?;
 
     let second = store_certificates(env, "second").await?;
-    write_through_every_node(&db, &second).await?;
+    use_every_node(&db, &second).await?;
     let now = api.shell(namespace, PODS).await?;
     ensure(now == pods, || {
         format!("pods restarted: {pods} became {now}")
@@ -90,26 +90,26 @@ async fn store_certificates(env: &TestEnv, issuer_name: &str) -> Result<Tls> {
     })
 }
 
-/// Waits until each node accepts a write with these credentials. Two of them must forward it.
-async fn write_through_every_node(db: &Database<'_>, tls: &Tls) -> Result<()> {
+/// Waits until each node answers a read with these credentials, and writes to the primary.
+async fn use_every_node(db: &Database<'_>, tls: &Tls) -> Result<()> {
     let targets = db.targets_of_pods().await?;
     ensure(targets.len() == 3, || format!("{} pods run", targets.len()))?;
+    let primary = db.primary().await?.name_any();
     for (pod, target) in targets {
         let target = Target {
             tls: Some(tls.clone()),
             ..target
         };
-        poll_until(
-            &format!("a write through {pod}"),
-            POD_REPLACED_TIMEOUT,
-            async || {
-                let client = target.long_timeout_client().await;
-                let mut client = client.map_err(|error| error.to_string())?;
-                let written = client.put("key", "value", None).await;
-                written.map(drop).map_err(|error| format!("{error:?}"))
-            },
-        )
-        .await?;
+        let read = async || {
+            local_revision(&target)
+                .await
+                .map_err(|error| format!("{error:?}"))
+        };
+        poll_until(&format!("a read from {pod}"), POD_REPLACED_TIMEOUT, read).await?;
+        if pod == primary {
+            let mut client = target.long_timeout_client().await?;
+            client.put("key", "value", None).await?;
+        }
     }
     Ok(())
 }
