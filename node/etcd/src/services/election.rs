@@ -7,7 +7,7 @@ use standby_interface::Replication;
 use tonic::{Code, Request, Response, Status};
 
 use super::node::Node;
-use super::queue::{Caller, Queue, Ticket, Waiter, revision_of};
+use super::queue::{Caller, Calls, Queue, Ticket, Waiter, revision_of};
 use crate::pb::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::pb::v3electionpb::election_server::Election;
 use crate::pb::v3electionpb::{
@@ -24,12 +24,14 @@ const NO_LEADER: &str = "election: no leader";
 pub struct ElectionService<R> {
     node: Node<R>,
     hub: WatchHub,
+    calls: Calls,
 }
 
 impl<R: Replication<Outcome>> ElectionService<R> {
     /// Creates the service for `node`. `hub` must be the event sink of the same state.
     pub fn new(node: Node<R>, hub: WatchHub) -> Self {
-        Self { node, hub }
+        let calls = Calls::default();
+        Self { node, hub, calls }
     }
 }
 
@@ -59,7 +61,7 @@ impl<R: Replication<Outcome>> Election for ElectionService<R> {
             value: Some(request.value),
             lost: NOT_LEADER,
         };
-        let (ticket, header) = caller.acquire(waiter).await?;
+        let (ticket, header) = caller.acquire(&self.calls, waiter).await?;
         let leader = Some(LeaderKey {
             name: request.name,
             key: ticket.key,

@@ -4,7 +4,7 @@ use standby_interface::Replication;
 use tonic::{Request, Response, Status};
 
 use super::node::Node;
-use super::queue::{Caller, Queue, Waiter};
+use super::queue::{Caller, Calls, Queue, Waiter};
 use crate::pb::v3lockpb::lock_server::Lock;
 use crate::pb::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use crate::state::Outcome;
@@ -14,12 +14,14 @@ use crate::watch::WatchHub;
 pub struct LockService<R> {
     node: Node<R>,
     hub: WatchHub,
+    calls: Calls,
 }
 
 impl<R: Replication<Outcome>> LockService<R> {
     /// Creates the service for `node`. `hub` must be the event sink of the same state.
     pub fn new(node: Node<R>, hub: WatchHub) -> Self {
-        Self { node, hub }
+        let calls = Calls::default();
+        Self { node, hub, calls }
     }
 }
 
@@ -33,7 +35,7 @@ impl<R: Replication<Outcome>> Lock for LockService<R> {
             value: None,
             lost: "mutex: session is expired",
         };
-        let (ticket, header) = caller.acquire(waiter).await?;
+        let (ticket, header) = caller.acquire(&self.calls, waiter).await?;
         let key = ticket.key;
         Ok(Response::new(LockResponse { header, key }))
     }

@@ -4,6 +4,8 @@
 //! All reads and writes go through the KV and Lease services with the caller's identity, so their
 //! permission checks apply. The watch hub only says when to read again.
 
+mod calls;
+
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,6 +14,7 @@ use tokio::sync::oneshot;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Extensions, Request, Status};
 
+pub(super) use self::calls::Calls;
 use super::kv::KvService;
 use super::lease::LeaseService;
 use super::node::Node;
@@ -201,10 +204,19 @@ impl<R: Replication<Outcome>> Caller<R> {
     }
 
     /// Joins the queue, and waits for the head. Dropping the future leaves the queue.
-    pub async fn acquire(self, waiter: Waiter) -> Result<Turn, Status> {
-        let (sender, receiver) = oneshot::channel();
+    pub async fn acquire(self, calls: &Calls, mut waiter: Waiter) -> Result<Turn, Status> {
+        waiter.lease = self.lease_or_new(waiter.lease).await?;
+        let (mut sender, receiver) = oneshot::channel();
+        let calls = calls.clone();
         // A task of its own, so that a canceled call cannot leave a key that blocks the others.
-        tokio::spawn(async move { self.serve(&waiter, sender).await });
+        tokio::spawn(async move {
+            let call = calls.register(waiter.queue.key_of(waiter.lease));
+            let _exclusive = tokio::select! {
+                exclusive = call.exclusive() => exclusive,
+                () = sender.closed() => return,
+            };
+            self.serve(&waiter, sender).await;
+        });
         receiver.await.map_err(|_| EtcdError::Stopped)?
     }
 
@@ -227,13 +239,16 @@ impl<R: Replication<Outcome>> Caller<R> {
                 () = client.closed() => Err(Status::cancelled("the client has disconnected")),
             }
         };
+        // The key stays through a change of primary, so that a retry keeps its place.
+        let is_final = |status: &Status| {
+            !matches!(status.code(), Code::Unavailable | Code::FailedPrecondition)
+        };
+        let has_failed = header.as_ref().is_err_and(is_final);
         let turn = header.map(|header| (ticket.clone(), header));
         let is_undelivered = client.send(turn).is_err();
         // An earlier call with the same lease may have returned the head to its client.
         let was_held = is_head && !joined.succeeded;
-        // After a failure the key stays, so that a retry on the next primary keeps its place.
-        if is_undelivered
-            && !was_held
+        if (has_failed || (is_undelivered && !was_held))
             && let Err(status) = self.leave(&ticket).await
         {
             tracing::debug!(%status, "cannot remove a waiter's key; its lease will");
@@ -242,7 +257,7 @@ impl<R: Replication<Outcome>> Caller<R> {
 
     /// Creates the waiter's key unless it exists. The response's second result is the head.
     async fn join(&self, waiter: &Waiter) -> Result<(Ticket, TxnResponse), Status> {
-        let lease = self.lease_or_new(waiter.lease).await?;
+        let lease = waiter.lease;
         let key = waiter.queue.key_of(lease);
         let value = waiter.value.clone().unwrap_or_default();
         let head = Op::RequestRange(waiter.queue.head());

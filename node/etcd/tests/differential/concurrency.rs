@@ -216,6 +216,24 @@ async fn a_waiter_keeps_its_place_through_a_change_of_primary() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_canceled_call_does_not_release_the_lock_of_its_retry() {
+    let server = LocalServer::start().await;
+    let mut scenario = Scenario::start(&server.url).await;
+    for _ in 0..20 {
+        finished(scenario.lock(1)).await.unwrap();
+        let canceled = scenario.lock(4);
+        scenario.until_queued(2).await;
+        let retried = scenario.lock(4);
+        scenario.until_queued(2).await;
+        canceled.abort();
+        scenario.unlock("q/1").await;
+        finished(retried).await.unwrap();
+        scenario.until_queued(1).await;
+        scenario.unlock("q/4").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn alarms_match_etcd() {
     use AlarmAction::{Activate, Deactivate, Get};
     use AlarmType::{Corrupt, Nospace};
