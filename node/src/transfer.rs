@@ -1,5 +1,7 @@
 //! The `import` and `export` commands, which copy a FileStorage database to or from a ZEO server.
+//! `import` also takes a snapshot of etcd.
 
+mod etcd;
 mod local;
 
 use std::io::Write as _;
@@ -9,18 +11,20 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use clap::{Args, Parser};
 use standby_zeo_protocol::Encoding;
+use standby_zeo_protocol::datafs::FileError;
 use standby_zeo_transfer::client::Tls;
 use standby_zeo_transfer::{
     Client, ClientOptions, Export, ExportOptions, Import, ImportOptions, Summary, TransferError,
     interruptible,
 };
 
+use etcd::SnapshotOptions;
 use local::LocalNode;
 
 /// The commands, for the node's `--help`.
 pub const HELP: &str = "\
 Commands:
-  standby-node import FILE  Copy a Data.fs and its blobs into an empty ZEO database
+  standby-node import FILE  Copy a Data.fs, or a snapshot of etcd, into an empty database
   standby-node export FILE  Copy a ZEO database into a new Data.fs and blob directory
   standby-node archive      Continuously back up a node to an object store or a directory
   standby-node backups      List the backups there
@@ -31,10 +35,11 @@ Commands:
 #[derive(Debug, Parser)]
 #[command(name = "standby-node", max_term_width = 100)]
 pub enum Command {
-    /// Copy a Data.fs and its blobs into an empty ZEO database, keeping the transaction IDs.
+    /// Copy a Data.fs and its blobs into an empty ZEO database, or a snapshot of etcd into an empty
+    /// data directory. Transaction IDs and revisions are kept.
     ///
-    /// The whole file is checked before anything is written. Run the same command again to resume
-    /// an interrupted import, or to add transactions that were appended to the file since.
+    /// The whole file is checked before any of it is imported. For a Data.fs, run the same command
+    /// again to resume an interrupted import, or to add transactions that were appended since.
     Import {
         /// The source.
         #[command(flatten)]
@@ -42,6 +47,9 @@ pub enum Command {
         /// The target.
         #[command(flatten)]
         database: Database,
+        /// How a snapshot of etcd is imported.
+        #[command(flatten)]
+        snapshot: SnapshotOptions,
     },
     /// Copy a ZEO database into a new Data.fs and blob directory.
     ///
@@ -113,8 +121,19 @@ impl Command {
     /// Runs the command and prints its outcome.
     #[must_use]
     pub fn run(&self) -> ExitCode {
+        let result = match self {
+            Self::Import {
+                files,
+                database,
+                snapshot,
+            } if snapshot.selects(&files.file) => match snapshot.restore(files, database) {
+                Ok(restore) => return restore.run(),
+                Err(error) => Err(error),
+            },
+            _ => self.transfer(),
+        };
         // The exit code still tells the outcome if the output is closed.
-        match self.transfer() {
+        match result {
             Ok(outcome) => {
                 let _ = writeln!(std::io::stdout(), "{outcome}");
                 ExitCode::SUCCESS
@@ -128,9 +147,19 @@ impl Command {
 
     fn transfer(&self) -> anyhow::Result<String> {
         match self {
-            Self::Import { files, database } => {
+            Self::Import {
+                files, database, ..
+            } => {
                 let options = database.client_options(false)?;
-                let import = Import::check(files)?;
+                let import = Import::check(files).map_err(|error| match error {
+                    TransferError::File {
+                        cause: FileError::Magic,
+                        ..
+                    } => {
+                        anyhow::anyhow!("{error}; nor is it a snapshot of etcd")
+                    }
+                    other => other.into(),
+                })?;
                 let summary =
                     database.session(&options, async |client| import.run(client).await)?;
                 Ok(format!("imported {summary}"))

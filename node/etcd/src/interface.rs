@@ -74,7 +74,10 @@ impl Interface for Etcd {
         check_hash: bool,
     ) -> Result<(), MachineError> {
         let quota = self.options.quota_backend_bytes;
-        let quota_bytes = quota.map(|quota| match quota.bytes(state.disk_capacity()) {
+        // A downloaded file is on the same disk, but only until it is imported.
+        let file_bytes = file.metadata().map_or(0, |metadata| metadata.len());
+        let disk_bytes = state.disk_capacity().saturating_add(file_bytes);
+        let quota_bytes = quota.map(|quota| match quota.bytes(disk_bytes) {
             0 => DEFAULT_QUOTA_BYTES,
             bytes => bytes,
         });

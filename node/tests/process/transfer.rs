@@ -1,5 +1,7 @@
 //! `standby-node import` and `export`, with files that ZODB wrote.
 
+mod etcd_snapshot;
+
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

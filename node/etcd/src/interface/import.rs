@@ -23,8 +23,11 @@ pub(super) fn import(
         ImportError::State(error) => error,
         other => refused(other.to_string()),
     };
-    let file = File::open(path)
-        .map_err(|error| refused(format!("cannot open {}: {error}", path.display())))?;
+    // Opening a named pipe would block.
+    if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
+        return Err(refused("it is not a regular file".to_owned()));
+    }
+    let file = File::open(path).map_err(|error| refused(format!("cannot open it: {error}")))?;
     let import = Import::check(file, check_hash).map_err(failed)?;
     let summary = import.summary();
     if let Some(quota) = quota_bytes.filter(|quota| summary.bytes >= *quota) {

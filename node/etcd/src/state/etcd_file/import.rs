@@ -94,6 +94,12 @@ pub struct Import {
 type Emit<'a> = &'a mut dyn FnMut(Pair) -> Result<(), ImportError>;
 
 impl Import {
+    /// Whether `file` starts like a snapshot, even if it is damaged.
+    pub fn recognizes(file: impl Source) -> bool {
+        use standby_bbolt::Error::{Io, NotBbolt};
+        !matches!(Database::open(file), Err(Io(_) | NotBbolt))
+    }
+
     /// Checks a snapshot. Without `check_hash`, it may also be the `db` file of a stopped etcd.
     pub fn check(file: impl Source, check_hash: bool) -> Result<Self, ImportError> {
         let database = Database::open(file)?;

@@ -21,8 +21,10 @@ use crate::pb::etcdserverpb::{AlarmMember, AlarmType, PutRequest};
 use crate::pb::mvccpb::KeyValue;
 use crate::state::tests::{Machine, delete, put, range};
 
-/// A snapshot that etcd 3.4.23 wrote; see the README next to it.
+// Snapshots that real versions of etcd wrote; see the README next to them.
 const ETCD_3_4: &[u8] = include_bytes!("../../../tests/fixtures/etcd-3.4.23.db");
+const ETCD_3_5: &[u8] = include_bytes!("../../../tests/fixtures/etcd-3.5.21.db");
+const ETCD_3_6: &[u8] = include_bytes!("../../../tests/fixtures/etcd-3.6.8.db");
 
 type Buckets = BTreeMap<&'static [u8], BTreeMap<Bytes, Bytes>>;
 
@@ -146,11 +148,17 @@ fn writes_and_compactions_do_not_affect_a_running_export() {
 }
 
 #[test]
-fn a_snapshot_of_etcd_3_4_has_the_same_hash_here() {
-    let machine = import(ETCD_3_4.to_vec(), true).unwrap();
+fn snapshots_of_older_etcds_have_the_same_hash_here() {
+    assert_imported(ETCD_3_4, 170_283_632);
+    assert_imported(ETCD_3_5, 1_967_590_732);
+    assert_imported(ETCD_3_6, 49_102_066);
+}
+
+fn assert_imported(fixture: &[u8], etcds_hash: u32) {
+    let machine = import(fixture.to_vec(), true).unwrap();
     let hash = machine.state.view().hash_kv(0).unwrap();
     assert_eq!((hash.hash_revision, hash.compact_revision), (7, 4));
-    assert_eq!(hash.hash, 170_283_632);
+    assert_eq!(hash.hash, etcds_hash);
     assert_eq!(machine.get("a").as_deref(), Some("3"));
     let [(id, lease)] = machine.state.view().leases()[..] else {
         panic!("the fixture has one lease");
@@ -165,7 +173,7 @@ fn a_snapshot_of_etcd_3_4_has_the_same_hash_here() {
             .keys
             .contains(&b"leased"[..])
     );
-    let [theirs, ours] = [ETCD_3_4.to_vec(), export(&machine)].map(buckets_of);
+    let [theirs, ours] = [fixture.to_vec(), export(&machine)].map(buckets_of);
     for (bucket, _) in AUTH_BUCKETS {
         assert!(!theirs[bucket].is_empty());
         assert_eq!(theirs[bucket], ours[bucket]);

@@ -1,0 +1,71 @@
+//! `import` for a snapshot of etcd. It is `restore --etcd-snapshot` with the revisions kept.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::path::Path;
+
+use anyhow::{Context as _, ensure};
+use clap::{Args, Parser as _};
+use standby_etcd::state::Import;
+use standby_zeo_transfer::ImportOptions;
+
+use super::Database;
+use crate::backup;
+
+/// The flags that apply only to a snapshot of etcd.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Options for a snapshot of etcd")]
+pub struct SnapshotOptions {
+    /// Accept a file without a checksum, such as member/snap/db of a stopped etcd.
+    #[arg(long)]
+    skip_hash_check: bool,
+
+    /// With jump, the revision rises above any that etcd can have reached and is compacted, so that
+    /// watchers list again. Use it if etcd took writes after the snapshot. Default: keep.
+    #[arg(long, value_parser = ["keep", "jump"], ignore_case = true)]
+    revisions: Option<String>,
+}
+
+impl SnapshotOptions {
+    /// Whether `file` is meant as a snapshot: it has bbolt's format, or one of these flags is given.
+    pub(super) fn selects(&self, file: &Path) -> bool {
+        // Opening a named pipe would block.
+        let is_snapshot = file.is_file() && File::open(file).is_ok_and(Import::recognizes);
+        is_snapshot || self.skip_hash_check || self.revisions.is_some()
+    }
+
+    /// The equivalent `restore` command.
+    pub(super) fn restore(
+        &self,
+        files: &ImportOptions,
+        database: &Database,
+    ) -> anyhow::Result<backup::Command> {
+        let data_dir = database.data_dir.as_deref().context(
+            "--server does not apply to a snapshot of etcd, which only fills a new node; use \
+             --data-dir, or spec.bootstrap.etcdSnapshot of a new StandbyCluster",
+        )?;
+        for (flag, is_given) in [
+            ("--blob-dir", files.blob_dir.is_some()),
+            ("--allow-missing-blobs", files.allow_missing_blobs),
+            ("--allow-unreadable-records", files.allow_unreadable_records),
+            ("--zeo-blob-dir", database.zeo_blob_dir.is_some()),
+        ] {
+            ensure!(!is_given, "{flag} does not apply to a snapshot of etcd");
+        }
+        let revisions = self.revisions.as_deref().unwrap_or("keep");
+        let values = [
+            ("--etcd-snapshot=", Some(files.file.as_os_str())),
+            ("--data-dir=", Some(data_dir.as_os_str())),
+            ("--revisions=", Some(revisions.as_ref())),
+            ("--name=", database.name.as_ref().map(AsRef::as_ref)),
+            ("--log-level=", files.quiet.then_some("warn".as_ref())),
+        ];
+        let values = values
+            .into_iter()
+            .filter_map(|(flag, value)| Some(OsString::from_iter([flag.as_ref(), value?])));
+        let skip = self.skip_hash_check.then_some("--skip-hash-check");
+        let fixed = ["standby-node", "restore"].into_iter().chain(skip);
+        let arguments = fixed.map(OsString::from).chain(values);
+        Ok(backup::Command::try_parse_from(arguments)?)
+    }
+}
