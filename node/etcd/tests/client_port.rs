@@ -131,13 +131,13 @@ async fn unknown_method_is_unimplemented_and_named_in_the_error() {
     let server = LocalServer::start().await;
     let mut grpc = tonic::client::Grpc::new(connect(&server).await);
     grpc.ready().await.unwrap();
-    let path = http::uri::PathAndQuery::from_static("/v3lockpb.Lock/Lock");
+    let path = http::uri::PathAndQuery::from_static("/example.Other/Call");
     let codec = tonic_prost::ProstCodec::<RangeRequest, RangeRequest>::default();
     let request = Request::new(RangeRequest::default());
     let status = grpc.unary(request, path, codec).await.unwrap_err();
     assert_eq!(status.code(), Code::Unimplemented);
     assert!(
-        status.message().contains("/v3lockpb.Lock/Lock"),
+        status.message().contains("/example.Other/Call"),
         "{}",
         status.message()
     );

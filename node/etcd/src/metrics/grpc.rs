@@ -57,6 +57,22 @@ const METHODS: &[(&str, &str)] = &[
     ("/v3electionpb.Election/Observe", SERVER_STREAM),
     ("/v3electionpb.Election/Resign", UNARY),
     ("/etcdserverpb.Auth/Authenticate", UNARY),
+    ("/etcdserverpb.Auth/AuthEnable", UNARY),
+    ("/etcdserverpb.Auth/AuthDisable", UNARY),
+    ("/etcdserverpb.Auth/AuthStatus", UNARY),
+    ("/etcdserverpb.Auth/UserAdd", UNARY),
+    ("/etcdserverpb.Auth/UserGet", UNARY),
+    ("/etcdserverpb.Auth/UserList", UNARY),
+    ("/etcdserverpb.Auth/UserDelete", UNARY),
+    ("/etcdserverpb.Auth/UserChangePassword", UNARY),
+    ("/etcdserverpb.Auth/UserGrantRole", UNARY),
+    ("/etcdserverpb.Auth/UserRevokeRole", UNARY),
+    ("/etcdserverpb.Auth/RoleAdd", UNARY),
+    ("/etcdserverpb.Auth/RoleGet", UNARY),
+    ("/etcdserverpb.Auth/RoleList", UNARY),
+    ("/etcdserverpb.Auth/RoleDelete", UNARY),
+    ("/etcdserverpb.Auth/RoleGrantPermission", UNARY),
+    ("/etcdserverpb.Auth/RoleRevokePermission", UNARY),
 ];
 
 /// One method's series.

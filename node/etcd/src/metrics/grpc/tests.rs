@@ -106,14 +106,20 @@ async fn an_unknown_path_creates_no_series() {
 
 #[test]
 fn every_method_of_the_served_services_is_listed_with_its_type() {
-    let (mut service, mut declared) = ("", BTreeSet::new());
-    for line in include_str!("../../../proto/rpc.proto").lines() {
-        let words: Vec<&str> = line.trim().split([' ', '(']).collect();
+    let files = [
+        include_str!("../../../proto/rpc.proto"),
+        include_str!("../../../proto/lock.proto"),
+        include_str!("../../../proto/election.proto"),
+    ];
+    let (mut package, mut service, mut declared) = ("", "", BTreeSet::new());
+    for line in files.into_iter().flat_map(str::lines) {
+        let words: Vec<&str> = line.trim().split([' ', '(', ';']).collect();
         match words[..] {
+            ["package", name, ..] => package = name,
             ["service", name, ..] => service = name,
-            ["rpc", method, ..] if service != "Auth" => {
+            ["rpc", method, ..] => {
                 let kind = [UNARY, SERVER_STREAM, BIDI_STREAM][line.matches("(stream ").count()];
-                declared.insert((format!("/etcdserverpb.{service}/{method}"), kind));
+                declared.insert((format!("/{package}.{service}/{method}"), kind));
             }
             _ => {}
         }
