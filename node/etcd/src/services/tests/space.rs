@@ -13,6 +13,8 @@ use crate::state::HOT_KEYS_FROM;
 
 /// The smallest quota allowed for a cluster.
 const QUOTA_BYTES: u64 = 16 << 20;
+/// A smaller value may still fit once this one is refused.
+const VALUE_BYTES: usize = 100 << 10;
 /// A generous timeout.
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -25,10 +27,10 @@ async fn full() -> (TempDir, Fixture) {
     };
     let engine = FjallEngine::open(&dir.path().join("engine"), &options).unwrap();
     let fixture = Fixture::on(Machine::on(Arc::new(engine)), Some(QUOTA_BYTES));
-    let value = "x".repeat(100 << 10);
+    let value = "x".repeat(VALUE_BYTES);
     for _ in 0..1_000 {
         if fixture.put(put("a", &value)).await.is_err() {
-            assert!(fixture.node.is_out_of_space());
+            assert_eq!(fixture.node.alarms().len(), 1);
             return (dir, fixture);
         }
     }
@@ -42,12 +44,12 @@ async fn compact(fixture: &Fixture, physical: bool) {
 }
 
 async fn await_space(fixture: &Fixture) {
-    let start = Instant::now();
-    while fixture.put(put("b", "1")).await.is_err() {
+    let (start, value) = (Instant::now(), "x".repeat(VALUE_BYTES));
+    while fixture.put(put("b", &value)).await.is_err() {
         assert!(start.elapsed() < LIMIT, "no space was reclaimed");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    assert!(!fixture.node.is_out_of_space());
+    assert_eq!(fixture.node.alarms(), []);
 }
 
 #[tokio::test]
@@ -71,7 +73,8 @@ async fn etcd_nospace_recovery_procedure_works() {
         ..AlarmRequest::default()
     };
     maintenance.alarm(Request::new(disarm)).await.unwrap();
-    fixture.put(put("b", "1")).await.unwrap();
+    let value = "x".repeat(VALUE_BYTES);
+    fixture.put(put("b", &value)).await.unwrap();
     let status = maintenance.status(Request::new(StatusRequest {}));
     let size = status.await.unwrap().into_inner().db_size;
     assert!(size < 1 << 20, "{size} bytes for two keys");
@@ -85,7 +88,9 @@ async fn pending_reclaim_runs_after_a_restart() {
     let before = Fixture::on(Machine::on(Arc::clone(&engine)), None);
     compact(&before, true).await;
     assert!(!before.node.view().is_sweeping());
-    let after = Fixture::on(Machine::on(engine), Some(QUOTA_BYTES));
+    // A quota below the size, so that even the smallest write is refused.
+    let quota = engine.disk_bytes() - (1 << 20);
+    let after = Fixture::on(Machine::on(engine), Some(quota));
     assert!(after.node.is_out_of_space());
     await_space(&after).await;
 }
