@@ -62,7 +62,7 @@ pub(super) async fn watch_quota(node: Node<Log>, host: Arc<dyn Host>, follows_di
             node.set_quota(Quota::HalfDisk.bytes(host.disk_bytes()));
         }
         publish_memory(node.view().memory(), &*host);
-        let reached = node.exceeds_quota(1);
+        let reached = node.is_quota_reached();
         if merges.is_due(node.is_near_quota(), node.view().compacted_revision()) {
             node.view().reclaim_if_due();
         }

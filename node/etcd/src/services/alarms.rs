@@ -44,6 +44,13 @@ impl<R: Replication<Outcome>> Node<R> {
         self.replication().status().disk_full || self.check_quota(SMALLEST).is_err()
     }
 
+    /// Whether the quota on disk refuses every write, or still refuses the last refused one. The
+    /// state stops growing just below the quota, so its size alone does not tell.
+    pub fn is_quota_reached(&self) -> bool {
+        let refused = self.space_probe().0.load(Ordering::Relaxed);
+        self.exceeds_quota(refused.max(SMALLEST))
+    }
+
     fn automatic_alarm(&self) -> Option<AlarmMember> {
         let probe = &self.space_probe().0;
         // A follower admits no write that would end a disarm.

@@ -31,6 +31,7 @@ async fn full() -> (TempDir, Fixture) {
     for _ in 0..1_000 {
         if fixture.put(put("a", &value)).await.is_err() {
             assert_eq!(fixture.node.alarms().len(), 1);
+            assert!(fixture.node.is_quota_reached());
             return (dir, fixture);
         }
     }
@@ -50,6 +51,7 @@ async fn await_space(fixture: &Fixture) {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     assert_eq!(fixture.node.alarms(), []);
+    assert!(!fixture.node.is_quota_reached());
 }
 
 #[tokio::test]
