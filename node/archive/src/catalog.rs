@@ -51,7 +51,7 @@ pub struct Range {
     pub from: BaseId,
     /// The last entry.
     pub end: Position,
-    /// It has everything that was committed at this time.
+    /// The time up to which the archive is complete.
     pub until_ms: u64,
 }
 

@@ -112,7 +112,7 @@ impl<'a> Access<'a> {
         }))
     }
 
-    /// Whoever could not revoke a lease must not attach keys to it either.
+    /// A user who could not revoke a lease must not attach keys to it either.
     fn lease(self, id: i64, leases: &LeaseKeys<'_>) -> Checked {
         leases(id).map_or(Ok(()), |keys| self.keys(Permission::Write, keys))
     }

@@ -1,7 +1,7 @@
 //! Runs the calls for one waiter's key one at a time.
 //!
 //! A client that times out retries with the same lease, and so the same key. The canceled call
-//! deletes that key, which must not happen after the retry was told that it holds the lock.
+//! deletes that key, which must not happen after the retry has acquired the lock.
 
 use std::collections::HashMap;
 use std::sync::Arc;
