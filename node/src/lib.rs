@@ -15,6 +15,7 @@ pub mod metrics;
 pub mod peers;
 pub mod probe;
 pub mod recovery;
+pub mod relay;
 pub mod replication;
 pub mod run;
 #[cfg(test)]

@@ -149,6 +149,10 @@ pub const PROBE_CONNECTIONS_MAX: usize = 256;
 /// Timeout for a whole probe or metrics connection. The kubelet's own probe timeout is also a few
 /// seconds.
 pub const PROBE_CONNECTION_MS: u64 = 5_000;
+/// Maximum number of relays to which the node pushes its role. Further ones have to poll.
+pub const ROLE_STREAMS_MAX: usize = 1_024;
+/// Those connections take at most the open file limit divided by this.
+pub const ROLE_STREAMS_FILES_DIVISOR: u64 = 16;
 /// Delay after a failed `accept`, such as when out of file descriptors.
 pub const ACCEPT_RETRY_MS: u64 = 50;
 /// Maximum number of concurrent control sessions: enough for several operator replicas.

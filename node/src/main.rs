@@ -4,7 +4,7 @@ mod allocator;
 
 use std::process::ExitCode;
 
-use standby_node::{backup, config::Config, logging, run, transfer};
+use standby_node::{backup, config::Config, logging, relay, run, transfer};
 
 fn main() -> ExitCode {
     if let Some(command) = transfer::Command::from_process() {
@@ -13,6 +13,11 @@ fn main() -> ExitCode {
         return command.run();
     }
     if let Some(command) = backup::Command::from_process() {
+        abort_on_panic();
+        raise_file_limit();
+        return command.run();
+    }
+    if let Some(command) = relay::Command::from_process() {
         abort_on_panic();
         raise_file_limit();
         return command.run();

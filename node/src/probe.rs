@@ -1,7 +1,8 @@
-//! Plain HTTP endpoints for the kubelet and Prometheus. Liveness never depends on other machines,
-//! and readiness reflects the node's role. Connections are limited in number and duration.
+//! The probe port: plain HTTP for the kubelet and Prometheus, and role streams for relays. Liveness
+//! never depends on other machines, and readiness reflects the node's role.
 
 mod feed;
+mod role_stream;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,6 +11,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::response::IntoResponse;
 use axum::routing::get;
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -18,11 +20,14 @@ use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{Encoder as _, IntGauge, Registry, TextEncoder};
 use standby_interface::{Role, RoleInfo};
+use standby_relay::report::{FEATURE_HEADER, PING};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use self::feed::FeedMetrics;
+pub use self::role_stream::RoleStreams;
 use crate::limits::{ACCEPT_RETRY_MS, PROBE_CONNECTION_MS, PROBE_CONNECTIONS_MAX};
 use crate::replication::Shared;
 
@@ -141,14 +146,15 @@ struct Probes {
     registry: Registry,
 }
 
-/// Serves `/livez`, `/readyz` and `/metrics` until `shutdown`.
+/// Serves `/livez`, `/readyz`, `/metrics` and role streams until `shutdown`.
 pub async fn serve(
     listener: TcpListener,
     shared: Arc<Shared>,
-    role: watch::Receiver<RoleInfo>,
+    relays: RoleStreams,
     registry: Registry,
     shutdown: CancellationToken,
 ) {
+    let (role, relays) = (relays.role.clone(), Arc::new(relays));
     let router = Router::new()
         .route("/livez", get(|| async { "ok\n" }))
         .route("/readyz", get(ready))
@@ -167,13 +173,12 @@ pub async fn serve(
         let Some((stream, slot)) = accepted else {
             continue;
         };
-        let (router, shutdown) = (router.clone(), shutdown.clone());
+        let (router, relays, shutdown) = (router.clone(), Arc::clone(&relays), shutdown.clone());
         tokio::spawn(async move {
             tokio::select! {
                 () = shutdown.cancelled() => {}
-                () = answer(stream, router) => {}
+                () = dispatch(stream, slot, router, &relays) => {}
             }
-            drop(slot);
         });
     }
 }
@@ -194,14 +199,35 @@ async fn accept(
     }
 }
 
+/// Tells a relay from an HTTP client by the first byte.
+async fn dispatch(
+    stream: TcpStream,
+    slot: OwnedSemaphorePermit,
+    router: Router,
+    relays: &RoleStreams,
+) {
+    let deadline = Instant::now() + Duration::from_millis(PROBE_CONNECTION_MS);
+    let mut first = [0];
+    if !matches!(
+        timeout_at(deadline, stream.peek(&mut first)).await,
+        Ok(Ok(1))
+    ) {
+        return;
+    }
+    if first != [PING] {
+        answer(stream, router, deadline).await;
+    } else if let Err(error) = relays.serve(stream, slot).await {
+        tracing::debug!(%error, "role stream failed");
+    }
+}
+
 /// Serves one request. Without keep-alive, a single timeout covers the whole connection.
-async fn answer(stream: TcpStream, router: Router) {
+async fn answer(stream: TcpStream, router: Router, deadline: Instant) {
     let service = TowerToHyperService::new(router);
     let mut builder = http1::Builder::new();
     builder.keep_alive(false);
     let connection = builder.serve_connection(TokioIo::new(stream), service);
-    let limit = Duration::from_millis(PROBE_CONNECTION_MS);
-    match tokio::time::timeout(limit, connection).await {
+    match timeout_at(deadline, connection).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(%error, "probe connection failed"),
         Err(_) => tracing::debug!(limit_ms = PROBE_CONNECTION_MS, "probe connection timed out"),
@@ -209,7 +235,7 @@ async fn answer(stream: TcpStream, router: Router) {
 }
 
 /// The node is ready when clients can use it in its current role, which the response body names.
-async fn ready(State(probes): State<Probes>) -> (StatusCode, String) {
+async fn ready(State(probes): State<Probes>) -> impl IntoResponse {
     let info = probes.role.borrow().clone();
     let never_promoted = probes.shared.feed.never_promoted;
     let (status, text) = match info.role {
@@ -243,7 +269,8 @@ async fn ready(State(probes): State<Probes>) -> (StatusCode, String) {
             "no role yet: waiting for the operator's view",
         ),
     };
-    (status, format!("{text}, epoch {}\n", info.epoch))
+    let body = format!("{text}, epoch {}\n", info.epoch);
+    (status, [FEATURE_HEADER], body)
 }
 
 async fn metrics_text(State(probes): State<Probes>) -> Result<String, StatusCode> {

@@ -103,7 +103,8 @@ async fn serve<I: Interface>(
     if let Some(probe) = ports.probe {
         let probe = move_to_runtime(probe, control_runtime)?;
         let shared = Arc::clone(&engine.shared);
-        let server = probe::serve(probe, shared, role, registry.clone(), shutdown.clone());
+        let relays = engine.role_streams();
+        let server = probe::serve(probe, shared, relays, registry.clone(), shutdown.clone());
         tasks.spawn_on(server, control_runtime);
     }
     let replayed = terminate_requested.run_until_cancelled(engine.replay());
@@ -264,6 +265,11 @@ impl<I: Interface> Engine<I> {
             .send_replace(Some(FeedSettings::default()));
         self.replicate(config, None, None, tasks);
         Ok(())
+    }
+
+    fn role_streams(&self) -> probe::RoleStreams {
+        let (role, addresses) = (self.handles.role.clone(), self.handles.addresses.clone());
+        probe::RoleStreams::new(self.cluster_id.clone(), self.run.clone(), role, addresses)
     }
 
     fn session(&self) -> Arc<Session> {

@@ -29,7 +29,8 @@ Commands:
   standby-node archive      Continuously back up a node to an object store or a directory
   standby-node backups      List the backups there
   standby-node restore      Fill an empty data directory from a backup or an etcd snapshot
-  standby-node verify       Check that the latest backup can be restored";
+  standby-node verify       Check that the latest backup can be restored
+  standby-node relay        Proxy clients on this host to a cluster's primary, through failovers";
 
 /// A transfer.
 #[derive(Debug, Parser)]

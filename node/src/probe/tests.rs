@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 
-use standby_core::{Epoch, Index};
+use standby_core::{ClusterId, Epoch, Index};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::*;
@@ -18,6 +18,11 @@ fn registry() -> (Registry, watch::Receiver<RoleInfo>) {
     let registered = crate::metrics::register(&registry, &shared, role.clone());
     registered.expect("the registry is empty");
     (registry, role)
+}
+
+fn relays(role: watch::Receiver<RoleInfo>) -> RoleStreams {
+    let addresses = watch::Sender::new((Vec::new(), String::new())).subscribe();
+    RoleStreams::new(ClusterId("ours".into()), "run".into(), role, addresses)
 }
 
 #[test]
@@ -41,7 +46,13 @@ async fn idle_connections_time_out_and_free_their_slots() {
     let (registry, role) = registry();
     let shutdown = CancellationToken::new();
     let shared = Arc::new(Shared::new(Index(0)));
-    let serving = tokio::spawn(serve(listener, shared, role, registry, shutdown.clone()));
+    let serving = tokio::spawn(serve(
+        listener,
+        shared,
+        relays(role),
+        registry,
+        shutdown.clone(),
+    ));
     let mut silent = Vec::new();
     for _ in 0..=PROBE_CONNECTIONS_MAX {
         silent.push(TcpStream::connect(address).await.expect("accepted"));

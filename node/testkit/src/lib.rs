@@ -10,6 +10,7 @@ mod certificates;
 mod etcd;
 mod feed;
 mod process;
+mod relay;
 pub mod s3;
 mod session;
 mod tmpfs;
@@ -27,6 +28,7 @@ pub use certificates::{Certificates, Validity};
 pub use etcd::connect;
 pub use feed::subscription;
 pub use process::{Interface, NodeProcess, free_port};
+pub use relay::Relay;
 pub use session::Session;
 pub use tmpfs::Tmpfs;
 

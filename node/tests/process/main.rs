@@ -27,6 +27,7 @@ mod feed;
 mod kill_loop;
 mod lifecycle;
 mod metrics;
+mod relay;
 mod resources;
 mod snapshot;
 mod support;

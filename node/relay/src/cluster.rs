@@ -1,0 +1,297 @@
+//! The relay's decisions, without I/O: which nodes to follow, which one gets new connections, and
+//! whose connections are reset.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use crate::address::NodeAddress;
+use crate::limits::{
+    DNS_STALE, HANDOVER_GRACE, HANDOVER_SILENCE, HOST_CHECK_AFTER, NODES_MAX, SILENCE,
+};
+use crate::report::Report;
+
+/// Why the connections to a node are reset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reset {
+    /// Neither the node nor its host answers.
+    Silent,
+    /// Another node is the primary, and this one does not hand over its clients.
+    Replaced,
+    /// The address no longer belongs to the cluster.
+    Removed,
+}
+
+/// Something that happened at a node's address.
+#[derive(Clone, Debug)]
+pub enum Event {
+    /// The node sent a report.
+    Reported(Report),
+    /// An attempt to get a report failed.
+    Disconnected,
+    /// The host completed or refused a TCP handshake.
+    HostAnswered,
+    /// A TCP handshake timed out, or found no route.
+    HostUnreachable,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Contact {
+    Untried,
+    Connected,
+    Lost,
+}
+
+#[derive(Debug)]
+struct Node {
+    /// The seeds whose latest DNS answer has this address.
+    listed_by: BTreeSet<usize>,
+    /// When DNS or a listed node last named this address.
+    named_at: Instant,
+    contact: Contact,
+    /// The latest report. It outlives the contact, because its epoch stays a lower bound.
+    report: Option<Report>,
+    reported_at: Instant,
+    /// When the node or its host last answered.
+    answered_at: Instant,
+    silent: bool,
+    /// Since when another node is known to be a later primary.
+    succeeded_at: Option<Instant>,
+    /// When a node of another cluster took over this address.
+    reused_at: Option<Instant>,
+}
+
+impl Node {
+    fn new(now: Instant) -> Self {
+        Self {
+            listed_by: BTreeSet::new(),
+            named_at: now,
+            contact: Contact::Untried,
+            report: None,
+            reported_at: now,
+            answered_at: now,
+            silent: false,
+            succeeded_at: None,
+            reused_at: None,
+        }
+    }
+
+    fn is_listed(&self) -> bool {
+        !self.listed_by.is_empty()
+    }
+
+    fn is_reachable(&self) -> bool {
+        self.contact == Contact::Connected && !self.silent
+    }
+
+    fn cluster(&self) -> Option<&str> {
+        self.report.as_ref()?.cluster.as_deref()
+    }
+
+    fn record(&mut self, event: Event, now: Instant) {
+        match event {
+            Event::Reported(report) => {
+                let clusters = self.cluster().zip(report.cluster.as_deref());
+                if clusters.is_some_and(|(before, after)| before != after) {
+                    self.reused_at = Some(now);
+                }
+                self.report = Some(report);
+                self.contact = Contact::Connected;
+                (self.reported_at, self.answered_at, self.silent) = (now, now, false);
+            }
+            Event::Disconnected => self.contact = Contact::Lost,
+            Event::HostAnswered => (self.answered_at, self.silent) = (now, false),
+            Event::HostUnreachable => self.silent |= now - self.answered_at >= SILENCE,
+        }
+    }
+}
+
+/// What the relay knows of a cluster.
+#[derive(Debug)]
+pub struct Cluster {
+    id: Option<String>,
+    /// Whether the user gave the ID.
+    pinned: bool,
+    nodes: BTreeMap<NodeAddress, Node>,
+}
+
+impl Cluster {
+    /// Without an `id`, it is learned from the nodes.
+    pub fn new(id: Option<String>) -> Self {
+        Self {
+            pinned: id.is_some(),
+            id,
+            nodes: BTreeMap::new(),
+        }
+    }
+
+    /// Records the DNS answer for the seed with this index. Addresses expire only here, so that
+    /// none is lost while DNS is down, and only after a while, because caches disagree.
+    pub fn resolved(&mut self, seed: usize, addresses: &[NodeAddress], now: Instant) {
+        self.nodes.retain(|_, node| {
+            if node.listed_by.remove(&seed) {
+                node.named_at = now;
+            }
+            node.is_listed() || now - node.named_at < DNS_STALE
+        });
+        for address in addresses {
+            if let Some(node) = self.name(*address, now) {
+                node.listed_by.insert(seed);
+            }
+        }
+        self.reconsider(now);
+    }
+
+    /// Records an event. It is ignored if the address has expired.
+    pub fn record(&mut self, address: NodeAddress, event: Event, now: Instant) {
+        let Some(node) = self.nodes.get_mut(&address) else {
+            return;
+        };
+        let is_report = matches!(event, Event::Reported(_));
+        node.record(event, now);
+        self.reconsider(now);
+        if is_report {
+            self.learn_peers(address, now);
+        }
+    }
+
+    /// The addresses to follow.
+    pub fn addresses(&self) -> impl Iterator<Item = NodeAddress> {
+        self.nodes.keys().copied()
+    }
+
+    /// The number of addresses at which a node of the cluster answers.
+    pub fn reachable(&self) -> usize {
+        let members = self.members();
+        members.filter(|(_, node, _)| node.is_reachable()).count()
+    }
+
+    /// The node for new connections. A primary does not qualify once any node has reported a later
+    /// epoch, so that a partitioned one gets no clients back when its successor fails.
+    pub fn primary(&self) -> Option<NodeAddress> {
+        let latest = self.members().map(|(_, _, report)| report.epoch).max()?;
+        self.members()
+            .find(|(_, node, report)| {
+                report.primary && report.epoch == latest && node.is_reachable()
+            })
+            .map(|(address, ..)| address)
+    }
+
+    /// Whether the node has been quiet for so long that its host should be checked.
+    pub fn is_quiet(&self, address: NodeAddress, now: Instant) -> bool {
+        let node = self.nodes.get(&address);
+        node.is_some_and(|node| now - node.answered_at >= HOST_CHECK_AFTER)
+    }
+
+    /// Why the connections to a node must be reset, if they must. A slow or stopped node keeps them
+    /// until it has a successor. So does one that has stepped down and still answers: it finishes
+    /// or forwards their requests, and then closes them itself.
+    pub fn reset(&self, address: NodeAddress, now: Instant) -> Option<Reset> {
+        let is_ours = |node: &&Node| node.cluster().is_none() || self.has_our_id(node);
+        let Some(node) = self.nodes.get(&address).filter(is_ours) else {
+            return Some(Reset::Removed);
+        };
+        let claims_role = node.report.as_ref().is_some_and(|report| report.primary);
+        let is_replaced = node.succeeded_at.is_some_and(|since| {
+            now - node.reported_at >= HANDOVER_SILENCE
+                || (claims_role && now - since >= HANDOVER_GRACE)
+        });
+        if is_replaced {
+            Some(Reset::Replaced)
+        } else {
+            node.silent.then_some(Reset::Silent)
+        }
+    }
+
+    fn name(&mut self, address: NodeAddress, now: Instant) -> Option<&mut Node> {
+        if self.nodes.len() >= NODES_MAX && !self.nodes.contains_key(&address) {
+            return None;
+        }
+        let node = self.nodes.entry(address).or_insert_with(|| Node::new(now));
+        node.named_at = now;
+        Some(node)
+    }
+
+    /// Follows the peers that a node names. Only nodes in DNS are believed, so that a pod that got
+    /// a node's old address cannot keep itself in the cluster.
+    fn learn_peers(&mut self, from: NodeAddress, now: Instant) {
+        let source = self.nodes.get(&from);
+        let source = source.filter(|node| node.is_listed() && self.has_our_id(node));
+        let peers = source.and_then(|node| Some(node.report.as_ref()?.nodes.clone()));
+        for ip in peers.unwrap_or_default() {
+            self.name(NodeAddress { ip, ..from }, now);
+        }
+    }
+
+    fn reconsider(&mut self, now: Instant) {
+        if let Some(id) = self.id_to_adopt(now) {
+            self.id = Some(id.to_owned());
+        }
+        let succeeded: Vec<bool> = (self.nodes.values())
+            .map(|node| self.has_successor(node))
+            .collect();
+        for (node, succeeded) in self.nodes.values_mut().zip(succeeded) {
+            node.succeeded_at = succeeded.then(|| node.succeeded_at.unwrap_or(now));
+        }
+    }
+
+    /// The ID of a cluster that is seen for the first time, or was recreated. A stale DNS answer can
+    /// lead to a node of another cluster, so the first ID to arrive is not enough.
+    fn id_to_adopt(&self, now: Instant) -> Option<&str> {
+        let is_current = |node: &Node| node.is_reachable() && self.has_our_id(node);
+        if self.pinned || self.nodes.values().any(is_current) {
+            return None;
+        }
+        let listed = || self.nodes.values().filter(|node| node.is_listed());
+        let votes: Vec<&str> = listed()
+            .filter(|node| node.is_reachable())
+            .filter(|node| node.reused_at.is_none_or(|at| now - at >= DNS_STALE))
+            .filter_map(Node::cluster)
+            .collect();
+        let all_tried = listed().all(|node| node.contact != Contact::Untried);
+        votes.iter().copied().find(|id| {
+            let count = votes.iter().filter(|vote| *vote == id).count();
+            2 * count > listed().count() || (all_tried && count == votes.len())
+        })
+    }
+
+    fn has_our_id(&self, node: &Node) -> bool {
+        self.id.is_some() && node.cluster() == self.id.as_deref()
+    }
+
+    /// The nodes of this cluster that have reported.
+    fn members(&self) -> impl Iterator<Item = (NodeAddress, &Node, &Report)> {
+        self.nodes.iter().filter_map(|(address, node)| {
+            let report = node.report.as_ref()?;
+            let is_member = match report.cluster {
+                Some(_) => self.has_our_id(node),
+                None => node.is_listed() && self.peers_confirm(*address),
+            };
+            is_member.then_some((*address, node, report))
+        })
+    }
+
+    /// Whether the nodes that name their peers, if there are any, name this address. A polled node
+    /// does not say which cluster it belongs to.
+    fn peers_confirm(&self, address: NodeAddress) -> bool {
+        let mut lists = (self.nodes.values())
+            .filter(|node| node.is_reachable() && self.has_our_id(node))
+            .filter_map(|node| Some(&node.report.as_ref()?.nodes))
+            .filter(|peers| !peers.is_empty())
+            .peekable();
+        lists.peek().is_none() || lists.any(|peers| peers.contains(&address.ip))
+    }
+
+    fn has_successor(&self, node: &Node) -> bool {
+        let Some(own) = &node.report else {
+            return false;
+        };
+        self.members().any(|(_, _, other)| {
+            let is_later = other.epoch > own.epoch || (other.epoch == own.epoch && !own.primary);
+            let is_same_process = own.run.is_some() && own.run == other.run;
+            other.primary && is_later && !is_same_process
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

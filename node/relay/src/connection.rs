@@ -1,0 +1,108 @@
+//! One client connection: held until a primary answers, and then relayed to it.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::io::Interest;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::limits::{
+    ABANDONED_AFTER, ABANDONED_CHECK_INTERVAL, CONNECT_PAUSE_MAX, CONNECT_PAUSE_MIN,
+    CONNECT_TIMEOUT,
+};
+use crate::metrics::Reason;
+use crate::pipe;
+use crate::state::{Link, State};
+
+/// A connection to the primary, and the token that resets it.
+type Upstream = (TcpStream, Arc<CancellationToken>);
+
+/// Serves a client until either side closes, or its node is lost.
+pub async fn serve(state: &State, client: TcpStream, hold_timeout: Duration) {
+    state.count(|metrics| metrics.held += 1);
+    // Boxed, so that a relayed connection does not keep the memory for holding.
+    let upstream = Box::pin(hold(state, &client, hold_timeout)).await;
+    state.count(|metrics| metrics.held -= 1);
+    let Some((server, lost)) = upstream else {
+        return pipe::reset(&client);
+    };
+    let closed_normally = tokio::select! {
+        biased;
+        () = lost.cancelled() => false,
+        closed_normally = pipe::run(&client, &server) => closed_normally,
+    };
+    if !closed_normally {
+        pipe::reset(&client);
+        pipe::reset(&server);
+    }
+}
+
+async fn hold(state: &State, client: &TcpStream, limit: Duration) -> Option<Upstream> {
+    pipe::configure(client).ok()?;
+    let mut failure = None;
+    tokio::select! {
+        biased;
+        () = abandoned(client) => return None,
+        upstream = connect_to_primary(state, &mut failure) => return upstream,
+        () = sleep(limit) => {}
+    }
+    if state.count_rejection(Reason::HoldTimeout) {
+        tracing::warn!(
+            reachable_nodes = state.metrics().reachable_nodes,
+            last_failure = failure,
+            "resetting a connection: no primary answered within --hold-timeout-ms"
+        );
+    }
+    None
+}
+
+/// Resolves once the client has given up, so that its request is not delivered long afterwards.
+async fn abandoned(client: &TcpStream) {
+    sleep(ABANDONED_AFTER).await;
+    // Unread data keeps the socket readable, so a close cannot be awaited.
+    while (client.ready(Interest::READABLE).await).is_ok_and(|ready| !ready.is_read_closed()) {
+        sleep(ABANDONED_CHECK_INTERVAL).await;
+    }
+}
+
+/// Starts over whenever the primary changes. The client notices nothing, because none of its bytes
+/// has been passed on.
+async fn connect_to_primary(state: &State, failure: &mut Option<String>) -> Option<Upstream> {
+    let mut primary = state.primary();
+    loop {
+        let link = primary.borrow_and_update().clone();
+        let Some(link) = link else {
+            primary.changed().await.ok()?;
+            continue;
+        };
+        tokio::select! {
+            biased;
+            changed = primary.changed() => changed.ok()?,
+            server = connect(&link, failure) => return Some((server, link.register())),
+        }
+    }
+}
+
+async fn connect(link: &Link, failure: &mut Option<String>) -> TcpStream {
+    let mut pause = CONNECT_PAUSE_MIN;
+    loop {
+        match attempt(link).await {
+            Ok(server) => return server,
+            Err(error) => *failure = Some(format!("{}: {error}", link.address)),
+        }
+        sleep(pause).await;
+        pause = (2 * pause).min(CONNECT_PAUSE_MAX);
+    }
+}
+
+async fn attempt(link: &Link) -> io::Result<TcpStream> {
+    let server = timeout(CONNECT_TIMEOUT, TcpStream::connect(link.address.client())).await??;
+    pipe::configure(&server)?;
+    // The kernel also accepts connections for a process that is stopped or exiting. A client whose
+    // handshake fails there backs off for a second or more.
+    link.confirm().await;
+    server.take_error()?.map_or(Ok(server), Err)
+}

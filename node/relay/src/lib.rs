@@ -1,0 +1,23 @@
+//! The relay: a TCP proxy on the client's host that follows a cluster's primary.
+//!
+//! `cluster` decides, without I/O, where connections go and when they are reset. The relay is only
+//! a shortcut: a node that is not the primary acknowledges nothing, whatever reaches it.
+
+#![forbid(unsafe_code)]
+
+mod address;
+mod cluster;
+mod connection;
+mod discovery;
+pub mod limits;
+mod metrics;
+mod options;
+mod pipe;
+mod probe;
+pub mod report;
+mod server;
+mod state;
+mod watcher;
+
+pub use options::Options;
+pub use server::serve;

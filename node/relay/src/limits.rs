@@ -1,0 +1,84 @@
+//! Bounds and timeouts of the relay.
+
+use std::time::Duration;
+
+/// Default of `--max-connections`.
+pub const CONNECTIONS_DEFAULT: u32 = 1_024;
+/// Default of `--hold-timeout-ms`.
+pub const HOLD_DEFAULT_MS: u32 = 30_000;
+/// Default of `--shutdown-timeout-ms`.
+pub const SHUTDOWN_DEFAULT_MS: u32 = 5_000;
+/// The nodes' probe port, unless `--nodes` names another.
+pub const PROBE_PORT_DEFAULT: u16 = 2382;
+
+/// Node addresses that the relay follows. A dual-stack node has two.
+pub const NODES_MAX: usize = 64;
+/// Size of a node's report or readiness response, and of a request to the relay's probe port.
+pub const MESSAGE_BYTES_MAX: usize = 8 << 10;
+/// Concurrent connections to the relay's probe port. Further ones wait in the accept queue.
+pub const PROBE_CONNECTIONS_MAX: usize = 16;
+/// File descriptors kept from clients, for the connections to probe ports, DNS and the runtime.
+pub const FILES_RESERVED: u64 = 256;
+/// Size of the one buffer that all connections share.
+pub const COPY_BYTES: usize = 64 << 10;
+/// Size requested for each send and receive buffer of a relayed socket. Linux doubles it.
+pub const SOCKET_BUFFER_BYTES: usize = 128 << 10;
+
+/// Interval between pings to a node.
+pub const PING_INTERVAL: Duration = Duration::from_millis(200);
+/// Interval between polls of a node that does not push its role, while connections are held.
+pub const POLL_INTERVAL_HOLDING: Duration = Duration::from_millis(25);
+/// Timeout for a node's reply, after which the relay dials it again. Clients are not affected.
+pub const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Pause before dialing a probe port again.
+pub const REDIAL_PAUSE: Duration = Duration::from_millis(100);
+
+/// Silence after which the relay checks whether the node's host still completes TCP handshakes.
+pub const HOST_CHECK_AFTER: Duration = Duration::from_millis(300);
+/// Timeout of such a handshake. It allows for 300 ms of jitter in each direction.
+pub const HOST_CHECK_TIMEOUT: Duration = Duration::from_millis(700);
+/// Silence of both a node and its host after which its connections are reset.
+pub const SILENCE: Duration = Duration::from_secs(1);
+/// Silence after which a node that has a successor is no longer expected to hand over its clients.
+pub const HANDOVER_SILENCE: Duration = Duration::from_millis(800);
+/// How long a node may claim the primary role after a successor has. In a switchover, the reports
+/// of the two can overtake each other.
+pub const HANDOVER_GRACE: Duration = Duration::from_millis(500);
+
+/// Interval between DNS lookups.
+pub const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval between DNS lookups while no primary is known.
+pub const LOOKUP_INTERVAL_SEARCHING: Duration = Duration::from_millis(500);
+/// Timeout for a DNS lookup, including the resolver's own retries.
+pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// Threads for DNS lookups.
+pub const LOOKUP_THREADS_MAX: usize = 2;
+/// How long a DNS answer is assumed to be stale: twice the TTL of a default cluster DNS.
+pub const DNS_STALE: Duration = Duration::from_mins(1);
+
+/// Timeout for one attempt to connect to the primary's client port.
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// First pause between such attempts. A ZEO node opens its port just after its promotion.
+pub const CONNECT_PAUSE_MIN: Duration = Duration::from_millis(2);
+/// Longest pause between such attempts.
+pub const CONNECT_PAUSE_MAX: Duration = Duration::from_millis(200);
+/// After this long, a held connection that the client has closed is dropped. Earlier, the close may
+/// be a half-close that follows a request.
+pub const ABANDONED_AFTER: Duration = Duration::from_secs(1);
+/// Interval between checks for that.
+pub const ABANDONED_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// How long data that a peer sent before it vanished may take to reach the other side.
+pub const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
+/// Idle time before TCP keepalives, and the interval between them. They free the slot of a vanished
+/// client. `TCP_USER_TIMEOUT` would also end the connection of a slow reader.
+pub const KEEPALIVE: Duration = Duration::from_secs(15);
+
+/// Pause after a failed `accept`.
+pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Timeout for a whole connection to the relay's probe port.
+pub const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a relay behind a Service keeps running after SIGTERM even when idle, because kube-proxy
+/// may still route to it.
+pub const SHUTDOWN_DELAY: Duration = Duration::from_secs(2);
+/// Shortest interval between warnings about rejected connections.
+pub const WARNING_INTERVAL: Duration = Duration::from_secs(10);

@@ -1,0 +1,82 @@
+//! The relay's metrics, in the Prometheus text format.
+
+use std::fmt;
+
+/// Why the relay itself ended a client's connection.
+#[derive(Clone, Copy, Debug)]
+pub enum Reason {
+    Silent,
+    Replaced,
+    Removed,
+    HoldTimeout,
+    Limit,
+}
+
+/// The label value of each [`Reason`], in order.
+const REASONS: [&str; 5] = ["silent", "replaced", "removed", "hold_timeout", "limit"];
+
+impl Reason {
+    pub fn label(self) -> &'static str {
+        REASONS[self as usize]
+    }
+}
+
+/// The current values.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Metrics {
+    pub has_primary: bool,
+    pub reachable_nodes: usize,
+    pub connections: usize,
+    pub held: usize,
+    pub accepted: usize,
+    resets: [usize; REASONS.len()],
+}
+
+impl Metrics {
+    pub fn count_resets(&mut self, reason: Reason, connections: usize) {
+        self.resets[reason as usize] += connections;
+    }
+}
+
+impl fmt::Display for Metrics {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (name, help, value) in [
+            (
+                "standby_relay_has_primary",
+                "1 while the relay knows a reachable primary.",
+                usize::from(self.has_primary),
+            ),
+            (
+                "standby_relay_reachable_nodes",
+                "Addresses at which a node of the cluster answers.",
+                self.reachable_nodes,
+            ),
+            (
+                "standby_relay_connections",
+                "Open client connections, including held ones.",
+                self.connections,
+            ),
+            (
+                "standby_relay_held_connections",
+                "Client connections that wait for a primary.",
+                self.held,
+            ),
+        ] {
+            describe(f, name, "gauge", help)?;
+            writeln!(f, "{name} {value}")?;
+        }
+        let name = "standby_relay_accepted_connections_total";
+        describe(f, name, "counter", "Client connections that were accepted.")?;
+        writeln!(f, "{name} {}", self.accepted)?;
+        let name = "standby_relay_resets_total";
+        describe(f, name, "counter", "Client connections reset by the relay.")?;
+        for (reason, count) in REASONS.iter().zip(self.resets) {
+            writeln!(f, "{name}{{reason=\"{reason}\"}} {count}")?;
+        }
+        Ok(())
+    }
+}
+
+fn describe(f: &mut fmt::Formatter<'_>, name: &str, kind: &str, help: &str) -> fmt::Result {
+    writeln!(f, "# HELP {name} {help}\n# TYPE {name} {kind}")
+}

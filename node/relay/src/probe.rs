@@ -1,0 +1,72 @@
+//! The relay's own `/livez`, `/readyz` and `/metrics`.
+
+use std::io;
+use std::sync::Arc;
+
+use futures::StreamExt as _;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::limits::{ACCEPT_PAUSE, MESSAGE_BYTES_MAX, PROBE_CONNECTIONS_MAX, PROBE_TIMEOUT};
+use crate::state::State;
+
+/// Answers one request per connection. `terminating` ends readiness.
+pub async fn serve(listener: TcpListener, state: Arc<State>, terminating: CancellationToken) {
+    let (listener, state, terminating) = (&listener, &*state, &terminating);
+    futures::stream::repeat(())
+        .then(|()| listener.accept())
+        .for_each_concurrent(PROBE_CONNECTIONS_MAX, |accepted| async move {
+            match accepted {
+                Ok((stream, _)) => {
+                    // A failure concerns only the caller.
+                    let _ = timeout(PROBE_TIMEOUT, answer(stream, state, terminating)).await;
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept a probe connection");
+                    sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        })
+        .await;
+}
+
+async fn answer(
+    mut stream: TcpStream,
+    state: &State,
+    terminating: &CancellationToken,
+) -> io::Result<()> {
+    let mut lines = BufReader::new((&mut stream).take(MESSAGE_BYTES_MAX as u64)).lines();
+    let request = lines.next_line().await?.unwrap_or_default();
+    // Closing with unread headers would reset the connection.
+    while lines.next_line().await?.is_some_and(|it| !it.is_empty()) {}
+    let (status, body) = respond(&request, state, terminating.is_cancelled());
+    let response = format!(
+        "HTTP/1.1 {status}\r\nContent-Type: text/plain; version=0.0.4\r\n\
+         Content-Length: {}\r\nConnection: close\r\n\r\n{body}",
+        body.len()
+    );
+    stream.write_all(response.as_bytes()).await
+}
+
+/// Readiness does not depend on the cluster: a relay without a primary must keep getting the
+/// connections that it is there to hold.
+fn respond(request: &str, state: &State, terminating: bool) -> (&'static str, String) {
+    let Some(target) = request.strip_prefix("GET ") else {
+        return ("400 Bad Request", "only GET is supported\n".to_owned());
+    };
+    match target.split([' ', '?']).next().unwrap_or_default() {
+        "/livez" => ("200 OK", "ok\n".to_owned()),
+        "/readyz" if terminating => ("503 Service Unavailable", "shutting down\n".to_owned()),
+        "/readyz" => match state.primary().borrow().as_ref() {
+            Some(link) => ("200 OK", format!("relaying to {}\n", link.address)),
+            None => ("200 OK", "no primary; holding connections\n".to_owned()),
+        },
+        "/metrics" => ("200 OK", state.metrics().to_string()),
+        _ => (
+            "404 Not Found",
+            "the paths are /livez, /readyz and /metrics\n".to_owned(),
+        ),
+    }
+}

@@ -1,0 +1,65 @@
+//! What a node tells relays on its probe port.
+//!
+//! A relay first requests `/readyz`. If the response has [`FEATURE_HEADER`], it opens a role stream:
+//! it sends [`PING`] bytes, and the node sends a [`Report`] as a line of JSON for each, and whenever
+//! its role changes. Other nodes are polled, and their role is read from the response's text.
+
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+
+/// The byte that requests a report. No HTTP request starts with it.
+pub const PING: u8 = 0x05;
+/// The name and value of the header with which a node offers role streams.
+pub const FEATURE_HEADER: (&str, &str) = ("standby-role-stream", "1");
+/// The request for a node's readiness. HTTP/1.1 gets through proxies that refuse 1.0.
+pub const READINESS_REQUEST: &[u8] =
+    b"GET /readyz HTTP/1.1\r\nHost: standby\r\nConnection: close\r\n\r\n";
+
+/// A node's role. Relays ignore fields that they do not know.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    /// The cluster's ID. A polled node has none.
+    pub cluster: Option<String>,
+    /// The run of the node's process, which is the same at each of its addresses.
+    pub run: Option<String>,
+    /// The epoch of the node's view.
+    pub epoch: u64,
+    /// Whether the node is the primary and has not stepped down. It may still hold requests.
+    pub primary: bool,
+    /// The addresses of the cluster's candidates, which the node learns sooner than DNS does.
+    pub nodes: Vec<IpAddr>,
+    /// Whether this report answers a ping.
+    pub reply: bool,
+}
+
+/// A node's response to [`READINESS_REQUEST`].
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Readiness {
+    /// The node offers role streams.
+    Streams,
+    /// The node must be polled.
+    Polled(Report),
+}
+
+impl Readiness {
+    /// Returns `None` if the response is not a node's.
+    pub(crate) fn parse(response: &[u8]) -> Option<Self> {
+        let (head, body) = str::from_utf8(response).ok()?.split_once("\r\n\r\n")?;
+        let mut headers = head.lines().filter_map(|line| line.split_once(':'));
+        if headers.any(|(name, _)| name.eq_ignore_ascii_case(FEATURE_HEADER.0)) {
+            return Some(Self::Streams);
+        }
+        // The newline shows that the epoch is not truncated.
+        let (role, epoch) = body.strip_suffix('\n')?.rsplit_once(", epoch ")?;
+        Some(Self::Polled(Report {
+            epoch: epoch.parse().ok()?,
+            primary: role.starts_with("primary") && !role.contains("stepped down"),
+            reply: true,
+            ..Report::default()
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests;

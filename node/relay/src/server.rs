@@ -1,0 +1,113 @@
+//! Starts the relay's tasks, accepts clients, and shuts down.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::limits::{ACCEPT_PAUSE, SHUTDOWN_DELAY};
+use crate::metrics::Reason;
+use crate::options::Options;
+use crate::state::State;
+use crate::{connection, discovery, pipe, probe, watcher};
+
+/// Relays the clients of `listener` until `terminate` has resolved and they have left, or the
+/// shutdown timeout has passed. It needs a single-threaded runtime of its own; dropping that closes
+/// the remaining connections.
+pub async fn serve(
+    options: &Options,
+    listener: TcpListener,
+    probes: Option<TcpListener>,
+    terminate: impl Future<Output = ()>,
+) {
+    let state = Arc::new(State::new(options.cluster_id.clone()));
+    let terminating = CancellationToken::new();
+    let mut tasks = JoinSet::new();
+    tasks.spawn(watcher::run(Arc::clone(&state)));
+    for (index, seed) in options.nodes.iter().enumerate() {
+        tasks.spawn(discovery::run(Arc::clone(&state), index, seed.clone()));
+    }
+    if let Some(probes) = probes {
+        let (state, terminating) = (Arc::clone(&state), terminating.clone());
+        tasks.spawn(probe::serve(probes, state, terminating));
+    }
+    let clients = Clients {
+        options,
+        state,
+        tasks: TaskTracker::new(),
+    };
+    let shut_down = async {
+        terminate.await;
+        terminating.cancel();
+        clients.drain().await;
+    };
+    tokio::select! {
+        () = clients.accept(&listener) => {}
+        () = shut_down => {}
+    }
+}
+
+struct Clients<'a> {
+    options: &'a Options,
+    state: Arc<State>,
+    tasks: TaskTracker,
+}
+
+impl Clients<'_> {
+    async fn accept(&self, listener: &TcpListener) {
+        loop {
+            match listener.accept().await {
+                Ok((client, _)) => self.admit(client),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept a client connection");
+                    sleep(ACCEPT_PAUSE).await;
+                }
+            }
+            // Holding takes more memory than relaying, so a burst is passed on as it is accepted.
+            tokio::task::yield_now().await;
+        }
+    }
+
+    fn admit(&self, client: TcpStream) {
+        let limit = self.options.max_connections;
+        if self.tasks.len() >= limit as usize {
+            if self.state.count_rejection(Reason::Limit) {
+                tracing::warn!(
+                    limit,
+                    "resetting a connection: --max-connections is reached"
+                );
+            }
+            return pipe::reset(&client);
+        }
+        let state = Arc::clone(&self.state);
+        state.count(|metrics| {
+            metrics.accepted += 1;
+            metrics.connections += 1;
+        });
+        let hold_timeout = Duration::from_millis(self.options.hold_timeout_ms.into());
+        self.tasks.spawn(async move {
+            connection::serve(&state, client, hold_timeout).await;
+            state.count(|metrics| metrics.connections -= 1);
+        });
+    }
+
+    /// Waits until the clients have left. New ones are still accepted meanwhile.
+    async fn drain(&self) {
+        tracing::info!(connections = self.tasks.len(), "termination requested");
+        let drained = async {
+            if !self.options.listen.ip().is_loopback() {
+                sleep(SHUTDOWN_DELAY).await;
+            }
+            self.tasks.close();
+            self.tasks.wait().await;
+        };
+        let limit = Duration::from_millis(self.options.shutdown_timeout_ms.into());
+        // The log line has the connections that are left.
+        let _ = timeout(limit, drained).await;
+        tracing::info!(connections = self.tasks.len(), "relay stopped");
+    }
+}

@@ -1,0 +1,212 @@
+//! The state that the relay's tasks share. It feeds events to the [`Cluster`], and carries out its
+//! decisions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
+
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+use tokio_util::sync::CancellationToken;
+
+use crate::address::NodeAddress;
+use crate::cluster::{Cluster, Event, Reset};
+use crate::limits::WARNING_INTERVAL;
+use crate::metrics::{Metrics, Reason};
+
+/// Connects a node's watcher with the client connections to that node.
+#[derive(Debug)]
+pub struct Link {
+    pub address: NodeAddress,
+    /// Canceled when the address expires.
+    pub removed: CancellationToken,
+    /// Asks the watcher to ping now.
+    pub ping_wanted: Notify,
+    /// The number of the latest ping.
+    pinged: AtomicU64,
+    /// The number of the latest ping that was answered.
+    answered: watch::Sender<u64>,
+    /// Each relayed connection holds a clone of the `Arc`, and is reset when the token is canceled.
+    connections: Mutex<Arc<CancellationToken>>,
+}
+
+impl Link {
+    fn new(address: NodeAddress) -> Self {
+        Self {
+            address,
+            removed: CancellationToken::new(),
+            ping_wanted: Notify::new(),
+            pinged: AtomicU64::new(0),
+            answered: watch::Sender::new(0),
+            connections: Mutex::default(),
+        }
+    }
+
+    /// Numbers a ping that is about to be sent.
+    pub fn next_ping(&self) -> u64 {
+        self.pinged.fetch_add(1, Ordering::Relaxed) + 1
+    }
+
+    pub fn ping_answered(&self, ping: u64) {
+        self.answered.send_replace(ping);
+    }
+
+    pub fn last_answered(&self) -> u64 {
+        *self.answered.borrow()
+    }
+
+    /// Waits until the node has answered a ping that was sent after this call.
+    pub async fn confirm(&self) {
+        let before = self.pinged.load(Ordering::Relaxed);
+        self.ping_wanted.notify_one();
+        // The sender lives as long as `self`.
+        let _ = self.answered.subscribe().wait_for(|it| *it > before).await;
+    }
+
+    /// Registers a relayed connection, which must be reset when the token is canceled.
+    pub fn register(&self) -> Arc<CancellationToken> {
+        Arc::clone(&self.connections.lock())
+    }
+
+    pub fn connections(&self) -> usize {
+        Arc::strong_count(&self.connections.lock()) - 1
+    }
+}
+
+#[derive(Debug)]
+struct Inner {
+    cluster: Cluster,
+    links: BTreeMap<NodeAddress, Arc<Link>>,
+    /// Links that have no watcher yet.
+    unwatched: Vec<Arc<Link>>,
+    metrics: Metrics,
+    warned_at: Option<Instant>,
+}
+
+/// The relay's state.
+#[derive(Debug)]
+pub struct State {
+    inner: Mutex<Inner>,
+    primary: watch::Sender<Option<Arc<Link>>>,
+    links_added: Notify,
+}
+
+impl State {
+    pub fn new(cluster_id: Option<String>) -> Self {
+        Self {
+            inner: Mutex::new(Inner {
+                cluster: Cluster::new(cluster_id),
+                links: BTreeMap::new(),
+                unwatched: Vec::new(),
+                metrics: Metrics::default(),
+                warned_at: None,
+            }),
+            primary: watch::Sender::new(None),
+            links_added: Notify::new(),
+        }
+    }
+
+    pub fn resolved(&self, seed: usize, addresses: &[NodeAddress]) {
+        self.update(|cluster, now| cluster.resolved(seed, addresses, now));
+    }
+
+    pub fn record(&self, address: NodeAddress, event: Event) {
+        self.update(|cluster, now| cluster.record(address, event, now));
+    }
+
+    pub fn is_quiet(&self, address: NodeAddress) -> bool {
+        self.inner.lock().cluster.is_quiet(address, Instant::now())
+    }
+
+    /// The node for new connections.
+    pub fn primary(&self) -> watch::Receiver<Option<Arc<Link>>> {
+        self.primary.subscribe()
+    }
+
+    /// Waits for links that need a watcher.
+    pub async fn new_links(&self) -> Vec<Arc<Link>> {
+        self.links_added.notified().await;
+        std::mem::take(&mut self.inner.lock().unwatched)
+    }
+
+    pub fn metrics(&self) -> Metrics {
+        self.inner.lock().metrics
+    }
+
+    pub fn count(&self, change: impl FnOnce(&mut Metrics)) {
+        change(&mut self.inner.lock().metrics);
+    }
+
+    /// Counts a connection that was not relayed. Returns whether a warning is due.
+    pub fn count_rejection(&self, reason: Reason) -> bool {
+        let mut inner = self.inner.lock();
+        inner.metrics.count_resets(reason, 1);
+        let is_due = (inner.warned_at).is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
+        if is_due {
+            inner.warned_at = Some(Instant::now());
+        }
+        is_due
+    }
+
+    /// No timer is needed: a decision that depends on time is also due at the successor's next
+    /// report.
+    fn update(&self, change: impl FnOnce(&mut Cluster, Instant)) {
+        let (mut inner, now) = (self.inner.lock(), Instant::now());
+        change(&mut inner.cluster, now);
+        inner.reset_connections(now);
+        inner.sync_links();
+        if !inner.unwatched.is_empty() {
+            self.links_added.notify_one();
+        }
+        let primary = inner.cluster.primary();
+        inner.metrics.has_primary = primary.is_some();
+        inner.metrics.reachable_nodes = inner.cluster.reachable();
+        let known = self.primary.borrow().as_ref().map(|link| link.address);
+        if known == primary {
+            return;
+        }
+        if let Some(address) = primary {
+            tracing::info!(%address, "found the primary");
+        } else {
+            tracing::info!("no primary; holding new connections");
+        }
+        let link = primary.and_then(|address| inner.links.get(&address).cloned());
+        self.primary.send_replace(link);
+    }
+}
+
+impl Inner {
+    fn reset_connections(&mut self, now: Instant) {
+        for link in self.links.values().filter(|link| link.connections() > 0) {
+            let reason = match self.cluster.reset(link.address, now) {
+                None => continue,
+                Some(Reset::Silent) => Reason::Silent,
+                Some(Reset::Replaced) => Reason::Replaced,
+                Some(Reset::Removed) => Reason::Removed,
+            };
+            let connections = link.connections();
+            std::mem::take(&mut *link.connections.lock()).cancel();
+            self.metrics.count_resets(reason, connections);
+            let (address, reason) = (link.address, reason.label());
+            tracing::warn!(%address, reason, connections, "resetting the connections to a node");
+        }
+    }
+
+    fn sync_links(&mut self) {
+        self.links.retain(|address, link| {
+            let is_followed = self.cluster.addresses().any(|it| it == *address);
+            if !is_followed {
+                link.removed.cancel();
+            }
+            is_followed
+        });
+        for address in self.cluster.addresses() {
+            self.links.entry(address).or_insert_with(|| {
+                let link = Arc::new(Link::new(address));
+                self.unwatched.push(Arc::clone(&link));
+                link
+            });
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Reports the node's role to relays. [`standby_relay::report`] describes the protocol.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use rustix::process::{Resource, getrlimit};
+use standby_core::ClusterId;
+use standby_interface::{Role, RoleInfo};
+use standby_relay::limits::NODES_MAX;
+use standby_relay::report::Report;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::timeout;
+
+use crate::limits::{PROBE_CONNECTION_MS, ROLE_STREAMS_FILES_DIVISOR, ROLE_STREAMS_MAX};
+use crate::peers::dialer::Addresses;
+
+/// Serves role streams.
+#[derive(Debug)]
+pub struct RoleStreams {
+    cluster_id: ClusterId,
+    run: String,
+    pub(super) role: watch::Receiver<RoleInfo>,
+    addresses: Addresses,
+    slots: Semaphore,
+}
+
+impl RoleStreams {
+    /// Reports `role` and `addresses` for the given run of the process.
+    #[must_use]
+    pub fn new(
+        cluster_id: ClusterId,
+        run: String,
+        role: watch::Receiver<RoleInfo>,
+        addresses: Addresses,
+    ) -> Self {
+        let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+        let by_files = usize::try_from(files / ROLE_STREAMS_FILES_DIVISOR).unwrap_or(usize::MAX);
+        Self {
+            cluster_id,
+            run,
+            role,
+            addresses,
+            slots: Semaphore::new(ROLE_STREAMS_MAX.min(by_files)),
+        }
+    }
+
+    /// Serves a relay until it leaves or stops sending pings. Streams have their own slots, so that
+    /// they cannot keep the kubelet out. Without a free one, the relay gets a single reply.
+    pub(super) async fn serve(
+        &self,
+        mut stream: TcpStream,
+        probe_slot: OwnedSemaphorePermit,
+    ) -> io::Result<()> {
+        stream.set_nodelay(true)?;
+        let mut role = self.role.clone();
+        let limit = Duration::from_millis(PROBE_CONNECTION_MS);
+        let Ok(_slot) = self.slots.try_acquire() else {
+            return timeout(limit, self.report(&mut stream, &mut role))
+                .await?
+                .map(drop);
+        };
+        drop(probe_slot);
+        while timeout(limit, self.report(&mut stream, &mut role)).await?? {}
+        Ok(())
+    }
+
+    /// Sends a report at the next ping or change of role. Returns `false` if none will follow.
+    async fn report(
+        &self,
+        stream: &mut TcpStream,
+        role: &mut watch::Receiver<RoleInfo>,
+    ) -> io::Result<bool> {
+        let mut pings = [0; 64];
+        let (reply, is_open) = tokio::select! {
+            biased;
+            read = stream.read(&mut pings) => (true, read? > 0),
+            changed = role.changed() => (false, changed.is_ok()),
+        };
+        if is_open {
+            let report = self.describe(&role.borrow_and_update().clone(), reply);
+            let mut line = serde_json::to_vec(&report)?;
+            line.push(b'\n');
+            stream.write_all(&line).await?;
+        }
+        Ok(is_open)
+    }
+
+    fn describe(&self, info: &RoleInfo, reply: bool) -> Report {
+        let addresses = self.addresses.borrow();
+        let peers = addresses.0.iter();
+        let peers = peers.filter_map(|node| node.peer.parse::<SocketAddr>().ok());
+        Report {
+            cluster: Some(self.cluster_id.0.clone()),
+            run: Some(self.run.clone()),
+            epoch: info.epoch.0,
+            primary: matches!(info.role, Role::Primary | Role::PrimaryWaiting),
+            nodes: peers.map(|peer| peer.ip()).take(NODES_MAX).collect(),
+            reply,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,86 @@
+use std::sync::Arc;
+
+use standby_core::Epoch;
+use standby_relay::report::PING;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::net::TcpListener;
+
+use super::*;
+
+struct Fixture {
+    role: watch::Sender<RoleInfo>,
+    streams: Arc<RoleStreams>,
+    probe_slots: Arc<Semaphore>,
+}
+
+impl Fixture {
+    /// A follower in epoch 4, with one slot for streams.
+    fn new() -> Self {
+        let role = watch::Sender::new(RoleInfo {
+            role: Role::Follower,
+            epoch: Epoch(4),
+            primary: None,
+            primary_alive: true,
+        });
+        let addresses = watch::Sender::new((Vec::new(), String::new())).subscribe();
+        let id = ClusterId("ours".into());
+        let mut streams = RoleStreams::new(id, "run".into(), role.subscribe(), addresses);
+        streams.slots = Semaphore::new(1);
+        Self {
+            role,
+            streams: Arc::new(streams),
+            probe_slots: Arc::new(Semaphore::new(1)),
+        }
+    }
+
+    /// Opens a stream and sends one ping.
+    async fn open(&self) -> BufReader<TcpStream> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let relay = TcpStream::connect(listener.local_addr().unwrap());
+        let mut relay = relay.await.unwrap();
+        relay.write_all(&[PING]).await.unwrap();
+        let (stream, _) = listener.accept().await.unwrap();
+        // As `dispatch` does.
+        stream.peek(&mut [0]).await.unwrap();
+        let slot = Arc::clone(&self.probe_slots).try_acquire_owned().unwrap();
+        let streams = Arc::clone(&self.streams);
+        tokio::spawn(async move { streams.serve(stream, slot).await });
+        BufReader::new(relay)
+    }
+}
+
+async fn next(relay: &mut BufReader<TcpStream>) -> Option<(u64, bool, bool)> {
+    let line = relay.lines().next_line().await.unwrap()?;
+    let report: Report = serde_json::from_str(&line).unwrap();
+    Some((report.epoch, report.primary, report.reply))
+}
+
+#[tokio::test]
+async fn a_change_of_role_is_pushed_without_a_ping() {
+    let fixture = Fixture::new();
+    let mut relay = fixture.open().await;
+    assert_eq!(next(&mut relay).await, Some((4, false, true)));
+    for (role, primary) in [
+        (Role::PrimaryWaiting, true),
+        (Role::Primary, true),
+        (Role::SteppedDown, false),
+    ] {
+        (fixture.role).send_modify(|info| (info.role, info.epoch) = (role, Epoch(5)));
+        assert_eq!(next(&mut relay).await, Some((5, primary, false)));
+    }
+}
+
+#[tokio::test]
+async fn streams_are_bounded_and_leave_the_probe_slots_free() {
+    let fixture = Fixture::new();
+    let mut first = fixture.open().await;
+    assert!(next(&mut first).await.is_some());
+    let mut second = fixture.open().await;
+    assert_eq!(next(&mut second).await, Some((4, false, true)));
+    assert_eq!(next(&mut second).await, None);
+
+    // A relay that sends no more pings loses its slot.
+    tokio::time::pause();
+    assert_eq!(next(&mut first).await, None);
+    assert_eq!(fixture.streams.slots.available_permits(), 1);
+}
