@@ -44,6 +44,11 @@ const LOADS: &[(&str, &str)] = &[
       --key-space-size=100000",
     ),
     (
+        "put-8k",
+        "--conns=100 --clients=100 put --total=20000 --key-size=8 --val-size=8192 \
+      --key-space-size=100000",
+    ),
+    (
         "range-1",
         "--conns=1 --clients=1 range range-key --total=20000",
     ),
