@@ -13,13 +13,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use standby_interface::{Interface, MachineError, Replication, ServeError, ServeParts, StateDir};
-use standby_store::engine::FjallOptions;
 
 use crate::limits::{DEFAULT_QUOTA_BYTES, FORWARD_BEFORE_EXIT_MS};
 use crate::memory::Memory;
 use crate::server::{ALPN_PROTOCOLS, EndpointTls, EtcdServer, Forwarder, ServerOptions};
 use crate::services::node::{MonotonicClock, Node, NodeParts};
-use crate::state::{EtcdState, HOT_KEYS_FROM, Outcome, ReadView};
+use crate::state::{EtcdState, Outcome, ReadView, engine_options};
 use crate::watch::WatchHub;
 
 use clients::{Clients, log_when_ready};
@@ -51,7 +50,7 @@ impl Interface for Etcd {
 
     fn open(options: &EtcdOptions, dir: &dyn StateDir) -> Result<(Self, EtcdState), MachineError> {
         let memory = Memory::new(options.memory_limit);
-        let engine_options = memory.size_engine(&FjallOptions::with_hot_keys_from(HOT_KEYS_FROM));
+        let engine_options = memory.size_engine(&engine_options());
         let engine = dir.open_engine(dir.path(), &engine_options)?;
         let mut state = EtcdState::open_within(engine, memory)?;
         let view = state.view();

@@ -61,7 +61,7 @@ pub const ENGINE_MEMTABLE_BYTES: u64 = 16 * 1024 * 1024;
 pub const ENGINE_CHANGE_OVERHEAD_BYTES: u64 = 64;
 
 /// Number of flush and compaction threads.
-pub const ENGINE_WORKERS: usize = 2;
+pub const ENGINE_WORKERS: usize = 3;
 
 /// Maximum number of files the engine keeps open.
 pub const ENGINE_FILES_MAX: usize = 256;
@@ -74,6 +74,19 @@ pub const ENGINE_SEALED_MAX: usize = 4;
 
 /// Poll interval while waiting for memtables to be flushed.
 pub const ENGINE_FLUSH_POLL_MS: u64 = 10;
+
+/// Writes bypass the journal after a run of the memtable size divided by this.
+pub const ENGINE_BYPASS_AFTER_DIVISOR: u64 = 16;
+
+/// A sync flushes the writes that bypassed the journal if they exceed the memtable size divided by
+/// this. Otherwise it journals them.
+pub const ENGINE_BYPASS_FLUSH_DIVISOR: u64 = 4;
+
+/// Writes bypass the journal only with free disk space of the memtable size times this.
+pub const ENGINE_BYPASS_FREE_FACTOR: u64 = 64;
+
+/// Poll interval while a write waits for the flush of writes that bypassed the journal.
+pub const ENGINE_BYPASS_POLL_MS: u64 = 1;
 
 /// A full merge leaves the disk's size divided by this free, which matches the node's own reserve.
 pub const ENGINE_MERGE_RESERVE_DIVISOR: u64 = 8;

@@ -19,6 +19,9 @@ const ROUNDS: u64 = 10;
 /// Set in the child process: the directory to write to.
 const DIR: &str = "STANDBY_TEST_KILL_DIR";
 const APPLIED: &[u8] = b"applied";
+/// Every so many entries also set this hot key and delete the previous entry's key.
+const MIXED: &[u8] = b"mixed";
+const MIXED_EVERY: u64 = 311;
 
 fn options() -> LogOptions {
     LogOptions {
@@ -37,10 +40,14 @@ fn entry(epoch: u64, index: u64) -> Entry {
 /// Small enough that the engine flushes constantly.
 const MEMTABLE_BYTES: u64 = 16 << 10;
 
-fn open_engine(volume: &Volume) -> FjallEngine {
+/// The first argument of a child whose writes may bypass the engine's journal.
+const BYPASS: &str = "bypass";
+
+fn open_engine(volume: &Volume, bypasses: bool) -> FjallEngine {
     let options = FjallOptions {
         memtable_bytes: MEMTABLE_BYTES,
         hot_keys_from: Some(APPLIED),
+        position_keys: if bypasses { &[APPLIED] } else { &[] },
         ..FjallOptions::default()
     };
     FjallEngine::open(&volume.engine_dir(), &options).unwrap()
@@ -55,14 +62,18 @@ fn apply(engine: &FjallEngine, index: u64) {
     let mut batch = Batch::default();
     batch.put(index.to_be_bytes().to_vec(), index.to_string().into_bytes());
     batch.put(APPLIED, index.to_be_bytes().to_vec());
+    if index.is_multiple_of(MIXED_EVERY) {
+        batch.put(MIXED, index.to_string().into_bytes());
+        batch.remove((index - 1).to_be_bytes().to_vec());
+    }
     engine.write(batch).unwrap();
 }
 
 /// Writes forever, and prints the durable index to standard output.
-fn write_until_killed(dir: &Path) -> ! {
+fn write_until_killed(dir: &Path, bypasses: bool) -> ! {
     let volume = Volume::open(dir, "writer").unwrap();
     let (mut log, reader, recovered) = Log::open(&volume.log_dir(), options()).unwrap();
-    let engine = open_engine(&volume);
+    let engine = open_engine(&volume, bypasses);
     assert_eq!(recovered.damaged, None);
     let epoch = recovered.last.epoch.0 + 1;
     let mut index = recovered.last.index.0;
@@ -93,8 +104,9 @@ fn write_until_killed(dir: &Path) -> ! {
     }
 }
 
-fn start(dir: &Path) -> Child {
+fn start(dir: &Path, bypasses: bool) -> Child {
     Command::new(std::env::current_exe().unwrap())
+        .args(bypasses.then_some(BYPASS))
         .env(DIR, dir)
         .stdout(Stdio::piped())
         .spawn()
@@ -140,7 +152,8 @@ fn check(dir: &Path, durable: u64) {
             next = next.next();
         }
     }
-    let engine = open_engine(&volume);
+    // Recovery must not depend on the bypass, which version 0.1.0 lacks.
+    let engine = open_engine(&volume, false);
     let applied = applied(&engine);
     assert!(
         applied >= recovered.base.index.0,
@@ -153,6 +166,7 @@ fn check(dir: &Path, durable: u64) {
     let pairs = engine.range(Bound::Unbounded, Bound::Excluded(APPLIED));
     let found: Vec<_> = pairs.map(|pair| pair.unwrap().0).collect();
     let expected: Vec<_> = (1..=applied)
+        .filter(|index| *index == applied || !(index + 1).is_multiple_of(MIXED_EVERY))
         .map(|index| index.to_be_bytes().to_vec())
         .collect();
     assert!(
@@ -160,13 +174,16 @@ fn check(dir: &Path, durable: u64) {
         "the engine does not hold a prefix: {} of {applied}",
         found.len()
     );
+    let mixed = Some(applied / MIXED_EVERY * MIXED_EVERY).filter(|index| *index > 0);
+    let mixed = mixed.map(|index| Bytes::from(index.to_string()));
+    assert_eq!(engine.get(MIXED).unwrap(), mixed, "at {applied}");
 }
 
-fn durable_writes_survive_sigkill() {
+fn durable_writes_survive_sigkill(bypasses: bool) {
     let dir = tempfile::tempdir().unwrap();
     let mut durable = 0;
     for round in 0..ROUNDS {
-        let killed = kill_after(start(dir.path()), 1 + round * 37 % 150);
+        let killed = kill_after(start(dir.path(), bypasses), 1 + round * 37 % 150);
         assert!(killed >= durable);
         durable = killed;
         check(dir.path(), durable);
@@ -176,11 +193,20 @@ fn durable_writes_survive_sigkill() {
 
 fn main() {
     if let Some(dir) = std::env::var_os(DIR) {
-        write_until_killed(Path::new(&dir));
+        write_until_killed(Path::new(&dir), std::env::args().any(|it| it == BYPASS));
     }
-    let test = Trial::test("durable_writes_survive_sigkill", || {
-        durable_writes_survive_sigkill();
-        Ok(())
+    let tests = [
+        ("durable_writes_survive_sigkill", false),
+        (
+            "durable_writes_survive_sigkill_when_they_bypass_the_journal",
+            true,
+        ),
+    ];
+    let tests = tests.map(|(name, bypasses)| {
+        Trial::test(name, move || {
+            durable_writes_survive_sigkill(bypasses);
+            Ok(())
+        })
     });
-    libtest_mimic::run(&Arguments::from_args(), vec![test]).exit();
+    libtest_mimic::run(&Arguments::from_args(), tests.into()).exit();
 }

@@ -15,6 +15,7 @@ const VALUE_BYTES: usize = 64 << 10;
 fn open(dir: &Path) -> FjallEngine {
     let options = FjallOptions {
         memtable_bytes: MIB,
+        position_keys: &[b"s"],
         ..FjallOptions::with_hot_keys_from(b"s")
     };
     FjallEngine::open(dir, &options).unwrap()

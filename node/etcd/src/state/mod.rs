@@ -61,6 +61,7 @@ pub(crate) use leases::{Changed, LeaseChanges};
 pub use leases::{Grant, LeaseInfo};
 pub(crate) use range::{has_revision_filters, is_key_order};
 pub use records::HOT_KEYS_FROM;
+pub(crate) use records::engine_options;
 pub use txn::{is_read_only, is_serializable};
 pub use view::ReadView;
 

@@ -13,6 +13,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
 use standby_core::{Epoch, Index, Position};
+use standby_store::engine::FjallOptions;
 
 use super::index::Rev;
 use crate::pb::mvccpb::KeyValue;
@@ -32,6 +33,17 @@ pub(crate) const META_PARTIAL: &[u8] = b"mpartial";
 
 /// Keys from here on are rewritten often. The records below are written once, in ascending order.
 pub const HOT_KEYS_FROM: &[u8] = b"l";
+
+/// Where a restore stores its cursor until it finishes. It sorts after every key of the state.
+pub(crate) const RESTORE_CURSOR: &[u8] = b"\xffcursor";
+
+/// The engine's settings for this layout.
+pub(crate) fn engine_options() -> FjallOptions {
+    FjallOptions {
+        position_keys: &[META_APPLIED, META_REVISION, RESTORE_CURSOR],
+        ..FjallOptions::with_hot_keys_from(HOT_KEYS_FROM)
+    }
+}
 
 pub(crate) const RECORD: u8 = b'k';
 pub(crate) const LEASE: u8 = b'l';

@@ -8,6 +8,7 @@
 //! - Flushed data must be entirely in the synced journal, or a power loss leaves one keyspace ahead
 //!   of the other. fjall syncs before a flush but also flushes memtables sealed after that sync. So
 //!   only this module rotates memtables: both together, after a sync, with writes blocked.
+//! - Bulk writes skip fjall's journal. See [`bypass`].
 //! - fjall silently truncates a corrupt sealed journal. See [`journals`].
 //! - A directory is renamed before it is removed, because a partly removed one would open as a
 //!   state with holes.
@@ -16,6 +17,7 @@
 //! A write can block indefinitely if flushing is stuck, so another thread must be able to report
 //! the stall.
 
+mod bypass;
 mod image;
 mod journals;
 mod reclaim;
@@ -54,6 +56,10 @@ pub struct FjallOptions {
     /// First key of the hot keyspace. Keys below it are written once in ascending order; keys from
     /// it on are rewritten often. If it changes, the next open moves the affected keys.
     pub hot_keys_from: Option<&'static [u8]>,
+    /// The few hot keys that most batches overwrite, such as the applied position. A run of batches
+    /// that only put these and keys below `hot_keys_from` skips the journal, so a killed process
+    /// loses its unflushed part. Empty: every batch is journaled.
+    pub position_keys: &'static [&'static [u8]],
 }
 
 impl FjallOptions {
@@ -74,6 +80,7 @@ impl Default for FjallOptions {
             memtable_bytes: ENGINE_MEMTABLE_BYTES,
             workers: ENGINE_WORKERS,
             hot_keys_from: None,
+            position_keys: &[],
         }
     }
 }

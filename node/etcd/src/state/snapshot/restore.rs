@@ -16,9 +16,6 @@ use crate::pb::statepb::{SnapshotChunk, SnapshotCursor, SnapshotHeader};
 use crate::state::index::Rev;
 use crate::state::{records, storage, undecodable};
 
-/// Where the cursor is stored until the restore finishes. It sorts after every key of the state.
-const CURSOR_KEY: &[u8] = b"\xffcursor";
-
 /// What was received of a snapshot, in this attempt and in earlier ones.
 #[derive(Default)]
 pub(in crate::state) struct Restore {
@@ -42,7 +39,7 @@ fn damaged(reason: impl Into<String>) -> MachineError {
 impl Restore {
     /// Finds what an earlier process received. Without a readable cursor, that is discarded.
     pub fn load(engine: &dyn Engine) -> Self {
-        let only = Bound::Included(CURSOR_KEY);
+        let only = Bound::Included(records::RESTORE_CURSOR);
         let stored = engine.resync_range(only, only).next().and_then(Result::ok);
         let cursor = stored.and_then(|(_, cursor)| SnapshotCursor::decode(cursor).ok());
         let mut restore = Self {
@@ -190,7 +187,7 @@ impl Restore {
 
     fn write(&self, engine: &dyn Engine, mut batch: Batch) -> Result<(), MachineError> {
         if self.cursor.is_some() {
-            batch.put(CURSOR_KEY, self.cursor());
+            batch.put(records::RESTORE_CURSOR, self.cursor());
         }
         engine.write_resync(batch).map_err(storage)
     }

@@ -5,11 +5,10 @@ use std::ops::Bound;
 use proptest::prelude::*;
 use standby_core::NewHistory;
 use standby_interface::{MachineError, SnapshotSource};
-use standby_store::engine::{FjallEngine, FjallOptions, Pair};
+use standby_store::engine::{FjallEngine, Pair};
 
 use super::property::commands;
 use super::*;
-use crate::state::HOT_KEYS_FROM;
 use crate::state::snapshot::Source;
 
 fn pairs(m: &Machine) -> Vec<Pair> {
@@ -100,7 +99,7 @@ fn source_that_has_compacted_less_adds_the_versions_that_the_first_had_deleted()
 fn restarted_receiver_resumes_and_keeps_its_old_state_until_then() {
     let dir = tempfile::tempdir().unwrap();
     let open = || {
-        let options = FjallOptions::with_hot_keys_from(HOT_KEYS_FROM);
+        let options = crate::state::engine_options();
         Machine::on(Arc::new(FjallEngine::open(dir.path(), &options).unwrap()))
     };
     let (from, mut to) = (source(), open());

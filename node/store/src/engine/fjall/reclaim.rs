@@ -114,9 +114,7 @@ impl Store {
     /// when a non-empty memtable is rotated, and only if no running read began before the last
     /// write.
     fn release_obsolete_files(&self) -> Result<(), EngineError> {
-        let mut batch = self.database.batch();
-        batch.remove(&self.keyspaces.hot, UNUSED_KEY);
-        batch.commit().map_err(engine_error)?;
+        self.remove_hot(UNUSED_KEY)?;
         sleep(Duration::from_millis(ENGINE_IDLE_POLL_MS));
         self.rotate_now()
     }

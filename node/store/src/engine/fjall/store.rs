@@ -14,10 +14,12 @@ use fjall::{
 };
 use parking_lot::Mutex;
 
+use super::bypass::{Bypass, Target};
 use super::{FjallEngine, FjallOptions, engine_error, io_error, journals};
 use crate::disk::{DiskSpace, create_directory, disk_space};
 use crate::engine::{Batch, EngineError, Pair, PairIter, is_empty_range};
 use crate::limits::{
+    ENGINE_BYPASS_AFTER_DIVISOR, ENGINE_BYPASS_FLUSH_DIVISOR, ENGINE_BYPASS_FREE_FACTOR,
     ENGINE_CHANGE_OVERHEAD_BYTES, ENGINE_FILES_MAX, ENGINE_FLUSH_POLL_MS,
     ENGINE_MERGE_MEMTABLE_FACTOR, ENGINE_SEALED_MAX,
 };
@@ -27,6 +29,8 @@ const KEYSPACE: &str = "state";
 const KEYSPACE_HOT: &str = "apart";
 /// Disables a size limit in fjall.
 const UNLIMITED_BYTES: u64 = u64::MAX;
+
+type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
 pub(super) fn bytes_of(value: &UserValue) -> Bytes {
     Bytes::copy_from_slice(value)
@@ -63,14 +67,31 @@ impl Keyspaces {
         })
     }
 
+    pub fn is_hot(&self, key: &[u8]) -> bool {
+        self.hot_keys_from.is_some_and(|from| key >= from)
+    }
+
     fn of(&self, key: &[u8]) -> &Keyspace {
-        match self.hot_keys_from {
-            Some(from) if key >= from => &self.hot,
-            _ => &self.main,
+        if self.is_hot(key) {
+            &self.hot
+        } else {
+            &self.main
         }
     }
 
-    /// Atomically moves keys that are in the wrong keyspace because `hot_keys_from` changed.
+    /// The part of a range that lies in the main keyspace. Beyond it, that keyspace briefly has
+    /// undo records.
+    fn main_part<'a>(&self, (from, to): Bounds<'a>) -> Option<Bounds<'a>> {
+        let to = match (to, self.hot_keys_from) {
+            (Bound::Included(key) | Bound::Excluded(key), Some(hot)) if key < hot => to,
+            (_, Some(hot)) => Bound::Excluded(hot),
+            (_, None) => to,
+        };
+        (!is_empty_range(from, to)).then_some((from, to))
+    }
+
+    /// Atomically moves keys that are in the wrong keyspace, because `hot_keys_from` changed or
+    /// because they are an undo record (see [`super::bypass`]).
     fn migrate_keys(&self, database: &Database) -> fjall::Result<()> {
         let nothing = (Bound::Excluded(&[][..]), Bound::Included(&[][..]));
         let (in_main, in_apart) = match self.hot_keys_from {
@@ -107,9 +128,11 @@ impl Keyspaces {
         if is_empty_range(from, to) {
             return Box::new(std::iter::empty());
         }
-        let of = |keyspace| snapshot.range::<&[u8], _>(keyspace, (from, to));
+        let main = self.main_part((from, to));
+        let main = main.map(|bounds| snapshot.range::<&[u8], _>(&self.main, bounds));
+        let hot = snapshot.range::<&[u8], _>(&self.hot, (from, to));
         // Every key in the main keyspace sorts before every hot key.
-        Box::new(of(&self.main).chain(of(&self.hot)).map(pair_of))
+        Box::new(main.into_iter().flatten().chain(hot).map(pair_of))
     }
 
     pub fn last(
@@ -120,12 +143,9 @@ impl Keyspaces {
         if is_empty_range(from, to) {
             return Ok(None);
         }
-        let of = |keyspace| snapshot.range::<&[u8], _>(keyspace, (from, to)).next_back();
-        let reaches_main = match (from, self.hot_keys_from) {
-            (Bound::Included(from) | Bound::Excluded(from), Some(hot)) => from < hot,
-            _ => true,
-        };
-        let last = of(&self.hot).or_else(|| reaches_main.then(|| of(&self.main)).flatten());
+        let of = |keyspace, bounds| snapshot.range::<&[u8], _>(keyspace, bounds).next_back();
+        let last = of(&self.hot, (from, to));
+        let last = last.or_else(|| of(&self.main, self.main_part((from, to))?));
         last.map(pair_of).transpose()
     }
 }
@@ -147,14 +167,22 @@ impl Drop for DirCleanup {
     }
 }
 
+/// The state behind the write lock.
+struct Writer {
+    /// Bytes in the active memtables.
+    unflushed: u64,
+    /// Bytes written since the last sync, and since the last batch that needed the journal.
+    bulk_bytes: u64,
+    bypass: Bypass,
+}
+
 /// An open database.
 pub(super) struct Store {
     pub keyspaces: Keyspaces,
     pub database: Database,
     pub memtable_bytes: u64,
-    /// Bytes in the active memtables. Also serves as the write lock.
-    unflushed: Mutex<u64>,
-    /// Number of memtable rotations. Changes only while `unflushed` is locked.
+    writer: Mutex<Writer>,
+    /// Number of memtable rotations. Changes only while `writer` is locked.
     rotations: AtomicU64,
     /// Whether a full merge is running.
     pub merging: AtomicBool,
@@ -190,7 +218,11 @@ impl Store {
             keyspaces,
             database,
             memtable_bytes: options.memtable_bytes,
-            unflushed: Mutex::new(recovered),
+            writer: Mutex::new(Writer {
+                unflushed: recovered,
+                bulk_bytes: 0,
+                bypass: Bypass::new(options.position_keys),
+            }),
             rotations: AtomicU64::new(0),
             merging: AtomicBool::new(false),
             awaiting_flush: AtomicUsize::new(0),
@@ -203,54 +235,76 @@ impl Store {
         self.cleanup.remove.store(true, Ordering::Relaxed);
     }
 
-    /// The memtable size that triggers a rotation. It is raised during a full merge, when a flush
-    /// would make a fjall worker requeue its request in a busy loop, and while an image waits for a
-    /// flush, when a rotation would keep it from pinning its files.
+    fn target(&self) -> Target<'_> {
+        (&self.database, &self.keyspaces)
+    }
+
+    /// Whether a rotation is unwelcome: during a full merge, when a flush would make a fjall worker
+    /// requeue its request in a busy loop, and while an image waits for a flush, when it would keep
+    /// the image from pinning its files.
+    fn postpones_rotation(&self) -> bool {
+        self.awaiting_flush.load(Ordering::Relaxed) > 0 || self.merging.load(Ordering::Relaxed)
+    }
+
+    /// The memtable size that triggers a rotation.
     fn memtables_max(&self) -> u64 {
-        let awaiting_flush = self.awaiting_flush.load(Ordering::Relaxed) > 0;
-        if awaiting_flush || self.merging.load(Ordering::Relaxed) {
+        if self.postpones_rotation() {
             self.memtable_bytes * ENGINE_MERGE_MEMTABLE_FACTOR
         } else {
             self.memtable_bytes
         }
     }
 
-    /// Rotates the memtables, so that everything written so far gets flushed.
-    pub fn rotate_now(&self) -> Result<(), EngineError> {
-        let mut unflushed = self.unflushed.lock();
-        self.rotate_memtables().map_err(engine_error)?;
-        *unflushed = 0;
-        Ok(())
+    /// Deletes a key from the hot keyspace, wherever it belongs.
+    pub fn remove_hot(&self, key: &[u8]) -> Result<(), EngineError> {
+        let mut writer = self.writer.lock();
+        self.catch_up(&mut writer, false).map_err(engine_error)?;
+        let mut batch = self.database.batch();
+        batch.remove(&self.keyspaces.hot, key);
+        batch.commit().map_err(engine_error)
     }
 
-    /// Syncs the journal and seals both memtables for flushing. The caller must block writes.
-    fn rotate_memtables(&self) -> fjall::Result<()> {
+    /// Rotates the memtables, so that everything written so far gets flushed.
+    pub fn rotate_now(&self) -> Result<(), EngineError> {
+        self.rotate_memtables(&mut self.writer.lock())
+            .map_err(engine_error)
+    }
+
+    fn rotate_memtables(&self, writer: &mut Writer) -> fjall::Result<()> {
+        writer.bypass.prepare_flush(self.target())?;
+        self.seal_memtables(writer)
+    }
+
+    /// Syncs the journal and seals both memtables for flushing.
+    fn seal_memtables(&self, writer: &mut Writer) -> fjall::Result<()> {
         self.database.persist(PersistMode::SyncAll)?;
         // Count first, in case only one of the two rotations succeeds.
         self.rotations.fetch_add(1, Ordering::Relaxed);
         self.keyspaces.main.rotate_memtable()?;
         self.keyspaces.hot.rotate_memtable()?;
+        writer.unflushed = 0;
         Ok(())
     }
 
     /// Whether anything was written since the last rotation.
     pub fn has_unflushed_writes(&self) -> bool {
-        *self.unflushed.lock() > 0
+        self.writer.lock().unflushed > 0
     }
 
     /// Takes a snapshot and seals its data. Also returns the number of that rotation, or `None` if
     /// it failed.
     pub fn snapshot_and_rotate(&self) -> (Snapshot, Option<u64>) {
-        let mut unflushed = self.unflushed.lock();
+        let mut writer = self.writer.lock();
+        // This repeats some puts, and the flush may keep only the repetitions.
+        let prepared = writer.bypass.prepare_flush(self.target());
         let snapshot = self.database.snapshot();
         // Skip the rotation if nothing was written: the last one already covers this snapshot, and
         // another image may depend on it.
-        if *unflushed > 0 {
-            if let Err(error) = self.rotate_memtables() {
-                tracing::warn!(%error, "cannot rotate the memtables; new writes stay in memory until the resync ends");
-                return (snapshot, None);
-            }
-            *unflushed = 0;
+        if writer.unflushed > 0
+            && let Err(error) = prepared.and_then(|()| self.seal_memtables(&mut writer))
+        {
+            tracing::warn!(%error, "cannot rotate the memtables; new writes stay in memory until the resync ends");
+            return (snapshot, None);
         }
         (snapshot, Some(self.rotations.load(Ordering::Relaxed)))
     }
@@ -258,7 +312,7 @@ impl Store {
     /// Calls `read` with rotations blocked, if `rotation` is still the latest, so that no newer
     /// data can be in a file. Otherwise returns `None`.
     pub fn if_latest_rotation<T>(&self, rotation: u64, read: impl FnOnce() -> T) -> Option<T> {
-        let _rotations_blocked = self.unflushed.lock();
+        let _rotations_blocked = self.writer.lock();
         (self.rotations.load(Ordering::Relaxed) == rotation).then(read)
     }
 
@@ -268,31 +322,79 @@ impl Store {
     }
 
     pub fn write(&self, batch: &Batch) -> Result<(), EngineError> {
+        let changes = batch.changes.iter();
+        let sizes = changes.map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len));
+        let bytes = sizes
+            .map(|size| size as u64 + ENGINE_CHANGE_OVERHEAD_BYTES)
+            .sum();
+        let mut writer = self.writer.lock();
+        if !self
+            .try_bypass(&mut writer, batch, bytes)
+            .map_err(engine_error)?
+        {
+            self.write_journaled(&mut writer, batch)
+                .map_err(engine_error)?;
+        }
+        writer.unflushed += bytes;
+        if writer.unflushed >= self.memtables_max() {
+            self.rotate_memtables(&mut writer).map_err(engine_error)?;
+        }
+        Ok(())
+    }
+
+    /// Writes the batch without the journal if it continues a bulk write, and returns whether it
+    /// did. A light or mixed load would have to catch up so often that it gained nothing.
+    fn try_bypass(&self, writer: &mut Writer, batch: &Batch, bytes: u64) -> fjall::Result<bool> {
+        if !writer.bypass.allows(&self.keyspaces, batch) {
+            writer.bulk_bytes = 0;
+            return Ok(false);
+        }
+        writer.bulk_bytes += bytes;
+        if writer.bulk_bytes < self.memtable_bytes / ENGINE_BYPASS_AFTER_DIVISOR {
+            return Ok(false);
+        }
+        // On a nearly full disk, `persist` must have little left to write.
+        let needed_bytes = self.memtable_bytes * ENGINE_BYPASS_FREE_FACTOR;
+        let has_space = || {
+            self.disk()
+                .is_ok_and(|disk| disk.free_bytes >= needed_bytes)
+        };
+        if writer.bypass.bytes() == 0 && !has_space() {
+            writer.bulk_bytes = 0;
+            return Ok(false);
+        }
+        writer.bypass.write(self.target(), batch, bytes)
+    }
+
+    fn write_journaled(&self, writer: &mut Writer, batch: &Batch) -> fjall::Result<()> {
         // A fjall batch has a single sequence number, so it may contain each key only once.
         let mut seen = HashSet::with_capacity(batch.changes.len());
         let mut inner = self.database.batch();
-        let mut bytes = 0;
+        let mut deletes = false;
         for (key, value) in batch.changes.iter().rev() {
             if !seen.insert(key) {
                 continue;
             }
-            let value_bytes = value.as_ref().map_or(0, Bytes::len);
-            bytes += (key.len() + value_bytes) as u64 + ENGINE_CHANGE_OVERHEAD_BYTES;
             let keyspace = self.keyspaces.of(key);
-            match value {
-                Some(value) => inner.insert(keyspace, &**key, &**value),
-                None => inner.remove(keyspace, &**key),
+            if let Some(value) = value {
+                inner.insert(keyspace, &**key, &**value);
+            } else {
+                deletes |= !self.keyspaces.is_hot(key);
+                inner.remove(keyspace, &**key);
             }
         }
-        let mut unflushed = self.unflushed.lock();
-        *unflushed += bytes;
-        let mut outcome = self.await_flushes().and_then(|()| inner.commit());
-        if outcome.is_ok() && *unflushed >= self.memtables_max() {
-            outcome = self.rotate_memtables();
-            *unflushed = 0;
+        self.catch_up(writer, deletes)?;
+        self.await_flushes()?;
+        inner.commit()
+    }
+
+    /// Flushes or journals what bypassed the journal. A little is journaled, to avoid tiny files.
+    fn catch_up(&self, writer: &mut Writer, deletes: bool) -> fjall::Result<()> {
+        let is_large = writer.bypass.bytes() > self.memtable_bytes / ENGINE_BYPASS_FLUSH_DIVISOR;
+        if is_large && !self.postpones_rotation() {
+            self.rotate_memtables(writer)?;
         }
-        drop(unflushed);
-        outcome.map_err(engine_error)
+        writer.bypass.catch_up(self.target(), deletes)
     }
 
     /// Waits while too many memtables await flushing. fjall would stall too, but forever if a flush
@@ -308,6 +410,10 @@ impl Store {
     }
 
     pub fn persist(&self) -> Result<(), EngineError> {
+        let mut writer = self.writer.lock();
+        writer.bulk_bytes = 0;
+        self.catch_up(&mut writer, false).map_err(engine_error)?;
+        drop(writer);
         self.database
             .persist(PersistMode::SyncAll)
             .map_err(engine_error)
@@ -318,11 +424,22 @@ impl Store {
         // deleted automatically.
         let Keyspaces { main, hot, .. } = &self.keyspaces;
         let sorted = main.disk_space() + hot.disk_space();
-        sorted + *self.unflushed.lock()
+        sorted + self.writer.lock().unflushed
     }
 
     /// Size and free space of the database's file system.
     pub fn disk(&self) -> io::Result<DiskSpace> {
         disk_space(&self.cleanup.dir)
+    }
+}
+
+impl Drop for Store {
+    /// Closing loses nothing: fjall syncs its journal when it is dropped.
+    fn drop(&mut self) {
+        if !*self.cleanup.remove.get_mut()
+            && let Err(error) = self.catch_up(&mut self.writer.lock(), false)
+        {
+            tracing::warn!(%error, "cannot store the latest changes; they will be replayed from the log");
+        }
     }
 }
