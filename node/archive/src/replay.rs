@@ -68,7 +68,7 @@ fn log_progress(last: &mut Instant, doing: &str, done: usize, total: usize) {
     }
 }
 
-/// Restores a base backup into an empty state.
+/// Restores a base backup into an empty state, which must have no readers.
 pub async fn restore_base(
     archive: &Archive,
     base: Base,
@@ -96,7 +96,7 @@ pub async fn restore_base(
             base.manifest.parts as usize,
         );
     }
-    checked(machine.finish_restore(base.id.position()))
+    checked(machine.finish_offline_restore(base.id.position()))
 }
 
 /// Replays a plan's log on its base backup, up to the target or the end. The caller checks whether a

@@ -131,6 +131,12 @@ pub trait StateMachine: Send + 'static {
     /// Completes a restore. The state is then durable and applied up to `position`.
     fn finish_restore(&mut self, position: Position) -> Result<(), MachineError>;
 
+    /// Like [`StateMachine::finish_restore`], in a process that serves no readers and sends no
+    /// snapshots. What only lives in memory may be built when it is first needed, or never.
+    fn finish_offline_restore(&mut self, position: Position) -> Result<(), MachineError> {
+        self.finish_restore(position)
+    }
+
     /// The state's size on disk, in bytes.
     fn disk_bytes(&self) -> u64;
 

@@ -93,6 +93,12 @@ pub enum Outcome {
     Refused(EtcdError),
 }
 
+/// A restore that is complete in the engine, but has no key index yet. Reads fail meanwhile.
+#[derive(Clone, Copy)]
+struct Unloaded {
+    resumed: bool,
+}
+
 /// The state machine.
 pub struct EtcdState {
     shared: Arc<Shared>,
@@ -104,6 +110,7 @@ pub struct EtcdState {
     restore: snapshot::Restore,
     /// The state was dropped to make disk space for the restore in progress.
     discarded: bool,
+    unloaded: Option<Unloaded>,
     groups: u32,
     /// Payload bytes applied since the size on disk was last refreshed.
     unmeasured_bytes: u64,
@@ -147,6 +154,7 @@ impl EtcdState {
             sink: None,
             restore,
             discarded: false,
+            unloaded: None,
             groups: 0,
             unmeasured_bytes: 0,
         })
@@ -218,6 +226,7 @@ impl EtcdState {
         entries: &[Entry],
         responses: Responses,
     ) -> Result<Vec<Outcome>, MachineError> {
+        self.load_restored()?;
         let mut outcomes = Vec::with_capacity(entries.len());
         while outcomes.len() < entries.len() {
             let rest = &entries[outcomes.len()..];
@@ -264,6 +273,37 @@ impl EtcdState {
             restores: core.restores + 1,
             ..Core::empty()
         };
+    }
+
+    /// Builds the in-memory state of a finished restore, unless that is done.
+    fn load_restored(&mut self) -> Result<(), MachineError> {
+        let Some(Unloaded { resumed }) = self.unloaded else {
+            return Ok(());
+        };
+        let (core, head) = open::load(&*self.shared.engine)?;
+        self.applied = core.applied;
+        self.head = head;
+        self.auth = open::auth(&*self.shared.engine)?;
+        let memory = &self.shared.memory;
+        memory.set_state(core.footprint(), head.is_fully_compacted());
+        {
+            let mut shared = self.shared.core.write();
+            let restores = shared.restores;
+            *shared = Core { restores, ..core };
+            self.shared.auth.set(&self.auth);
+        }
+        let history = open::history(&*self.shared.engine)?;
+        self.shared.history.store(history, Ordering::Relaxed);
+        if resumed {
+            self.shared.forget_merged_size();
+        } else {
+            self.shared.record_merged_size();
+        }
+        if let Some(sink) = &self.sink {
+            sink.restored(head.revision);
+        }
+        self.unloaded = None;
+        Ok(())
     }
 
     /// Drops the old state if the disk cannot hold it next to the restored one.
@@ -338,32 +378,17 @@ impl StateMachine for EtcdState {
     }
 
     fn finish_restore(&mut self, position: Position) -> Result<(), MachineError> {
+        self.finish_offline_restore(position)?;
+        self.load_restored()
+    }
+
+    fn finish_offline_restore(&mut self, position: Position) -> Result<(), MachineError> {
         // The old and the new index need not fit in memory together.
         self.block_reads();
         let resumed = self.restore.finish(&*self.shared.engine, position)?;
         self.discarded = false;
-        let (core, head) = open::load(&*self.shared.engine)?;
-        self.applied = core.applied;
-        self.head = head;
-        self.auth = open::auth(&*self.shared.engine)?;
-        let memory = &self.shared.memory;
-        memory.set_state(core.footprint(), head.is_fully_compacted());
-        {
-            let mut shared = self.shared.core.write();
-            let restores = shared.restores;
-            *shared = Core { restores, ..core };
-            self.shared.auth.set(&self.auth);
-        }
-        let history = open::history(&*self.shared.engine)?;
-        self.shared.history.store(history, Ordering::Relaxed);
-        if resumed {
-            self.shared.forget_merged_size();
-        } else {
-            self.shared.record_merged_size();
-        }
-        if let Some(sink) = &self.sink {
-            sink.restored(head.revision);
-        }
+        (self.head, self.applied) = (open::head(&*self.shared.engine)?, position);
+        self.unloaded = Some(Unloaded { resumed });
         Ok(())
     }
 
@@ -376,6 +401,7 @@ impl StateMachine for EtcdState {
     }
 
     fn digest(&mut self) -> Result<u64, MachineError> {
+        self.load_restored()?;
         let digest = Image::take(&self.shared).and_then(|image| image.digest());
         digest.map_err(|error| MachineError::Storage(Box::new(error)))
     }

@@ -41,13 +41,7 @@ pub(super) fn load(engine: &dyn Engine) -> Result<(Core, Head), MachineError> {
         core.applied = records::decode_position(&applied)
             .ok_or_else(|| undecodable(Position::START, "the applied position is damaged"))?;
     }
-    let mut head = Head::EMPTY;
-    if let Some(revision) = number(engine, records::META_REVISION)? {
-        head.revision = revision;
-    }
-    if let Some(compacted) = number(engine, records::META_COMPACTED)? {
-        head.compacted = compacted;
-    }
+    let head = head(engine)?;
     core.readable = head.revision;
     core.compacted = head.compacted;
     if swept(engine)? != head.compacted {
@@ -64,6 +58,14 @@ pub(super) fn load(engine: &dyn Engine) -> Result<(Core, Head), MachineError> {
         core.leases.bind(&key, lease);
     }
     Ok((core, head))
+}
+
+/// Reads the current and the compacted revision.
+pub(super) fn head(engine: &dyn Engine) -> Result<Head, MachineError> {
+    Ok(Head {
+        revision: number(engine, records::META_REVISION)?.unwrap_or(Head::EMPTY.revision),
+        compacted: number(engine, records::META_COMPACTED)?.unwrap_or(Head::EMPTY.compacted),
+    })
 }
 
 /// Removes the records of a group that a crash left partly written. The log has its entries.

@@ -91,3 +91,35 @@ fn a_rebase_jumps_past_the_source_and_forgets_its_data_losses() {
     lose_data(&mut machine, 2);
     assert_eq!(machine.revision(), 1_602);
 }
+
+fn restored_offline(source: &Machine) -> Machine {
+    let (mut snapshot, mut machine) = (source.state.snapshot().unwrap(), Machine::new());
+    machine.state.begin_restore().unwrap();
+    while let Some(chunk) = snapshot.next_chunk().unwrap() {
+        machine.state.restore_chunk(chunk).unwrap();
+    }
+    let position = snapshot.position();
+    machine.state.finish_offline_restore(position).unwrap();
+    machine
+}
+
+#[test]
+fn an_offline_restore_builds_the_index_when_it_is_needed() {
+    let mut source = with_history();
+    let [mut rebased, mut digested, mut continued] = [(); 3].map(|()| restored_offline(&source));
+    assert_eq!(rebased.state.mark(), 5);
+    let (position, jump) = (Position::new(Epoch(0), Index(9)), None);
+    rebased.state.rebase(Rebase { position, jump }).unwrap();
+    assert!(rebased.range(&range("a", "")).is_err());
+    rebased.reopen();
+    assert_eq!(rebased.get("a").as_deref(), Some("2"));
+
+    let digest = source.state.digest().unwrap();
+    assert_eq!(digested.state.digest().unwrap(), digest);
+
+    for machine in [&mut source, &mut continued] {
+        machine.put(put("a", "3")).unwrap();
+    }
+    let digest = source.state.digest().unwrap();
+    assert_eq!(continued.state.digest().unwrap(), digest);
+}
