@@ -60,7 +60,8 @@ pub const ENGINE_MEMTABLE_BYTES: u64 = 16 * 1024 * 1024;
 /// Memtable memory charged for a change in addition to its key and value.
 pub const ENGINE_CHANGE_OVERHEAD_BYTES: u64 = 64;
 
-/// Number of flush and compaction threads.
+/// Number of flush and compaction threads. fjall's first one only flushes, and spins on a compaction
+/// request until another is free. With two, it would spin through most flushes.
 pub const ENGINE_WORKERS: usize = 3;
 
 /// Maximum number of files the engine keeps open.
