@@ -11,3 +11,5 @@ pub const ZEO: &str = "zeo";
 pub const FEED: &str = "feed";
 /// The node serves base backups on the feed, and reports `wants_level`.
 pub const ARCHIVE: &str = "archive";
+/// The node takes forwarded requests as primary, and reports `forwards`.
+pub const FORWARD: &str = "forward";

@@ -163,6 +163,9 @@ pub trait Host: Send + Sync + 'static {
     /// Returns the previous value of `full`.
     fn set_memory(&self, state_bytes: u64, full: bool) -> bool;
 
+    /// Publishes that the port which forwards requests to the primary accepts connections.
+    fn set_forwarding(&self) {}
+
     /// Who has `chain`, which a handshake on a client port has verified.
     fn identify(&self, chain: &[CertificateDer<'_>]) -> ClientIdentity;
 

@@ -60,7 +60,8 @@ pub enum ReplicationError {
     /// This node is not the primary; nothing was written.
     #[error("this node is not the primary")]
     NotPrimary,
-    /// The node lost its role while the request was in flight. A write may still take effect.
+    /// The node lost its role, or was resynced from a snapshot, while the request was in flight. A
+    /// write may still take effect.
     #[error("the primary changed while the request was in flight")]
     RoleLost,
     /// The request timed out. A write may still take effect.
@@ -161,6 +162,26 @@ pub trait Replication<O>: Send + Sync + 'static {
     /// primacy (V5). Reads from the state after that are linearizable.
     fn read_barrier(&self) -> ReplicationFuture<'_, ()>;
 
+    /// Like [`Replication::propose`], in every role. The command is forwarded to the primary, is
+    /// held while there is none, and takes effect at most once (V14). The outcome is this node's
+    /// own. Fails with `NotPrimary` if this node is never promoted, or its primary's build takes no
+    /// forwarded requests.
+    ///
+    /// The log's copy of `payload` ends in the protobuf field 2047, which identifies the request.
+    /// The state machine of every release must ignore that field.
+    fn propose_anywhere(
+        &self,
+        payload: Bytes,
+        frees_space: bool,
+    ) -> ReplicationFuture<'_, (Position, O)> {
+        self.propose(payload, frees_space)
+    }
+
+    /// Like [`Replication::read_barrier`], wherever [`Replication::propose_anywhere`] works.
+    fn read_barrier_anywhere(&self) -> ReplicationFuture<'_, ()> {
+        self.read_barrier()
+    }
+
     /// Requests a switchover to `name`, and resolves once it is primary. The operator decides; if
     /// it declines, the request times out.
     fn move_primary(&self, name: String) -> ReplicationFuture<'_, ()>;
@@ -191,6 +212,18 @@ impl<O: 'static, R: Replication<O> + ?Sized> Replication<O> for Arc<R> {
 
     fn read_barrier(&self) -> ReplicationFuture<'_, ()> {
         (**self).read_barrier()
+    }
+
+    fn propose_anywhere(
+        &self,
+        payload: Bytes,
+        frees_space: bool,
+    ) -> ReplicationFuture<'_, (Position, O)> {
+        (**self).propose_anywhere(payload, frees_space)
+    }
+
+    fn read_barrier_anywhere(&self) -> ReplicationFuture<'_, ()> {
+        (**self).read_barrier_anywhere()
     }
 
     fn move_primary(&self, name: String) -> ReplicationFuture<'_, ()> {

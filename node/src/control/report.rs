@@ -89,6 +89,7 @@ impl Session {
             feed: super::feed::report(&self.shared),
             received_bytes: number(&self.shared.from_primary_bytes),
             committed_bytes: number(&self.shared.applied_bytes),
+            forwards: self.shared.forwards.load(Ordering::Relaxed) && self.shared.is_readable(),
         }
     }
 }

@@ -153,6 +153,8 @@ pub struct Shared {
     pub applied_bytes: AtomicU64,
     /// The client ports are served.
     pub serves_clients: AtomicBool,
+    /// The port that forwards requests is served.
+    pub forwards: AtomicBool,
     /// The feed's state.
     pub feed: FeedShared,
 }
@@ -198,6 +200,7 @@ impl Shared {
             peer_warning: Stopwatch::default(),
             applied_bytes: AtomicU64::new(0),
             serves_clients: AtomicBool::new(false),
+            forwards: AtomicBool::new(false),
             feed: FeedShared::default(),
         }
     }

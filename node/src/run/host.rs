@@ -38,6 +38,10 @@ impl Host for NodeHost {
         memory.full.swap(full, Ordering::Relaxed)
     }
 
+    fn set_forwarding(&self) {
+        self.shared.forwards.store(true, Ordering::Relaxed);
+    }
+
     fn identify(&self, chain: &[CertificateDer<'_>]) -> ClientIdentity {
         let tls = self.client_tls.as_ref();
         tls.map(|tls| tls.identify(chain)).unwrap_or_default()
