@@ -2,7 +2,8 @@
 //!
 //! This crate decides whether a write may be acknowledged, a read answered or a node promoted.
 //! [`view`] holds the rules for configuration changes, and [`replica`] the state machine that every
-//! node runs. [`feed`] carries committed entries to nodes that are never promoted.
+//! node runs. [`feed`] carries committed entries to nodes that are never promoted, and
+//! [`forward`] carries a follower's requests to the primary.
 //!
 //! It is deterministic: no I/O, clock or randomness. Payloads are opaque bytes, so it is
 //! independent of the client protocol (etcd, ZEO).
@@ -13,6 +14,7 @@ pub mod backoff;
 pub mod detect;
 pub mod entry;
 pub mod feed;
+pub mod forward;
 pub mod ids;
 pub mod log_index;
 pub mod message;

@@ -2,6 +2,7 @@
 //! order on that connection. The only operator decision that they carry is the recorded view.
 
 use crate::entry::{Entry, Position};
+use crate::forward;
 use crate::ids::{ClusterId, Epoch, Index, Micros, NodeId};
 use crate::log_index::LogOutline;
 use crate::view::View;
@@ -106,4 +107,6 @@ pub enum Message {
         /// The follower's highest durable index.
         durable: Index,
     },
+    /// Either direction: a forwarded request, or the reply to one.
+    Forward(forward::Message),
 }

@@ -1,12 +1,14 @@
 //! The encoding of peer messages: protobuf, with entries embedded as log frames. Decoding verifies
 //! each frame's checksum.
 
+mod forward;
 mod schema;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use standby_control::v1;
 use standby_core::ClusterId;
+use standby_core::forward::Message as Forward;
 use standby_core::{
     Entry, Epoch, Hello, Index, LogOutline, Message, Micros, NodeId, Position, RejectReason, View,
 };
@@ -53,6 +55,10 @@ pub enum Extension {
     WantsCursor,
     /// In `HeartbeatReply`: the follower's applied index.
     Applied(Index),
+    /// In `Welcome`: the primary takes forwarded requests.
+    Forwarding,
+    /// In forwarded commands: the format level that they may use.
+    Level(u32),
 }
 
 /// An invalid peer message.
@@ -96,6 +102,8 @@ pub fn encode_extended(message: &Message, extension: Extension) -> Bytes {
         }
         (WireKind::SnapshotFollows(follows), Extension::WantsCursor) => follows.wants_cursor = true,
         (WireKind::HeartbeatReply(beat), Extension::Applied(index)) => beat.applied = Some(index.0),
+        (WireKind::Welcome(welcome), Extension::Forwarding) => welcome.forwarding = true,
+        (WireKind::Forward(commands), Extension::Level(level)) => commands.level = level,
         (_, extension) => panic!("{extension:?} does not extend {message:?}"),
     }
     finish(kind)
@@ -112,13 +120,12 @@ fn kind_of(message: &Message) -> WireKind {
             epoch: epoch.0,
             start: Some((*start).into()),
             attempt: *attempt,
-            wants_cursor: false,
+            ..WireWelcome::default()
         }),
         Message::SnapshotFollows { epoch, attempt } => WireKind::SnapshotFollows(WireWelcome {
             epoch: epoch.0,
-            start: None,
             attempt: *attempt,
-            wants_cursor: false,
+            ..WireWelcome::default()
         }),
         Message::ViewIs(view) => WireKind::ViewIs(view.into()),
         Message::Reject(RejectReason::ForeignCluster) => WireKind::Reject(REJECT_FOREIGN),
@@ -156,6 +163,7 @@ fn kind_of(message: &Message) -> WireKind {
             sequence,
             durable,
         } => WireKind::HeartbeatReply(beat(*epoch, *sequence, *durable, Micros(0))),
+        Message::Forward(message) => forward::encode(message),
     }
 }
 
@@ -270,6 +278,8 @@ fn take_extension(kind: &mut WireKind) -> Option<Extension> {
         })),
         WireKind::SnapshotFollows(follows) if follows.wants_cursor => Some(Extension::WantsCursor),
         WireKind::HeartbeatReply(beat) => beat.applied.map(Index).map(Extension::Applied),
+        WireKind::Welcome(welcome) if welcome.forwarding => Some(Extension::Forwarding),
+        WireKind::Forward(commands) if commands.level > 0 => Some(Extension::Level(commands.level)),
         _ => None,
     }
 }
@@ -313,6 +323,10 @@ fn decode_kind(kind: WireKind) -> Result<Packet, WireError> {
             sequence: beat.sequence,
             durable: Index(beat.index),
         },
+        WireKind::Forward(commands) => Message::Forward(commands.decode_commands()?),
+        WireKind::ForwardRead(sequence) => Message::Forward(Forward::Read { sequence }),
+        WireKind::ForwardRefused(refusal) => Message::Forward(refusal.into()),
+        WireKind::Commit(notice) => Message::Forward(notice.into()),
         WireKind::SnapshotChunk(WireChunk { first, chunk }) => {
             return Ok(Packet::SnapshotChunk { first, chunk });
         }

@@ -2,7 +2,6 @@
 
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
 use standby_interface::ReplicationError;
 use standby_store::limits::FRAME_PAYLOAD_MAX_BYTES;
 
@@ -10,8 +9,8 @@ use super::Shared;
 use crate::disk_watch::reserve_bytes;
 
 /// Rejects an oversized command early, because the log rejecting it would be fatal.
-pub(super) fn check_entry_size(payload: &Bytes) -> Result<(), ReplicationError> {
-    let (given_bytes, most_bytes) = (payload.len(), FRAME_PAYLOAD_MAX_BYTES);
+pub(super) fn check_entry_size(given_bytes: usize) -> Result<(), ReplicationError> {
+    let most_bytes = FRAME_PAYLOAD_MAX_BYTES;
     if given_bytes > most_bytes {
         return Err(ReplicationError::TooLarge {
             given_bytes,

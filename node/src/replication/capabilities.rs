@@ -33,6 +33,7 @@ impl Capabilities {
             features::ZEO,
             features::FEED,
             features::ARCHIVE,
+            features::FORWARD,
         ];
         Self {
             features: features.map(str::to_owned).into(),

@@ -6,6 +6,7 @@
 
 mod clients;
 mod feed;
+mod forwarding;
 mod notifications;
 mod ordered;
 mod publish;
@@ -21,12 +22,13 @@ use standby_core::replica::{Input, Output, ReadTicket, Replica, RoleKind, Sessio
 use standby_core::{Index, Micros, NodeId, View};
 use standby_interface::{ReplicationError, RoleInfo};
 use standby_store::volume::{PeerAddress, StoredView};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use self::forwarding::Forwarding;
 use self::ordered::Ordered;
 use super::digest::Digest;
-use super::pending::Pending;
+use super::pending::{Pending, ReadReply};
 use super::spin_wait::SpinWait;
 use super::{
     ApplyJob, Clock, Command, LogJob, PeerLink, Proposals, Shared, Tail, log_thread_bytes,
@@ -80,7 +82,10 @@ pub struct Driver<O> {
     links: BTreeMap<SessionId, mpsc::UnboundedSender<PeerLink>>,
     pending: Pending<O>,
     ordered: Ordered,
-    reads: BTreeMap<ReadTicket, oneshot::Sender<Result<(), ReplicationError>>>,
+    forwarding: Forwarding<O>,
+    reads: BTreeMap<ReadTicket, ReadReply>,
+    /// Kept apart from `reads`, because they survive a change of role.
+    forwarded_reads: BTreeMap<ReadTicket, ReadReply>,
     next_ticket: u64,
     /// When to next drop requests whose clients are gone.
     prune_due: Micros,
@@ -119,7 +124,9 @@ impl<O: Send + 'static> Driver<O> {
             links: BTreeMap::new(),
             pending: Pending::default(),
             ordered: Ordered::default(),
+            forwarding: Forwarding::default(),
             reads: BTreeMap::new(),
+            forwarded_reads: BTreeMap::new(),
             next_ticket: 0,
             prune_due: Micros(0),
             resyncing: BTreeSet::new(),
@@ -187,6 +194,7 @@ impl<O: Send + 'static> Driver<O> {
                 Ok(None) => return,
             }
             self.prune_abandoned();
+            self.forward();
             self.propose();
             self.process_outputs();
             if !self.parts.inbox.is_empty() {
@@ -301,8 +309,14 @@ impl<O: Send + 'static> Driver<O> {
                 let _ = reply.send(taken);
             }
             Command::Read(reply) => {
-                let ticket = self.read(reply);
+                let ticket = self.next_read_ticket();
+                self.reads.insert(ticket, reply);
                 self.parts.replica.step(now, Input::Read(ticket));
+            }
+            Command::ForwardRead(reply) => {
+                let ticket = self.next_read_ticket();
+                self.forwarded_reads.insert(ticket, reply);
+                self.parts.replica.step(now, Input::ForwardRead(ticket));
             }
             Command::Status(reply) => {
                 // Withdraw the lease before any report can say that this node stopped serving.
@@ -356,11 +370,7 @@ impl<O: Send + 'static> Driver<O> {
         self.publish();
     }
 
-    fn execute(
-        &mut self,
-        output: Output,
-        ready: &mut Vec<oneshot::Sender<Result<(), ReplicationError>>>,
-    ) {
+    fn execute(&mut self, output: Output, ready: &mut Vec<ReadReply>) {
         match output {
             Output::StoreView(view) => self.log_job(LogJob::StoreView(self.stored(view))),
             Output::Append(entries) => {
@@ -406,24 +416,14 @@ impl<O: Send + 'static> Driver<O> {
                     differs
                 });
             }
-            Output::Commit(index) => {
-                self.parts.shared.set_commit(index);
-                let waiters = self.pending.through(index);
-                let awaited = self.commit_ordered(index) || !waiters.is_empty();
-                self.apply_job(ApplyJob::Apply {
-                    through: index,
-                    waiters,
-                    awaited,
-                });
-            }
+            Output::Commit(index) => self.commit(index),
             // Queued behind the earlier commits, so those are applied before the read is answered.
-            Output::ReadReady(ticket, _) => ready.extend(self.reads.remove(&ticket)),
-            Output::ReadRefused(ticket) => {
-                if let Some(reply) = self.reads.remove(&ticket) {
-                    // The client may have disconnected.
-                    let _ = reply.send(Err(ReplicationError::RoleLost));
-                }
+            Output::ReadReady(ticket, _) => {
+                let reply = self.reads.remove(&ticket);
+                ready.extend(reply.or_else(|| self.forwarded_reads.remove(&ticket)));
             }
+            Output::ReadRefused(ticket) => self.refuse_read(ticket),
+            Output::Forward(output) => self.forwarding.settle(output),
             Output::Role(kind) => self.role_changed(kind),
             Output::Feed(output) => self.execute_feed(output),
         }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::TryFutureExt as _;
+use standby_core::forward::origin;
 use standby_core::{ClusterId, Epoch, Index, NodeId, Position, View};
 use standby_interface::{
     LevelFuture, MemberInfo, Replication, ReplicationError, ReplicationFuture, Role, RoleInfo,
@@ -16,6 +17,7 @@ use standby_store::volume::PeerAddress;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::admission::{check_disk_space, check_entry_size};
+use super::pending::{ReadReply, Reply};
 use super::{Clock, Command, Notification, Proposals, Shared};
 use crate::limits::{
     PROPOSAL_TIMEOUT_MS, PROPOSALS_IN_FLIGHT_BYTES, PROPOSALS_IN_FLIGHT_MAX, READ_TIMEOUT_MS,
@@ -115,6 +117,37 @@ impl<O: Send + 'static> NodeReplication<O> {
             .map_err(|_| ReplicationError::ShuttingDown)
     }
 
+    /// Admits a command and waits for its outcome. `queue` queues it, and returns whether the driver
+    /// must be woken.
+    fn submit<'a>(
+        &'a self,
+        entry_bytes: usize,
+        frees_space: bool,
+        queue: impl FnOnce(Reply<O>) -> bool + Send + 'a,
+    ) -> ReplicationFuture<'a, (Position, O)> {
+        let proposal = async move {
+            check_entry_size(entry_bytes)?;
+            if !frees_space {
+                check_disk_space(&self.shared, None)?;
+            }
+            let _waiting = Waiting::enter(&self.shared, entry_bytes)?;
+            let (reply, answer) = oneshot::channel();
+            if queue(reply) {
+                self.send(Command::Proposed)?;
+            }
+            Self::answer(answer, PROPOSAL_TIMEOUT_MS).await
+        };
+        Box::pin(proposal.inspect_err(|_| self.shared.meters.proposals_failed.inc()))
+    }
+
+    /// Has the driver prove primacy for a read.
+    async fn read(&self, command: fn(ReadReply) -> Command) -> Result<(), ReplicationError> {
+        let _waiting = Waiting::enter(&self.shared, 0)?;
+        let (reply, answer) = oneshot::channel();
+        self.send(command(reply))?;
+        Self::answer(answer, READ_TIMEOUT_MS).await
+    }
+
     async fn applied(&self, index: Index) -> Result<(), ReplicationError> {
         if self.shared.applied() >= index {
             return Ok(());
@@ -200,21 +233,19 @@ impl<O: Send + 'static> NodeReplication<O> {
 
 impl<O: Send + 'static> Replication<O> for NodeReplication<O> {
     fn propose(&self, payload: Bytes, frees_space: bool) -> ReplicationFuture<'_, (Position, O)> {
-        let proposal = async move {
-            check_entry_size(&payload)?;
-            if !frees_space {
-                check_disk_space(&self.shared, None)?;
-            }
-            let waiting = Waiting::enter(&self.shared, payload.len())?;
-            let (reply, answer) = oneshot::channel();
-            if self.proposals.add((payload, reply)) {
-                self.send(Command::Proposed)?;
-            }
-            let outcome = Self::answer(answer, PROPOSAL_TIMEOUT_MS).await;
-            drop(waiting);
-            outcome
-        };
-        Box::pin(proposal.inspect_err(|_| self.shared.meters.proposals_failed.inc()))
+        let entry_bytes = payload.len();
+        let queue = move |reply| self.proposals.add((payload, reply));
+        self.submit(entry_bytes, frees_space, queue)
+    }
+
+    fn propose_anywhere(
+        &self,
+        payload: Bytes,
+        frees_space: bool,
+    ) -> ReplicationFuture<'_, (Position, O)> {
+        let entry_bytes = payload.len() + origin::BYTES;
+        let queue = move |reply| self.proposals.add_forwarded((payload, reply), frees_space);
+        self.submit(entry_bytes, frees_space, queue)
     }
 
     fn read_barrier(&self) -> ReplicationFuture<'_, ()> {
@@ -225,12 +256,16 @@ impl<O: Send + 'static> Replication<O> for NodeReplication<O> {
             if matches!(self.role.borrow().role, Role::Follower | Role::Unassigned) {
                 return Err(ReplicationError::NotPrimary);
             }
-            let waiting = Waiting::enter(&self.shared, 0)?;
-            let (reply, answer) = oneshot::channel();
-            self.send(Command::Read(reply))?;
-            let outcome = Self::answer(answer, READ_TIMEOUT_MS).await;
-            drop(waiting);
-            outcome
+            self.read(Command::Read).await
+        })
+    }
+
+    fn read_barrier_anywhere(&self) -> ReplicationFuture<'_, ()> {
+        Box::pin(async move {
+            match self.shared.leased_read(self.clock.now()) {
+                Some(index) => self.applied(index).await,
+                None => self.read(Command::ForwardRead).await,
+            }
         })
     }
 

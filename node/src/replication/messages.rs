@@ -35,6 +35,8 @@ pub enum Command {
     Proposed,
     /// A linearizable read that is not covered by a lease.
     Read(oneshot::Sender<Result<(), ReplicationError>>),
+    /// A linearizable read in any role.
+    ForwardRead(oneshot::Sender<Result<(), ReplicationError>>),
     /// A query for the replica's current status.
     Status(oneshot::Sender<Status>),
     /// A query for what the replica can offer to subscribers.

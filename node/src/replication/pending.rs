@@ -1,22 +1,45 @@
 //! Client commands that are in the log but not yet committed.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use standby_core::{Index, Position};
 use standby_interface::ReplicationError;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
-use crate::limits::{UNCOMMITTED_BYTES, UNCOMMITTED_MAX, UNCOMMITTED_STALLED_DIVISOR};
+use crate::limits::{
+    PROPOSAL_TIMEOUT_MS, UNCOMMITTED_BYTES, UNCOMMITTED_MAX, UNCOMMITTED_STALLED_DIVISOR,
+};
 
 /// The channel for a command's outcome.
 pub type Reply<O> = oneshot::Sender<Result<(Position, O), ReplicationError>>;
+
+/// The channel for the end of a read barrier.
+pub type ReadReply = oneshot::Sender<Result<(), ReplicationError>>;
 
 /// An uncommitted command.
 #[derive(Debug)]
 struct Waiting<O> {
     index: Index,
     bytes: usize,
-    reply: Reply<O>,
+    client: Client<O>,
+}
+
+#[derive(Debug)]
+enum Client<O> {
+    Local(Reply<O>),
+    /// The node that forwarded the command answers its client, which has timed out by this time.
+    Forwarded(Instant),
+}
+
+impl<O> Client<O> {
+    fn is_gone(&self) -> bool {
+        match self {
+            Self::Local(reply) => reply.is_closed(),
+            Self::Forwarded(deadline) => *deadline <= Instant::now(),
+        }
+    }
 }
 
 /// Uncommitted commands, in index order.
@@ -40,7 +63,7 @@ impl<O> Pending<O> {
     /// every client retry grows the log. That could fill a small disk, and freeing space itself
     /// needs space.
     pub fn has_capacity(&self, disk_bytes: u64) -> bool {
-        let is_stalled = |oldest: &Waiting<O>| oldest.reply.is_closed();
+        let is_stalled = |oldest: &Waiting<O>| oldest.client.is_gone();
         let max_bytes = if self.waiting.front().is_some_and(is_stalled) {
             let share = usize::try_from(disk_bytes / UNCOMMITTED_STALLED_DIVISOR);
             share.map_or(UNCOMMITTED_BYTES, |share| share.min(UNCOMMITTED_BYTES))
@@ -52,27 +75,45 @@ impl<O> Pending<O> {
 
     /// Adds a command of size `bytes` at `index`, which must be the highest so far.
     pub fn push(&mut self, index: Index, bytes: usize, reply: Reply<O>) {
+        self.add(index, bytes, Client::Local(reply));
+    }
+
+    /// Like [`Pending::push`], for a forwarded command.
+    pub fn push_forwarded(&mut self, index: Index, bytes: usize) {
+        let deadline = Instant::now() + Duration::from_millis(PROPOSAL_TIMEOUT_MS);
+        self.add(index, bytes, Client::Forwarded(deadline));
+    }
+
+    fn add(&mut self, index: Index, bytes: usize, client: Client<O>) {
         debug_assert!(self.waiting.back().is_none_or(|last| last.index < index));
         self.bytes += bytes;
         self.waiting.push_back(Waiting {
             index,
             bytes,
-            reply,
+            client,
         });
     }
 
-    /// Removes the commands up to and including `index`.
+    /// Whether a command is at or before `index`.
+    pub fn starts_by(&self, index: Index) -> bool {
+        self.waiting.front().is_some_and(|it| it.index <= index)
+    }
+
+    /// Removes the commands up to and including `index`, and returns the local clients among them.
     pub fn through(&mut self, index: Index) -> Vec<(Index, Reply<O>)> {
         let count = self.waiting.partition_point(|it| it.index <= index);
         let taken: Vec<_> = self.waiting.drain(..count).collect();
         self.bytes -= taken.iter().map(|it| it.bytes).sum::<usize>();
-        taken.into_iter().map(|it| (it.index, it.reply)).collect()
+        let local = |it: Waiting<O>| match it.client {
+            Client::Local(reply) => Some((it.index, reply)),
+            Client::Forwarded(_) => None,
+        };
+        taken.into_iter().filter_map(local).collect()
     }
 
     /// Fails every command. Used when the node loses its role, so their outcomes are unknown.
     pub fn refuse_all(&mut self, refusal: &ReplicationError) {
-        self.bytes = 0;
-        for Waiting { reply, .. } in self.waiting.drain(..) {
+        for (_, reply) in self.through(Index(u64::MAX)) {
             // The client may have disconnected.
             let _ = reply.send(Err(refusal.clone()));
         }

@@ -14,12 +14,15 @@ pub type Proposal<O> = (Bytes, Reply<O>);
 #[derive(Debug)]
 pub struct Proposals<O> {
     waiting: Mutex<Vec<Proposal<O>>>,
+    /// Commands to forward, each with whether it frees space. The driver takes them at once.
+    forwarded: Mutex<Vec<(Proposal<O>, bool)>>,
 }
 
 impl<O> Default for Proposals<O> {
     fn default() -> Self {
         Self {
             waiting: Mutex::new(Vec::new()),
+            forwarded: Mutex::new(Vec::new()),
         }
     }
 }
@@ -32,6 +35,19 @@ impl<O> Proposals<O> {
         let mut waiting = self.waiting.lock();
         waiting.push(proposal);
         waiting.len() == 1
+    }
+
+    /// Like [`Proposals::add`], for a command that is forwarded to the primary.
+    #[must_use]
+    pub fn add_forwarded(&self, proposal: Proposal<O>, frees_space: bool) -> bool {
+        let mut forwarded = self.forwarded.lock();
+        forwarded.push((proposal, frees_space));
+        forwarded.len() == 1
+    }
+
+    /// Removes all commands to forward, in arrival order.
+    pub fn take_forwarded(&self) -> Vec<(Proposal<O>, bool)> {
+        std::mem::take(&mut *self.forwarded.lock())
     }
 
     /// Drops the commands whose clients are no longer waiting.

@@ -21,7 +21,7 @@ use super::machine::{Image, Store};
 use super::network::{DEAD_AFTER_MS, Links, Network, PEER_PORT};
 use super::node::{self, NodeSlot, RunningNode, cluster_id};
 use crate::limits::PRIMARY_SILENT_MS;
-use crate::replication::{Capabilities, Command, FATAL_EXIT, Notification};
+use crate::replication::{Capabilities, Command, FATAL_EXIT, Notification, Proposal, Proposals};
 
 /// Simulated time per step.
 const STEP_MS: u64 = 1;
@@ -88,6 +88,8 @@ pub struct Cluster {
     down: BTreeSet<usize>,
     waiting: Vec<(Bytes, oneshot::Receiver<Answer>)>,
     acknowledged: BTreeMap<Position, Bytes>,
+    /// The errors of the writes that failed.
+    pub failures: Vec<ReplicationError>,
     written: u64,
 }
 
@@ -135,6 +137,7 @@ impl Cluster {
             down: BTreeSet::new(),
             waiting: Vec::new(),
             acknowledged: BTreeMap::new(),
+            failures: Vec::new(),
             written: 0,
         }
     }
@@ -178,7 +181,11 @@ impl Cluster {
                     false
                 }
                 Err(oneshot::error::TryRecvError::Empty) => true,
-                Ok(Err(_)) | Err(oneshot::error::TryRecvError::Closed) => false,
+                Ok(Err(error)) => {
+                    self.failures.push(error);
+                    false
+                }
+                Err(oneshot::error::TryRecvError::Closed) => false,
             });
     }
 
@@ -301,9 +308,13 @@ impl Cluster {
 
     /// Makes `with` the synchronous standby as soon as it is in sync.
     pub fn pair(&mut self, primary: usize, with: usize) {
+        self.pair_among(primary, with, &self.all_nodes());
+    }
+
+    /// Like [`Self::pair`], but pushes the views only to the nodes `to`.
+    pub fn pair_among(&mut self, primary: usize, with: usize, to: &[usize]) {
         let standby = BTreeSet::from([self.id(with)]);
-        let all_nodes = self.all_nodes();
-        self.push_view(&all_nodes, &standby);
+        self.push_view(to, &standby);
         let node = self.id(with);
         self.until("a complete standby", HEALED_MS, |now| {
             let epoch = now.view.as_ref().map(|view| view.epoch);
@@ -315,7 +326,7 @@ impl Cluster {
         });
         let next = self.view.as_ref().expect("recorded");
         let next = next.with_synchronous(standby);
-        self.record(next, &all_nodes);
+        self.record(next, to);
         self.until("a serving primary", HEALED_MS, |now| {
             now.status(primary).is_some_and(|status| status.serving)
         });
@@ -332,13 +343,22 @@ impl Cluster {
 
     /// Submits a write to a node, if it is running.
     pub fn write(&mut self, at: usize) {
+        self.submit(at, Proposals::add);
+    }
+
+    /// Like [`Self::write`], but the node forwards it.
+    pub fn forward(&mut self, at: usize) {
+        self.submit(at, |queue, write| queue.add_forwarded(write, false));
+    }
+
+    fn submit(&mut self, at: usize, add: fn(&Proposals<()>, Proposal<()>) -> bool) {
         let Some(live) = self.live(at) else { return };
         let mut command = format!("command {:06} ", self.written).into_bytes();
         command.resize(COMMAND_BYTES, b'.');
         let command = Bytes::from(command);
         self.written += 1;
         let (reply, answer) = oneshot::channel();
-        if live.proposals.add((command.clone(), reply)) {
+        if add(&live.proposals, (command.clone(), reply)) {
             // A process that is just exiting never answers.
             let _ = live.driver.send(Command::Proposed);
         }
@@ -451,7 +471,10 @@ impl Cluster {
                 "the state of n{at} differs from the primary's"
             );
         }
-        let found: BTreeMap<_, _> = images[primary].commands.iter().cloned().collect();
+        // A forwarded command is followed by its origin.
+        let command_in = |payload: &Bytes| payload.slice(..payload.len().min(COMMAND_BYTES));
+        let found = images[primary].commands.iter();
+        let found: BTreeMap<_, _> = found.map(|(at, it)| (*at, command_in(it))).collect();
         for (position, command) in &self.acknowledged {
             assert_eq!(found.get(position), Some(command), "lost at {position}");
         }

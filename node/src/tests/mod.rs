@@ -12,6 +12,7 @@ mod clients;
 mod cluster;
 mod connections;
 mod crashes;
+mod forwarding;
 mod levels;
 pub(crate) mod machine;
 mod network;

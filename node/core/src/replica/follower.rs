@@ -148,6 +148,7 @@ impl Replica {
             } => {
                 self.on_heartbeat(session, epoch, sequence, commit, (stuck, age));
             }
+            Message::Forward(message) => self.on_forward_reply(&message),
             Message::Reject(RejectReason::ForeignCluster) => {
                 self.set_refusal(RefusalReason::RejectedAsForeign);
             }
@@ -289,6 +290,7 @@ impl Replica {
             self.log.append(entry.position);
         }
         if !entries.is_empty() {
+            self.outbox.appended(&entries);
             self.outputs.push(Output::Append(entries));
         }
         self.advance_commit();
@@ -368,6 +370,17 @@ impl Replica {
         self.record_primary_commit(commit, age);
     }
 
+    /// Takes a commit index that the primary sent outside the log stream.
+    pub(super) fn on_commit_notice(&mut self, epoch: Epoch, commit: Index) {
+        if self.follows(epoch)
+            && let Role::Follower(follower) = &mut self.role
+            && follower.matched
+        {
+            follower.primary_commit = follower.primary_commit.max(commit);
+            self.advance_commit();
+        }
+    }
+
     /// Sends the durable index to the primary.
     pub(super) fn acknowledge(&mut self) {
         self.advance_commit();
@@ -395,6 +408,7 @@ impl Replica {
         let commit = follower.primary_commit.min(self.log.durable());
         if follower.matched && commit > self.commit && !self.is_conflicted() {
             self.commit = commit;
+            self.outbox.committed(&self.log, commit, &mut self.outputs);
             self.outputs.push(Output::Commit(commit));
         }
     }

@@ -189,6 +189,7 @@ impl Replica {
     pub(super) fn remove_peer(&mut self, session: SessionId) {
         if let Role::Primary(primary) = &mut self.role {
             primary.peers.remove(&session);
+            primary.inbox.disconnect(session);
         }
     }
 }

@@ -2,11 +2,14 @@
 //! completions, ticks) into outputs (store, send, truncate, commit).
 //!
 //! The I/O layer calls [`Replica::step`] with one input at a time, then [`Replica::drain`], and
-//! executes the outputs in order. The replica never blocks, reads a clock or retains a payload.
+//! executes the outputs in order. The replica never blocks or reads a clock, and retains only the
+//! payloads of forwarded commands.
 
 mod adoption;
 mod eligibility;
 mod follower;
+mod forwarded;
+mod forwarding;
 mod handshake;
 mod mutant;
 mod offer;
@@ -24,6 +27,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::entry::{Entry, Position};
 use crate::feed::{self, Freshness};
+use crate::forward::inbox::Sender;
+use crate::forward::outbox::Outbox;
+use crate::forward::{self, origin};
 use crate::ids::{ClusterId, Epoch, Index, Micros, NodeId};
 use crate::log_index::{LogIndex, LogOutline};
 use crate::message::{Hello, Message};
@@ -134,6 +140,10 @@ pub enum Input {
     Released(Index),
     /// A linearizable read needs proof of primacy (V5).
     Read(ReadTicket),
+    /// A linearizable read in any role. The primary is asked for its commit index.
+    ForwardRead(ReadTicket),
+    /// The primary on this connection takes forwarded requests. Precedes its `Welcome`.
+    ForwardingOffered(SessionId),
     /// An event of the feed. Ignored unless the node is never promoted.
     Feed(feed::Input),
     /// Time passed.
@@ -196,6 +206,8 @@ pub enum Output {
     /// The role changed. On a former primary, the outcome of pending requests becomes unknown, and
     /// client connections are closed.
     Role(RoleKind),
+    /// A command of [`Replica::forward`] has ended.
+    Forward(forward::Output),
     /// An action of the feed.
     Feed(feed::Output),
 }
@@ -259,6 +271,10 @@ pub struct Replica {
     freshness: Freshness,
     /// The epoch of this run's last clock entry, and when it was appended.
     last_clock: Option<(Epoch, Micros)>,
+    /// The requests that this node forwards. They outlive its roles.
+    outbox: Outbox,
+    /// The last connection to a primary that takes forwarded requests.
+    forwarding_offered: Option<SessionId>,
     role: Role,
     outputs: Vec<Output>,
     /// The rule that a mutation test breaks on purpose.
@@ -277,6 +293,8 @@ impl Replica {
 
     fn idle(start: Start, now: Micros) -> Self {
         Self {
+            outbox: Outbox::new(origin::run_id(&start.node, &start.run)),
+            forwarding_offered: None,
             cluster_id: start.cluster_id,
             node: start.node,
             run: start.run,
@@ -337,8 +355,12 @@ impl Replica {
             Input::SnapshotInstalled(position) => self.on_snapshot_installed(position),
             Input::Released(index) => self.log.release_through(index),
             Input::Read(ticket) => self.on_read(ticket),
+            Input::ForwardRead(ticket) => self.outbox.add_read(ticket),
+            Input::ForwardingOffered(session) if self.connected == Some(session) => {
+                self.forwarding_offered = Some(session);
+            }
             Input::Feed(input) => self.on_feed(input),
-            Input::Tick => {}
+            Input::ForwardingOffered(_) | Input::Tick => {}
         }
         self.tick();
     }
@@ -424,6 +446,7 @@ impl Replica {
                 } => {
                     self.on_heartbeat_reply(session, epoch, sequence, durable);
                 }
+                Message::Forward(message) => self.on_forwarded(Sender::Peer(session), message),
                 _ => self.outputs.push(Output::Close(session)),
             }
         } else if self.connected == Some(session) {
@@ -441,5 +464,6 @@ impl Replica {
             Role::Subscriber(_) => self.subscriber_tick(),
             Role::Idle => {}
         }
+        self.forwarding_tick();
     }
 }

@@ -55,6 +55,12 @@ pub enum Mutant {
     RestartAtCheckpoint,
     /// V12: a node that is never promoted takes the role that a pushed view assigns.
     NeverPromotedAdoptsViews,
+    /// V14: a primary appends a forwarded command in a later epoch than it was sent for.
+    ForwardedInLaterEpoch,
+    /// V14: a primary appends a forwarded command again when it is resent after a reconnect.
+    ForwardedDuplicateKept,
+    /// V14: a node resends its commands before it has committed an entry of the new epoch.
+    ForwardedWhileInDoubt,
 }
 
 impl Mutant {
@@ -65,6 +71,14 @@ impl Mutant {
         Self::FeedSendsUncommittedView,
         Self::RestartAtCheckpoint,
         Self::NeverPromotedAdoptsViews,
+    ];
+
+    /// The mutants that only clients of forwarding can detect.
+    #[cfg(feature = "mutants")]
+    pub const FORWARD: [Self; 3] = [
+        Self::ForwardedInLaterEpoch,
+        Self::ForwardedDuplicateKept,
+        Self::ForwardedWhileInDoubt,
     ];
 
     /// Every other mutant.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::detect::Detector;
 use crate::entry::{Entry, NewHistory, Position};
+use crate::forward::inbox::Inbox;
 use crate::ids::{Epoch, Index, Micros, NodeId};
 use crate::message::Message;
 use crate::view::View;
@@ -34,6 +35,8 @@ pub(super) struct Primary {
     pub serving_since: Option<Micros>,
     /// Reads awaiting proof of primacy, each with the last heartbeat sent before it arrived.
     pub reads: BTreeMap<ReadTicket, u64>,
+    /// The requests that were forwarded in this epoch (V14).
+    pub inbox: Inbox,
     /// The last heartbeat that each node answered.
     pub answered: BTreeMap<NodeId, u64>,
     /// The time of the last commit, or when the current writes began to wait.
@@ -75,6 +78,7 @@ impl Replica {
             stepped_down: false,
             serving_since: None,
             reads: reads.into_iter().map(|ticket| (ticket, 0)).collect(),
+            inbox: Inbox::default(),
             answered: BTreeMap::new(),
             progress_at: self.now,
             heartbeat_sequence: 0,
@@ -274,6 +278,7 @@ impl Replica {
         self.commit = durable;
         primary.progress_at = self.now;
         primary.serving_since.get_or_insert(self.now);
+        self.outbox.committed(&self.log, durable, &mut self.outputs);
         self.outputs.push(Output::Commit(durable));
         for peer in primary.peers.values() {
             // A released entry's epoch is unknown, so the older record is kept in that case.
@@ -284,6 +289,7 @@ impl Replica {
             }
         }
         self.extend_limits();
+        self.notify_forwarders();
     }
 
     /// Adds the awaited nodes that are in sync to the complete set (V4).

@@ -35,6 +35,7 @@ impl Replica {
         for payload in payloads {
             entries.push(Entry::data(self.append_position(), payload));
         }
+        self.outbox.appended(&entries);
         self.outputs.push(Output::Append(entries));
         self.extend_limits();
         self.tick();

@@ -48,18 +48,23 @@ impl Replica {
     }
 
     pub(super) fn on_read(&mut self, ticket: ReadTicket) {
-        let lease = self.read_lease();
-        let now = self.now;
+        self.hasten_heartbeat();
         match &mut self.role {
             Role::Primary(primary) if !primary.stepped_down => {
-                if now >= lease {
-                    // Send the next heartbeat early.
-                    let soon = primary.heartbeat_sent.plus(READ_HEARTBEAT_INTERVAL_MIN);
-                    primary.heartbeat_due = primary.heartbeat_due.min(soon);
-                }
                 primary.reads.insert(ticket, primary.heartbeat_sequence);
             }
             _ => self.outputs.push(Output::ReadRefused(ticket)),
+        }
+    }
+
+    /// Sends the next heartbeat early if a read needs its reply.
+    pub(super) fn hasten_heartbeat(&mut self) {
+        if self.now >= self.read_lease()
+            && let Role::Primary(primary) = &mut self.role
+            && !primary.stepped_down
+        {
+            let soon = primary.heartbeat_sent.plus(READ_HEARTBEAT_INTERVAL_MIN);
+            primary.heartbeat_due = primary.heartbeat_due.min(soon);
         }
     }
 
@@ -88,5 +93,6 @@ impl Replica {
             let (ticket, _) = read.remove_entry();
             self.outputs.push(Output::ReadReady(ticket, commit));
         }
+        self.answer_forwarded_reads(proven);
     }
 }

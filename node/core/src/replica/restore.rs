@@ -45,6 +45,7 @@ impl Replica {
     pub(super) fn on_snapshot_installed(&mut self, position: Position) {
         self.restoring = false;
         self.log.reset(position);
+        self.outbox.log_replaced(&mut self.outputs);
         self.commit = self.commit.max(position.index);
         self.outputs.push(Output::Commit(self.commit));
         self.end_fed_snapshot();

@@ -98,6 +98,7 @@ async fn report_lists_capabilities_and_lag() {
         features::ZEO,
         features::FEED,
         features::ARCHIVE,
+        features::FORWARD,
     ];
     assert_eq!(report.features, expected);
     assert_eq!((report.level, report.level_max), (1, 2));

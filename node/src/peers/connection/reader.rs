@@ -147,6 +147,13 @@ impl<'a, O: Send + 'static> Reader<'a, O> {
                 let applied = Notification::PeerApplied(self.session, index);
                 self.command(Command::Notification(applied))?;
             }
+            (_, Some(Extension::Forwarding)) => {
+                self.command(Command::Input(Input::ForwardingOffered(self.session)))?;
+            }
+            // The operator's push may have reached the follower first.
+            (_, Some(Extension::Level(level))) if level > self.context.shared.level() => {
+                self.store_level(level).await?;
+            }
             _ => {}
         }
         let appends = matches!(message, Message::Append { .. });
@@ -192,7 +199,7 @@ impl<'a, O: Send + 'static> Reader<'a, O> {
         Err("received a snapshot that the primary did not announce".into())
     }
 
-    /// Stores the primary's format level before reading anything that may use it.
+    /// Stores the peer's format level before reading anything that may use it.
     async fn store_level(&self, level: u32) -> Result<(), CloseReason> {
         let shared = &self.context.shared;
         let supported = shared.capabilities.check_level(level);

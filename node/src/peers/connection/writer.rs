@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::SinkExt;
 use standby_control::features;
-use standby_core::{Epoch, Index, Message, Position};
+use standby_core::{Epoch, Index, Message, Position, forward};
 use standby_store::log::LogError;
 use standby_store::volume::FIRST_LEVEL;
 use tokio::io::AsyncWrite;
@@ -184,6 +184,12 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
                 self.announced = *attempt;
                 let resumes = self.follower_has(features::RESUMABLE_SNAPSHOT);
                 resumes.then_some(Extension::WantsCursor)
+            }
+            Message::Welcome { .. } if shared.capabilities.has(features::FORWARD) => {
+                Some(Extension::Forwarding)
+            }
+            Message::Forward(forward::Message::Commands { .. }) => {
+                Some(Extension::Level(shared.level()))
             }
             _ => None,
         };

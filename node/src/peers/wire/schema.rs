@@ -5,6 +5,8 @@ use bytes::Bytes;
 use standby_control::v1;
 use standby_core::{Epoch, Index, Position};
 
+use super::forward::{WireCommands, WireCommit, WireRefusal};
+
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct WirePosition {
     #[prost(uint64, tag = "1")]
@@ -50,6 +52,8 @@ pub(super) struct WireWelcome {
     pub attempt: u64,
     #[prost(bool, tag = "4")]
     pub wants_cursor: bool,
+    #[prost(bool, tag = "5")]
+    pub forwarding: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -100,7 +104,7 @@ pub(super) struct WireChunk {
 pub(super) struct WirePacket {
     #[prost(
         oneof = "WireKind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18"
     )]
     pub kind: Option<WireKind>,
 }
@@ -135,6 +139,14 @@ pub(super) enum WireKind {
     Level(u32),
     #[prost(string, tag = "14")]
     Refused(String),
+    #[prost(message, tag = "15")]
+    Forward(WireCommands),
+    #[prost(uint64, tag = "16")]
+    ForwardRead(u64),
+    #[prost(message, tag = "17")]
+    ForwardRefused(WireRefusal),
+    #[prost(message, tag = "18")]
+    Commit(WireCommit),
 }
 
 impl From<Position> for WirePosition {

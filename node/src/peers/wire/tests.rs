@@ -1,6 +1,8 @@
 //! Round trips of peer messages, and rejection of invalid input.
 
 use super::*;
+use standby_core::forward::{Command, Refusal, Ticket};
+use standby_store::limits::FRAME_PAYLOAD_MAX_BYTES;
 use std::collections::BTreeSet;
 
 fn at(epoch: u64, index: u64) -> Position {
@@ -117,6 +119,51 @@ fn empty_input_is_rejected() {
     assert!(decode(Bytes::new()).is_err());
 }
 
+fn forwarded(payload: Bytes) -> Message {
+    let command = Command {
+        ticket: Ticket(1),
+        payload,
+        frees_space: true,
+    };
+    Message::Forward(Forward::Commands {
+        epoch: Epoch(3),
+        run: 7,
+        commands: vec![command],
+    })
+}
+
+#[test]
+fn forwarding_messages_round_trip() {
+    round_trip(&forwarded(Bytes::from_static(b"x")));
+    round_trip(&Message::Forward(Forward::Read { sequence: 4 }));
+    let (epoch, ticket, commit) = (Epoch(3), Ticket(1), Index(9));
+    for read in [None, Some(4)] {
+        round_trip(&Message::Forward(Forward::Commit {
+            epoch,
+            commit,
+            read,
+        }));
+    }
+    let full = Refusal::DiskFull {
+        free_bytes: 0,
+        needed_bytes: 5,
+    };
+    for refusal in [Refusal::Overloaded, full] {
+        round_trip(&Message::Forward(Forward::Refused {
+            epoch,
+            ticket,
+            refusal,
+        }));
+    }
+}
+
+#[test]
+fn forwarded_command_that_no_log_entry_can_hold_is_rejected() {
+    let message = forwarded(vec![0; FRAME_PAYLOAD_MAX_BYTES + 1].into());
+    let error = decode(encode(&message)).expect_err("too large").to_string();
+    assert!(error.contains("a forwarded command has"), "{error}");
+}
+
 /// An extension only appends fields, which a build without them skips.
 #[test]
 fn extensions_keep_their_encoding() {
@@ -139,7 +186,23 @@ fn extensions_keep_their_encoding() {
         sequence: 4,
         durable: Index(9),
     };
-    let cases: [(_, _, &[u8], &[u8]); 3] = [
+    let cases: [(_, _, &[u8], &[u8]); 5] = [
+        (
+            Message::Welcome {
+                epoch,
+                start: Position::START,
+                attempt: 1,
+            },
+            Extension::Forwarding,
+            b"\x12\x06\x08\x03\x12\x00\x18\x01",
+            b"\x28\x01",
+        ),
+        (
+            forwarded(Bytes::from_static(b"x")),
+            Extension::Level(2),
+            b"\x7a\x14\x08\x03\x11\x07\0\0\0\0\0\0\0\x1a\x07\x08\x01\x12\x01x\x18\x01",
+            b"\x20\x02",
+        ),
         (
             hello,
             supports,

@@ -7,11 +7,10 @@ use bytes::Bytes;
 use standby_core::replica::{NotAccepting, ReadTicket};
 use standby_core::{Epoch, Index, Micros};
 use standby_interface::{LEVEL_2, ReplicationError};
-use tokio::sync::oneshot;
 
 use super::Driver;
 use crate::limits::{BATCHES_IN_FLIGHT_MAX, PRUNE_EVERY_MS};
-use crate::replication::{Proposal, unix_ms};
+use crate::replication::{ApplyJob, Proposal, unix_ms};
 
 impl<O: Send + 'static> Driver<O> {
     /// Proposes the queued commands, unless enough batches are in flight. In that case they
@@ -20,8 +19,12 @@ impl<O: Send + 'static> Driver<O> {
         let durable = self.parts.replica.log().durable();
         while self.in_flight.pop_front_if(|end| *end <= durable).is_some() {}
         if !self.accepts_commands() || self.in_flight.len() < BATCHES_IN_FLIGHT_MAX {
+            let forwarded = self.append_forwarded();
             self.propose_all();
             self.append_ordered();
+            // Forwarded commands share the sync of those that follow them.
+            let alone = forwarded.filter(|last| self.in_flight.back() < Some(last));
+            self.in_flight.extend(alone);
         }
     }
 
@@ -33,9 +36,28 @@ impl<O: Send + 'static> Driver<O> {
 
     /// Appends commands, dated if the format level allows it. Returns the index of the first.
     pub(super) fn append_commands(&mut self, payloads: Vec<Bytes>) -> Result<Index, NotAccepting> {
-        let date = (self.parts.shared.level() >= LEVEL_2).then(unix_ms);
-        let now = self.parts.clock.now();
+        let (now, date) = (self.parts.clock.now(), self.date());
         self.parts.replica.propose_at(now, date, payloads)
+    }
+
+    /// The time for a clock entry, if the format level allows one.
+    pub(super) fn date(&self) -> Option<u64> {
+        (self.parts.shared.level() >= LEVEL_2).then(unix_ms)
+    }
+
+    /// Has the entries up to `index` applied, and their clients answered.
+    pub(super) fn commit(&mut self, index: Index) {
+        self.parts.shared.set_commit(index);
+        // A linearizable read on the primary waits for forwarded commands too.
+        let had_commands = self.pending.starts_by(index);
+        let mut waiters = self.pending.through(index);
+        self.forwarding.add_committed(&mut waiters);
+        let awaited = self.commit_ordered(index) || had_commands || !waiters.is_empty();
+        self.apply_job(ApplyJob::Apply {
+            through: index,
+            waiters,
+            awaited,
+        });
     }
 
     fn propose_all(&mut self) {
@@ -88,14 +110,18 @@ impl<O: Send + 'static> Driver<O> {
         }
     }
 
-    pub(super) fn read(
-        &mut self,
-        reply: oneshot::Sender<Result<(), ReplicationError>>,
-    ) -> ReadTicket {
+    pub(super) fn next_read_ticket(&mut self) -> ReadTicket {
         self.next_ticket += 1;
-        let ticket = ReadTicket(self.next_ticket);
-        self.reads.insert(ticket, reply);
-        ticket
+        ReadTicket(self.next_ticket)
+    }
+
+    pub(super) fn refuse_read(&mut self, ticket: ReadTicket) {
+        // The client may have disconnected.
+        if let Some(reply) = self.reads.remove(&ticket) {
+            let _ = reply.send(Err(ReplicationError::RoleLost));
+        } else if let Some(reply) = self.forwarded_reads.remove(&ticket) {
+            let _ = reply.send(Err(ReplicationError::NotPrimary));
+        }
     }
 
     /// Drops the requests whose clients are gone. The in-flight limits count only waiting clients,
@@ -107,6 +133,8 @@ impl<O: Send + 'static> Driver<O> {
         }
         self.prune_due = now.plus(Micros::from_millis(PRUNE_EVERY_MS));
         self.reads.retain(|_, reply| !reply.is_closed());
+        self.forwarded_reads.retain(|_, reply| !reply.is_closed());
+        self.prune_forwarded();
         self.parts.proposals.prune_abandoned();
         self.parts.shared.ordered.prune_abandoned();
     }

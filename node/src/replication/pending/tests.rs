@@ -34,3 +34,18 @@ fn abandoned_commands_are_limited_on_a_small_disk() {
     pending.through(Index(1));
     assert!(pending.has_capacity(small_disk));
 }
+
+#[tokio::test(start_paused = true)]
+async fn forwarded_commands_count_until_they_commit() {
+    let small_disk = 1 << 30;
+    let mut pending = Pending::<()>::default();
+    pending.push_forwarded(Index(1), 40 << 20);
+    assert!(pending.has_capacity(small_disk));
+    tokio::time::advance(Duration::from_millis(PROPOSAL_TIMEOUT_MS)).await;
+    assert!(
+        !pending.has_capacity(small_disk),
+        "its client has timed out"
+    );
+    assert!(pending.through(Index(1)).is_empty());
+    assert!(pending.has_capacity(small_disk));
+}

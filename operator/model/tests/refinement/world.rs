@@ -395,6 +395,7 @@ impl World {
             Output::Commit(index) => self.committed(at, index),
             Output::Discard => panic!("no volume is rolled back in this test"),
             Output::Feed(_) => panic!("every node of this test is a candidate"),
+            Output::Forward(_) => panic!("no node of this test forwards"),
             Output::SendSnapshot { .. } => panic!("no log is compacted in this test"),
             Output::ReadReady(..) | Output::ReadRefused(_) | Output::Role(_) => {}
         }

@@ -2,6 +2,8 @@
 
 mod commit;
 mod feed;
+mod forwarded;
+mod forwarding;
 mod leases;
 mod matching;
 mod pending_standby;
