@@ -44,6 +44,8 @@ pub enum Invariant {
     GroupsAreNeverReliedOn,
     /// V12: such a node never serves an older state than before, even after a restart.
     GroupReadsNeverGoBack,
+    /// V14: no forwarded request is applied twice.
+    AppliedAtMostOnce,
     /// The home heals while its groups are partitioned or down.
     HomeHealsWithoutGroups,
     /// A group stays in its Service while it cannot reach the home.

@@ -1,8 +1,9 @@
 //! The single sequence of committed entries.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use standby_core::forward::Ticket;
 use standby_core::{Entry, Epoch, Index, NodeId, Position};
 
 /// The committed entries, whichever interface wrote them.
@@ -12,6 +13,8 @@ pub struct History {
     entries: Vec<(Epoch, Bytes)>,
     /// The highest acknowledged entry.
     pub acknowledged: Option<Position>,
+    /// Where each forwarded request was committed, by its run and ticket.
+    pub origins: BTreeMap<(u64, Ticket), Position>,
     /// Nodes whose volume is permanently lost.
     pub retired: BTreeSet<NodeId>,
     /// The entries that were committed and then lost by a forced promotion.

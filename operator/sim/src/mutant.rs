@@ -141,6 +141,11 @@ impl AnyMutant {
         }
     }
 
+    /// Whether only clients of forwarding can show the bug.
+    pub(crate) fn needs_forwarding(self) -> bool {
+        matches!(self, Self::Node(mutant) if Mutant::FORWARD.contains(&mutant))
+    }
+
     pub(crate) fn for_nodes(self) -> Option<Mutant> {
         match self {
             Self::Node(mutant) => Some(mutant),
@@ -189,6 +194,9 @@ impl AnyMutant {
                 Mutant::FeedSendsUncommittedView => "FeedSendsUncommittedView",
                 Mutant::RestartAtCheckpoint => "RestartAtCheckpoint",
                 Mutant::NeverPromotedAdoptsViews => "NeverPromotedAdoptsViews",
+                Mutant::ForwardedInLaterEpoch => "ForwardedInLaterEpoch",
+                Mutant::ForwardedDuplicateKept => "ForwardedDuplicateKept",
+                Mutant::ForwardedWhileInDoubt => "ForwardedWhileInDoubt",
             },
             Self::Operator(mutant) => match mutant {
                 OperatorMutant::ConnectedIsComplete => "ConnectedIsComplete",
@@ -211,8 +219,10 @@ impl AnyMutant {
 
     /// Every mutant.
     pub fn all() -> impl Iterator<Item = Self> {
-        let nodes = Mutant::ALL.into_iter().chain(Mutant::FEED).map(Self::Node);
+        let nodes = Mutant::ALL.into_iter().chain(Mutant::FEED);
         nodes
+            .chain(Mutant::FORWARD)
+            .map(Self::Node)
             .chain(OperatorMutant::ALL.map(Self::Operator))
             .chain(ZeoMutant::ALL.map(Self::Zeo))
     }

@@ -34,6 +34,8 @@ pub struct Profile {
     /// Number of zones that the home's hosts are spread over.
     pub zones: usize,
     pub clients: usize,
+    /// Every other etcd client connects to any node, which forwards its requests.
+    pub forwarding: bool,
     /// Scales the delay between a client's requests.
     pub think_time: Time,
     /// `durability: Available`.
@@ -164,6 +166,7 @@ impl Profile {
             hosts,
             zones: rng.index(hosts.min(3)) + 1,
             clients: rng.index(4) + 2,
+            forwarding: false,
             think_time: rng.between(40 * MS, 800 * MS),
             available: single || rng.permille(250),
             manual: rng.permille(120),

@@ -66,6 +66,7 @@ fn simulate<W: Workload>(seed: u64, options: RunOptions) -> Report {
     if has_groups(seed, options) {
         profile.add_groups(&mut rng);
     }
+    profile.forwarding = has_forwarding(seed, options);
     let mut world = World::<W>::new(seed, rng, profile, options.mutant);
     world.start();
     world.verbose = options.verbose;
@@ -107,6 +108,12 @@ fn simulate<W: Workload>(seed: u64, options: RunOptions) -> Report {
 fn has_groups(seed: u64, options: RunOptions) -> bool {
     let is_drawn = seed % SEEDS_PER_GROUP_SEED == SEEDS_PER_GROUP_SEED - 1;
     options.groups || options.mutant.map_or(is_drawn, AnyMutant::needs_groups)
+}
+
+/// Half of the seeds have clients of forwarding, including those with replica groups.
+fn has_forwarding(seed: u64, options: RunOptions) -> bool {
+    let is_drawn = !seed.is_multiple_of(2);
+    options.mutant.map_or(is_drawn, AnyMutant::needs_forwarding)
 }
 
 /// Injects random faults and ends them. Sometimes the home must then heal before its groups return.

@@ -31,6 +31,8 @@ const POD_STARTUP: Time = 3 * SECOND;
 const SETTLE_MS: u64 = 600;
 /// How long a pending standby may take to catch up.
 const CATCH_UP_MS: u64 = 1_500;
+/// How long forwarded requests may stay unanswered after the faults end. Clients time out after 5 s.
+const ANSWERED_MS: u64 = 3_000;
 
 /// A copy of a node's volume.
 pub struct Backup {
@@ -85,6 +87,24 @@ impl Script {
             }
             self.world.run_until(self.world.now + MS);
         }
+    }
+
+    /// Makes every node forward its writes and reads from now on.
+    pub fn forward_requests(&mut self) {
+        // Refusals of earlier requests are still in transit.
+        self.world.run_until(self.world.now + SETTLE_MS * MS);
+        self.world.report.refused = 0;
+        self.world.profile.forwarding = true;
+    }
+
+    /// Stops sending requests, and fails the run unless every forwarded one succeeds.
+    pub fn expect_all_answered(&mut self) {
+        self.world.run_until(self.world.now + ANSWERED_MS * MS);
+        let (report, pending) = (&self.world.report, self.world.forwarded_requests_pending());
+        let failed = report.refused + report.timed_out;
+        let message = format!("{failed} requests failed, and {pending} are pending");
+        let holds = failed == 0 && pending == 0 && report.forwarded > 0;
+        self.check(Invariant::Liveness, holds, &message);
     }
 
     /// A number in `0..end`, determined by the seed.

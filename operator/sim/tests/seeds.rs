@@ -160,6 +160,8 @@ fn assert_zeo_events(report: &Report, events: &[&str]) {
 fn random_runs_keep_all_invariants() -> Result<(), Failure> {
     if let Some(report) = default_run(Interface::Etcd, DEFAULT_SEEDS)? {
         assert_enough_activity(&report);
+        let hours = whole_hours(&report);
+        assert!(report.forwarded > hours * 300, "too few forwarded writes");
     }
     Ok(())
 }

@@ -50,6 +50,19 @@ pub fn check(world: &mut World<impl Workload>, proc: ProcRef, position: Position
     world.history.acknowledged = world.history.acknowledged.max(Some(position));
 }
 
+/// Checked when `proc`, in any role, acknowledges the forwarded entry at `position`.
+pub fn forwarded(world: &mut World<impl Workload>, proc: ProcRef, position: Position) {
+    let recorded = world.api.newest();
+    for holder in recorded.iter().flat_map(|view| &view.complete) {
+        if let Some(false) = holds(world, holder, position) {
+            let run = proc.run;
+            let text = format!("{position}, acknowledged by run {run}, is not on {holder}");
+            world.violated(Invariant::AcknowledgedIsDurable, text);
+        }
+    }
+    world.history.acknowledged = world.history.acknowledged.max(Some(position));
+}
+
 /// Whether a node's volume durably holds the entry at `position`; `None` if the volume is not
 /// intact.
 pub fn holds(world: &World<impl Workload>, node: &NodeId, position: Position) -> Option<bool> {

@@ -1,8 +1,9 @@
-//! The properties that the simulation checks. V1 to V12 are the rules in `docs/dev/protocol.md`.
+//! The properties that the simulation checks. V1 to V14 are the rules in `docs/dev/protocol.md`.
 //! Client responses (V5) are checked by each [`crate::workload`].
 
 pub mod acknowledged_is_durable;
 pub mod adopted_epoch_is_kept;
+pub mod applied_at_most_once;
 pub mod committed_is_never_truncated;
 pub mod complete_nodes_are_in_sync;
 pub mod healed;

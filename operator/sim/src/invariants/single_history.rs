@@ -15,7 +15,10 @@ pub fn check<W: Workload>(
     outcome: &Outcome<W>,
 ) {
     let checked = match world.history.applied(entry) {
-        Ok(true) => W::on_committed(world, entry, outcome),
+        Ok(true) => {
+            super::applied_at_most_once::check(world, entry);
+            W::on_committed(world, entry, outcome)
+        }
         known => known.map(drop),
     };
     if let Err(problem) = checked {

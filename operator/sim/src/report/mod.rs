@@ -84,6 +84,8 @@ pub struct Report {
     pub answered: u64,
     /// Writes acknowledged.
     pub acknowledged: u64,
+    /// Forwarded writes that their node has applied.
+    pub forwarded: u64,
     /// Reads answered.
     pub reads: u64,
     /// Reads served under a read lease, without a heartbeat round.
@@ -200,6 +202,7 @@ impl Report {
         self.requests += other.requests;
         self.answered += other.answered;
         self.acknowledged += other.acknowledged;
+        self.forwarded += other.forwarded;
         self.reads += other.reads;
         self.leased_reads += other.leased_reads;
         self.refused += other.refused;

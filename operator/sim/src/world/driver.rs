@@ -16,8 +16,6 @@ const VIEW_QUERY_INTERVAL: Time = SECOND;
 /// Interval of the workload's periodic work.
 const WORKLOAD_TICK: Time = 500 * MS;
 const CHECKPOINT_INTERVAL: Time = 30 * SECOND;
-/// Maximum number of proposed batches that are not durable yet.
-const BATCHES_IN_FLIGHT_MAX: usize = 2;
 
 impl<W: Workload> World<W> {
     pub(super) fn node_event(&mut self, proc: ProcRef, event: NodeEvent) {
@@ -38,6 +36,7 @@ impl<W: Workload> World<W> {
                 self.schedule(CHECKPOINT_INTERVAL, Event::Node(proc, event));
             }
             NodeEvent::WorkloadTick => {
+                self.prune_forwarded(proc);
                 if !self.holds_lost_writes(proc) {
                     W::on_tick(self, proc);
                 }
@@ -88,6 +87,10 @@ impl<W: Workload> World<W> {
             return;
         };
         let local = process.clock.at(now);
+        if let Input::Message(session, Message::Welcome { .. }) = &input {
+            let offer = Input::ForwardingOffered(*session);
+            process.replica.step(local, offer);
+        }
         process.replica.step(local, input);
         self.drain_outputs(proc, !routine);
     }
@@ -111,6 +114,7 @@ impl<W: Workload> World<W> {
             }
             self.pump(proc);
         }
+        self.append_forwarded(proc);
         self.propose_waiting(proc);
         self.schedule_tick(proc);
         self.consider_report(proc, status_changed);
@@ -210,6 +214,7 @@ impl<W: Workload> World<W> {
             Output::ReadRefused(ticket) => self.finish_read(proc, ticket, false),
             Output::Role(kind) => self.role_changed(proc, kind),
             Output::Discard => self.discard(proc),
+            Output::Forward(output) => self.settle_forwarded(proc, output),
             Output::Feed(output) => self.execute_feed(proc, output),
         }
     }
@@ -224,12 +229,7 @@ impl<W: Workload> World<W> {
             if process.waiting.is_empty() {
                 return;
             }
-            let durable = process.replica.log().durable();
-            while process.in_flight.front().is_some_and(|end| *end <= durable) {
-                process.in_flight.pop_front();
-            }
-            let accepted = process.replica.accepts_proposals();
-            if accepted && process.in_flight.len() >= BATCHES_IN_FLIGHT_MAX {
+            if !process.may_start_batch() && process.replica.accepts_proposals() {
                 return;
             }
             let group: Vec<_> = process.waiting.drain(..).collect();

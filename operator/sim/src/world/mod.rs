@@ -4,6 +4,7 @@ mod control;
 mod dialer;
 mod driver;
 mod event;
+mod forwarding;
 mod groups;
 mod process;
 mod publisher;

@@ -8,6 +8,7 @@ use standby_core::replica::{Mutant, ReadTicket, RefusalReason, Replica, SessionI
 use standby_core::{ClusterId, Entry, Epoch, Index, Message, NodeId, Position};
 use standby_interface::StateMachine;
 
+use super::forwarding::Forwarded;
 use super::publisher::Served;
 use super::snapshots::OutgoingSnapshot;
 use super::subscriber::FeedLink;
@@ -18,6 +19,9 @@ use crate::workload::Workload;
 
 /// Maximum number of entries in one message to a follower or subscriber.
 pub(super) const BATCH_ENTRIES: usize = 64;
+
+/// Maximum number of proposed batches that are not durable yet.
+const BATCHES_IN_FLIGHT_MAX: usize = 2;
 
 /// The entries that a stream needs have been dropped from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,6 +90,8 @@ pub struct Process<W: Workload> {
     pub in_flight: VecDeque<Index>,
     /// The write behind each proposed entry.
     pub pending: BTreeMap<Index, W::Write>,
+    /// The writes that this node has forwarded.
+    pub forwarded: Forwarded<W::Write>,
     /// Reads that wait for proof of primacy.
     pub reads: BTreeMap<ReadTicket, W::Read>,
     /// Number of read tickets issued.
@@ -202,6 +208,7 @@ impl<W: Workload> Process<W> {
             waiting: VecDeque::new(),
             in_flight: VecDeque::new(),
             pending: BTreeMap::new(),
+            forwarded: Forwarded::default(),
             reads: BTreeMap::new(),
             tickets: 0,
             controls: Vec::new(),
@@ -220,6 +227,13 @@ impl<W: Workload> Process<W> {
     /// The position of the last applied entry.
     pub fn applied(&self) -> Position {
         self.state.applied()
+    }
+
+    /// Whether few enough batches are on their way to the disk to propose another.
+    pub fn may_start_batch(&mut self) -> bool {
+        let durable = self.replica.log().durable();
+        while self.in_flight.pop_front_if(|end| *end <= durable).is_some() {}
+        self.in_flight.len() < BATCHES_IN_FLIGHT_MAX
     }
 
     /// Stops sending entries and snapshots on a connection.

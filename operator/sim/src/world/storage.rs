@@ -147,6 +147,12 @@ impl<W: Workload> World<W> {
             if let Some(write) = write {
                 invariants::acknowledged_is_durable::check(self, proc, entry.position);
                 W::on_written(self, proc, write, Ok(outcome));
+            } else if let Some(process) = self.proc_mut(proc)
+                && let Some(write) = process.forwarded.committed.remove(&index)
+            {
+                invariants::acknowledged_is_durable::forwarded(self, proc, entry.position);
+                self.report.forwarded += 1;
+                W::on_written(self, proc, write, Ok(outcome));
             }
         }
         W::on_applied(self, proc);

@@ -48,6 +48,8 @@ pub struct Checker {
     floors: BTreeMap<u64, i64>,
     /// The client writes that are in the log.
     applied_ops: BTreeSet<u64>,
+    /// The client writes that were refused, and so must have no effect.
+    refused_ops: BTreeSet<u64>,
 }
 
 fn revision_of(header: Option<&ResponseHeader>) -> i64 {
@@ -73,6 +75,15 @@ impl Checker {
         if self.floors.len() > 4_096 {
             self.floors.pop_first();
         }
+    }
+
+    /// Records that a write was refused. Fails if it has taken effect.
+    pub fn refused(&mut self, op: u64) -> Result<(), String> {
+        self.refused_ops.insert(op);
+        if self.applied_ops.contains(&op) {
+            return Err(format!("write {op} is refused after it was applied"));
+        }
+        Ok(())
     }
 
     /// The revision after an entry.
@@ -101,6 +112,9 @@ impl Checker {
             && !self.applied_ops.insert(op)
         {
             return Err(format!("write {op} is applied again at {}", entry.position));
+        }
+        if let Some(op) = change.op.filter(|op| self.refused_ops.contains(op)) {
+            return Err(format!("write {op} is applied after it was refused"));
         }
         if let Some(op) = change.op
             && let Some(floor) = self.floors.remove(&op)

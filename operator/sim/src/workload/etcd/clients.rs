@@ -1,5 +1,5 @@
 //! Key-value clients. Each sends one request at a time to the node behind the read-write Service,
-//! which may be a deposed primary. Every response is checked against the
+//! which may be a deposed primary, or to any node for forwarding. Every response is checked against the
 //! [`Checker`](super::checker::Checker).
 
 use bytes::Bytes;
@@ -84,6 +84,8 @@ pub enum Operation {
 pub struct Request {
     pub request_id: RequestId,
     pub operation: Operation,
+    /// It arrives on the port that forwards.
+    pub forwards: bool,
 }
 
 /// The result of a request.
@@ -115,11 +117,22 @@ struct Pending {
 
 #[derive(Clone, Debug, Default)]
 pub struct Client {
+    /// It uses the port that forwards.
+    pub forwards: bool,
     connected: Option<ProcRef>,
     pending: Option<Pending>,
     lease: Option<(i64, i64)>,
     /// The mod revision of each key, as last seen by this client.
     known: [i64; KEYS],
+}
+
+impl Client {
+    pub fn new(forwards: bool) -> Self {
+        Self {
+            forwards,
+            ..Self::default()
+        }
+    }
 }
 
 /// The key with index `at`.
@@ -146,7 +159,11 @@ impl World<Etcd> {
     }
 
     fn connect_client(&mut self, which: usize) {
-        let reached = self.node_behind_service(which);
+        let reached = if self.workload.clients[which].forwards {
+            self.any_node()
+        } else {
+            self.node_behind_service(which)
+        };
         self.workload.clients[which].connected = reached;
         let after = match (reached, self.avoided_address(which)) {
             (Some(_), _) => MS,
@@ -216,7 +233,8 @@ impl World<Etcd> {
 
     /// Sends a put straight to `to`, and a linearizable read if `to` holds a read lease. Any other
     /// read would trigger a heartbeat, and so change which leases are granted. Each request comes
-    /// from a new client, so that pending requests do not hold it up.
+    /// from a new client, so that pending requests do not hold it up. With forwarding, every node
+    /// gets both.
     pub fn write_and_read(&mut self, to: ProcRef) {
         let put = Operation::Put {
             key: key(0),
@@ -231,10 +249,17 @@ impl World<Etcd> {
         let has_lease = self
             .proc(to)
             .is_some_and(|process| process.clock.at(self.now) < process.replica.read_lease());
-        for operation in std::iter::once(put).chain(has_lease.then_some(range)) {
-            self.workload.clients.push(Client::default());
+        let forwards = self.profile.forwarding;
+        for operation in std::iter::once(put).chain((has_lease || forwards).then_some(range)) {
+            self.workload.clients.push(Client::new(forwards));
             self.send_request(self.workload.clients.len() - 1, to, operation);
         }
+    }
+
+    /// The number of requests that clients of forwarding are waiting for.
+    pub fn forwarded_requests_pending(&self) -> usize {
+        let is_waiting = |client: &&Client| client.forwards && client.pending.is_some();
+        self.workload.clients.iter().filter(is_waiting).count()
     }
 
     fn send_request(&mut self, which: usize, to: ProcRef, operation: Operation) {
@@ -252,8 +277,12 @@ impl World<Etcd> {
                 ..
             }
         );
+        let forwards = self.workload.clients[which].forwards;
         let to = if serializable {
             self.any_node().unwrap_or(to)
+        } else if forwards && matches!(operation, Operation::KeepAlive { .. }) {
+            // A follower passes it to the primary's client port.
+            self.node_behind_service(which).unwrap_or(to)
         } else {
             to
         };
@@ -275,6 +304,7 @@ impl World<Etcd> {
         let request = Request {
             request_id,
             operation,
+            forwards,
         };
         self.schedule_etcd(after, EtcdEvent::Request(to, Box::new(request)));
     }
@@ -311,11 +341,11 @@ impl World<Etcd> {
         self.schedule_etcd(after, EtcdEvent::Response(Box::new(response)));
     }
 
-    /// Resets all client connections to `proc`.
-    pub(super) fn reset_clients(&mut self, proc: ProcRef) {
+    /// Resets the connections to `proc` of the clients that are `affected`.
+    pub(super) fn reset_clients(&mut self, proc: ProcRef, affected: fn(&Client) -> bool) {
         for which in 0..self.workload.clients.len() {
             let client = &mut self.workload.clients[which];
-            if client.connected != Some(proc) {
+            if client.connected != Some(proc) || !affected(client) {
                 continue;
             }
             client.connected = None;

@@ -93,7 +93,9 @@ impl Workload for Etcd {
         let mut checker = Checker::default();
         checker.model.drift_ppm = profile.max_drift_ppm();
         Self {
-            clients: vec![Client::default(); profile.clients],
+            clients: (0..profile.clients)
+                .map(|which| Client::new(profile.forwarding && !which.is_multiple_of(2)))
+                .collect(),
             next_op: 0,
             watchers: watchers(),
             checker,
@@ -165,6 +167,11 @@ impl Workload for Etcd {
         write: RequestId,
         result: Result<Outcome, RequestError>,
     ) {
+        if matches!(result, Err(error) if error != RequestError::Unknown)
+            && let Err(problem) = world.workload.checker.refused(write.op)
+        {
+            world.violated(Invariant::ResponsesMatchModel, problem);
+        }
         let reply = result.map_or_else(Reply::Failed, Reply::Written);
         world.respond(proc, write, reply);
     }
@@ -189,12 +196,12 @@ impl Workload for Etcd {
 
     fn on_role_changed(world: &mut World<Self>, proc: ProcRef, role: RoleKind) {
         if !matches!(role, RoleKind::Primary | RoleKind::SteppedDown) {
-            world.reset_clients(proc);
+            world.reset_clients(proc, |client| !client.forwards);
         }
     }
 
     fn on_exit(world: &mut World<Self>, proc: ProcRef) {
-        world.reset_clients(proc);
+        world.reset_clients(proc, |_| true);
     }
 
     fn is_quiescent(world: &World<Self>) -> bool {

@@ -75,7 +75,7 @@ impl World<Etcd> {
             return self.reset(proc, request.request_id);
         };
         if let Some(payload) = payload(&request.operation) {
-            if !process.replica.accepts_proposals() {
+            if !process.replica.accepts_proposals() && !request.forwards {
                 return self.respond(
                     proc,
                     request.request_id,
@@ -83,17 +83,19 @@ impl World<Etcd> {
                 );
             }
             let full = self.volumes[process_volume(self, proc)].full;
-            if full
-                && !matches!(
-                    request.operation,
-                    Operation::Delete { .. } | Operation::Compact { .. } | Operation::Revoke { .. }
-                )
-            {
+            let frees_space = matches!(
+                request.operation,
+                Operation::Delete { .. } | Operation::Compact { .. } | Operation::Revoke { .. }
+            );
+            if full && !frees_space {
                 return self.respond(
                     proc,
                     request.request_id,
                     Reply::Failed(RequestError::Refused),
                 );
+            }
+            if request.forwards {
+                return self.forward(proc, &payload, frees_space, request.request_id);
             }
             let process = self.proc_mut(proc).expect("checked above");
             process.waiting.push_back((payload, request.request_id));
@@ -103,6 +105,7 @@ impl World<Etcd> {
             Operation::Range {
                 serializable: true, ..
             } => self.read(proc, &request),
+            Operation::Range { .. } if request.forwards => self.forward_read(proc, request),
             _ => self.read_with_proof(proc, request),
         }
     }
