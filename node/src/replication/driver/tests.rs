@@ -7,6 +7,7 @@ use standby_core::{Entry, Hello, LogOutline, Loss, Message, Position, ViewChange
 use standby_interface::{Role, Writer as _};
 use standby_store::log::{Log, LogOptions, LogReader};
 use tokio::sync::mpsc::unbounded_channel;
+use tokio::sync::oneshot;
 
 use super::*;
 use crate::limits::BULK_APPLY_LAG_BYTES;

@@ -37,7 +37,7 @@ impl Node {
         outputs
     }
 
-    fn reply(&mut self, message: Forward) -> Vec<Output> {
+    fn answered(&mut self, message: Forward) -> Vec<Output> {
         self.receive(PRIMARY, Message::Forward(message))
     }
 
@@ -110,7 +110,7 @@ fn command_is_settled_just_before_its_commit() {
     let outputs = node.replicate(PRIMARY, vec![logged(2, 3, &command)], 2);
     assert_eq!(settled(&outputs), []);
     let committed = Output::Forward(Settled::Committed(Ticket(1), Index(3)));
-    let outputs = node.reply(notice(3, None));
+    let outputs = node.answered(notice(3, None));
     assert_eq!(outputs, [committed, Output::Commit(Index(3))]);
 }
 
@@ -200,9 +200,9 @@ fn refusal_counts_only_in_its_epoch() {
         ticket: Ticket(1),
         refusal: Refusal::Overloaded,
     };
-    assert_eq!(node.reply(refused(1)), []);
+    assert_eq!(node.answered(refused(1)), []);
     let failed = Settled::Failed(Ticket(1), Failure::Refused(Refusal::Overloaded));
-    assert_eq!(settled(&node.reply(refused(2))), [failed]);
+    assert_eq!(settled(&node.answered(refused(2))), [failed]);
 }
 
 #[test]
@@ -246,9 +246,9 @@ fn reads_share_a_request_and_wait_for_its_index() {
     assert_eq!(read(1), [read_request(PRIMARY, 1)]);
     assert_eq!((read(2), read(3)), (vec![], vec![]));
     let ready = |ticket, index| Output::ReadReady(ReadTicket(ticket), Index(index));
-    let outputs = node.reply(notice(2, Some(1)));
+    let outputs = node.answered(notice(2, Some(1)));
     assert_eq!(outputs, [read_request(PRIMARY, 2), ready(1, 2)]);
-    assert_eq!(node.reply(notice(3, Some(2))), []);
+    assert_eq!(node.answered(notice(3, Some(2))), []);
     let outputs = node.replicate(PRIMARY, entries(2, at(2, 2), 3), 3);
     assert!(
         outputs.ends_with(&[ready(2, 3), ready(3, 3)]),
