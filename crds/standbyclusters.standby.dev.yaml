@@ -1004,6 +1004,14 @@ spec:
                 - Leased
                 - Confirmed
                 type: string
+              relay:
+                description: Runs a relay on every host, behind the Service NAME-relay. It moves the clients of its host to a new primary, whatever their settings. Set it to {} for the defaults.
+                properties:
+                  podTemplate:
+                    description: 'An overlay for the relay''s pods, in the form {metadata: {labels, annotations}, spec: POD SPEC}, for example to set nodeSelector, tolerations, or the resources of the container named relay. The operator refuses unknown fields and those that it owns.'
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                type: object
               replicaGroups:
                 description: Additional nodes with their own placement, usually in other locations.
                 items:
@@ -1285,6 +1293,58 @@ spec:
                   readOnlyFromSynchronous: false
                 description: The cluster's Services.
                 properties:
+                  highAvailability:
+                    description: The Service NAME-ha, which routes to followers that forward to the primary. Etcd only.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          maxLength: 4096
+                          type: string
+                        description: Annotations, for example to request an internal load balancer.
+                        maxProperties: 32
+                        type: object
+                      labels:
+                        additionalProperties:
+                          maxLength: 63
+                          type: string
+                        description: Additional labels. Keys under standby.dev and app.kubernetes.io are reserved.
+                        maxProperties: 32
+                        type: object
+                      loadBalancerClass:
+                        description: The load balancer implementation. Kubernetes refuses a change while the type is LoadBalancer.
+                        maxLength: 317
+                        minLength: 1
+                        type: string
+                      loadBalancerSourceRanges:
+                        description: CIDR blocks that the load balancer admits. If empty, it admits all.
+                        items:
+                          maxLength: 43
+                          minLength: 1
+                          type: string
+                        maxItems: 32
+                        type: array
+                      nodePort:
+                        description: Node port of the Service. Kubernetes allocates one by default.
+                        format: int32
+                        maximum: 65535.0
+                        minimum: 1.0
+                        type: integer
+                      type:
+                        default: ClusterIP
+                        description: Type of the Service. A load balancer must pass TLS through.
+                        enum:
+                        - ClusterIP
+                        - NodePort
+                        - LoadBalancer
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .nodePort
+                      message: nodePort needs type NodePort or LoadBalancer
+                      rule: '!has(self.nodePort) || self.type != ''ClusterIP'''
+                    - fieldPath: .type
+                      message: loadBalancerClass and loadBalancerSourceRanges need type LoadBalancer
+                      rule: self.type == 'LoadBalancer' || !(has(self.loadBalancerClass) || has(self.loadBalancerSourceRanges))
                   read:
                     description: The Service NAME-r, which routes to every readable node.
                     properties:
@@ -1764,7 +1824,7 @@ spec:
               conditions:
                 description: |-
                   The conditions Ready, Available, Safe, Reconciling, Stalled, GroupsInSync, Replicating,
-                  SitesConnected, BackedUp and Restored.
+                  SitesConnected, BackedUp, Restored, RelayReady and ServiceRefused.
                 items:
                   properties:
                     lastTransitionTime:

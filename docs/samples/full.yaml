@@ -91,7 +91,7 @@ spec:
   services:
     # Whether the read-only Service includes the synchronous standby.
     readOnlyFromSynchronous: false
-    # readOnly and read take the same fields. Default: type ClusterIP.
+    # readOnly, read and highAvailability take the same fields. Default: type ClusterIP.
     readWrite:
       type: LoadBalancer
       labels:
@@ -101,6 +101,11 @@ spec:
       loadBalancerSourceRanges: [10.1.0.0/16]
       # loadBalancerClass: example.org/lb
       # nodePort: 32379
+  # A relay on every host, behind the Service NAME-relay. `relay: {}` takes the defaults. Default: none.
+  # relay:
+  #   podTemplate:
+  #     spec:
+  #       nodeSelector: {pool: web}
   networkPolicy:
     enabled: true
     # Allow the nodes' own egress and deny the rest. Default: egress is not restricted.

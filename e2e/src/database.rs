@@ -334,7 +334,7 @@ impl<'a> Database<'a> {
         self.target_of("rw").await
     }
 
-    /// One of the cluster's Services: `rw`, `ro`, `r` or `GROUP-ro`.
+    /// One of the cluster's Services: `rw`, `ro`, `r`, `ha`, `relay` or `GROUP-ro`.
     pub async fn target_of(&self, kind: &str) -> Result<Target> {
         let name = format!("{}-{kind}", self.name);
         let service: Service = self.cluster.api.objects(&self.namespace).get(&name).await?;
@@ -344,7 +344,7 @@ impl<'a> Database<'a> {
             .certificates(&format!("{name}.{}.svc", self.namespace))
             .await?;
         let port = match kind {
-            "rw" => self.interface.read_write_port(),
+            "rw" | "ha" | "relay" => self.interface.read_write_port(),
             _ => self.interface.read_only_port(),
         };
         Ok(Target {

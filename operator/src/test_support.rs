@@ -1,5 +1,6 @@
 //! Test fixtures and a mock API server.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 
@@ -10,8 +11,9 @@ use hyper::body::{Bytes, Frame};
 use kube::Client;
 use kube::client::Body;
 use kube::runtime::events::Reporter;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
-use standby_api::StandbyCluster;
+use standby_api::{StandbyCluster, names};
 use standby_operator_core::spec::validate::{Settings, ValidatedCluster, validate};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -168,4 +170,37 @@ pub async fn serve_echo(server: &mut Server) -> (Method, Value) {
 pub fn failure(code: u16, reason: &str) -> Value {
     json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "message": reason,
         "reason": reason, "code": code})
+}
+
+/// The mock API server's objects, by `plural/name`.
+pub type Store = Arc<Mutex<BTreeMap<String, Value>>>;
+
+/// Creates a context whose API server stores objects, starting with `existing`.
+pub fn storing_context(existing: &[(&str, Value)]) -> (Context, Store) {
+    let objects = existing.iter().map(|(at, it)| ((*at).into(), it.clone()));
+    let store = Store::new(Mutex::new(objects.collect()));
+    let all = store.clone();
+    let client = mock_client(move |method, uri, sent| {
+        let path = uri.split('?').next()?.split_once("/shop/")?.1.to_owned();
+        let mut all = all.lock();
+        if method == Method::PATCH {
+            all.insert(path.clone(), sent);
+        }
+        let found = match *method {
+            Method::DELETE => all.remove(&path),
+            _ => all.get(&path).cloned(),
+        };
+        Some(found.map_or_else(|| (404, failure(404, "NotFound")), |found| (200, found)))
+    });
+    (context_of(client, context().0.caches), store)
+}
+
+/// An object that is labeled as belonging to `cluster`.
+pub fn labeled(cluster: &str) -> Value {
+    json!({"metadata": {"labels": {names::LABEL_CLUSTER: cluster}}})
+}
+
+/// The keys of the stored objects.
+pub fn names_in(store: &Store) -> Vec<String> {
+    store.lock().keys().cloned().collect()
 }

@@ -69,8 +69,8 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [get, list, watch, create, patch, delete]
-# Create the Services, and recreate them immediately if they are deleted. Those of replica groups and
-# the feed are read first, so that a foreign Service with that name is left alone.
+# Create the Services, and recreate them immediately if they are deleted. All but NAME-rw, NAME-ro and
+# NAME-r are read first, so that a foreign Service with that name is left alone.
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, watch, create, patch, delete]
@@ -102,6 +102,10 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 - apiGroups: [""]
   resources: [serviceaccounts]
   verbs: [get, create, patch, delete]
+# Run the relay on each host for clusters with spec.relay, and report its state.
+- apiGroups: [apps]
+  resources: [daemonsets]
+  verbs: [get, list, watch, create, patch, delete]
 # Emit Events.
 - apiGroups: [events.k8s.io]
   resources: [events]

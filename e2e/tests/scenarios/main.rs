@@ -124,6 +124,8 @@ scenarios! {
     admission_policy: AllFailures.etcd_only(),
     pod_options: AllFailures.etcd_only(),
     user_certificates: AllFailures.etcd_only(),
+    ha_service: AllFailures.etcd_only(),
+    host_relay: AllFailures,
     quotas_and_one_host: AllFailures.etcd_only(),
     memory_limit: AllFailures.etcd_only(),
     backup_tool: AllFailures,

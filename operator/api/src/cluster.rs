@@ -32,7 +32,7 @@ pub use self::failover::{
     Detection, Failover, FailoverLimit, FailoverMode, Maintenance, MaintenanceWindow, Preference,
 };
 pub use self::network::{
-    NetworkPolicyOptions, NetworkSource, ServiceOptions, ServiceTemplate, ServiceType,
+    NetworkPolicyOptions, NetworkSource, Relay, ServiceOptions, ServiceTemplate, ServiceType,
 };
 pub use self::pods::{Deletion, ImagePullPolicy, PodMetadata, Resources, Storage};
 pub use self::tls::{Client, ClientCaSecret, ServerSecret, Tls};
@@ -193,6 +193,10 @@ pub struct StandbyClusterSpec {
     /// The cluster's Services.
     #[serde(default)]
     pub services: ServiceOptions,
+    /// Runs a relay on every host, behind the Service NAME-relay. It moves the clients of its host
+    /// to a new primary, whatever their settings. Set it to {} for the defaults.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub relay: Option<Relay>,
     /// Continuous backup to object storage. Raises the format level to 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<Box<Backup>>,
@@ -260,6 +264,7 @@ impl StandbyClusterSpec {
             backup: None,
             bootstrap: None,
             services: ServiceOptions::default(),
+            relay: None,
             network_policy: NetworkPolicyOptions::default(),
             image: None,
             image_pull_policy: None,

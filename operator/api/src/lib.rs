@@ -7,6 +7,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod addresses;
 pub mod backup;
 pub mod cluster;
 pub mod crds;
@@ -26,9 +27,9 @@ pub mod zeo;
 pub use cluster::{
     Client, ClientCaSecret, Deletion, Detection, Durability, EtcdAuth, EtcdOptions, Failover,
     FailoverLimit, FailoverMode, ImagePullPolicy, Interface, Maintenance, MaintenanceWindow,
-    NetworkPolicyOptions, NetworkSource, PasswordSecret, PodMetadata, Preference, Reads, Resources,
-    ServerSecret, ServiceOptions, ServiceTemplate, ServiceType, StandbyCluster, StandbyClusterSpec,
-    Storage, Tls,
+    NetworkPolicyOptions, NetworkSource, PasswordSecret, PodMetadata, Preference, Reads, Relay,
+    Resources, ServerSecret, ServiceOptions, ServiceTemplate, ServiceType, StandbyCluster,
+    StandbyClusterSpec, Storage, Tls,
 };
 pub use crds::crds;
 pub use group::{GroupNodeStatus, GroupStatus, GroupStorage, Promotion, ReplicaGroup};

@@ -13,6 +13,9 @@ pub const LABEL_INSTANCE: &str = "standby.dev/instance";
 pub const LABEL_GROUP: &str = "standby.dev/group";
 /// Pod label: `primary`, `synchronous` or `replica`. Informational; no selector uses it.
 pub const LABEL_ROLE: &str = "standby.dev/role";
+/// Pod label: the `StandbyCluster` that a relay serves. Relay pods lack [`LABEL_CLUSTER`], so that
+/// nothing which selects a cluster's pods takes them for nodes.
+pub const LABEL_RELAY: &str = "standby.dev/relay";
 
 /// Value of `app.kubernetes.io/name`.
 pub const APP_NAME: &str = "standby";
@@ -22,6 +25,8 @@ pub const MANAGED_BY: &str = "standby-operator";
 pub const COMPONENT_NODE: &str = "node";
 /// Value of `app.kubernetes.io/component` on everything that belongs to nodes that never take over.
 pub const COMPONENT_REPLICA: &str = "replica";
+/// Value of `app.kubernetes.io/component` on everything that belongs to the per-host relay.
+pub const COMPONENT_RELAY: &str = "relay";
 /// Value of `app.kubernetes.io/component` on the operator itself.
 pub const COMPONENT_OPERATOR: &str = "operator";
 
@@ -115,3 +120,9 @@ pub const CONDITION_STALLED: &str = "Stalled";
 /// Condition: every node of every replica group is reachable and caught up. It does not affect
 /// `Ready`, and is absent without groups.
 pub const CONDITION_GROUPS_IN_SYNC: &str = "GroupsInSync";
+/// Condition: every selected host runs a ready relay. It does not affect `Ready`, and is absent
+/// without `spec.relay`.
+pub const CONDITION_RELAY_READY: &str = "RelayReady";
+/// Condition: the Service `NAME-ha` or `NAME-nodes` cannot be written. It does not affect `Ready`,
+/// and is absent otherwise.
+pub const CONDITION_SERVICE_REFUSED: &str = "ServiceRefused";

@@ -19,6 +19,8 @@ pub struct Profile {
     pub read_write_port: u16,
     /// The port of the read Services, if nodes have a separate one for read-only clients.
     pub read_only_port: Option<u16>,
+    /// The nodes' port that serves every request in any role, if followers can forward.
+    pub forwarding_port: Option<u16>,
     /// Whether a former primary forwards requests to its successor's read-write port.
     pub forwards_requests: bool,
     /// What the administrator can do about a full disk.
@@ -35,6 +37,7 @@ const ETCD: Profile = Profile {
     feature: None,
     read_write_port: 2379,
     read_only_port: None,
+    forwarding_port: Some(2384),
     forwards_requests: true,
     disk_full_advice: None,
     quota_advice: Some("delete unneeded keys, then compact"),
@@ -50,6 +53,7 @@ const ZEO: Profile = Profile {
     // Replicas refuse connections on the read-write port: a client that is told "read-only" there
     // may never try that address again.
     read_only_port: Some(zeo::READ_ONLY_PORT),
+    forwarding_port: None,
     forwards_requests: false,
     disk_full_advice: Some("raise spec.storage.size, or pack the database"),
     quota_advice: None,

@@ -47,6 +47,7 @@ mod condition;
 mod event;
 mod fault;
 mod group;
+mod relay;
 mod site;
 
 pub use backup::BackupReason;
@@ -54,6 +55,7 @@ pub use condition::{ConditionReason, Phase};
 pub use event::{EventReason, EventType};
 pub use fault::Fault;
 pub use group::GroupReason;
+pub use relay::RelayReason;
 pub use site::SiteReason;
 
 /// A string that matches no variant of the enum it was parsed as.

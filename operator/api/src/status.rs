@@ -27,7 +27,7 @@ use crate::site::SiteStatus;
 #[serde(rename_all = "camelCase")]
 pub struct StandbyClusterStatus {
     /// The conditions Ready, Available, Safe, Reconciling, Stalled, GroupsInSync, Replicating,
-    /// SitesConnected, BackedUp and Restored.
+    /// SitesConnected, BackedUp, Restored, RelayReady and ServiceRefused.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     #[schemars(length(max = 16))]

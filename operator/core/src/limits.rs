@@ -123,3 +123,6 @@ pub const SITE_EPOCH_RANGE: u64 = 1 << 24;
 pub const SITE_EPOCH_RANGES: u64 = 65_521;
 /// How long before its expiry a site certificate that is in use is warned about.
 pub const SITE_CERTIFICATE_WARNING_DAYS: i64 = 90;
+/// How long the primary must report a follower as lost or far behind before that follower leaves the
+/// Service `NAME-ha`. Followers reconnect after every view change.
+pub const FORWARDER_DETACHED_MS: u64 = 1_000;

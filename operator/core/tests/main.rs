@@ -8,6 +8,7 @@ mod readers;
 mod reconciler;
 mod replay;
 mod resources;
+mod routes;
 mod sites;
 mod status;
 mod support;

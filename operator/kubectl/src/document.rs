@@ -19,6 +19,7 @@ use standby_api::{
     StandbyCluster, StandbyClusterStatus,
 };
 
+use crate::addresses::Addresses;
 use crate::cluster::{backup_spec, condition, fenced_nodes, is_paused, matches_value};
 use crate::error::Result;
 use crate::verdict::{self, Verdict};
@@ -150,6 +151,8 @@ pub struct StatusDocument {
     pub current: bool,
     /// The operators' Leases, or `None` if they cannot be listed.
     pub operators: Option<Vec<OperatorDocument>>,
+    /// Where clients connect.
+    pub addresses: Addresses,
     /// Client configuration, for interfaces whose clients need more than an address.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub clients: Vec<Snippet>,
@@ -169,6 +172,7 @@ impl StatusDocument {
             requests: pending_requests(cluster),
             current: status.observed_generation == cluster.metadata.generation,
             operators,
+            addresses: Addresses::of(cluster),
             clients: cluster.spec.interface.profile().snippets(cluster),
             status,
         }

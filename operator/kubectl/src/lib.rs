@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod addresses;
 pub mod cli;
 pub mod client;
 mod cluster;

@@ -74,6 +74,7 @@ pub fn report(report: v1::Report, pod_uid: &str, at: Micros) -> Result<NodeRepor
         level: report.level,
         wants_level: report.wants_level,
         has_holes: report.has_holes,
+        forwards: report.forwards,
         refused_command: Some(report.refused).filter(|why| !why.is_empty()),
         feed: feed(report.feed.unwrap_or_default(), report.committed_bytes),
     })

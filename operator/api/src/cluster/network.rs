@@ -1,10 +1,11 @@
-//! `spec.services` and `spec.networkPolicy`.
+//! `spec.services`, `spec.relay` and `spec.networkPolicy`.
 
 use std::collections::BTreeMap;
 
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 /// The cluster's Services.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
@@ -24,6 +25,22 @@ pub struct ServiceOptions {
     /// The Service NAME-r, which routes to every readable node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub read: Option<ServiceTemplate>,
+    /// The Service NAME-ha, which routes to followers that forward to the primary. Etcd only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub high_availability: Option<ServiceTemplate>,
+}
+
+/// A relay on every host, behind the Service NAME-relay.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Relay {
+    /// An overlay for the relay's pods, in the form {metadata: {labels, annotations}, spec: POD
+    /// SPEC}, for example to set nodeSelector, tolerations, or the resources of the container named
+    /// relay. The operator refuses unknown fields and those that it owns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "crate::schemas::embedded_object")]
+    pub pod_template: Option<Value>,
 }
 
 /// The type and metadata of one Service.

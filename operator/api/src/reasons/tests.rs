@@ -23,6 +23,7 @@ fn every_variant_round_trips_through_its_string() {
     assert_round_trip(&SiteReason::ALL);
     assert_round_trip(&GroupReason::ALL);
     assert_round_trip(&BackupReason::ALL);
+    assert_round_trip(&RelayReason::ALL);
 }
 
 #[test]

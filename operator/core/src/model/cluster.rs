@@ -6,6 +6,7 @@ use standby_core::detect::Thresholds;
 use standby_core::{ClusterId, Micros};
 
 use super::backup::BootstrapFacts;
+use super::relay::RelayFacts;
 use crate::limits;
 use crate::resources::{meta, pod};
 use crate::spec::backup::Backups;
@@ -38,6 +39,8 @@ pub struct ClusterFacts {
     pub is_archived: bool,
     /// Set if the cluster must start with the data of `spec.bootstrap`.
     pub bootstrap: Option<BootstrapFacts>,
+    /// Set if the spec has a relay.
+    pub relay: Option<RelayFacts>,
     /// The cluster is being deleted.
     pub deleting: bool,
     /// Volumes outlive the cluster.
@@ -138,6 +141,7 @@ pub fn cluster_facts(cluster: &ValidatedCluster, object: &StandbyCluster) -> Clu
             had_view: (object.status.as_ref()).is_some_and(|status| status.epoch.is_some()),
             filled_pvc: None,
         }),
+        relay: cluster.relay.as_ref().map(|_| RelayFacts::default()),
         deleting: object.metadata.deletion_timestamp.is_some(),
         retain_volumes: cluster.storage.retain || retain,
         may_go_alone: cluster.durability == Durability::Available,

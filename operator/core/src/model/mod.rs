@@ -11,6 +11,7 @@ mod moment;
 mod observation;
 mod phase;
 mod precondition;
+mod relay;
 mod report;
 
 pub use action::{Action, Deferred, PlannedAction};
@@ -27,4 +28,5 @@ pub use moment::Moment;
 pub use observation::{Colocation, NodeFacts, Observation, Recorded, Stream, role_in};
 pub use phase::{PhaseExt, phase_exits};
 pub use precondition::{Precondition, Recovery, SitePromotion, check_record};
+pub use relay::{RelayFacts, RelayHosts};
 pub use report::{Capabilities, LinkState, NodeReport, NodeRole, Peer, PrimaryLink, WriteStall};

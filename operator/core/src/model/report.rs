@@ -177,6 +177,8 @@ pub struct NodeReport {
     pub wants_level: u32,
     /// The node lacks old revisions that a fast recovery skipped.
     pub has_holes: bool,
+    /// The node's forwarding port serves clients. This stays set while the primary is unreachable.
+    pub forwards: bool,
     /// Why the node refused a command. On the wire only the answer to that command says so;
     /// [`NodeLink`](crate::reconciler::NodeLink) keeps it until the node accepts its commands.
     pub refused_command: Option<String>,

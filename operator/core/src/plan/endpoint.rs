@@ -1,4 +1,4 @@
-//! Plans the endpoint of the read-write Service.
+//! Plans the endpoint of the read-write Service, and when to reconsider those of `NAME-ha`.
 
 use standby_api::reasons::Phase;
 use standby_core::{Micros, View};
@@ -9,6 +9,14 @@ use crate::model::Action;
 use crate::rules::Context;
 
 impl Planner<'_> {
+    /// A follower that stays behind wakes nothing.
+    pub(super) fn watch_forwarders(&mut self) {
+        if self.ctx.tracker.forwarders.suspects_any() {
+            let limit = Micros::from_millis(limits::FORWARDER_DETACHED_MS);
+            self.plan.requeue_within(limit);
+        }
+    }
+
     /// Publishes the recorded primary at once, or after a switchover as soon as it serves. The
     /// endpoint is withdrawn only when the primary has failed and no node can be promoted, because
     /// a second change within a second takes up to a second to reach the hosts.

@@ -32,6 +32,7 @@ use crate::rules::Context;
 pub use crate::rules::candidates::CandidateVerdict;
 pub use crate::rules::groups::Member;
 pub use crate::rules::rollout::RolloutStep;
+pub use crate::rules::routes::{forwarders, named_nodes};
 use crate::tracker::Tracker;
 
 /// Plans one reconcile of a cluster.
@@ -55,6 +56,7 @@ pub fn plan(observation: &Observation, tracker: &mut Tracker, now: Micros) -> Pl
     planner.report_resyncs();
     planner.plan_groups();
     planner.plan_sites();
+    planner.watch_forwarders();
     planner.withhold_actions_if_paused();
     // The remaining steps only report.
     planner.emit_action_events();

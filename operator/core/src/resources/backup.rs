@@ -18,6 +18,7 @@ use standby_api::backup::{Bootstrap, COMPONENT_BACKUP, Restore, Revisions, Store
 use standby_api::{names, site};
 
 use self::command::Command;
+use super::meta::LABEL_COMPONENT;
 use super::{limits, meta, network_policy, pod, pvc, secret};
 use crate::spec::backup::Archive;
 use crate::spec::validate::ValidatedCluster;
@@ -30,7 +31,6 @@ pub const SITE: &str = "archiver.backup";
 /// was due.
 pub const ANNOTATION_SUBJECT: &str = "standby.dev/subject";
 
-const LABEL_COMPONENT: &str = "app.kubernetes.io/component";
 const ARCHIVER_REQUESTS: [(&str, &str); 2] = [("cpu", "10m"), ("memory", "64Mi")];
 
 /// What a pod does. A cluster has at most one of each.

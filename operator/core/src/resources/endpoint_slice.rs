@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
-use standby_api::{NodeRole, names, site};
+use standby_api::{NodeRole, addresses, names, site};
 
 use super::service::{self, Access, PORT_NAME_CLIENT};
 use super::{feed, limits, meta};
@@ -138,6 +138,37 @@ pub fn feed(cluster: &ValidatedCluster, slice_family: Family, targets: &[Target]
     let service = site::feed_service_name(&cluster.name);
     let port = (feed::PORT_NAME, limits::PORT_FEED);
     slice_of(cluster, &service, port, slice_family, targets.iter())
+}
+
+/// Builds the slice of the Service `NAME-ha`.
+#[must_use]
+pub fn forwarding(
+    cluster: &ValidatedCluster,
+    slice_family: Family,
+    targets: &[Target],
+) -> EndpointSlice {
+    let service = addresses::forwarding_service_name(&cluster.name);
+    let port = (PORT_NAME_CLIENT, service::node_port(cluster));
+    slice_of(cluster, &service, port, slice_family, targets.iter())
+}
+
+/// Builds the slice of the Service `NAME-nodes`, from which DNS derives each node's name.
+#[must_use]
+pub fn nodes(
+    cluster: &ValidatedCluster,
+    slice_family: Family,
+    targets: &[Target],
+) -> EndpointSlice {
+    let service = addresses::nodes_service_name(&cluster.name);
+    let port = (PORT_NAME_CLIENT, service::node_port(cluster));
+    let mut slice = slice_of(cluster, &service, port, slice_family, targets.iter());
+    // kube-proxy ignores slices with this label, so a change cannot delay that of another Service.
+    let labels = slice.metadata.labels.get_or_insert_default();
+    labels.insert("service.kubernetes.io/headless".to_owned(), String::new());
+    for endpoint in &mut slice.endpoints {
+        endpoint.hostname = endpoint.target_ref.as_ref().and_then(|it| it.name.clone());
+    }
+    slice
 }
 
 fn slice<'a>(

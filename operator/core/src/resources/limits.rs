@@ -51,6 +51,14 @@ pub const READINESS_FAILURES_MAX: i32 = 2;
 /// Timeout of every probe.
 pub const PROBE_TIMEOUT_SECONDS: i32 = 2;
 
+/// The requests of a relay whose pod template sets no resources.
+pub const RELAY_REQUESTS: [(&str, &str); 2] = [("cpu", "10m"), ("memory", "8Mi")];
+/// How many hosts may have a second relay during an update. A host that is down counts until it
+/// returns, so a small share would let one such host block the update.
+pub const RELAY_SURGE: &str = "50%";
+/// How long a new relay is ready before the old one is deleted, so that kube-proxy knows it.
+pub const RELAY_MIN_READY_SECONDS: i32 = 5;
+
 /// Lifetime of a cluster's CA.
 pub const CA_VALID_DAYS: i64 = 3_650;
 /// How long both CAs are trusted before the new one starts issuing, and again before the old one is

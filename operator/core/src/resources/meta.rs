@@ -11,7 +11,7 @@ use crate::spec::validate::ValidatedCluster;
 
 /// The label that identifies a release.
 pub(super) const LABEL_RELEASE: &str = "app.kubernetes.io/instance";
-const LABEL_COMPONENT: &str = "app.kubernetes.io/component";
+pub(super) const LABEL_COMPONENT: &str = "app.kubernetes.io/component";
 
 /// The name of the pod and PVC with this serial number. Serial numbers start at 1.
 #[must_use]
@@ -34,6 +34,16 @@ pub fn selector_labels(cluster: &str) -> BTreeMap<String, String> {
     BTreeMap::from([
         (names::LABEL_CLUSTER.to_owned(), cluster.to_owned()),
         (LABEL_COMPONENT.to_owned(), names::COMPONENT_NODE.to_owned()),
+    ])
+}
+
+/// The labels that select the pods of a cluster's relay. They never change.
+#[must_use]
+pub fn relay_selector_labels(cluster: &str) -> BTreeMap<String, String> {
+    let component = names::COMPONENT_RELAY.to_owned();
+    BTreeMap::from([
+        (names::LABEL_RELAY.to_owned(), cluster.to_owned()),
+        (LABEL_COMPONENT.to_owned(), component),
     ])
 }
 

@@ -14,6 +14,7 @@ pub mod pdb;
 pub mod pki;
 pub mod pod;
 pub mod pvc;
+pub mod relay;
 pub mod secret;
 pub mod secret_keys;
 pub mod service;

@@ -19,10 +19,6 @@ use crate::spec::validate::ValidatedCluster;
 pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
     let options = cluster.network_policy.as_ref()?;
     let sources = &options.clients_from;
-    let pods = |labels| NetworkPolicyPeer {
-        pod_selector: Some(matching(labels)),
-        ..NetworkPolicyPeer::default()
-    };
     let candidates = pods(meta::selector_labels(&cluster.name));
     let nodes = if cluster.serves_feed() {
         pods([(names::LABEL_CLUSTER.to_owned(), cluster.name.clone())].into())
@@ -32,14 +28,14 @@ pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
     let profile = cluster.profile();
     let client_ports = [profile.read_write_port]
         .into_iter()
-        .chain(profile.read_only_port);
+        .chain(profile.read_only_port)
+        .chain(profile.forwarding_port.filter(|_| !cluster.never_promoted));
     let forwarders = profile.forwards_requests.then(|| nodes.clone());
     let clients = sources.iter().map(source).chain(forwarders);
     let clients = (!sources.is_empty()).then(|| clients.collect());
-    let all_namespaces = NetworkPolicyPeer {
-        namespace_selector: Some(LabelSelector::default()),
-        ..NetworkPolicyPeer::default()
-    };
+    // Without a namespace selector, the relay's labels count only in the cluster's own namespace.
+    let admits_relay = cluster.relay.is_some() && !cluster.never_promoted && !sources.is_empty();
+    let relay = admits_relay.then(|| vec![pods(meta::relay_selector_labels(&cluster.name))]);
     let open_feed = cluster
         .sites
         .feed
@@ -47,9 +43,10 @@ pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
         .filter(|_| cluster.group.is_none());
     let rules = [
         Some(allow(client_ports, clients)),
+        relay.map(|relay| allow([profile.read_write_port], Some(relay))),
         (!cluster.never_promoted).then(|| allow([limits::PORT_PEER], Some(vec![candidates]))),
         Some(allow([limits::PORT_CONTROL], Some(vec![operator(cluster)]))),
-        Some(allow([limits::PORT_PROBE], Some(vec![all_namespaces]))),
+        Some(allow([limits::PORT_PROBE], Some(vec![any_pod()]))),
         cluster
             .serves_feed()
             .then(|| allow([limits::PORT_FEED], Some(vec![nodes]))),
@@ -70,6 +67,36 @@ pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
     })
 }
 
+/// Builds the policy of the relay's pods, unless the spec disables policies. They admit the same
+/// clients as the nodes, so the relay is no way around the cluster's policy.
+pub(super) fn relay_spec(cluster: &ValidatedCluster) -> Option<NetworkPolicySpec> {
+    let options = cluster.network_policy.as_ref()?;
+    let (sources, port) = (&options.clients_from, cluster.profile().read_write_port);
+    let clients = (!sources.is_empty()).then(|| sources.iter().map(source).collect());
+    let egress = options.egress.then(|| {
+        let to_nodes = NetworkPolicyEgressRule {
+            to: Some(vec![pods(meta::selector_labels(&cluster.name))]),
+            ports: Some([port, limits::PORT_PROBE].map(tcp).into()),
+        };
+        let to_dns = NetworkPolicyEgressRule {
+            to: None,
+            ports: Some(vec![tcp(limits::PORT_DNS), udp(limits::PORT_DNS)]),
+        };
+        vec![to_nodes, to_dns]
+    });
+    let mut policy_types = vec!["Ingress".to_owned()];
+    policy_types.extend(egress.is_some().then(|| "Egress".to_owned()));
+    Some(NetworkPolicySpec {
+        pod_selector: Some(matching(meta::relay_selector_labels(&cluster.name))),
+        policy_types: Some(policy_types),
+        ingress: Some(vec![
+            allow([port], clients),
+            allow([limits::PORT_PROBE], Some(vec![any_pod()])),
+        ]),
+        egress,
+    })
+}
+
 /// Nodes connect to each other by address, and to another site by name.
 fn egress(cluster: &ValidatedCluster) -> Vec<NetworkPolicyEgressRule> {
     let profile = cluster.profile();
@@ -79,10 +106,7 @@ fn egress(cluster: &ValidatedCluster) -> Vec<NetworkPolicyEgressRule> {
         .chain([limits::PORT_PEER, limits::PORT_FEED]);
     let nodes = [(names::LABEL_CLUSTER.to_owned(), cluster.name.clone())];
     let mut rules = vec![NetworkPolicyEgressRule {
-        to: Some(vec![NetworkPolicyPeer {
-            pod_selector: Some(matching(nodes.into())),
-            ..NetworkPolicyPeer::default()
-        }]),
+        to: Some(vec![pods(nodes.into())]),
         ports: Some(to_nodes.map(tcp).collect()),
     }];
     if let Some(other_site) = &cluster.sites.replica_of {
@@ -90,10 +114,7 @@ fn egress(cluster: &ValidatedCluster) -> Vec<NetworkPolicyEgressRule> {
         let ports = endpoints.filter_map(|it| it.rsplit_once(':')?.1.parse::<u16>().ok());
         // If the site is in this Kubernetes cluster, the policy sees the port of its pods.
         let ports: BTreeSet<u16> = ports.chain([limits::PORT_FEED, limits::PORT_DNS]).collect();
-        let dns = NetworkPolicyPort {
-            protocol: Some("UDP".to_owned()),
-            ..tcp(limits::PORT_DNS)
-        };
+        let dns = udp(limits::PORT_DNS);
         rules.push(NetworkPolicyEgressRule {
             to: None,
             ports: Some(ports.into_iter().map(tcp).chain([dns]).collect()),
@@ -107,6 +128,28 @@ fn tcp(port: u16) -> NetworkPolicyPort {
         port: Some(IntOrString::Int(port.into())),
         protocol: Some("TCP".to_owned()),
         end_port: None,
+    }
+}
+
+fn udp(port: u16) -> NetworkPolicyPort {
+    NetworkPolicyPort {
+        protocol: Some("UDP".to_owned()),
+        ..tcp(port)
+    }
+}
+
+/// The pods with these labels in the policy's own namespace.
+fn pods(labels: BTreeMap<String, String>) -> NetworkPolicyPeer {
+    NetworkPolicyPeer {
+        pod_selector: Some(matching(labels)),
+        ..NetworkPolicyPeer::default()
+    }
+}
+
+fn any_pod() -> NetworkPolicyPeer {
+    NetworkPolicyPeer {
+        namespace_selector: Some(LabelSelector::default()),
+        ..NetworkPolicyPeer::default()
     }
 }
 

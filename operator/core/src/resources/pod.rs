@@ -13,6 +13,7 @@ use k8s_openapi::api::core::v1::{
 };
 use standby_api::{NodeRole, names};
 
+pub(super) use self::container::PORT_NAME_PROBE;
 use self::container::container;
 pub use self::hash::{LAYOUT_VERSION, built_from};
 pub use self::scheduling::pin_to_volume;
@@ -24,24 +25,25 @@ pub use crate::spec::pod_template::CONTAINER;
 use crate::spec::validate::ValidatedCluster;
 
 /// Keep Istio and Linkerd from intercepting the nodes' own mutual TLS.
-const MESH_LABELS: [(&str, &str); 2] = [
+pub(super) const MESH_LABELS: [(&str, &str); 2] = [
     ("istio.io/dataplane-mode", "none"),
     ("sidecar.istio.io/inject", "false"),
 ];
-const MESH_ANNOTATIONS: [(&str, &str); 1] = [("linkerd.io/inject", "disabled")];
+pub(super) const MESH_ANNOTATIONS: [(&str, &str); 1] = [("linkerd.io/inject", "disabled")];
 
 /// Builds a node's pod. `role` is its role in the recorded view, if there is one, and only sets a
 /// label. The `standby.dev/built-from` annotation holds the hash of the spec.
 #[must_use]
 pub fn pod(cluster: &ValidatedCluster, name: &str, role: Option<NodeRole>) -> Pod {
     let cluster = cluster.for_node(name);
-    let mut labels = without_mesh(cluster, &MESH_LABELS);
+    let given = (&cluster.pod_labels, &cluster.pod_annotations);
+    let mut labels = without_mesh(given, &MESH_LABELS);
     labels.extend(cluster.pod_labels.clone());
     labels.extend(meta::instance_labels(cluster, name));
     if let Some(role) = role {
         labels.insert(names::LABEL_ROLE.to_owned(), role.as_str().to_owned());
     }
-    let mut annotations = without_mesh(cluster, &MESH_ANNOTATIONS);
+    let mut annotations = without_mesh(given, &MESH_ANNOTATIONS);
     annotations.extend(cluster.pod_annotations.clone());
     annotations.insert(names::ANNOTATION_BUILT_FROM.to_owned(), built_from(cluster));
     let mut metadata = meta::owned(cluster, name.to_owned(), labels);
@@ -57,10 +59,11 @@ pub fn pod(cluster: &ValidatedCluster, name: &str, role: Option<NodeRole>) -> Po
 
 /// The opt-outs that the user has not overridden. Istio reads its sidecar switch as a label or an
 /// annotation.
-fn without_mesh(cluster: &ValidatedCluster, opt_outs: &[(&str, &str)]) -> BTreeMap<String, String> {
-    let is_set = |key: &str| {
-        cluster.pod_labels.contains_key(key) || cluster.pod_annotations.contains_key(key)
-    };
+pub(super) fn without_mesh(
+    (labels, annotations): (&BTreeMap<String, String>, &BTreeMap<String, String>),
+    opt_outs: &[(&str, &str)],
+) -> BTreeMap<String, String> {
+    let is_set = |key: &str| labels.contains_key(key) || annotations.contains_key(key);
     let unset = opt_outs.iter().copied().filter(|(key, _)| !is_set(key));
     unset
         .map(|(key, value)| (key.to_owned(), value.to_owned()))

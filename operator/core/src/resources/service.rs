@@ -3,7 +3,7 @@
 
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use standby_api::Interface;
+use standby_api::{Interface, ServiceTemplate, addresses};
 
 use super::meta;
 use crate::spec::validate::ValidatedCluster;
@@ -56,15 +56,53 @@ pub fn port(cluster: &ValidatedCluster, access: Access) -> u16 {
 /// A cluster's Service. A replica group has only the read-only one.
 #[must_use]
 pub fn service(cluster: &ValidatedCluster, access: Access) -> Service {
-    let port = port(cluster, access).into();
+    let port = port(cluster, access);
     let template = match access {
         Access::ReadWrite => cluster.services.read_write.clone(),
         Access::ReadOnly => cluster.services.read_only.clone(),
         Access::Read => cluster.services.read.clone(),
     };
+    let name = name(&cluster.prefix(), access);
+    from_template(cluster, name, template, (port, port))
+}
+
+/// The Service `NAME-ha`, if the interface forwards. It has the usual client port.
+#[must_use]
+pub fn forwarding(cluster: &ValidatedCluster) -> Option<Service> {
+    let profile = cluster.profile();
+    let ports = (profile.read_write_port, profile.forwarding_port?);
+    let name = addresses::forwarding_service_name(&cluster.name);
+    let template = cluster.services.high_availability.clone();
+    Some(from_template(cluster, name, template, ports))
+}
+
+/// The Service `NAME-nodes`. It is headless, so it takes no address and no work from kube-proxy.
+#[must_use]
+pub fn nodes(cluster: &ValidatedCluster) -> Service {
+    let (name, port) = (
+        addresses::nodes_service_name(&cluster.name),
+        node_port(cluster),
+    );
+    let mut service = from_template(cluster, name, ServiceTemplate::default(), (port, port));
+    service.spec.get_or_insert_default().cluster_ip = Some("None".to_owned());
+    service
+}
+
+/// The port that clients dial at a node's own DNS name.
+pub(super) fn node_port(cluster: &ValidatedCluster) -> u16 {
+    let profile = cluster.profile();
+    profile.forwarding_port.unwrap_or(profile.read_write_port)
+}
+
+pub(super) fn from_template(
+    cluster: &ValidatedCluster,
+    name: String,
+    template: ServiceTemplate,
+    (port, target_port): (u16, u16),
+) -> Service {
     let mut labels = template.labels;
     labels.extend(meta::labels(cluster));
-    let mut metadata = meta::owned(cluster, name(&cluster.prefix(), access), labels);
+    let mut metadata = meta::owned(cluster, name, labels);
     metadata.annotations = Some(template.annotations).filter(|all| !all.is_empty());
     let source_ranges = template.load_balancer_source_ranges;
     Service {
@@ -76,8 +114,8 @@ pub fn service(cluster: &ValidatedCluster, access: Access) -> Service {
             load_balancer_source_ranges: Some(source_ranges).filter(|all| !all.is_empty()),
             ports: Some(vec![ServicePort {
                 name: Some(PORT_NAME_CLIENT.to_owned()),
-                port,
-                target_port: Some(IntOrString::Int(port)),
+                port: port.into(),
+                target_port: Some(IntOrString::Int(target_port.into())),
                 node_port: template.node_port,
                 protocol: Some("TCP".to_owned()),
                 ..ServicePort::default()

@@ -2,7 +2,7 @@
 //!
 //! The modules depend on each other in this order: `context`; `groups`, `longest_log`, `rollout`,
 //! `takeover_grace`; `candidates`; `switchover`; `sync_standby`, `data_loss`; `site`,
-//! `volume_discard`.
+//! `volume_discard`; `routes`.
 
 pub(crate) mod candidates;
 mod context;
@@ -11,6 +11,7 @@ pub(crate) mod groups;
 pub(crate) mod longest_log;
 pub(crate) mod restore;
 pub(crate) mod rollout;
+pub(crate) mod routes;
 pub(crate) mod site;
 pub(crate) mod switchover;
 pub(crate) mod sync_standby;

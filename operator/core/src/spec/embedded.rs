@@ -1,6 +1,7 @@
 //! Parses the Kubernetes types that the CRD embeds without a schema. The API server neither checks
 //! nor prunes them, so a typo would otherwise be ignored.
 
+use k8s_openapi::api::core::v1::PodSpec;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -24,6 +25,19 @@ pub(super) fn parse<T: DeserializeOwned + Serialize>(
             None
         }
     }
+}
+
+/// Like [`parse`], for a pod spec. A malformed one yields an empty spec.
+pub(super) fn parse_pod_spec(field: &str, given: &Value, errors: &mut Vec<Invalid>) -> PodSpec {
+    // Serde's errors have no path, so find the malformed field first.
+    for (name, value) in members(given) {
+        if let Err(error) = serde_json::from_value::<PodSpec>(json!({ name: value })) {
+            let problem = format!("is malformed: {error}");
+            errors.push(Invalid::field(format!("{field}.{name}"), problem));
+            return PodSpec::default();
+        }
+    }
+    parse(field, given, errors).unwrap_or_default()
 }
 
 /// A field is unknown if parsing dropped it.

@@ -9,6 +9,7 @@ mod invalid;
 pub mod pod_template;
 pub mod policy;
 pub(crate) mod quantity;
+pub mod relay;
 pub mod requests;
 pub mod scheduling;
 pub mod services;

@@ -107,15 +107,7 @@ fn parse_spec(given: &Value, errors: &mut Vec<Invalid>) -> PodSpec {
             errors.push(owned(format!("{SPEC}.{name}"), instead));
         }
     }
-    // Serde's errors have no path, so find the malformed field first.
-    for (name, value) in members(given) {
-        if let Err(error) = serde_json::from_value::<PodSpec>(json!({ name: value })) {
-            let problem = format!("is malformed: {error}");
-            errors.push(Invalid::field(format!("{SPEC}.{name}"), problem));
-            return PodSpec::default();
-        }
-    }
-    embedded::parse(SPEC, given, errors).unwrap_or_default()
+    embedded::parse_pod_spec(SPEC, given, errors)
 }
 
 fn check_volumes(overlay: &PodSpec, errors: &mut Vec<Invalid>) {

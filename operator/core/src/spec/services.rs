@@ -1,6 +1,6 @@
 //! Validates the type and metadata of the Services.
 
-use standby_api::{ServiceOptions, ServiceTemplate};
+use standby_api::{Interface, ServiceTemplate, StandbyClusterSpec};
 
 use super::invalid::{Invalid, check_reserved};
 use super::sites::is_cidr;
@@ -14,9 +14,19 @@ pub struct Services {
     pub read_only: ServiceTemplate,
     /// `NAME-r`.
     pub read: ServiceTemplate,
+    /// `NAME-ha`.
+    pub high_availability: ServiceTemplate,
 }
 
-pub(super) fn validate(given: &ServiceOptions, errors: &mut Vec<Invalid>) -> Services {
+pub(super) fn validate(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) -> Services {
+    let given = &spec.services;
+    if given.high_availability.is_some() && spec.interface.profile().forwarding_port.is_none() {
+        errors.push(Invalid::OtherInterface {
+            field: "spec.services.highAvailability",
+            needs: Interface::Etcd,
+            given: spec.interface,
+        });
+    }
     let mut check = |name: &str, labels_field, given: Option<&ServiceTemplate>| {
         let template = given.cloned().unwrap_or_default();
         check_reserved(errors, labels_field, &template.labels);
@@ -41,5 +51,10 @@ pub(super) fn validate(given: &ServiceOptions, errors: &mut Vec<Invalid>) -> Ser
             given.read_only.as_ref(),
         ),
         read: check("read", "spec.services.read.labels", given.read.as_ref()),
+        high_availability: check(
+            "highAvailability",
+            "spec.services.highAvailability.labels",
+            given.high_availability.as_ref(),
+        ),
     }
 }

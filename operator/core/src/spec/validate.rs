@@ -22,6 +22,7 @@ use super::interface::{self, InterfaceOptions};
 use super::invalid::{check_range, check_reserved};
 use super::pod_template::{self, PodTemplate};
 use super::quantity;
+use super::relay::{self, Relay};
 use super::scheduling::{self, Scheduling};
 use super::services::{self, Services};
 use super::sites::{self, Sites};
@@ -122,6 +123,7 @@ struct Checked {
     certificates: Certificates,
     scheduling: Scheduling,
     services: Services,
+    relay: Option<Box<Relay>>,
     pod_template: PodTemplate,
 }
 
@@ -178,6 +180,7 @@ fn assemble(
         priority_class_name: spec.placement.priority_class_name,
         read_only_from_synchronous: spec.services.read_only_from_synchronous,
         services: checked.services,
+        relay: checked.relay,
         network_policy: Some(spec.network_policy).filter(|policy| policy.enabled),
         image: spec.image.unwrap_or_else(|| settings.node_image.clone()),
         image_pull_policy: spec.image_pull_policy,
@@ -235,7 +238,8 @@ impl Validator {
         Checked {
             certificates: certificates::validate(&name, &spec.tls, &mut self.0),
             scheduling: scheduling::validate(&spec.placement, &mut self.0),
-            services: services::validate(&spec.services, &mut self.0),
+            services: services::validate(spec, &mut self.0),
+            relay: (spec.relay.as_ref()).map(|given| relay::validate(given, &mut self.0)),
             pod_template: pod_template::validate(spec.pod_template.as_ref(), &mut self.0),
             name,
             namespace: self.present("metadata.namespace", meta.namespace.clone()),

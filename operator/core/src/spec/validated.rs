@@ -17,6 +17,7 @@ use super::groups;
 use super::interface::InterfaceOptions;
 use super::pod_template::PodTemplate;
 use super::policy::Policy;
+use super::relay::Relay;
 use super::scheduling::Scheduling;
 use super::services::Services;
 use super::sites::Sites;
@@ -99,6 +100,8 @@ pub struct ValidatedCluster {
     pub read_only_from_synchronous: bool,
     /// The type and metadata of the Services.
     pub services: Services,
+    /// The per-host relay, if the spec asks for it.
+    pub relay: Option<Box<Relay>>,
     /// The settings of the `NetworkPolicy`, or `None` if it is disabled.
     pub network_policy: Option<NetworkPolicyOptions>,
     /// The node image.

@@ -15,6 +15,7 @@ mod nodes;
 mod normalize;
 mod refusals;
 mod requests;
+mod routes;
 mod site;
 
 use standby_api::{StandbyClusterStatus, names};
@@ -75,6 +76,7 @@ pub fn status(
     let mut conditions = conditions::conditions(inputs, healthy, spec_error);
     conditions.extend(groups::condition(inputs));
     conditions.extend(conditions::site_condition(inputs));
+    conditions.extend(routes::conditions(inputs));
     StandbyClusterStatus {
         conditions,
         observed_generation: Some(cluster.generation),

@@ -4,6 +4,7 @@
 mod blocked_rollout;
 mod committed;
 mod failover;
+mod forwarders;
 mod read_leases;
 mod refusals;
 mod replicas;
@@ -19,9 +20,10 @@ use standby_core::{Epoch, Index, Micros, NodeId, View};
 pub(crate) use self::blocked_rollout::BlockedRollout;
 use self::committed::{Committed, loss_approved_after};
 pub use self::failover::Failover;
+use self::forwarders::Forwarders;
 use self::read_leases::ReadLeases;
 pub(crate) use self::refusals::Refusal;
-pub use self::refusals::{Impact, Refusals, Writer};
+pub use self::refusals::{Impact, Refusals, Route, Writer};
 use self::replicas::Replicas;
 use self::resyncs::Resyncs;
 pub(crate) use self::timers::Timer;
@@ -77,6 +79,7 @@ pub struct Tracker {
     /// The node that a rolling update is waiting for.
     pub(crate) rollout_blocked_on: Option<BlockedRollout>,
     pub(crate) committed: Committed,
+    pub(crate) forwarders: Forwarders,
     pub(crate) read_leases: ReadLeases,
     pub(crate) replicas: Replicas,
     pub(crate) resyncs: Resyncs,
@@ -87,6 +90,7 @@ impl Tracker {
     /// Updates the tracker from an observation. Call this before every [`plan`](crate::plan::plan).
     pub fn observe(&mut self, observation: &Observation, now: Micros) {
         self.observe_adopted_views(observation);
+        self.forwarders.observe(observation);
         self.replicas.observe(observation, now);
         self.resyncs.observe(observation, now);
         let Some(view) = observation.view() else {

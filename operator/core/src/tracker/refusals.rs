@@ -24,6 +24,22 @@ pub enum Writer {
     Budget,
     /// Everything that belongs to replica groups, or to the nodes of a replica cluster.
     Groups,
+    /// The objects of an additional way to reach the cluster, apart from its slices.
+    Route(Route),
+    /// The slices of such a route.
+    RouteSlices(Route),
+}
+
+/// A way to reach the cluster that it is `Ready` without. A quota that sufficed for the first three
+/// Services must not turn an operator upgrade into an outage of that condition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Route {
+    /// The Service `NAME-ha`.
+    Forwarding,
+    /// The Service `NAME-nodes`.
+    NodeNames,
+    /// The per-host relay.
+    Relay,
 }
 
 /// What a refusal means for clients, least first.
@@ -72,12 +88,22 @@ impl Refusals {
         self.0.get(&writer)
     }
 
+    /// The refusal of any object of `route`.
+    pub(crate) fn of_route(&self, route: Route) -> Option<&Refusal> {
+        self.get(Writer::Route(route))
+            .or_else(|| self.get(Writer::RouteSlices(route)))
+    }
+
     /// The refusal with the highest impact. Replica groups never affect their cluster (V12), so
     /// theirs counts only `with_groups`.
     pub(crate) fn worst(&self, with_groups: bool) -> Option<&Refusal> {
         self.0
             .iter()
-            .filter(|(writer, _)| with_groups || **writer != Writer::Groups)
+            .filter(|(writer, _)| match writer {
+                Writer::Groups => with_groups,
+                Writer::Route(_) | Writer::RouteSlices(_) => false,
+                _ => true,
+            })
             .map(|(_, refusal)| refusal)
             .min_by_key(|refusal| Reverse(refusal.impact))
     }

@@ -5,6 +5,7 @@
 //! exhaustive schedules.
 
 mod faults;
+mod forwarding;
 mod groups;
 mod inputs;
 mod kubernetes;

@@ -7,6 +7,8 @@ mod objects;
 mod pki;
 mod pod_template;
 mod pods;
+mod relay;
+mod routes;
 mod user_tls;
 mod zeo;
 mod zeo_clients;

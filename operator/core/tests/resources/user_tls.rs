@@ -18,7 +18,8 @@ fn a_certificate_is_reissued_when_a_name_is_added_or_removed() {
         "localhost",
     ];
     let cluster = valid_with(&json!({ "tls": { "extraNames": given } }));
-    let names = extra_names(&cluster, "db-1");
+    let mut names = extra_names(&cluster, "db-1");
+    names.truncate(given.len());
     let now: Timestamp = "2026-03-01T12:00:00Z".parse().unwrap();
     let authority = Authority::new("db", "shop", now).unwrap();
     let subject = Subject::of_node("db", "shop", "db-1");
@@ -50,7 +51,19 @@ fn every_service_gets_a_name_in_the_cluster_domain() {
     let cluster = validate(&resource("db", &spec), &settings, None).unwrap();
     let expected = ["rw", "ro", "r", "eu-ro"].map(|it| format!("db-{it}.shop.svc.k8s.example"));
     assert_eq!(extra_names(&cluster, "db-eu-1"), expected);
-    assert_eq!(extra_names(&cluster, "db-1"), expected[..3]);
+    let own = extra_names(&cluster, "db-1");
+    let in_domain = own
+        .iter()
+        .filter_map(|it| it.strip_suffix(".shop.svc.k8s.example"));
+    let expected = [
+        "db-rw",
+        "db-ro",
+        "db-r",
+        "db-ha",
+        "db-relay",
+        "db-1.db-nodes",
+    ];
+    assert_eq!(in_domain.collect::<Vec<_>>(), expected);
 }
 
 #[test]

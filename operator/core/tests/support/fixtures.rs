@@ -48,6 +48,7 @@ pub fn cluster_facts() -> ClusterFacts {
         had_view: false,
         is_archived: false,
         bootstrap: None,
+        relay: None,
         groups: Vec::new(),
         sites: Sites::default(),
         desired: DesiredResources {
@@ -118,6 +119,7 @@ pub fn report(serial: u32, view: Option<&View>) -> NodeReport {
         level: 0,
         wants_level: 0,
         has_holes: false,
+        forwards: false,
         refused_command: None,
         feed: FeedReport::default(),
         version: "0.1.0".into(),

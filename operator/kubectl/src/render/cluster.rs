@@ -109,6 +109,11 @@ fn summary(document: &StatusDocument, now: Timestamp) -> String {
         rows.push(("View", view(status)));
     }
     rows.push(("Nodes ready", or_none(status.nodes_ready.as_deref())));
+    let addresses = &document.addresses;
+    rows.push(("Services", addresses.services.join(", ")));
+    if !addresses.endpoints.is_empty() {
+        rows.push(("Endpoints", addresses.endpoints.join(",")));
+    }
     let backup = status.backup.as_ref();
     rows.extend(backup.map(|backup| ("Backup", backups::summary(backup, now))));
     rows.extend(operators(document.operators.as_deref(), now).map(|text| ("Operator", text)));

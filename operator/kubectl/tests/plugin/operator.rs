@@ -243,6 +243,7 @@ impl Operator {
             level: 0,
             wants_level: 0,
             has_holes: false,
+            forwards: false,
             refused_command: None,
             feed: FeedReport::default(),
             version: "0.1.0".into(),

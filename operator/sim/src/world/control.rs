@@ -204,6 +204,7 @@ impl<W: Workload> World<W> {
             level: 0,
             wants_level: 0,
             has_holes: process.state.has_holes(),
+            forwards: false,
             refused_command: None,
             feed: FeedReport {
                 subscription: process.reported_subscription(self.now),

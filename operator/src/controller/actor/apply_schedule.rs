@@ -67,6 +67,11 @@ impl ApplySchedule {
         Some(due.since(now).plus(Micros::from_millis(1)))
     }
 
+    /// Whether the last apply succeeded.
+    pub fn is_applied(&self) -> bool {
+        self.last.is_some() && !self.rejected
+    }
+
     /// Whether repeated successful applies suggest that another writer keeps reverting the objects.
     pub fn is_contested(&self) -> bool {
         !self.rejected && self.attempts > 2

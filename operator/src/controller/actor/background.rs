@@ -44,6 +44,10 @@ pub(super) struct Written {
 }
 
 impl Written {
+    pub(super) fn are_objects_applied(&self) -> bool {
+        self.objects.is_applied()
+    }
+
     /// `orphans`, unless adopting all of them was attempted recently.
     fn adoptions_due(&self, orphans: Vec<Orphan>, now: Micros) -> Vec<Orphan> {
         let is_repeat = self.adoption.as_ref().is_some_and(|(attempted, at)| {
@@ -78,6 +82,8 @@ impl Actor {
         let (for_groups, actions) = actions
             .into_iter()
             .partition(|planned| planned.action.node().is_some_and(is_replica));
+        // kube-proxy applies only the first of several Service changes at once, so `-ha` goes first.
+        let routes = self.schedule_routes(round);
         let work = self.collect_work(round, actions);
         let now = self.context.clock.now();
         if !work.is_empty() && self.reconciler.background().try_start(now) {
@@ -95,6 +101,7 @@ impl Actor {
             .wait(now)
             .into_iter()
             .chain(groups)
+            .chain(routes)
             .chain(self.backups.requeue_after)
             .min()
     }

@@ -17,13 +17,15 @@ use crate::limits::{EVENT_DELAY_MS, EVENT_NOTE_BYTES_MAX, ms};
 /// The Event for an error that needs manual intervention. `None` if a retry may succeed.
 pub(super) fn intervention_event(error: &StepError) -> Option<Event> {
     match error {
-        StepError::NameTaken { .. } | StepError::GroupNameTaken { .. } => {
+        StepError::NameTaken { .. }
+        | StepError::GroupNameTaken { .. }
+        | StepError::RouteNameTaken { .. } => {
             Some(Event::new(EventReason::NameTaken, error.to_string()))
         }
         StepError::LeftOver { .. } => {
             Some(Event::new(EventReason::SecretLeftOver, error.to_string()))
         }
-        StepError::UserSecret { .. } => {
+        StepError::UserSecret { .. } | StepError::NoDaemonSets => {
             Some(Event::new(EventReason::ObjectRefused, error.to_string()))
         }
         StepError::Api(ApiError::Kube { what, source }) => match &**source {

@@ -8,6 +8,7 @@ mod events;
 mod groups;
 mod pass;
 mod refusals;
+mod routes;
 mod streams;
 mod telemetry;
 mod work;
@@ -26,6 +27,7 @@ use tracing::{Instrument, info, info_span};
 use self::background::Written;
 use self::backup::{BackupWork, BackupsDone};
 use self::groups::{GroupWork, GroupsDone};
+use self::routes::{RouteDone, RouteWork};
 use self::work::WorkDone;
 use crate::context::{Context, Key};
 use crate::controller::apply::finalizers;
@@ -49,6 +51,7 @@ pub struct Actor {
     written: Written,
     groups: GroupWork,
     backups: BackupWork,
+    routes: RouteWork,
     done_sender: mpsc::Sender<Done>,
     done: mpsc::Receiver<Done>,
 }
@@ -63,6 +66,8 @@ enum Done {
     Groups(Box<GroupsDone>),
     /// A batch of background work for backups.
     Backups(Box<BackupsDone>),
+    /// A batch of background work for `NAME-ha`, `NAME-nodes` or the relay.
+    Route(Box<RouteDone>),
 }
 
 impl Actor {
@@ -82,6 +87,7 @@ impl Actor {
             written: Written::default(),
             groups: GroupWork::default(),
             backups: BackupWork::default(),
+            routes: RouteWork::default(),
             done_sender,
             done,
         }
@@ -162,6 +168,7 @@ impl Actor {
             Done::Work(done) => self.on_work_done(*done),
             Done::Groups(done) => self.on_groups_done(*done),
             Done::Backups(done) => self.on_backups_done(*done),
+            Done::Route(done) => self.on_route_done(*done),
         }
     }
 

@@ -140,6 +140,7 @@ impl Actor {
         let (cluster, now) = (self.cluster(), self.context.clock.now());
         let mut facts = cluster_facts(&cluster, resource);
         self.observe_backups(resource, &mut facts);
+        self.observe_relay(&mut facts);
         let caches = &self.context.caches;
         let hosts = || caches.hosts().collect();
         self.volumes.place(caches.hosts_version(), hosts);

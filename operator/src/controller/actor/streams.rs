@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use standby_api::addresses;
 use standby_control::{CONTROL_PORT, FEED_PORT, PEER_PORT, v1};
 use standby_operator_core::model::NodeFacts;
 use standby_operator_core::reconciler::{FeedConfig, NodeCommands, Requeue, Source};
@@ -68,10 +69,20 @@ fn push_view(cluster: &ValidatedCluster, commands: &NodeCommands, node: &str) ->
             .profile()
             .url(cluster.client_tls, &host_port(host, port))
     };
+    let ha_url = |node: &str| {
+        let profile = cluster.profile();
+        let host = addresses::node_host_name(&cluster.name, node);
+        let address = format!(
+            "{host}.{}.svc:{}",
+            cluster.namespace, profile.forwarding_port?
+        );
+        Some(profile.url(cluster.client_tls, &address))
+    };
     let peer = |(name, ip): &(String, String)| v1::PeerAddress {
         name: name.clone(),
         peer: host_port(ip, PEER_PORT),
         client_url: client_url(ip),
+        ha_url: ha_url(name).unwrap_or_default(),
     };
     let service = service::name(&cluster.name, Access::ReadWrite);
     v1::PushView {

@@ -96,7 +96,7 @@ async fn set<K: Object>(
 }
 
 /// The UID of an existing object, and whether it is labeled as the cluster's.
-async fn find<K: Object>(
+pub(super) async fn find<K: Object>(
     context: &Context,
     cluster: &ValidatedCluster,
     name: &str,

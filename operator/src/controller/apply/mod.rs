@@ -11,6 +11,7 @@ pub mod finalizers;
 pub mod groups;
 pub mod pki;
 mod pods;
+pub mod routes;
 pub mod status;
 mod user_secrets;
 pub mod view;
@@ -60,6 +61,23 @@ alone. Delete it if it is unused, or rename the group"
         /// Its name.
         name: String,
     },
+    /// A foreign object has the name of `NAME-ha`, `NAME-nodes` or the relay.
+    #[error(
+        "cannot create {kind} {name}: one exists that does not belong to this cluster, and the operator leaves it \
+alone. Delete or rename it if clients need the operator's"
+    )]
+    RouteNameTaken {
+        /// The kind of the foreign object.
+        kind: String,
+        /// Its name.
+        name: String,
+    },
+    /// The operator's role predates the relay.
+    #[error(
+        "spec.relay: the operator is forbidden to read DaemonSets. Upgrade its Helm chart, or allow it to get, list, \
+watch, create, patch and delete daemonsets.apps"
+    )]
+    NoDaemonSets,
     /// A Secret that the spec names is missing or incomplete.
     #[error("{field}: Secret {secret} {problem}, so new pods cannot start")]
     UserSecret {

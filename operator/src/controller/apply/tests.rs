@@ -8,7 +8,7 @@ use standby_core::{ClusterId, NodeId, View, ViewChange};
 use standby_operator_core::model::{Action, PlannedAction, Precondition, Recovery};
 use standby_operator_core::reconciler::{Endpoint, RecordError, ViewRecord, prepare_write};
 use standby_operator_core::resources::endpoint_slice::Family;
-use standby_operator_core::resources::pki::{Authority, Subject};
+use standby_operator_core::resources::pki::{Authority, Subject, extra_names};
 use standby_operator_core::resources::secret;
 
 use super::{StepError, actions, endpoints, pki, view};
@@ -407,10 +407,11 @@ async fn serve_certificates(server: &mut Server, pod: &str) {
         namespace: "shop",
         pod,
     };
+    let node = ca.issue_with(&node, &extra_names(&cluster(), pod), now);
     for stored in [
         secret::authority(&cluster(), &ca),
         secret::client(&cluster(), &issue(&Subject::Client)),
-        secret::node(&cluster(), pod, &issue(&node)),
+        secret::node(&cluster(), pod, &node.expect("certificate is issued")),
         secret::operator(&cluster(), &issue(&Subject::Operator)),
     ] {
         let stored = serde_json::to_value(&stored).expect("json");

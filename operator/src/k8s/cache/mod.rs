@@ -12,6 +12,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -20,8 +21,9 @@ use kube::runtime::reflector::{Lookup, ObjectRef, Store};
 use kube::runtime::watcher;
 use kube::{Client, Resource, ResourceExt};
 use parking_lot::Mutex;
-use standby_api::{Interface, StandbyCluster, StandbyView, names};
+use standby_api::{Interface, StandbyCluster, StandbyView, addresses, names};
 use standby_core::View;
+use standby_operator_core::model::RelayHosts;
 use standby_operator_core::resources::endpoint_slice::{self, Family};
 use standby_operator_core::resources::service::{self, Access};
 use tokio::sync::broadcast;
@@ -45,7 +47,7 @@ const LABEL_HOSTNAME: &str = "kubernetes.io/hostname";
 /// A change notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// This cluster's resource, view, pods, PVCs, Services or read-write slice changed.
+    /// This cluster's resource, view, pods, PVCs, Services, relay or read-write slice changed.
     Cluster(Key),
     /// A host changed in a way that affects readiness or scheduling.
     Host,
@@ -117,6 +119,7 @@ pub struct Caches {
     pvcs: Scoped<PersistentVolumeClaim>,
     slices: Scoped<EndpointSlice>,
     services: Scoped<Service>,
+    relays: Scoped<DaemonSet>,
     hosts: Store<Node>,
     pods_of: NameIndex,
     pvcs_of: NameIndex,
@@ -202,6 +205,7 @@ impl Caches {
             pvcs: watch.scoped(&labeled, &Arc::default(), move |o, gone| pvcs.saw(o, gone)),
             hosts: watch.hosts(hosts_version.clone()),
             services: services(&watch, &labeled, services_of.clone()),
+            relays: relays(&watch, &labeled),
             pods_of,
             pvcs_of,
             services_of,
@@ -311,6 +315,31 @@ impl Caches {
         self.services.get(namespace, name).is_some()
     }
 
+    /// Whether the `DaemonSet` of a cluster's relay exists.
+    #[must_use]
+    pub fn has_relay(&self, key: &Key) -> bool {
+        self.relay(key).is_some()
+    }
+
+    /// The status of a cluster's relay, once Kubernetes has processed its `DaemonSet`.
+    #[must_use]
+    pub fn relay_hosts(&self, key: &Key) -> Option<RelayHosts> {
+        let relay = self.relay(key)?;
+        let status = relay.status.as_ref()?;
+        let is_current = Some(status.observed_generation?) >= relay.metadata.generation;
+        let updated = status.updated_number_scheduled.filter(|_| is_current);
+        Some(RelayHosts {
+            desired: status.desired_number_scheduled,
+            ready: status.number_ready,
+            updated: updated.unwrap_or_default(),
+        })
+    }
+
+    fn relay(&self, key: &Key) -> Option<Arc<DaemonSet>> {
+        let name = addresses::relay_name(&key.name);
+        self.relays.get(&key.namespace, &name)
+    }
+
     /// The interface that a cluster's read-write Service was built for, if that Service exists.
     #[must_use]
     pub fn served_interface(&self, key: &Key) -> Option<Interface> {
@@ -406,6 +435,15 @@ fn services(watch: &Watch<'_>, labeled: &watcher::Config, of_groups: NameIndex) 
     })
 }
 
+/// Like [`services`], for the relays' `DaemonSet`s.
+fn relays(watch: &Watch<'_>, labeled: &watcher::Config) -> Scoped<DaemonSet> {
+    let watch = Watch {
+        synced: &SyncTracker::default(),
+        ..*watch
+    };
+    watch.scoped(labeled, &Arc::default(), |it: &DaemonSet, _| cluster_of(it))
+}
+
 /// The key of the cluster that has the same namespace and name as `object`.
 fn key_of<K: Resource<DynamicType = ()>>(object: &K) -> Key {
     Key {
@@ -434,10 +472,8 @@ fn cluster_of<K: Resource<DynamicType = ()>>(object: &K) -> Option<Key> {
 /// The cluster that a Service belongs to, derived from the Service's name.
 fn cluster_of_service(service: &Service) -> Option<Key> {
     let Key { namespace, name } = key_of(service);
-    let cluster = Access::ALL.iter().find_map(|access| {
-        let cluster = name.strip_suffix(access.suffix())?;
-        cluster.strip_suffix('-')
-    })?;
+    // No suffix contains a hyphen.
+    let (cluster, _) = name.rsplit_once('-')?;
     Some(Key {
         name: cluster.to_owned(),
         namespace,

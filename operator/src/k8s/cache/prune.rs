@@ -3,6 +3,7 @@
 
 use std::fmt::Debug;
 
+use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{
     Node, NodeSpec, NodeStatus, PersistentVolumeClaim, Pod, PodSpec, PodStatus, Service,
     ServicePort, ServiceSpec, Toleration,
@@ -57,6 +58,13 @@ impl Prune for Pod {
 fn shrink<T>(mut list: Vec<T>) -> Vec<T> {
     list.shrink_to_fit();
     list
+}
+
+/// Only the status is needed.
+impl Prune for DaemonSet {
+    fn prune(&mut self) {
+        self.spec = None;
+    }
 }
 
 /// Only the name and `resourceVersion` are needed.

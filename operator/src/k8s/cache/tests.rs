@@ -88,10 +88,12 @@ async fn briefly_forbidden_namespace_is_awaited() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn caches_become_ready_without_permission_to_list_services() {
+async fn caches_become_ready_without_permission_to_list_services_or_daemon_sets() {
     let client = mock_client(|_, uri, _| match uri {
         uri if uri.contains("watch=") => None,
-        uri if uri.contains("/services") => Some((403, failure(403, "Forbidden"))),
+        uri if uri.contains("/services") || uri.contains("/daemonsets") => {
+            Some((403, failure(403, "Forbidden")))
+        }
         uri if uri.contains("/standbyclusters") => Some((200, list("shop", "standbyclusters"))),
         _ => Some((200, list("shop", "others"))),
     });
@@ -129,4 +131,26 @@ async fn service_matches_unless_a_managed_field_changed() {
     assert_eq!(changes.recv().await, Ok(Change::Everything));
     let matches_spec = [&rw, &ro, &r].map(|wanted| started.service_matches(wanted));
     assert_eq!(matches_spec, [Some(true), Some(false), None]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn relay_counts_as_outdated_until_its_generation_is_observed() {
+    let relay = json!({
+        "metadata": {"name": "db-relay", "namespace": "shop", "generation": 2,
+            "labels": {"standby.dev/cluster": "db"}},
+        "status": {"observedGeneration": 1, "desiredNumberScheduled": 3, "numberReady": 2,
+            "updatedNumberScheduled": 3},
+    });
+    let listed = json!({"metadata": {"resourceVersion": "1"}, "items": [relay]});
+    let client = mock_client(move |_, uri, _| {
+        let relays = uri.contains("/daemonsets") && !uri.contains("watch=");
+        relays.then(|| (200, listed.clone()))
+    });
+    let stop = CancellationToken::new();
+    let started = Caches::start(&client, &[], ViewWatermarks::default(), &stop);
+    let mut changes = started.changes();
+    assert_eq!(changes.recv().await, Ok(Change::Cluster(key("shop"))));
+    assert_eq!(changes.recv().await, Ok(Change::Everything));
+    let hosts = started.relay_hosts(&key("shop")).unwrap();
+    assert_eq!((hosts.desired, hosts.ready, hosts.updated), (3, 2, 0));
 }

@@ -77,6 +77,7 @@ fn version_gates_are_converted() {
         level_max: 3,
         level: 2,
         has_holes: true,
+        forwards: true,
         refused: "unknown command".into(),
         ..v1::Report::default()
     };
@@ -84,5 +85,6 @@ fn version_gates_are_converted() {
     assert_eq!(report.capabilities.features, ["zeo"]);
     assert_eq!((report.capabilities.level_max, report.level), (3, 2));
     assert_eq!((report.has_holes, report.peers[0].lag_bytes), (true, 7));
+    assert!(report.forwards);
     assert_eq!(report.refused_command.as_deref(), Some("unknown command"));
 }

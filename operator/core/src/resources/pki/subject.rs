@@ -1,6 +1,7 @@
 //! The holders of certificates, and the names that each one gets.
 
 use rcgen::ExtendedKeyUsagePurpose;
+use standby_api::addresses;
 
 use crate::resources::limits;
 use crate::resources::secret_keys::{
@@ -171,16 +172,39 @@ fn service_names(name: String, namespace: &str) -> [String; 4] {
     ]
 }
 
-/// The names that the node `pod` needs beyond those of its [`Subject`]: its Services in the
-/// cluster's DNS domain, and `tls.extraNames`.
+/// The names that the node `pod` needs beyond those of its [`Subject`]: `tls.extraNames`, those that
+/// depend on the spec, and its Services in the cluster's DNS domain.
 #[must_use]
 pub fn extra_names(cluster: &ValidatedCluster, pod: &str) -> Vec<String> {
     let mut names = cluster.certificates.extra_names.clone();
+    let candidate = candidate_names(cluster, pod);
+    names.extend_from_slice(&candidate);
     if let Some(domain) = &cluster.certificates.cluster_domain {
         let own = Subject::of_node(&cluster.name, &cluster.namespace, pod).names();
         let suffix = format!(".{}.svc", cluster.namespace);
-        let services = own.iter().filter(|name| name.ends_with(&suffix));
+        let all = own.iter().chain(&candidate);
+        let services = all.filter(|name| name.ends_with(&suffix));
         names.extend(services.map(|service| format!("{service}.{domain}")));
     }
     names
+}
+
+/// The names that lead only to nodes which may become primary, as a replica cluster's own may. The
+/// relay's is there before the relay, because a new certificate takes a minute to reach a node.
+fn candidate_names(cluster: &ValidatedCluster, pod: &str) -> Vec<String> {
+    let own = cluster.for_node(pod);
+    if own.group.is_some() && own.never_promoted {
+        return Vec::new();
+    }
+    let name = &cluster.name;
+    let forwards = cluster.profile().forwarding_port.is_some();
+    let hosts = [
+        forwards.then(|| addresses::forwarding_service_name(name)),
+        Some(addresses::relay_name(name)),
+        Some(addresses::node_host_name(name, pod)),
+    ];
+    let hosts = hosts.into_iter().flatten();
+    hosts
+        .flat_map(|host| service_names(host, &cluster.namespace))
+        .collect()
 }

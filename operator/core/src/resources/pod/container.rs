@@ -13,7 +13,7 @@ use crate::resources::secret_keys::{KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
 use crate::spec::pod_template::CONTAINER;
 use crate::spec::validate::ValidatedCluster;
 
-const PORT_NAME_PROBE: &str = "probe";
+pub(crate) const PORT_NAME_PROBE: &str = "probe";
 
 pub(super) fn container(cluster: &ValidatedCluster, name: &str) -> Container {
     let port = |(name, port): (&str, u16)| ContainerPort {

@@ -64,7 +64,7 @@ async fn rejected_work_for_a_group_does_not_fail_the_batch_of_the_cluster() {
                 assert_eq!(messages, expected);
                 assert!(done.failed);
             }
-            Done::Endpoint(..) | Done::Backups(_) => unreachable!("no endpoint was published"),
+            _ => unreachable!("no other batch was started"),
         }
     }
 }

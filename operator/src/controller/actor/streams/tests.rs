@@ -65,6 +65,8 @@ fn pushed_urls_follow_the_interface_and_the_tls_mode() {
             push.peers[0].client_url,
             format!("{scheme}://[fd00::1]:{port}")
         );
+        let stable = (port == 2379).then(|| format!("{scheme}://db-1.db-nodes.shop.svc:2384"));
+        assert_eq!(push.peers[0].ha_url, stable.unwrap_or_default());
         assert_eq!(push.level, 2);
     }
 }

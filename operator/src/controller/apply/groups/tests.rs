@@ -1,35 +1,7 @@
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
-use http::Method;
-use parking_lot::Mutex;
-use serde_json::{Value, json};
 use standby_operator_core::resources::group::group_objects;
 
 use super::*;
-use crate::test_support::{cluster, context, context_of, failure, mock_client};
-
-/// The mock API server's objects, by `plural/name`.
-type Store = Arc<Mutex<BTreeMap<String, Value>>>;
-
-fn storing_context(existing: &[(&str, Value)]) -> (Context, Store) {
-    let objects = existing.iter().map(|(at, it)| ((*at).into(), it.clone()));
-    let store = Store::new(Mutex::new(objects.collect()));
-    let all = store.clone();
-    let client = mock_client(move |method, uri, sent| {
-        let path = uri.split('?').next()?.split_once("/shop/")?.1.to_owned();
-        let mut all = all.lock();
-        if method == Method::PATCH {
-            all.insert(path.clone(), sent);
-        }
-        let found = match *method {
-            Method::DELETE => all.remove(&path),
-            _ => all.get(&path).cloned(),
-        };
-        Some(found.map_or_else(|| (404, failure(404, "NotFound")), |found| (200, found)))
-    });
-    (context_of(client, context().0.caches), store)
-}
+use crate::test_support::{cluster, labeled, names_in, storing_context};
 
 fn group() -> (ValidatedCluster, GroupObjects) {
     let group = ValidatedCluster {
@@ -39,14 +11,6 @@ fn group() -> (ValidatedCluster, GroupObjects) {
     };
     let objects = group_objects(&group, &[Family::V4], &[], Some(2));
     (group, objects)
-}
-
-fn labeled(cluster: &str) -> Value {
-    json!({"metadata": {"labels": {names::LABEL_CLUSTER: cluster}}})
-}
-
-fn names_in(store: &Store) -> Vec<String> {
-    store.lock().keys().cloned().collect()
 }
 
 #[tokio::test]

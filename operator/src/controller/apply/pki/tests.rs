@@ -145,7 +145,8 @@ async fn a_feed_adds_certificates_from_its_own_ca() {
     assert!(outcome.failed.is_none());
 
     let [node, site]: [Secret; 2] = serde_json::from_value(json!([node, site])).expect("Secrets");
-    assert_eq!(ca.renewal(&node, &subject, now), None);
+    let names = extra_names(&cluster(), "db-1");
+    assert_eq!(ca.renewal_with(&node, &subject, &names, now), None);
     assert_eq!(feed.renewal(&node, &Subject::Feed, now), None);
     assert_eq!(site.name_any(), "db-site-b");
     assert_eq!(feed.renewal(&site, &Subject::Site("b"), now), None);

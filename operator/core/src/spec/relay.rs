@@ -1,0 +1,115 @@
+//! Validates `spec.relay`.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::{Container, PodSpec};
+use serde_json::{Value, json};
+
+use super::embedded::{self, members};
+use super::invalid::{Invalid, check_reserved};
+
+/// The name of the relay's container.
+pub const CONTAINER: &str = "relay";
+
+const ROOT: &str = "spec.relay.podTemplate";
+const SPEC: &str = "spec.relay.podTemplate.spec";
+const LABELS: &str = "spec.relay.podTemplate.metadata.labels";
+const ANNOTATIONS: &str = "spec.relay.podTemplate.metadata.annotations";
+
+/// The pod fields that the operator owns.
+const OWNED_POD_FIELDS: [&str; 6] = [
+    "activeDeadlineSeconds",
+    // A Service's variables could be taken for the relay's settings.
+    "enableServiceLinks",
+    "ephemeralContainers",
+    // No `NetworkPolicy` applies to the host's network.
+    "hostNetwork",
+    "nodeName",
+    "restartPolicy",
+];
+/// What an overlay may set in the container. A host port would keep a new pod from starting beside
+/// the old one.
+const OPEN_CONTAINER_FIELDS: [&str; 6] = [
+    "name",
+    "env",
+    "image",
+    "imagePullPolicy",
+    "resources",
+    "securityContext",
+];
+
+/// The user's overlay for the relay's pods.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Relay {
+    /// Additional pod labels.
+    pub labels: BTreeMap<String, String>,
+    /// Additional pod annotations.
+    pub annotations: BTreeMap<String, String>,
+    /// What to merge into the pod spec.
+    pub overlay: PodSpec,
+}
+
+/// The result is boxed because most clusters have no relay, and a pod spec is large.
+pub(super) fn validate(given: &standby_api::Relay, errors: &mut Vec<Invalid>) -> Box<Relay> {
+    let mut relay = Box::<Relay>::default();
+    for (name, value) in given.pod_template.iter().flat_map(members) {
+        match name {
+            "metadata" => parse_metadata(value, &mut relay, errors),
+            "spec" => relay.overlay = parse_spec(value, errors),
+            _ => errors.push(Invalid::field(
+                format!("{ROOT}.{name}"),
+                "is not a known field",
+            )),
+        }
+    }
+    relay
+}
+
+fn parse_metadata(given: &Value, relay: &mut Relay, errors: &mut Vec<Invalid>) {
+    let root = format!("{ROOT}.metadata");
+    if !given.is_object() {
+        errors.push(Invalid::field(&root, "must be an object"));
+    }
+    for (name, value) in members(given) {
+        let (field, map) = match name {
+            "labels" => (LABELS, &mut relay.labels),
+            "annotations" => (ANNOTATIONS, &mut relay.annotations),
+            _ => {
+                let problem = "cannot be set; only labels and annotations can";
+                errors.push(Invalid::field(format!("{root}.{name}"), problem));
+                continue;
+            }
+        };
+        *map = embedded::parse(field, value, errors).unwrap_or_default();
+        check_reserved(errors, field, map);
+    }
+}
+
+fn parse_spec(given: &Value, errors: &mut Vec<Invalid>) -> PodSpec {
+    let owned = OWNED_POD_FIELDS
+        .iter()
+        .filter(|name| !given[name].is_null());
+    errors.extend(owned.map(|name| set_by_operator(SPEC, name)));
+    let overlay = embedded::parse_pod_spec(SPEC, given, errors);
+    for container in &overlay.containers {
+        check_container(container, errors);
+    }
+    overlay
+}
+
+fn check_container(container: &Container, errors: &mut Vec<Invalid>) {
+    let field = format!("{SPEC}.containers[{}]", container.name);
+    if container.name != CONTAINER {
+        let problem = format!("cannot be added; the only container is named {CONTAINER}");
+        return errors.push(Invalid::field(field, problem));
+    }
+    for (name, _) in members(&json!(container)) {
+        if !OPEN_CONTAINER_FIELDS.contains(&name) {
+            errors.push(set_by_operator(&field, name));
+        }
+    }
+}
+
+fn set_by_operator(parent: &str, name: &str) -> Invalid {
+    Invalid::field(format!("{parent}.{name}"), "is set by the operator")
+}

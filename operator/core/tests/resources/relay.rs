@@ -1,0 +1,152 @@
+//! The objects of the per-host relay, and the validation of `spec.relay`.
+
+use serde_json::{Value, json};
+use standby_operator_core::resources::network_policy::network_policy;
+use standby_operator_core::resources::relay::{daemon_set, policy, service};
+use standby_operator_core::spec::validate::ValidatedCluster;
+
+use super::objects::{assert_refused, assert_yaml, pod_with, valid_with};
+
+fn template(cluster: &ValidatedCluster) -> Value {
+    json!(daemon_set(cluster))["spec"]["template"].clone()
+}
+
+#[test]
+fn objects_match_their_snapshot() {
+    let cluster = valid_with(&json!({
+        "relay": {},
+        "networkPolicy": { "clientsFrom": [{ "podLabels": { "app": "cart" } }], "egress": true },
+    }));
+    let objects = json!([service(&cluster), policy(&cluster), daemon_set(&cluster)]);
+    assert_yaml("relay", &objects);
+}
+
+#[test]
+fn the_relay_changes_no_pod_of_a_node() {
+    let without = pod_with(&json!({}), "db-1");
+    assert_eq!(pod_with(&json!({ "relay": {} }), "db-1"), without);
+}
+
+#[test]
+fn hibernation_keeps_the_service_and_runs_no_pods() {
+    let cluster = valid_with(&json!({ "relay": {}, "hibernated": true }));
+    assert!(service(&cluster).is_some());
+    assert_eq!(daemon_set(&cluster), None);
+}
+
+#[test]
+fn the_relay_admits_only_the_clients_of_the_nodes() {
+    let sources = json!([{ "namespaceLabels": { "team": "web" } }]);
+    let mut more = json!({
+        "interface": "Zeo",
+        "networkPolicy": { "clientsFrom": sources },
+        "replicaGroups": [{ "name": "relay" }],
+    });
+    let ingress = |policy| json!(policy)["spec"]["ingress"].clone();
+    let before = valid_with(&more);
+    more["relay"] = json!({});
+    let cluster = valid_with(&more);
+    let (of_relay, mut of_nodes) = (ingress(policy(&cluster)), ingress(network_policy(&cluster)));
+    assert_eq!(of_relay[0]["from"], of_nodes[0]["from"]);
+
+    // The nodes gain one rule: one port, and no namespace but their own.
+    let labels = json!({ "app.kubernetes.io/component": "relay", "standby.dev/relay": "db" });
+    let expected = json!({
+        "from": [{ "podSelector": { "matchLabels": labels } }],
+        "ports": [{ "port": 8100, "protocol": "TCP" }],
+    });
+    assert_eq!(of_nodes.as_array_mut().unwrap().remove(1), expected);
+    assert_eq!(of_nodes, ingress(network_policy(&before)));
+    let of_group = network_policy(&cluster.groups[0]).unwrap();
+    assert_eq!(of_group, network_policy(&before.groups[0]).unwrap());
+    assert_ne!(
+        of_group.metadata.name,
+        policy(&cluster).unwrap().metadata.name
+    );
+}
+
+#[test]
+fn relay_pods_have_no_label_or_placement_of_the_nodes() {
+    let plain = template(&valid_with(&json!({ "relay": {} })));
+    assert_eq!(plain["metadata"]["labels"].get("standby.dev/cluster"), None);
+    let cluster = ValidatedCluster {
+        version: "9.9.9".into(),
+        ..valid_with(&json!({
+            "relay": {},
+            "podMetadata": { "labels": { "team": "web" } },
+            "placement": { "nodeSelector": { "disk": "nvme" }, "priorityClassName": "important" },
+            "resources": { "requests": { "memory": "8Gi" } },
+            "podTemplate": { "spec": { "automountServiceAccountToken": true } },
+        }))
+    };
+    assert_eq!(template(&cluster), plain);
+}
+
+#[test]
+fn the_template_replaces_the_defaults() {
+    let tolerations = json!([{ "key": "web", "operator": "Exists" }]);
+    let resources = json!({ "limits": { "cpu": "5m" } });
+    let built = template(&valid_with(&json!({ "relay": { "podTemplate": {
+        "metadata": { "labels": { "team": "web" }, "annotations": { "note": "ours" } },
+        "spec": {
+            "nodeSelector": { "pool": "web" },
+            "tolerations": tolerations,
+            "containers": [{ "name": "relay", "resources": resources }],
+        },
+    } } })));
+    assert_eq!(built["metadata"]["labels"]["team"], "web");
+    assert_eq!(built["metadata"]["annotations"]["note"], "ours");
+    assert_eq!(built["spec"]["nodeSelector"]["pool"], "web");
+    assert_eq!(built["spec"]["tolerations"], tolerations);
+    assert_eq!(built["spec"]["containers"][0]["resources"], resources);
+    assert_eq!(built["spec"]["containers"][0]["args"][0], "relay");
+}
+
+#[test]
+fn bad_templates_are_refused() {
+    let container = |it: Value| json!({ "spec": { "containers": [it] } });
+    let host_port = json!({ "name": "relay", "ports": [{ "containerPort": 1, "hostPort": 1 }] });
+    let reserved = json!({ "labels": { "standby.dev/cluster": "db" } });
+    for (given, expected) in [
+        (
+            json!({ "nodeSelector": {} }),
+            "nodeSelector is not a known field",
+        ),
+        (
+            json!({ "spec": { "nodeSelektor": {} } }),
+            "spec.nodeSelektor is not a known",
+        ),
+        (
+            json!({ "spec": { "tolerations": 1 } }),
+            "spec.tolerations is malformed",
+        ),
+        (
+            json!({ "spec": { "hostNetwork": true } }),
+            "spec.hostNetwork is set by",
+        ),
+        (
+            container(host_port),
+            "spec.containers[relay].ports is set by",
+        ),
+        (
+            container(json!({ "name": "node" })),
+            "spec.containers[node] cannot be added",
+        ),
+        (
+            json!({ "metadata": reserved }),
+            "metadata.labels: \"standby.dev/cluster\" is set by",
+        ),
+        (
+            json!({ "metadata": { "labels": { "a": 1 } } }),
+            "metadata.labels is malformed",
+        ),
+        (
+            json!({ "metadata": { "name": "x" } }),
+            "metadata.name cannot be set",
+        ),
+        (json!({ "metadata": 1 }), "metadata must be an object"),
+    ] {
+        let expected = format!("spec.relay.podTemplate.{expected}");
+        assert_refused(&json!({ "relay": { "podTemplate": given } }), &expected);
+    }
+}

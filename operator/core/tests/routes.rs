@@ -1,0 +1,207 @@
+//! Which nodes `NAME-ha` and `NAME-nodes` lead to, and the conditions of these and of the relay.
+
+use standby_api::names;
+use standby_core::{Index, Micros};
+use standby_operator_core::model::{LinkState, Moment, Observation, RelayFacts, RelayHosts};
+use standby_operator_core::plan::{forwarders, named_nodes, plan};
+use standby_operator_core::status::status;
+use standby_operator_core::tracker::{Impact, Route, Tracker, Writer};
+
+use crate::support::{ObservationExt, healthy_view, observed};
+
+/// `db-1` is primary, and every node forwards.
+fn forwarding() -> Observation {
+    let mut observation = observed(Some(healthy_view()));
+    for serial in 1..=3 {
+        observation.report_of(serial).forwards = true;
+    }
+    observation
+}
+
+/// The nodes behind `-ha` after the primary's last report arrived at `at_ms`.
+fn behind_ha(observation: &mut Observation, tracker: &mut Tracker, at_ms: u64) -> String {
+    let now = Micros::from_millis(at_ms);
+    observation.report_of(1).at = now;
+    tracker.observe(observation, now);
+    let nodes = forwarders(observation, tracker);
+    nodes.map_or_else(|| "unchanged".to_owned(), |nodes| nodes.join(","))
+}
+
+fn behind_ha_after(change: impl FnOnce(&mut Observation)) -> String {
+    let mut observation = forwarding();
+    change(&mut observation);
+    behind_ha(&mut observation, &mut Tracker::default(), 0)
+}
+
+#[test]
+fn followers_are_preferred_and_the_primary_is_the_fallback() {
+    assert_eq!(behind_ha_after(|_| ()), "db-2,db-3");
+    let without_followers = behind_ha_after(|it| (2..=3).for_each(|serial| it.lose(serial)));
+    assert_eq!(without_followers, "db-1");
+}
+
+#[test]
+fn an_unusable_follower_leaves_at_once() {
+    let changes: [fn(&mut Observation); 5] = [
+        |it| it.lose(3),
+        |it| it.pod_of(3).deleting_since = Some(Micros(0)),
+        |it| it.annotate(names::ANNOTATION_FENCE, "db-3"),
+        |it| it.report_of(1).peers[1].in_snapshot = true,
+        |it| it.report_of(3).forwards = false,
+    ];
+    for (at, change) in changes.into_iter().enumerate() {
+        assert_eq!(behind_ha_after(change), "db-2", "change {at}");
+    }
+}
+
+#[test]
+fn nodes_of_a_release_that_cannot_forward_are_never_listed() {
+    let mut observation = observed(Some(healthy_view()));
+    assert_eq!(behind_ha(&mut observation, &mut Tracker::default(), 0), "");
+}
+
+#[test]
+fn losing_the_primary_changes_nothing() {
+    let (mut observation, mut tracker) = (forwarding(), Tracker::default());
+    behind_ha(&mut observation, &mut tracker, 0);
+    for serial in 2..=3 {
+        observation.set_link(serial, LinkState::Silent);
+    }
+    // The followers may notice before the operator does.
+    tracker.observe(&observation, Micros::from_millis(5_000));
+    assert_eq!(
+        forwarders(&observation, &tracker),
+        Some(vec!["db-2", "db-3"])
+    );
+    observation.lose(1);
+    tracker.observe(&observation, Micros::from_millis(10_000));
+    assert_eq!(
+        forwarders(&observation, &tracker),
+        Some(vec!["db-2", "db-3"])
+    );
+}
+
+#[test]
+fn a_follower_that_the_primary_lost_or_left_behind_leaves_after_a_second() {
+    let changes: [fn(&mut Observation); 3] = [
+        |it| it.report_of(1).peers[1].connected = false,
+        |it| it.report_of(1).peers.truncate(1),
+        |it| it.report_of(1).peers[1].lag_bytes = 1 << 30,
+    ];
+    for change in changes {
+        let (mut observation, mut tracker) = (forwarding(), Tracker::default());
+        change(&mut observation);
+        assert_eq!(behind_ha(&mut observation, &mut tracker, 0), "db-2,db-3");
+        let planned = plan(&observation, &mut tracker, Micros(0));
+        assert!(planned.requeue_after <= Micros::from_millis(1_000));
+        assert_eq!(behind_ha(&mut observation, &mut tracker, 999), "db-2,db-3");
+        assert_eq!(behind_ha(&mut observation, &mut tracker, 1_000), "db-2");
+        observation.lose(1);
+        assert_eq!(behind_ha(&mut observation, &mut tracker, 1_100), "db-2");
+        assert_eq!(
+            behind_ha(&mut forwarding(), &mut tracker, 1_200),
+            "db-2,db-3"
+        );
+    }
+}
+
+#[test]
+fn detached_followers_are_the_last_resort() {
+    let (mut observation, mut tracker) = (forwarding(), Tracker::default());
+    observation.report_of(1).commit = Index(1_000_000);
+    behind_ha(&mut observation, &mut tracker, 0);
+    assert_eq!(behind_ha(&mut observation, &mut tracker, 1_000), "db-1");
+    observation.lose(1);
+    assert_eq!(
+        behind_ha(&mut observation, &mut tracker, 1_100),
+        "db-2,db-3"
+    );
+}
+
+#[test]
+fn an_operator_without_reports_does_not_empty_the_service() {
+    assert_eq!(
+        behind_ha_after(|it| it.node_of(3).report = None),
+        "unchanged"
+    );
+    let isolated = behind_ha_after(|it| (1..=3).for_each(|serial| it.lose(serial)));
+    assert_eq!(isolated, "db-2,db-3");
+}
+
+#[test]
+fn a_node_keeps_its_name_while_it_has_its_address() {
+    let mut observation = forwarding();
+    observation.lose(1);
+    observation.pod_of(2).deleting_since = Some(Micros(0));
+    let member = observation.nodes["db-3"].clone();
+    observation.replicas.insert("db-eu-1".into(), member);
+    assert_eq!(named_nodes(&observation), ["db-1", "db-2", "db-3"]);
+    observation.pod_of(3).finished = true;
+    assert_eq!(named_nodes(&observation), ["db-1", "db-2"]);
+}
+
+/// The status and reason of the condition `kind`, a minute after the start.
+fn condition(observation: &Observation, tracker: &Tracker, kind: &str) -> Option<String> {
+    let moment = Moment {
+        now: Micros::from_millis(60_000),
+        wall: observation.wall,
+    };
+    let planned = observation.first_plan(moment.now);
+    let all = status(observation, &planned, tracker, None, None, moment).conditions;
+    let found = all.into_iter().find(|it| it.type_ == kind)?;
+    Some(format!("{} {}", found.status, found.reason))
+}
+
+#[test]
+fn relay_ready_follows_the_daemon_set() {
+    let (mut observation, tracker) = (forwarding(), Tracker::default());
+    assert_eq!(condition(&observation, &tracker, "RelayReady"), None);
+    for (hosts, expected) in [
+        (None, "False Starting"),
+        (Some((0, 0, 0)), "False NoHosts"),
+        (Some((3, 2, 3)), "False HostsNotReady"),
+        (Some((3, 3, 1)), "True Updating"),
+        (Some((3, 3, 3)), "True Running"),
+    ] {
+        let hosts = hosts.map(|(desired, ready, updated)| RelayHosts {
+            desired,
+            ready,
+            updated,
+        });
+        observation.cluster.relay = Some(RelayFacts { hosts });
+        let found = condition(&observation, &tracker, "RelayReady");
+        assert_eq!(found.unwrap(), expected);
+    }
+    observation.cluster.hibernated = true;
+    let found = condition(&observation, &tracker, "RelayReady");
+    assert_eq!(found.unwrap(), "False Hibernated");
+}
+
+#[test]
+fn a_refused_route_is_reported_but_the_cluster_stays_ready() {
+    let mut observation = forwarding();
+    observation.cluster.relay = Some(RelayFacts::default());
+    let refused = Some("True ObjectRefused");
+    for (writer, service, relay) in [
+        (
+            Writer::RouteSlices(Route::Forwarding),
+            refused,
+            "False Starting",
+        ),
+        (
+            Writer::Route(Route::NodeNames),
+            refused,
+            "False ObjectRefused",
+        ),
+        (Writer::Route(Route::Relay), None, "False ObjectRefused"),
+    ] {
+        let mut tracker = Tracker::default();
+        let refusals = &mut tracker.refusals;
+        refusals.refused(writer, Impact::Indirect, "over quota".into(), Micros(0));
+        let state = |kind| condition(&observation, &tracker, kind);
+        assert_eq!(state("ServiceRefused").as_deref(), service);
+        assert_eq!(state("RelayReady").unwrap(), relay);
+        assert_eq!(state("Ready").unwrap(), "True ClusterIsReady");
+        assert_eq!(state("Stalled").unwrap(), "False Progressing");
+    }
+}

@@ -1,0 +1,109 @@
+use serde_json::{Value, json};
+use standby_api::StandbyCluster;
+use standby_operator_core::model::{NodeFacts, PodFacts, cluster_facts};
+use standby_operator_core::plan::plan;
+use standby_operator_core::reconciler::SpecContext;
+use standby_operator_core::tracker::Tracker;
+
+use super::*;
+use crate::controller::actor::work::WorkDone;
+use crate::test_support::{Store, key, labeled, names_in, settings, storing_context};
+
+/// A new actor, and a round in which `db-1` has an address and is not ready.
+fn new_actor(existing: &[(&str, Value)]) -> (Actor, Round, Store) {
+    let (context, store) = storing_context(existing);
+    let mut actor = Actor::new(context.into(), key());
+    let resource: StandbyCluster = serde_json::from_value(json!({
+        "apiVersion": "standby.dev/v1alpha1", "kind": "StandbyCluster",
+        "metadata": {"name": "db", "namespace": "shop", "uid": "c0ffee"},
+        "spec": {"storage": {"size": "1Gi"}}
+    }))
+    .expect("a cluster");
+    let spec_context = SpecContext {
+        settings: &settings(),
+        adopted_id: &|| None,
+        highest_serial: &|| 0,
+        name_conflict: &|_| None,
+    };
+    let moment = actor.context.clock.moment();
+    let reconciler = &mut actor.reconciler;
+    reconciler.load_spec(&resource, None, &spec_context, moment);
+    let node = NodeFacts {
+        pod: Some(PodFacts {
+            ip: Some("10.0.0.1".into()),
+            ..PodFacts::default()
+        }),
+        ..NodeFacts::default()
+    };
+    let facts = cluster_facts(&actor.cluster(), &resource);
+    let nodes = [("db-1".to_owned(), node)].into();
+    let observation = actor.reconciler.observation(facts, nodes, moment.wall);
+    let plan = plan(&observation, &mut Tracker::default(), moment.now);
+    (actor, Round { observation, plan }, store)
+}
+
+fn apply_main_objects(actor: &mut Actor) {
+    actor.on_work_done(WorkDone {
+        objects: Some((actor.cluster(), false)),
+        ..WorkDone::default()
+    });
+}
+
+/// Schedules the routes, and completes every batch that started. Returns their number.
+async fn run_batches(actor: &mut Actor, round: &Round) -> usize {
+    actor.schedule_routes(round);
+    let started = actor.done_sender.strong_count() - 1;
+    for _ in 0..started {
+        let done = actor.done.recv().await.expect("the actor has a sender");
+        actor.on_done(done);
+    }
+    started
+}
+
+#[tokio::test]
+async fn services_wait_for_the_main_ones_and_only_changes_are_written() {
+    let (mut actor, mut round, store) = new_actor(&[]);
+    assert_eq!(run_batches(&mut actor, &round).await, 0);
+    apply_main_objects(&mut actor);
+    assert_eq!(run_batches(&mut actor, &round).await, 2);
+    let slices = ["endpointslices/db-ha", "endpointslices/db-nodes"];
+    let services = ["services/db-ha", "services/db-nodes"];
+    assert_eq!(names_in(&store), [slices, services].concat());
+
+    store.lock().clear();
+    assert_eq!(run_batches(&mut actor, &round).await, 0);
+    let node = round.observation.nodes.get_mut("db-1").unwrap();
+    node.pod.as_mut().unwrap().ip = Some("10.0.0.9".into());
+    assert_eq!(run_batches(&mut actor, &round).await, 1);
+    assert_eq!(names_in(&store), slices[1..]);
+    let endpoint = store.lock()[slices[1]]["endpoints"][0].clone();
+    assert_eq!(endpoint["hostname"], "db-1");
+    assert_eq!(endpoint["addresses"][0], "10.0.0.9");
+}
+
+#[tokio::test]
+async fn a_foreign_service_gets_no_slice_and_holds_back_no_other() {
+    let (mut actor, round, store) = new_actor(&[("services/db-ha", labeled("other"))]);
+    apply_main_objects(&mut actor);
+    for _ in 0..2 {
+        run_batches(&mut actor, &round).await;
+    }
+    let expected = [
+        "endpointslices/db-nodes",
+        "services/db-ha",
+        "services/db-nodes",
+    ];
+    assert_eq!(names_in(&store), expected);
+    let moment = actor.context.clock.moment();
+    let conditions = actor.reconciler.update_status(&round, moment).conditions;
+    let refused = conditions.iter().find(|it| it.type_ == "ServiceRefused");
+    assert!(refused.unwrap().message.contains("Service db-ha"));
+}
+
+#[tokio::test]
+async fn a_paused_cluster_gets_nothing() {
+    let (mut actor, mut round, _) = new_actor(&[]);
+    apply_main_objects(&mut actor);
+    round.plan.withheld = Some(Vec::new());
+    assert_eq!(run_batches(&mut actor, &round).await, 0);
+}

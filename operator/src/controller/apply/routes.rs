@@ -1,0 +1,102 @@
+//! Writes the Services `NAME-ha` and `NAME-nodes`, and writes and removes the per-host relay.
+
+use k8s_openapi::api::apps::v1::DaemonSet;
+use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+use kube::ResourceExt;
+use kube::api::{Api, DeleteParams};
+use standby_api::addresses;
+use standby_operator_core::resources::relay;
+use standby_operator_core::spec::validate::ValidatedCluster;
+use tracing::info;
+
+use super::StepError;
+use super::actions::{exactly, ignore_gone};
+use super::groups::{Object, delete_own, find};
+use crate::context::Context;
+use crate::k8s::call::{BACKGROUND, apply, call_api};
+
+impl Object for DaemonSet {}
+
+/// Applies a Service, unless one with its name belongs to another owner.
+pub async fn service(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    service: &Service,
+) -> Result<(), StepError> {
+    let name = service.name_any();
+    if !context.caches.has_service(&cluster.namespace, &name) {
+        own_uid::<Service>(context, cluster, &name).await?;
+    }
+    apply(&context.client, service, BACKGROUND).await?;
+    Ok(())
+}
+
+/// Makes the relay's objects match the spec. No pod runs without its `NetworkPolicy`, and the
+/// Service comes first and goes last, because it is how a removed relay is found.
+pub async fn relay(context: &Context, cluster: &ValidatedCluster) -> Result<(), StepError> {
+    let name = addresses::relay_name(&cluster.name);
+    let running = match own_uid::<DaemonSet>(context, cluster, &name).await {
+        Err(StepError::Api(error)) if error.is_forbidden() => return Err(StepError::NoDaemonSets),
+        other => other?,
+    };
+    let policy_name = relay::policy_name(&cluster.name);
+    let Some(wanted) = relay::service(cluster) else {
+        if let Some(uid) = running {
+            // The caller comes back while the Service exists.
+            return stop(context, cluster, &name, &uid).await;
+        }
+        delete_own::<NetworkPolicy>(context, cluster, &policy_name).await?;
+        return Ok(delete_own::<Service>(context, cluster, &name).await?);
+    };
+    // A refused Service must not keep a stricter policy from the pods that already run.
+    let published = service(context, cluster, &wanted).await;
+    if published.is_err() && running.is_none() {
+        return published;
+    }
+    if let Some(policy) = relay::policy(cluster) {
+        own_uid::<NetworkPolicy>(context, cluster, &policy_name).await?;
+        apply(&context.client, &policy, BACKGROUND).await?;
+    } else {
+        delete_own::<NetworkPolicy>(context, cluster, &policy_name).await?;
+    }
+    if let Some(daemon_set) = relay::daemon_set(cluster) {
+        apply(&context.client, &daemon_set, BACKGROUND).await?;
+    } else if let Some(uid) = running {
+        stop(context, cluster, &name, &uid).await?;
+    }
+    published
+}
+
+/// Deletes the `DaemonSet` in the foreground, so that it exists until its last pod is gone.
+async fn stop(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    name: &str,
+    uid: &str,
+) -> Result<(), StepError> {
+    info!(name, "stopping the relay");
+    let api: Api<DaemonSet> = Api::namespaced(context.client.clone(), &cluster.namespace);
+    let params = DeleteParams::foreground().preconditions(exactly(uid));
+    let what = format!("delete DaemonSet {name}");
+    let deleted = call_api(BACKGROUND, what, api.delete(name, &params)).await;
+    Ok(ignore_gone(deleted)?)
+}
+
+/// The UID of the object `name`, if it exists. Fails if it is not the cluster's.
+async fn own_uid<K: Object>(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    name: &str,
+) -> Result<Option<String>, StepError> {
+    match find::<K>(context, cluster, name).await? {
+        Some((_, false)) => Err(StepError::RouteNameTaken {
+            kind: K::kind(&()).into_owned(),
+            name: name.to_owned(),
+        }),
+        found => Ok(found.map(|(uid, _)| uid)),
+    }
+}
+
+#[cfg(test)]
+mod tests;
