@@ -94,7 +94,8 @@ async fn partitioned_member_serves_all_its_data_across_a_restart<W: Workload>() 
     started.expect("the node starts");
     let ready = http_get(&cluster.node(2).probe_address(), "/readyz").await;
     assert!(ready.starts_with("HTTP/1.1 200"), "{ready}");
-    assert_holds::<W>(&cluster, 2, 5).await;
+    let found = W::contents(cluster.node(2)).await.expect("readable");
+    assert!(found.into_iter().eq((0..5).map(|key| (key, value(key)))));
     let write = async {
         let mut client = W::connect_to(&cluster.node(2).client_address()).await?;
         client.create(99, value(99)).await

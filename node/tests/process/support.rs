@@ -1,5 +1,6 @@
 //! Steps that many tests share. Each panics if it fails.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 
@@ -51,11 +52,15 @@ pub async fn catch_up(cluster: &LoopbackCluster, at: usize) -> u64 {
     let primary = cluster.primary().await.expect("a primary runs");
     let report = cluster.fresh_report(primary).await;
     let commit = report.expect("the primary reports").commit_index;
+    wait_applied(cluster, at, commit).await;
+    commit
+}
+
+async fn wait_applied(cluster: &LoopbackCluster, at: usize, index: u64) {
     let applied = cluster.wait(at, "all entries applied", |report| {
-        report.applied_index >= commit
+        report.applied_index >= index
     });
     applied.await.expect("the node catches up");
-    commit
 }
 
 /// Stops a follower gracefully, so that its state is checkpointed.
@@ -83,8 +88,16 @@ pub async fn create_all(client: &mut impl Workload, keys: Range<u64>) {
     }
 }
 
+/// A node's state, once it has applied all that it knows to be committed. A new primary serves
+/// before it has replayed its log, and only linearizable reads wait for that.
+pub async fn contents<W: Workload>(cluster: &LoopbackCluster, at: usize) -> BTreeMap<u64, Vec<u8>> {
+    let report = cluster.fresh_report(at).await;
+    wait_applied(cluster, at, report.expect("the node reports").commit_index).await;
+    W::contents(cluster.node(at)).await.expect("readable")
+}
+
 /// Asserts that a node's state has exactly the keys below `count`, each with its [`value`].
 pub async fn assert_holds<W: Workload>(cluster: &LoopbackCluster, at: usize, count: u64) {
-    let found = W::contents(cluster.node(at)).await.expect("readable");
+    let found = contents::<W>(cluster, at).await;
     assert_eq!(found, (0..count).map(|key| (key, value(key))).collect());
 }

@@ -9,7 +9,7 @@ use tokio::process::Command;
 
 use super::bucket::{Bucket, archived, eventually, first_base, start_on};
 use crate::snapshot::large_value;
-use crate::support::{assert_holds, binary, catch_up, client, create_all, take_over};
+use crate::support::{assert_holds, binary, catch_up, client, contents, create_all, take_over};
 use crate::workload::Workload;
 
 for_each_interface!(
@@ -71,8 +71,8 @@ async fn a_base_that_a_failover_interrupts_is_taken_again<W: Workload>() {
         .run::<W>("verify", &[])
         .await
         .assert(VERIFIED, "equals");
-    let found = W::contents(bucket.restore::<W>(&[], 1).await.node(0)).await;
-    assert!(found.expect("read") == (0..25).map(|key| (key, large_value(key))).collect());
+    let found = contents::<W>(&bucket.restore::<W>(&[], 1).await, 0).await;
+    assert!(found == (0..25).map(|key| (key, large_value(key))).collect());
 }
 
 async fn two_archivers_at_once_do_no_harm<W: Workload>() {

@@ -15,7 +15,7 @@ use standby_testkit::s3::{BUCKET, S3Process, SECRET_KEY};
 
 use super::bucket::{Bucket, archived};
 use crate::snapshot::{large_value, wait_released};
-use crate::support::{assert_holds, catch_up, create_all, start};
+use crate::support::{assert_holds, catch_up, contents, create_all, start};
 use crate::workload::{Workload, Zeo};
 
 /// Builds versitygw, which takes no time once it is up to date. The flags are those of the e2e
@@ -157,6 +157,6 @@ async fn outlives_an_absent_store<W: Workload>() {
         .run::<W>("restore", &in_gap)
         .await
         .assert(TARGET_OUT_OF_RANGE, "(history 0), 20");
-    let found = W::contents(bucket.restore::<W>(&[], 1).await.node(0)).await;
-    assert!(found.expect("read") == (0..72).map(|key| (key, large_value(key))).collect());
+    let found = contents::<W>(&bucket.restore::<W>(&[], 1).await, 0).await;
+    assert!(found == (0..72).map(|key| (key, large_value(key))).collect());
 }
