@@ -4,6 +4,7 @@
 mod client_tls;
 mod environment;
 mod file;
+mod ha;
 
 use std::ffi::{OsStr, OsString};
 use std::fmt;
@@ -438,9 +439,11 @@ impl Config {
         self.check_name()?;
         self.check_client_tls()?;
         self.check_segment_size()?;
+        self.check_ha()?;
         let addresses = [
             ("--client-listen", Some(self.client_address())),
             ("--read-only-listen", self.read_only_address()),
+            ("--ha-listen", self.ha_address()),
             ("--peer-listen", Some(ListenAddress::Tcp(self.peer_listen))),
             (
                 "--control-listen",

@@ -133,6 +133,7 @@ async fn serve<I: Interface>(
         host: engine.host(tls, client_tls),
         client_port: ports.client,
         read_only_port: ports.read_only,
+        ha_port: ports.ha,
         registry,
         standalone: config.standalone,
         shutdown: shutdown.clone(),

@@ -26,7 +26,7 @@ pub enum Check {
     SerializableRead,
     /// A linearizable read succeeds, which needs proof of primacy.
     LinearizableRead,
-    /// The node is the primary.
+    /// The node is the primary, or forwards to it.
     NonLearner,
 }
 
@@ -48,13 +48,25 @@ pub struct HealthChecks<K> {
     kv: K,
     role: watch::Receiver<RoleInfo>,
     alarms: AlarmSource,
+    forwards: bool,
 }
 
 impl<K: Kv> HealthChecks<K> {
     /// Creates checks that read through `kv`.
     #[must_use]
     pub fn new(kv: K, role: watch::Receiver<RoleInfo>, alarms: AlarmSource) -> Self {
-        Self { kv, role, alarms }
+        Self {
+            kv,
+            role,
+            alarms,
+            forwards: false,
+        }
+    }
+
+    /// Sets whether `kv` forwards to the primary, so that no node is a learner.
+    #[must_use]
+    pub fn forwarding(self, forwards: bool) -> Self {
+        Self { forwards, ..self }
     }
 }
 
@@ -82,7 +94,7 @@ impl<K: Kv> HealthSource for HealthChecks<K> {
             Check::SerializableRead => self.read(true).await,
             Check::LinearizableRead => self.read(false).await,
             Check::NonLearner => match self.role.borrow().role {
-                role if role.is_primary() => Ok(()),
+                role if role.is_primary() || self.forwards => Ok(()),
                 _ => Err("not supported for learner".to_owned()),
             },
         }

@@ -66,6 +66,16 @@ impl HttpApi {
         })
     }
 
+    /// The same endpoints and counters with other checks.
+    pub(crate) fn with_health(&self, health: Arc<dyn HealthSource>) -> Self {
+        Self {
+            health,
+            registry: self.registry.clone(),
+            healthy: self.healthy.clone(),
+            unhealthy: self.unhealthy.clone(),
+        }
+    }
+
     /// Whether `path` belongs to one of the endpoints.
     pub(crate) fn serves(path: &str) -> bool {
         root_of(path).is_some()

@@ -16,7 +16,9 @@ use standby_interface::{Interface, MachineError, Replication, ServeError, ServeP
 
 use crate::limits::{DEFAULT_QUOTA_BYTES, FORWARD_BEFORE_EXIT_MS};
 use crate::memory::Memory;
-use crate::server::{ALPN_PROTOCOLS, EndpointTls, EtcdServer, Forwarder, ServerOptions};
+use crate::server::{
+    ALPN_PROTOCOLS, CloseSignals, EndpointTls, EtcdServer, Forwarder, HaPort, ServerOptions,
+};
 use crate::services::node::{MonotonicClock, Node, NodeParts};
 use crate::state::{EtcdState, Outcome, ReadView, engine_options};
 use crate::watch::WatchHub;
@@ -38,6 +40,8 @@ pub struct Etcd {
     hub: WatchHub,
     /// Forwards client requests to the next primary.
     forwarder: Forwarder,
+    /// The signals of the HA port's connections.
+    ha_signals: CloseSignals,
 }
 
 impl Interface for Etcd {
@@ -62,6 +66,7 @@ impl Interface for Etcd {
             view,
             hub,
             forwarder: Forwarder::default(),
+            ha_signals: CloseSignals::default(),
         };
         Ok((etcd, state))
     }
@@ -96,6 +101,12 @@ impl Interface for Etcd {
         let (reserved, endpoints) =
             listen.open(parts.client_port, tls.as_ref(), parts.standalone)?;
         let (replication, host): (Log, _) = (parts.replication, parts.host);
+        let ha_port = parts.ha_port.map(|port| HaPort {
+            port,
+            tls,
+            host: Arc::clone(&host),
+            close_signals: self.ha_signals.clone(),
+        });
         let role = replication.role();
         if parts.standalone {
             tokio::spawn(log_when_ready(role.clone()));
@@ -133,9 +144,9 @@ impl Interface for Etcd {
         tokio::spawn(clients.run());
         let shutdown = parts.shutdown;
         Ok(async move {
-            let result = server.serve(endpoints, shutdown).await;
+            let result = server.serve_with(endpoints, ha_port, shutdown).await;
             drop(reserved);
-            result.map_err(ServeError::from)
+            result
         })
     }
 
@@ -145,7 +156,7 @@ impl Interface for Etcd {
 
     /// A node that is forwarding requests keeps doing so briefly.
     async fn before_exit(&self) {
-        if self.forwarder.is_active() {
+        if self.forwarder.is_active() || self.ha_signals.has_connections() {
             tokio::time::sleep(Duration::from_millis(FORWARD_BEFORE_EXIT_MS)).await;
         }
     }

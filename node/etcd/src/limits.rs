@@ -251,6 +251,16 @@ pub const REQUESTS_HELD_MS: u64 = 2_000;
 /// allows.
 pub const H2_SHARED_WINDOW_BYTES: u32 = (1 << 31) - 1;
 
+// The HA port.
+
+/// Interval between a starting node's checks of whether it has caught up with a primary.
+pub const HA_OPEN_RETRY_MS: u64 = 20;
+/// How long a lease call is repeated until a primary answers. Writes have the same timeout.
+pub const PRIMARY_CALL_MS: u64 = 7_000;
+/// How long a view must last before its primary asks clients to reconnect. By then all hosts route
+/// the Service to followers.
+pub const HA_REBALANCE_AFTER_MS: u64 = 5_000;
+
 // Quota, automatic compaction and redirecting clients.
 
 /// Space excluded from a disk-derived quota: three log segments, the engine's journal (about 80
@@ -288,7 +298,8 @@ pub const FORWARD_RETRY_MS: u64 = 20;
 /// Delays at which client connections are closed during forwarding: once while it is active, and
 /// once after it ends, for clients that reconnected to this node.
 pub const FORWARD_CLOSED_AFTER_MS: [u64; 2] = [2_500, 4_100];
-/// How long a terminating node keeps forwarding requests before it exits.
+/// How long a terminating node keeps forwarding requests before it exits, so that hosts stop routing
+/// its Services to it first.
 pub const FORWARD_BEFORE_EXIT_MS: u64 = 1_500;
 /// Interval between quota checks, which also recompute a disk-derived quota.
 pub const QUOTA_CHECK_MS: u64 = 1_000;

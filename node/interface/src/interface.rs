@@ -129,6 +129,8 @@ pub struct ServeParts<O> {
     pub client_port: Port,
     /// The port of [`InterfaceOptions::read_only_address`].
     pub read_only_port: Option<Port>,
+    /// The port of `--ha-listen`, which serves every request in any role.
+    pub ha_port: Option<Port>,
     /// The TLS configuration, unless the client ports are plaintext.
     pub tls: Option<TlsSource>,
     /// The registry that `/metrics` exposes.

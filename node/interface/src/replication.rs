@@ -107,10 +107,14 @@ pub struct MemberInfo {
     pub name: String,
     /// Whether it is the primary.
     pub primary: bool,
+    /// Whether it is a synchronous standby.
+    pub synchronous: bool,
     /// URL of its peer port; empty when unknown.
     pub peer_url: String,
     /// URL of its client port. For the primary, the URL of the read-write Service.
     pub client_url: String,
+    /// URL of its HA port; empty when unknown.
+    pub ha_url: String,
 }
 
 /// Replication's state, for status calls and metrics.

@@ -367,3 +367,30 @@ fn files_from_editors_and_templates_are_read() {
         assert_eq!(quota(text), None, "{text:?}");
     }
 }
+
+#[test]
+fn ha_port_opens_by_default_only_next_to_the_default_client_port() {
+    let address = |flags: &[&str]| {
+        let node = ["--cluster-id=c", "--data-dir=d", "--tls-dir=t"];
+        let config = parse(&[&node[..], flags].concat());
+        config.map(|config| config.ha_address().map(|address| address.to_string()))
+    };
+    for (flag, expected) in [
+        ("--client-listen=0.0.0.0:2379", Some("0.0.0.0:2384")),
+        ("--client-listen=10.0.0.1:2379", Some("10.0.0.1:2384")),
+        ("--client-listen=0.0.0.0:4001", None),
+        ("--ha-listen=0.0.0.0:4002", Some("0.0.0.0:4002")),
+        ("--never-promote", None),
+        ("--interface=zeo", None),
+    ] {
+        assert_eq!(address(&[flag]), Ok(expected.map(str::to_owned)), "{flag}");
+    }
+    let ha = "--ha-listen=0.0.0.0:4002";
+    for refused in [
+        address(&[ha, "--never-promote"]).map(drop),
+        address(&[ha, "--interface=zeo"]).map(drop),
+        parse(&[ha, "--standalone", "--data-dir=d"]).map(drop),
+    ] {
+        assert!(refused.expect_err("no HA port").contains("--ha-listen"));
+    }
+}

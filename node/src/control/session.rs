@@ -160,6 +160,7 @@ impl Session {
             name: peer.name,
             peer: peer.peer,
             client_url: peer.client_url,
+            ha_url: peer.ha_url,
         });
         // Send the addresses first, because the view makes the node dial.
         self.send(Command::Notification(Notification::Addresses {

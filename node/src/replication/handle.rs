@@ -200,6 +200,8 @@ impl<O: Send + 'static> NodeReplication<O> {
     fn members(&self) -> Vec<MemberInfo> {
         let (peers, client_url) = self.addresses.borrow().clone();
         let primary = self.role.borrow().primary.clone();
+        let view = self.view.borrow().clone();
+        let standbys = view.map(|view| view.synchronous).unwrap_or_default();
         let mut members: Vec<_> = peers
             .into_iter()
             .map(|peer| {
@@ -208,6 +210,8 @@ impl<O: Send + 'static> NodeReplication<O> {
                     .is_some_and(|primary| primary.name == peer.name);
                 MemberInfo {
                     primary: leads,
+                    synchronous: standbys.iter().any(|node| node.name == peer.name),
+                    ha_url: peer.ha_url,
                     peer_url: format!("https://{}", peer.peer),
                     client_url: if leads {
                         client_url.clone()
@@ -222,6 +226,8 @@ impl<O: Send + 'static> NodeReplication<O> {
             members.push(MemberInfo {
                 name: self.node.name.clone(),
                 primary: true,
+                synchronous: false,
+                ha_url: String::new(),
                 peer_url: String::new(),
                 client_url,
             });

@@ -23,6 +23,7 @@ pub(super) fn move_to_runtime(listener: TcpListener, to: &Handle) -> std::io::Re
 pub(super) struct Ports {
     pub(super) client: Port,
     pub(super) read_only: Option<Port>,
+    pub(super) ha: Option<Port>,
     pub(super) peer: Option<TcpListener>,
     pub(super) control: Option<TcpListener>,
     pub(super) probe: Option<TcpListener>,
@@ -35,6 +36,8 @@ impl Ports {
         let read_only = read_only
             .map(|address| reserve("--read-only-listen", &address))
             .transpose()?;
+        let ha = config.ha_address();
+        let ha = ha.map(|it| reserve("--ha-listen", &it)).transpose()?;
         let (mut peer, mut control, mut probe) = (None, None, None);
         if !config.standalone {
             if !config.never_promote {
@@ -51,6 +54,7 @@ impl Ports {
         Ok(Self {
             client,
             read_only,
+            ha,
             peer,
             control,
             probe,

@@ -265,6 +265,7 @@ impl Cluster {
             name: slot.name.clone(),
             peer: format!("{}:{PEER_PORT}", slot.name),
             client_url: String::new(),
+            ha_url: String::new(),
         });
         let peers: Vec<_> = peers.collect();
         let view = self.view.clone().expect("a view is recorded");

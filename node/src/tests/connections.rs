@@ -120,6 +120,7 @@ fn primary_at(host: &str) -> (Vec<PeerAddress>, String) {
         name: host.into(),
         peer: format!("{host}:{PEER_PORT}"),
         client_url: String::new(),
+        ha_url: String::new(),
     };
     (vec![peer], String::new())
 }

@@ -25,6 +25,7 @@ fn stored(epoch: u64) -> StoredView {
         name: "db-2".into(),
         peer: "10.0.0.2:2380".into(),
         client_url: "https://10.0.0.2:2379".into(),
+        ha_url: String::new(),
     };
     StoredView {
         view,

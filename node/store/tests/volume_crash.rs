@@ -31,6 +31,7 @@ fn stored(epoch: u64, address: &str) -> StoredView {
             name: "db-2".into(),
             peer: address.into(),
             client_url: String::new(),
+            ha_url: String::new(),
         }],
         client_url: "https://db-rw:2379".into(),
     }

@@ -26,6 +26,16 @@ impl LoopbackCluster {
     /// # Panics
     /// If the node's client port is not open.
     pub async fn client(&self, at: usize) -> Client {
+        self.client_at(at, &self.client_url(at)).await
+    }
+
+    /// An etcd client connected to one node's HA port, once that is open.
+    pub async fn ha_client(&self, at: usize) -> anyhow::Result<Client> {
+        self.wait(at, "an open HA port", |it| it.forwards).await?;
+        Ok(self.client_at(at, &self.node(at).ha_url()).await)
+    }
+
+    async fn client_at(&self, at: usize, url: &str) -> Client {
         let node = self.node(at);
         let tls = match (self.certificates(), node.client_tls()) {
             (Some(certificates), Some("mutual")) => {
@@ -37,7 +47,7 @@ impl LoopbackCluster {
             _ => None,
         };
         let options = tls.map(|tls| ConnectOptions::new().with_tls(tls));
-        let connected = connect_with(&self.client_url(at), options).await;
+        let connected = connect_with(url, options).await;
         connected.expect("a started node's client port is open")
     }
 }

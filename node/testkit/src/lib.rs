@@ -480,7 +480,7 @@ impl LoopbackCluster {
             .map(|(at, node)| v1::PeerAddress {
                 name: node.name().to_owned(),
                 peer: node.peer_address(),
-                ha_url: String::new(),
+                ha_url: node.ha_url(),
                 client_url: match self.advertised_urls.get(&at) {
                     Some(url) => url.clone(),
                     None => self.client_url(at),

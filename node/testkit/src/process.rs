@@ -39,7 +39,7 @@ pub struct NodeProcess {
     cluster_id: ClusterId,
     interface: Interface,
     never_promoted: bool,
-    ports: [u16; 6],
+    ports: [u16; 7],
     /// The certificate directory and the `--client-tls` value; `None` disables TLS.
     tls: Option<(PathBuf, &'static str)>,
     flags: Vec<String>,
@@ -90,7 +90,7 @@ impl NodeProcess {
         logs: &Path,
         cluster_id: &ClusterId,
     ) -> anyhow::Result<Self> {
-        let mut ports = [0; 6];
+        let mut ports = [0; 7];
         for port in &mut ports {
             *port = free_port()?;
         }
@@ -126,6 +126,11 @@ impl NodeProcess {
     pub fn with_flags(mut self, flags: &[&str]) -> Self {
         self.flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
         self
+    }
+
+    /// Adds a command-line flag for the next start.
+    pub fn add_flag(&mut self, flag: &str) {
+        self.flags.push(flag.to_owned());
     }
 
     /// Sets the client protocol of the next start.
@@ -191,12 +196,30 @@ impl NodeProcess {
     /// The URL of the client port.
     #[must_use]
     pub fn client_url(&self) -> String {
-        let scheme = match (self.interface, self.client_tls()) {
+        format!("{}://{}", self.scheme(), self.client_address())
+    }
+
+    fn scheme(&self) -> &'static str {
+        match (self.interface, self.client_tls()) {
             (Interface::Zeo, _) => "zeo",
             (Interface::Etcd, Some("mutual" | "server-only")) => "https",
             (Interface::Etcd, _) => "http",
-        };
-        format!("{scheme}://{}", self.client_address())
+        }
+    }
+
+    /// The address of an etcd node's HA port.
+    #[must_use]
+    pub fn ha_address(&self) -> String {
+        format!("127.0.0.1:{}", self.ports[6])
+    }
+
+    /// The URL of the HA port; empty if the node has none.
+    #[must_use]
+    pub fn ha_url(&self) -> String {
+        if self.interface != Interface::Etcd || self.never_promoted {
+            return String::new();
+        }
+        format!("{}://{}", self.scheme(), self.ha_address())
     }
 
     /// The address of a ZEO node's read-only port.
@@ -251,6 +274,10 @@ impl NodeProcess {
                 "--read-only-listen",
                 &self.read_only_address(),
             ]);
+        }
+        if !self.ha_url().is_empty() {
+            // A variable instead of a flag, because tests also start builds that predate the port.
+            command.env("STANDBY_HA_LISTEN", self.ha_address());
         }
         let child = command
             .args(["--name", &self.name, "--cluster-id", &self.cluster_id.0])

@@ -24,6 +24,7 @@ mod damage;
 mod data_loss;
 mod failover;
 mod feed;
+mod ha;
 mod kill_loop;
 mod lifecycle;
 mod metrics;

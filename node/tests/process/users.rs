@@ -1,5 +1,7 @@
 //! etcd's users in a cluster: no path around the permissions, and tokens that survive a failover.
 
+mod ha;
+
 use std::fmt::Debug;
 use std::time::Duration;
 
@@ -36,14 +38,19 @@ async fn connect(
     user: Option<&str>,
     options: ConnectOptions,
 ) -> Result<Client, etcd_client::Error> {
+    connect_to(cluster, (at, cluster.client_url(at)), user, options).await
+}
+
+async fn connect_to(
+    cluster: &LoopbackCluster,
+    (at, url): (usize, String),
+    user: Option<&str>,
+    options: ConnectOptions,
+) -> Result<Client, etcd_client::Error> {
     let certificates = cluster.certificates().expect("the cluster uses TLS");
     let tls = certificates.user_client_config(cluster.node(at).name(), user);
     let options = options.with_tls(tls.expect("issue a certificate"));
-    Client::connect(
-        [cluster.client_url(at)],
-        Some(options.with_timeout(TIMEOUT)),
-    )
-    .await
+    Client::connect([url], Some(options.with_timeout(TIMEOUT))).await
 }
 
 async fn certified(cluster: &LoopbackCluster, at: usize, user: Option<&str>) -> Client {

@@ -92,6 +92,11 @@ impl Tokens {
         }
     }
 
+    /// Whether use extends a token, which is not so for a JWT.
+    pub fn are_simple(&self) -> bool {
+        matches!(self.kind, TokenKind::Simple)
+    }
+
     /// Issues a token for the user `name`, whose password has been verified.
     pub fn issue(&self, store: &AuthStore, name: &str, now: Duration) -> Result<String, AuthError> {
         let user = store.users.get(name).ok_or(AuthError::Failed)?;
@@ -150,7 +155,7 @@ impl Tokens {
     }
 
     fn touch(&self, session: &mut Session, now: Duration) -> Caller {
-        if matches!(self.kind, TokenKind::Simple) {
+        if self.are_simple() {
             session.expires = now.saturating_add(self.ttl);
         }
         session.caller.clone()

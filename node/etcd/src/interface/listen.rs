@@ -1,5 +1,6 @@
 //! etcd's flags for listening on several URLs, and the ports that they describe.
 
+use std::net::SocketAddr;
 use std::str::FromStr;
 
 use standby_interface::{ListenAddress, Port, ServeError, warn_if_exposed};
@@ -9,6 +10,12 @@ use crate::server::{Endpoint, EndpointTls, Traffic};
 /// Where and how the etcd interface listens.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct ListenOptions {
+    /// Listen address of the HA port, where the node serves the whole API in any role by forwarding
+    /// to the primary. Default: port 2384 on the address of --client-listen if that has port 2379,
+    /// and otherwise disabled. Not with --standalone or --never-promote.
+    #[arg(long, env = "STANDBY_HA_LISTEN", value_name = "ADDRESS:PORT")]
+    pub ha_listen: Option<SocketAddr>,
+
     /// With --standalone: comma-separated URLs to listen on, in place of --client-listen. The
     /// schemes are http, https, unix and unixs, and one port may have both http and https.
     #[arg(long, env = "STANDBY_LISTEN_CLIENT_URLS", value_name = "URLS")]

@@ -136,6 +136,12 @@ impl<S> Measured<S> {
         let methods = methods.collect();
         Ok(Self { service, methods })
     }
+
+    /// Wraps another service, whose calls count in the same metrics.
+    pub(crate) fn with_service(&self, service: S) -> Self {
+        let methods = Arc::clone(&self.methods);
+        Self { service, methods }
+    }
 }
 
 impl<S, B> Service<Request<B>> for Measured<S>

@@ -31,6 +31,12 @@ impl CloseSignals {
         self.current.lock().closing.clone()
     }
 
+    /// Whether any client is connected.
+    #[must_use]
+    pub fn has_connections(&self) -> bool {
+        !self.current.lock().connections.is_empty()
+    }
+
     /// The generation that a new connection joins.
     pub(super) fn current(&self) -> Generation {
         self.current.lock().clone()

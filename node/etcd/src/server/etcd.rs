@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use prometheus::Registry;
-use standby_interface::Replication;
+use standby_interface::{Replication, RoleInfo, ServeError};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -16,12 +17,13 @@ use super::forward::Forwarder;
 use super::front::{Conversions, Front};
 use super::listen::ClientServer;
 use super::request_size::MessageLimits;
-use super::{Endpoint, Handler};
+use super::{Endpoint, HaPort, Traffic};
 use crate::gateway::Gateway;
-use crate::health::{HealthChecks, grpc_health};
+use crate::health::{HealthChecks, HealthSource, grpc_health};
 use crate::http::HttpApi;
 use crate::metrics::{self, Measured};
 use crate::services::cluster::ClusterService;
+use crate::services::forwarding::{Forwarding, WatchGate};
 use crate::services::kv::KvService;
 use crate::services::lease::LeaseService;
 use crate::services::maintenance::MaintenanceService;
@@ -50,6 +52,7 @@ pub struct ServerOptions {
 pub struct EtcdServer<R> {
     node: Node<R>,
     hub: WatchHub,
+    maintenance: MaintenanceService<R>,
     options: ServerOptions,
     connections: ClientServer,
     close_signals: CloseSignals,
@@ -66,6 +69,7 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
             options.max_concurrent_streams,
         );
         Self {
+            maintenance: MaintenanceService::new(node.clone()),
             node,
             hub,
             options,
@@ -89,77 +93,136 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
         &self,
         endpoints: Vec<Endpoint>,
         shutdown: CancellationToken,
-    ) -> Result<(), prometheus::Error> {
-        let role = self.node.replication().role();
-        let (health, follow_role) = grpc_health(role.clone());
-        let limits = MessageLimits::new(self.node.limits(), self.node.view().memory().clone());
-        let services = self.service(health, limits.clone())?;
-        let gateway = || Gateway::new(limits.clone(), self.options.max_concurrent_streams);
-        let gateway = (!self.options.without_gateway).then(gateway);
-        let conversions = Arc::new(Conversions { gateway, limits });
+    ) -> Result<(), ServeError> {
+        self.serve_with(endpoints, None, shutdown).await
+    }
+
+    /// Like [`Self::serve`], with an HA port.
+    ///
+    /// # Errors
+    /// Also if the HA port cannot be opened.
+    pub async fn serve_with(
+        &self,
+        endpoints: Vec<Endpoint>,
+        ha_port: Option<HaPort>,
+        shutdown: CancellationToken,
+    ) -> Result<(), ServeError> {
+        let (node, options) = (&self.node, &self.options);
+        crate::watch::register_metrics(&self.hub, &options.registry)?;
+        metrics::register(node, &options.registry)?;
+        let limits = MessageLimits::new(node.limits(), node.view().memory().clone());
+        let gateway = || Gateway::new(limits.clone(), options.max_concurrent_streams);
+        let conversions = Arc::new(Conversions {
+            gateway: (!options.without_gateway).then(gateway),
+            limits: limits.clone(),
+        });
         let mut background = JoinSet::new();
+        background.spawn(node.clone().run_leases());
+        background.spawn(node.clone().run_auth());
+
+        let role = node.replication().role();
+        let (health, follow_role) = grpc_health(role.clone());
         background.spawn(follow_role);
-        background.spawn(self.node.clone().run_leases());
-        background.spawn(self.node.clone().run_auth());
+        let http = HttpApi::new(health_checks(node, role.clone()), options.registry.clone())?;
+        let mut ha = None;
+        if let Some(port) = ha_port {
+            let (forwarding, follow_role) = Forwarding::new(Arc::clone(&port.host), role);
+            background.spawn(follow_role);
+            let role = forwarding.steady_role().clone();
+            let node = node.with_forwarding(forwarding);
+            let (health, follow_role) = grpc_health(role.clone());
+            background.spawn(follow_role);
+            let services = self.services(&node, &port.close_signals, &limits);
+            let http = http.with_health(health_checks(&node, role));
+            let dispatch = Dispatch::new(services, health, http, Forwarder::default());
+            ha = Some((port, node, dispatch));
+        }
+        let services = self.services(node, &self.close_signals, &limits);
+        let dispatch = Dispatch::new(services, health, http, options.forwarder.clone());
+        let measured = Measured::new(dispatch, &options.registry)?;
+        let front = |services, traffic| Front {
+            services,
+            conversions: Arc::clone(&conversions),
+            traffic,
+        };
+
         let serving = endpoints.into_iter().map(|endpoint| {
-            let front = Front {
-                services: services.clone(),
-                conversions: Arc::clone(&conversions),
-                traffic: endpoint.traffic,
-            };
+            let front = front(measured.clone(), endpoint.traffic);
             self.connections.serve(endpoint, front, shutdown.clone())
         });
-        futures::future::join_all(serving).await;
+        let serving = async {
+            futures::future::join_all(serving).await;
+            Ok::<(), ServeError>(())
+        };
+        let serving_ha = async {
+            let Some((port, node, dispatch)) = ha else {
+                return Ok(());
+            };
+            let front = front(measured.with_service(dispatch), Traffic::All);
+            port.serve(node, &self.connections, front, shutdown.clone())
+                .await
+        };
+        let result = futures::future::try_join(serving, serving_ha).await;
         background.shutdown().await;
-        Ok(())
+        result.map(drop)
     }
 
     /// Closes all current connections after a grace period, and keeps accepting new ones. Call it
-    /// when the node loses its role.
+    /// when the node loses its role. The HA port is not affected.
     pub async fn close_all(&self) {
         self.connections.close_all().await;
     }
 
-    fn service<H: tonic_health::pb::health_server::Health>(
+    fn services(
         &self,
-        health: tonic_health::pb::health_server::HealthServer<H>,
-        limits: MessageLimits,
-    ) -> Result<impl Handler + use<R, H>, prometheus::Error> {
-        let node = &self.node;
-        let role = node.replication().role();
-        let kv = KvService::new(node.clone());
-        let alarmed = node.clone();
-        let alarms = Arc::new(move || {
-            let alarms = alarmed.alarms().into_iter();
-            alarms.map(|alarm| alarm.alarm().as_str_name()).collect()
-        });
+        node: &Node<R>,
+        close_signals: &CloseSignals,
+        limits: &MessageLimits,
+    ) -> Services<R> {
         let headers = node.clone();
         let header: HeaderSource = Arc::new(move || headers.header(0));
-        let watch = WatchService::new(
+        let service = WatchService::new(
             self.hub.clone(),
             Arc::new(node.view().clone()),
             header,
             Arc::clone(node.guard()),
-            role.clone(),
-            self.close_signals.clone(),
+            node.replication().role(),
+            close_signals.clone(),
             self.options.watch_progress_interval_ms,
         );
-        let services = GrpcServices {
-            watch,
+        GrpcServices {
+            watch: WatchGate {
+                node: node.clone(),
+                service,
+            },
             lease: LeaseService::new(node.clone()),
-            maintenance: MaintenanceService::new(node.clone()),
+            maintenance: self.maintenance.with_node(node.clone()),
             cluster: ClusterService::new(node.clone()),
-            kv: kv.clone(),
+            kv: KvService::new(node.clone()),
             auth: AuthHandler::new(node),
             concurrency: ConcurrencyServices::new(node, &self.hub),
-            limits,
-        };
-        crate::watch::register_metrics(&self.hub, &self.options.registry)?;
-        let checks = Arc::new(HealthChecks::new(kv, role, alarms));
-        let http = HttpApi::new(checks, self.options.registry.clone())?;
-        let forwarder = self.options.forwarder.clone();
-        let dispatch = Dispatch::new(services, health, http, forwarder);
-        metrics::register(node, &self.options.registry)?;
-        Measured::new(dispatch, &self.options.registry)
+            limits: limits.clone(),
+        }
     }
+}
+
+type Services<R> = GrpcServices<
+    KvService<R>,
+    WatchGate<R>,
+    LeaseService<R>,
+    MaintenanceService<R>,
+    ClusterService<R>,
+>;
+
+fn health_checks<R: Replication<Outcome>>(
+    node: &Node<R>,
+    role: watch::Receiver<RoleInfo>,
+) -> Arc<dyn HealthSource> {
+    let alarmed = node.clone();
+    let alarms = Arc::new(move || {
+        let alarms = alarmed.alarms().into_iter();
+        alarms.map(|alarm| alarm.alarm().as_str_name()).collect()
+    });
+    let checks = HealthChecks::new(KvService::new(node.clone()), role, alarms);
+    Arc::new(checks.forwarding(node.forwards()))
 }

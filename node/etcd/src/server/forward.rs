@@ -79,22 +79,7 @@ impl Forwarder {
     where
         IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let mut builder = http2::Builder::new(TokioExecutor::new());
-        builder
-            .timer(TokioTimer::new())
-            // Fail forwarded requests if the other host vanishes.
-            .keep_alive_interval(Some(Duration::from_millis(FORWARD_KEEPALIVE_MS)))
-            .keep_alive_timeout(Duration::from_millis(FORWARD_KEEPALIVE_TIMEOUT_MS))
-            .initial_stream_window_size(H2_STREAM_WINDOW_BYTES)
-            // All clients share the window, so one that stops reading must not block the others.
-            .initial_connection_window_size(H2_SHARED_WINDOW_BYTES);
-        let (requests, connection) = builder.handshake(TokioIo::new(io)).await?;
-        // Once forwarding stops, the connection closes after its last request.
-        let running = tokio::spawn(async move {
-            if let Err(error) = connection.await {
-                tracing::debug!(%error, "the connection to the new primary failed");
-            }
-        });
+        let (requests, running) = connect_to_node(io).await?;
         self.set(Destination::Remote(requests), true);
         Ok(running)
     }
@@ -148,6 +133,33 @@ impl Forwarder {
             _ => None,
         }
     }
+}
+
+/// Starts HTTP/2 on `io`, a connection to another node's client port. The returned task ends with
+/// that connection.
+pub(crate) async fn connect_to_node<IO>(
+    io: IO,
+) -> hyper::Result<(SendRequest<Body>, JoinHandle<()>)>
+where
+    IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    let mut builder = http2::Builder::new(TokioExecutor::new());
+    builder
+        .timer(TokioTimer::new())
+        // Fail forwarded requests if the other host vanishes.
+        .keep_alive_interval(Some(Duration::from_millis(FORWARD_KEEPALIVE_MS)))
+        .keep_alive_timeout(Duration::from_millis(FORWARD_KEEPALIVE_TIMEOUT_MS))
+        .initial_stream_window_size(H2_STREAM_WINDOW_BYTES)
+        // All clients share the window, so one that stops reading must not block the others.
+        .initial_connection_window_size(H2_SHARED_WINDOW_BYTES);
+    let (requests, connection) = builder.handshake(TokioIo::new(io)).await?;
+    // Once `requests` is dropped, the connection closes after its last request.
+    let running = tokio::spawn(async move {
+        if let Err(error) = connection.await {
+            tracing::debug!(%error, "the connection to the primary failed");
+        }
+    });
+    Ok((requests, running))
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use http::Request;
@@ -14,8 +14,8 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use parking_lot::Mutex;
 use rustls::CertificateError;
-use standby_interface::{ConnectionLimits, ConnectionSlots, Stream};
-use tokio::sync::{Notify, OwnedSemaphorePermit};
+use standby_interface::{ConnectionLimits, ConnectionSlots, MemberInfo, Stream};
+use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 
@@ -23,7 +23,7 @@ use super::authority::LenientAuthority;
 use super::connections::{CloseSignals, Generation};
 use super::ping_acks::DelayedPingAcks;
 use super::preface::PrefaceTimeout;
-use super::{Endpoint, EndpointTls, Handler, Peer, not_primary};
+use super::{Endpoint, EndpointTls, Handler, Peer, ha, not_primary};
 use crate::limits::{
     ACCEPT_RETRY_MS, CLIENT_CONNECTIONS_MAX, CLIENT_HANDSHAKE_MS, CLOSE_GRACE_MS,
     H2_CONNECTION_WINDOW_BYTES, H2_KEEPALIVE_INTERVAL_MS, H2_KEEPALIVE_TIMEOUT_MS,
@@ -42,6 +42,8 @@ pub struct ClientServer {
     streams_max: Option<u32>,
     /// When a failed handshake was last logged as a warning.
     warned: Arc<Mutex<Option<Instant>>>,
+    /// Asks the clients that named none of these members to reconnect.
+    pub(super) rebalance: watch::Sender<Vec<MemberInfo>>,
 }
 
 impl ClientServer {
@@ -63,6 +65,16 @@ impl ClientServer {
             slots,
             streams_max,
             warned: Arc::default(),
+            rebalance: watch::Sender::default(),
+        }
+    }
+
+    /// A server within the same limit on connections, whose connections close independently.
+    pub(super) fn sibling(&self, close_signals: CloseSignals) -> Self {
+        Self {
+            close_signals,
+            rebalance: watch::Sender::default(),
+            ..self.clone()
         }
     }
 
@@ -170,7 +182,12 @@ impl<S: Handler> Connection<S> {
         let (service, slot) = (self.service, self.slot);
         let rejected = Arc::new(Notify::new());
         let on_reject = Arc::clone(&rejected);
+        let authority = Arc::new(OnceLock::new());
+        let first_authority = Arc::clone(&authority);
         let handler = hyper::service::service_fn(move |request: Request<Incoming>| {
+            if let Some(named) = request.uri().authority() {
+                first_authority.get_or_init(|| named.clone());
+            }
             let mut request = request.map(Body::new);
             if let Some(peer) = &peer {
                 peer.attach(&mut request);
@@ -198,6 +215,7 @@ impl<S: Handler> Connection<S> {
             end = connection.as_mut() => Some(end),
             () = generation.closing.cancelled() => None,
             () = not_primary::reconnect_delay(&rejected) => None,
+            () = ha::must_move(self.server.rebalance.subscribe(), &authority) => None,
         };
         // A forced close is always preceded by a graceful one.
         let result = if result.is_none() {

@@ -55,7 +55,7 @@ impl Peer {
     }
 
     /// Prepares a request for forwarding. Whatever the client put in the header is dropped.
-    pub(super) fn forward<B>(request: &mut Request<B>) {
+    pub(crate) fn forward<B>(request: &mut Request<B>) {
         let peer = request.extensions().get::<Self>();
         let name = peer.and_then(Self::common_name);
         let name = name.and_then(|name| HeaderValue::try_from(STANDARD.encode(name)).ok());

@@ -159,6 +159,10 @@ impl<R: Replication<Outcome>> Auth for AuthService<R> {
         request: Request<pb::AuthenticateRequest>,
     ) -> Answer<pb::AuthenticateResponse> {
         let guard = self.node.guard();
+        // Another node may just have acknowledged that auth is on.
+        if self.node.forwards() && !self.store().enabled {
+            self.node.barrier().await?;
+        }
         // While auth is off, answer at once in any role, so that clients with a password go on.
         guard.await_enforced().await?.ok_or(AuthError::NotEnabled)?;
         self.node.catch_up().await?;

@@ -32,8 +32,8 @@ impl<R: Replication<Outcome>> ClusterService<R> {
     }
 }
 
-/// The primary is the only full member, and has the URL that follows the primary, so clients that
-/// sync their endpoints from this list stay with it. All other nodes are learners.
+/// Clients sync their endpoints from the members that are not learners. On the client port, that is
+/// only the primary, with the URL that follows it. On the HA port, it is every node with an HA port.
 fn member<R: Replication<Outcome>>(node: &Node<R>, info: MemberInfo) -> Member {
     let id = node.member_id_of(&info.name);
     let MemberInfo {
@@ -41,14 +41,21 @@ fn member<R: Replication<Outcome>>(node: &Node<R>, info: MemberInfo) -> Member {
         primary,
         peer_url,
         client_url,
+        ha_url,
+        ..
     } = info;
+    let (client_url, is_learner) = if node.forwards() && !ha_url.is_empty() {
+        (ha_url, false)
+    } else {
+        (client_url, !primary)
+    };
     let urls = |list: String| list.split_terminator(',').map(str::to_owned).collect();
     Member {
         id,
         name,
         peer_ur_ls: urls(peer_url),
         client_ur_ls: urls(client_url),
-        is_learner: !primary,
+        is_learner,
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use standby_interface::Replication;
 use tokio::time::{Instant, sleep};
-use tonic::metadata::MetadataMap;
+use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::{Extensions, Request};
 
 use super::node::Node;
@@ -37,6 +37,25 @@ impl Credentials {
             extensions,
         };
         (credentials, message)
+    }
+
+    /// The request's metadata.
+    pub fn metadata(&self) -> &MetadataMap {
+        &self.metadata
+    }
+
+    /// A request with these credentials and no other metadata.
+    pub fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        for name in ["token", "authorization"] {
+            if let Some(value) = self.metadata.get(name) {
+                request.metadata_mut().insert(name, value.clone());
+            }
+        }
+        if let Some(peer) = self.extensions.get::<Peer>() {
+            request.extensions_mut().insert(peer.clone());
+        }
+        request
     }
 
     fn token(&self) -> Option<&[u8]> {
@@ -161,6 +180,16 @@ impl Guard {
         keys.all(|key| access.range(Permission::Read, key, &[]).is_ok())
     }
 
+    /// A new simple token in place of one that is valid on this node. It is signed with this node's
+    /// copy of the password hash, so a primary that knows a later password refuses it.
+    pub(super) fn renew_token(&self, who: &Credentials) -> Option<AsciiMetadataValue> {
+        let store = self.enforced().ok()??;
+        let token = who.token().filter(|_| self.tokens.are_simple())?;
+        let caller = self.tokens.identify(&store, token, unix_time()).ok()?;
+        let token = self.tokens.issue(&store, &caller.user, unix_time()).ok()?;
+        token.parse().ok()
+    }
+
     /// Verifies a password and issues a token.
     pub(super) async fn log_in(
         &self,
@@ -180,7 +209,7 @@ impl Guard {
 }
 
 impl<R: Replication<Outcome>> Node<R> {
-    /// On the primary, waits until every acknowledged change is applied.
+    /// On the primary and on the HA port, waits until every acknowledged change is applied.
     pub(super) async fn catch_up(&self) -> Result<(), EtcdError> {
         if self.check_primary().is_err() {
             return Ok(());

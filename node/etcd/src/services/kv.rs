@@ -149,6 +149,10 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         // The keys of its lease are checked when it is applied.
         let rule = |access: Access<'_>| access.put(&request, &|_| None);
         let caller = self.node.authorize(&who, rule).await?;
+        // A follower may not have applied the value that is to be kept.
+        if request.ignore_value && self.node.forwards() {
+            self.node.barrier().await?;
+        }
         ignore_value::pad_put(self.node.view(), &mut request)?;
         let _memory = self.node.admit(validate::put_cost(&request))?;
         match self.node.write_as(request.into(), caller).await? {
@@ -189,7 +193,12 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         validate::txn(&request, limits.txn_ops)?;
         let rule = |access: Access<'_>| access.txn(&request, &|_| None);
         let caller = self.node.authorize(&who, rule).await?;
-        ignore_value::pad_txn(self.node.view(), &mut request, limits.bytes)?;
+        let mut pad = || ignore_value::pad_txn(self.node.view(), &mut request, limits.bytes);
+        // A follower may not have applied the values that are to be kept.
+        if pad()? > 0 && self.node.forwards() {
+            self.node.barrier().await?;
+            pad()?;
+        }
         let _memory = self.node.admit(validate::txn_cost(&request))?;
         if is_read_only(&request) {
             self.await_readable(is_serializable(&request)).await?;

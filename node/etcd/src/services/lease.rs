@@ -9,6 +9,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::forwarding::Client;
 use super::guard::{Credentials, any_user};
 use super::node::{Node, outcome_mismatch};
 use crate::auth::{Access, Permission};
@@ -27,6 +28,10 @@ use crate::pb::etcdserverpb::{
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use crate::state::Outcome;
+
+const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
+const TIME_TO_LIVE: &str = "/etcdserverpb.Lease/LeaseTimeToLive";
+const LEASES: &str = "/etcdserverpb.Lease/LeaseLeases";
 
 /// etcdserverpb.Lease
 pub struct LeaseService<R> {
@@ -124,6 +129,8 @@ impl<R: Replication<Outcome>> Node<R> {
                 node.lessor().revoked.notify_waiters();
             })
             .await;
+        // A follower may have forwarded the revocation that a keep-alive is waiting for.
+        self.lessor().revoked.notify_waiters();
         self.continue_compaction().await;
     }
 
@@ -271,6 +278,24 @@ impl<R: Replication<Outcome>> Node<R> {
         self.keep_alive_batch(&ids[..=further]).await
     }
 
+    /// Like [`Self::keep_alive_as`], on the primary if this is the HA port.
+    async fn keep_alive_anywhere(
+        &self,
+        client: &mut Client,
+        ids: &[i64],
+    ) -> Result<Vec<LeaseKeepAliveResponse>, Status> {
+        let Some(forwarding) = self.forwarding() else {
+            return Ok(self.keep_alive_as(&client.who, ids).await?);
+        };
+        let requests: Vec<_> = ids.iter().map(|&id| LeaseKeepAliveRequest { id }).collect();
+        let called = self.call_primary(forwarding, client, KEEP_ALIVE, &requests);
+        let mut responses: Vec<LeaseKeepAliveResponse> = called.await?;
+        for response in &mut responses {
+            self.complete(&mut response.header);
+        }
+        Ok(responses)
+    }
+
     /// Maps errors to "leader changed" when another node is or is becoming primary, because clients
     /// retry on it. Some do not retry on "not supported", and clients that require a leader abandon
     /// their leases on "no leader".
@@ -353,6 +378,12 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
+        if let Some(forwarding) = self.node.forwarding() {
+            let called = self.node.ask_primary(forwarding, TIME_TO_LIVE, request);
+            let mut response: LeaseTimeToLiveResponse = called.await?;
+            self.node.complete(&mut response.header);
+            return Ok(Response::new(response));
+        }
         self.node.await_lessor().await?;
         let (who, LeaseTimeToLiveRequest { id, keys }) = Credentials::split(request);
         self.node.authorize(&who, any_user).await?;
@@ -391,6 +422,12 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
+        if let Some(forwarding) = self.node.forwarding() {
+            let called = self.node.ask_primary(forwarding, LEASES, request);
+            let mut response: LeaseLeasesResponse = called.await?;
+            self.node.complete(&mut response.header);
+            return Ok(Response::new(response));
+        }
         self.node.await_lessor().await?;
         let (who, _) = Credentials::split(request);
         let rule = |access: Access<'_>| self.node.check_lease(access, Permission::Read, None);
@@ -415,7 +452,7 @@ async fn keep_alives<R: Replication<Outcome>>(
 ) {
     // A stream error means that the client has disconnected.
     let id_of = |request: Option<Result<LeaseKeepAliveRequest, Status>>| Some(request?.ok()?.id);
-    let (mut ids, mut is_open) = (Vec::new(), true);
+    let (mut ids, mut is_open, mut client) = (Vec::new(), true, Client::new(who));
     loop {
         if ids.is_empty() {
             let request = tokio::select! {
@@ -433,11 +470,11 @@ async fn keep_alives<R: Replication<Outcome>>(
                 None => break,
             }
         }
-        let batch = match node.keep_alive_as(&who, &ids).await {
+        let batch = match node.keep_alive_anywhere(&mut client, &ids).await {
             Ok(batch) => batch,
-            Err(error) => {
+            Err(status) => {
                 // The client may have disconnected.
-                let _ = responses.send(Err(error.into())).await;
+                let _ = responses.send(Err(status)).await;
                 return;
             }
         };

@@ -52,6 +52,12 @@ impl<R: Replication<Outcome>> MaintenanceService<R> {
         Self { node, full_reads }
     }
 
+    /// The service for another port of the same node, within the same limits.
+    pub(crate) fn with_node(&self, node: Node<R>) -> Self {
+        let full_reads = Arc::clone(&self.full_reads);
+        Self { node, full_reads }
+    }
+
     /// Runs `read`, which takes the whole state, on a thread of its own. Also returns its permit.
     async fn read_all<T: Send + 'static>(
         &self,
@@ -116,7 +122,7 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
             raft_applied_index: view.applied().index.0,
             errors,
             db_size_in_use: size,
-            is_learner: !role.role.is_primary(),
+            is_learner: !role.role.is_primary() && !self.node.forwards(),
             storage_version: ETCD_CLUSTER_VERSION.to_owned(),
             db_size_quota: quota,
             downgrade_info: Some(DowngradeInfo::default()),
@@ -133,6 +139,9 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
             Ok(AlarmAction::Get) => access.identified(),
             _ => access.admin(),
         };
+        if self.node.forwards() {
+            self.node.barrier().await?;
+        }
         let caller = self.node.authorize(&who, rule).await?;
         let alarms = self.node.alarm(request, caller).await?;
         let header = Some(self.node.current_header());
@@ -207,7 +216,7 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
         request: Request<MoveLeaderRequest>,
     ) -> Result<Response<MoveLeaderResponse>, Status> {
         let target = self.node.require_admin(request).await?.target_id;
-        if self.node.check_primary().is_err() {
+        if !self.node.role().role.is_primary() {
             return Err(EtcdError::NotLeader.into());
         }
         let members = self.node.replication().status().members;

@@ -6,6 +6,7 @@ pub mod auth;
 mod blocking;
 pub mod cluster;
 pub mod election;
+pub(crate) mod forwarding;
 pub mod guard;
 mod ignore_value;
 pub mod kv;

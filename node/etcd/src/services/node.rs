@@ -11,6 +11,7 @@ use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use super::alarms::SpaceProbe;
+use super::forwarding::Forwarding;
 use super::guard::Guard;
 use super::validate;
 use crate::auth::AuthOptions;
@@ -86,6 +87,8 @@ impl Default for RequestLimits {
 /// The context shared by the services. Cheap to clone.
 pub struct Node<R> {
     shared: Arc<Shared<R>>,
+    /// Set for the services of the HA port. The node's own commands, such as expiries, never use it.
+    forwarding: Option<Arc<Forwarding>>,
 }
 
 struct Shared<R> {
@@ -107,6 +110,7 @@ impl<R> Clone for Node<R> {
     fn clone(&self) -> Self {
         Self {
             shared: Arc::clone(&self.shared),
+            forwarding: self.forwarding.clone(),
         }
     }
 }
@@ -182,7 +186,25 @@ impl<R: Replication<Outcome>> Node<R> {
         };
         Self {
             shared: Arc::new(shared),
+            forwarding: None,
         }
+    }
+
+    /// The same node, as the services of the HA port see it.
+    pub(crate) fn with_forwarding(&self, forwarding: Forwarding) -> Self {
+        Self {
+            shared: Arc::clone(&self.shared),
+            forwarding: Some(Arc::new(forwarding)),
+        }
+    }
+
+    pub(super) fn forwarding(&self) -> Option<&Forwarding> {
+        self.forwarding.as_deref()
+    }
+
+    /// Whether the node serves every call in any role.
+    pub fn forwards(&self) -> bool {
+        self.forwarding.is_some()
     }
 
     /// The handle to the replicated log.
@@ -280,19 +302,26 @@ impl<R: Replication<Outcome>> Node<R> {
 
     /// Rejects a request with `hasleader` metadata while no primary is known.
     pub fn check_leader(&self, metadata: &MetadataMap) -> Result<(), EtcdError> {
-        let wants_leader = metadata
-            .get("hasleader")
-            .is_some_and(|value| value == "true");
-        let role = self.shared.role.borrow();
-        // A new primary is about to serve.
-        if wants_leader && !role.primary_alive && role.role != Role::PrimaryWaiting {
+        let has_leader = |role: &watch::Receiver<RoleInfo>| {
+            let role = role.borrow();
+            // A new primary is about to serve.
+            role.primary_alive || role.role == Role::PrimaryWaiting
+        };
+        let steady_role = self.forwarding().map(Forwarding::steady_role);
+        if wants_leader(metadata)
+            && !has_leader(&self.shared.role)
+            && !steady_role.is_some_and(has_leader)
+        {
             return Err(EtcdError::NoLeader);
         }
         Ok(())
     }
 
-    /// Rejects a primary-only request on other nodes.
+    /// Rejects a primary-only request on other nodes, unless they forward it.
     pub fn check_primary(&self) -> Result<(), EtcdError> {
+        if self.forwards() {
+            return Ok(());
+        }
         match self.shared.role.borrow().role {
             Role::Primary | Role::PrimaryWaiting | Role::SteppedDown => Ok(()),
             Role::Follower => Err(EtcdError::NotSupportedForLearner),
@@ -353,7 +382,12 @@ impl<R: Replication<Outcome>> Node<R> {
         if nests && command::decode(payload.clone()).is_err() {
             return Err(EtcdError::TxnTooDeep);
         }
-        match self.shared.replication.propose(payload, frees_space).await {
+        let proposed = if self.forwards() {
+            self.replication().propose_anywhere(payload, frees_space)
+        } else {
+            self.replication().propose(payload, frees_space)
+        };
+        match proposed.await {
             Ok((_, Outcome::Refused(refusal))) => Err(refusal),
             Ok((_, outcome)) => Ok(outcome),
             // The entry may still commit, so the error must not imply that nothing happened.
@@ -380,11 +414,12 @@ impl<R: Replication<Outcome>> Node<R> {
 
     /// Waits until reads are linearizable (V5).
     pub async fn barrier(&self) -> Result<(), EtcdError> {
-        self.shared
-            .replication
-            .read_barrier()
-            .await
-            .map_err(|error| self.client_error(error))
+        let barrier = if self.forwards() {
+            self.replication().read_barrier_anywhere()
+        } else {
+            self.replication().read_barrier()
+        };
+        barrier.await.map_err(|error| self.client_error(error))
     }
 
     fn client_error(&self, error: ReplicationError) -> EtcdError {
@@ -398,6 +433,12 @@ impl<R: Replication<Outcome>> Node<R> {
             _ => error.into(),
         }
     }
+}
+
+/// Whether the client asks for an error instead of waiting while there is no primary.
+pub(super) fn wants_leader(metadata: &MetadataMap) -> bool {
+    let wanted = metadata.get("hasleader");
+    wanted.is_some_and(|value| value == "true")
 }
 
 /// The error for an outcome that does not match the proposed command.

@@ -325,7 +325,7 @@ impl<R: Replication<Outcome>> Caller<R> {
                 return Ok(revision);
             }
             let mut role = self.node.replication().role();
-            let demoted = role.wait_for(|info| !info.role.is_primary());
+            let demoted = role.wait_for(|info| !info.role.is_primary() && !self.node.forwards());
             tokio::select! {
                 () = watch.woken() => {}
                 _ = demoted => return Err(EtcdError::LeaderChanged.into()),

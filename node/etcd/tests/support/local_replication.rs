@@ -135,6 +135,8 @@ impl<O: Send + 'static> Replication<O> for LocalReplication<O> {
             members: vec![MemberInfo {
                 name: self.node.name.clone(),
                 primary: true,
+                synchronous: false,
+                ha_url: String::new(),
                 peer_url: String::new(),
                 client_url: "http://localhost:2379".to_owned(),
             }],

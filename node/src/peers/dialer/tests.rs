@@ -13,6 +13,7 @@ fn addresses(peers: &[(&str, &TcpListener)]) -> (Vec<PeerAddress>, String) {
         name: (*name).into(),
         peer: listener.local_addr().expect("local address").to_string(),
         client_url: String::new(),
+        ha_url: String::new(),
     });
     (peers.collect(), String::new())
 }

@@ -13,6 +13,7 @@ fn peer(name: &str, address: &str) -> PeerAddress {
         name: name.into(),
         peer: address.into(),
         client_url: String::new(),
+        ha_url: String::new(),
     }
 }
 

@@ -21,6 +21,9 @@ pub struct PeerAddress {
     pub peer: String,
     /// URL for clients.
     pub client_url: String,
+    /// URL of the HA port; empty if there is none. Builds that predate it ignore it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub ha_url: String,
 }
 
 /// The adopted view and the addresses pushed with it.

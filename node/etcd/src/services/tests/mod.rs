@@ -125,6 +125,8 @@ impl Replication<Outcome> for FakeReplication {
         let member = |name: &str, primary: bool| MemberInfo {
             name: name.to_owned(),
             primary,
+            synchronous: !primary,
+            ha_url: String::new(),
             peer_url: String::new(),
             client_url: format!("https://{name}:2379"),
         };

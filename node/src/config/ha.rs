@@ -1,0 +1,35 @@
+//! Whether and where an etcd node opens its HA port.
+
+use standby_interface::{InterfaceOptions as _, ListenAddress};
+
+use super::{Config, InterfaceName};
+
+/// The default port. It needs no flag, because a new flag would roll every existing pod.
+const HA_PORT: u16 = 2384;
+
+impl Config {
+    /// The listen address of the HA port, if the node has one.
+    #[must_use]
+    pub fn ha_address(&self) -> Option<ListenAddress> {
+        if self.interface != InterfaceName::Etcd || self.standalone || self.never_promote {
+            return None;
+        }
+        // Nodes that share a host have other client ports, and would compete for the default.
+        let default = match self.client_address() {
+            ListenAddress::Tcp(client) if client.port() == self.etcd.client_port() => {
+                Some((client.ip(), HA_PORT).into())
+            }
+            _ => None,
+        };
+        let address = self.etcd.listen.ha_listen.or(default);
+        address.map(ListenAddress::Tcp)
+    }
+
+    pub(super) fn check_ha(&self) -> Result<(), String> {
+        if self.etcd.listen.ha_listen.is_some() && self.ha_address().is_none() {
+            let flags = "--standalone or --never-promote";
+            return Err(format!("--ha-listen cannot be used with {flags}"));
+        }
+        Ok(())
+    }
+}
