@@ -269,8 +269,8 @@ impl Report {
             },
             "clients": {
                 "asked": self.requests, "answered": self.answered,
-                "acknowledged": self.acknowledged, "reads": self.reads,
-                "leasedReads": self.leased_reads, "refused": self.refused,
+                "acknowledged": self.acknowledged, "forwarded": self.forwarded,
+                "reads": self.reads, "leasedReads": self.leased_reads, "refused": self.refused,
                 "gaveUp": self.timed_out, "leasesExpired": self.leases_expired,
                 "watches": self.watches, "watchesCompacted": self.watches_compacted,
                 "eventsWatched": self.events_watched,

@@ -1,6 +1,6 @@
 //! Key-value clients. Each sends one request at a time to the node behind the read-write Service,
-//! which may be a deposed primary, or to any node for forwarding. Every response is checked against the
-//! [`Checker`](super::checker::Checker).
+//! which may be a deposed primary, or to any node for forwarding. Every response is checked against
+//! the [`Checker`](super::checker::Checker).
 
 use bytes::Bytes;
 use standby_etcd::pb::etcdserverpb::RangeResponse;
@@ -84,8 +84,6 @@ pub enum Operation {
 pub struct Request {
     pub request_id: RequestId,
     pub operation: Operation,
-    /// It arrives on the port that forwards.
-    pub forwards: bool,
 }
 
 /// The result of a request.
@@ -304,7 +302,6 @@ impl World<Etcd> {
         let request = Request {
             request_id,
             operation,
-            forwards,
         };
         self.schedule_etcd(after, EtcdEvent::Request(to, Box::new(request)));
     }

@@ -70,12 +70,13 @@ fn payload(operation: &Operation) -> Option<Bytes> {
 impl World<Etcd> {
     /// Handles a client request.
     pub(super) fn on_request(&mut self, proc: ProcRef, request: Request) {
+        let forwards = self.workload.clients[request.request_id.client].forwards;
         let Some(process) = self.proc_mut(proc) else {
             // The process is gone, so its host resets the connection.
             return self.reset(proc, request.request_id);
         };
         if let Some(payload) = payload(&request.operation) {
-            if !process.replica.accepts_proposals() && !request.forwards {
+            if !process.replica.accepts_proposals() && !forwards {
                 return self.respond(
                     proc,
                     request.request_id,
@@ -94,7 +95,7 @@ impl World<Etcd> {
                     Reply::Failed(RequestError::Refused),
                 );
             }
-            if request.forwards {
+            if forwards {
                 return self.forward(proc, &payload, frees_space, request.request_id);
             }
             let process = self.proc_mut(proc).expect("checked above");
@@ -105,7 +106,7 @@ impl World<Etcd> {
             Operation::Range {
                 serializable: true, ..
             } => self.read(proc, &request),
-            Operation::Range { .. } if request.forwards => self.forward_read(proc, request),
+            Operation::Range { .. } if forwards => self.forward_read(proc, request),
             _ => self.read_with_proof(proc, request),
         }
     }
