@@ -1,4 +1,4 @@
-//! Runs the examples of `docs/clients.md`, so that the page cannot differ from what is tested.
+//! Runs the examples of the manual, so that its pages cannot differ from what is tested.
 
 use std::path::Path;
 
@@ -12,12 +12,17 @@ use crate::paths::repository;
 
 /// The first code block below a second-level heading, with `/tls` replaced by `tls`.
 pub fn client_example(heading: &str, tls: &Path) -> Result<String> {
-    let path = repository().join("docs/clients.md");
-    let page = std::fs::read_to_string(&path).map_err(Error::file("read", &path))?;
-    let example = code_below(&page, heading).ok_or_else(|| {
-        Error::Unexpected(format!("docs/clients.md has no code below `## {heading}`"))
-    })?;
+    let example = example("clients.md", heading)?;
     Ok(example.replace("/tls/", &format!("{}/", tls.display())))
+}
+
+/// The first code block below a second-level heading of a page in `docs`.
+pub fn example(file: &str, heading: &str) -> Result<String> {
+    let path = repository().join("docs").join(file);
+    let page = std::fs::read_to_string(&path).map_err(Error::file("read", &path))?;
+    let example = code_below(&page, heading).map(str::to_owned);
+    example
+        .ok_or_else(|| Error::Unexpected(format!("docs/{file} has no code below `## {heading}`")))
 }
 
 fn code_below<'a>(page: &'a str, heading: &str) -> Option<&'a str> {

@@ -53,6 +53,7 @@ scenarios! {
 
     hosted_api_server: AllFailures.etcd_only(),
     patroni: AllFailures.etcd_only().timeout(patroni::TIMEOUT),
+    relay_sidecar: AllFailures.both_interfaces().timeout(relay_sidecar::TIMEOUT),
 
     zeo_checker: AllFailures.without_operator(),
     zeo_bad_resources: AllFailures,
