@@ -128,7 +128,7 @@ scenarios! {
     ha_service: AllFailures.etcd_only(),
     host_relay: AllFailures,
     quotas_and_one_host: AllFailures.etcd_only(),
-    memory_limit: AllFailures.etcd_only(),
+    memory_limit: AllFailures.etcd_only().timeout(memory_limit::TIMEOUT),
     backup_tool: AllFailures,
     dual_stack: AllFailures.without_operator().etcd_only().timeout(dual_stack::TIMEOUT),
     resync_progress: AllFailures,

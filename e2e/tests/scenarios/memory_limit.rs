@@ -1,6 +1,8 @@
 //! Small keys fill nodes that the kernel limits to 256Mi. Writes are refused before any node is
 //! killed, reads, deletes and compaction go on, and a node restarts within the limit.
 
+use std::time::Duration;
+
 use etcd_client::{Client, DeleteOptions, GetOptions, Txn, TxnOp};
 use kube::ResourceExt;
 use standby_api::reasons::ConditionReason;
@@ -13,12 +15,14 @@ use standby_e2e::records::Records;
 
 use crate::runner::TestEnv;
 
+/// Unoptimized nodes write, reload and delete a million keys.
+pub const TIMEOUT: Duration = Duration::from_mins(15);
 /// etcd's default limit of operations in a transaction.
 const PUTS_PER_TXN: i64 = 128;
 /// Nodes without a limit of their own are killed well before this many keys.
-const KEYS_MAX: i64 = 1_200_000;
-/// The manual promises about 440,000.
-const KEYS_MIN: i64 = 400_000;
+const KEYS_MAX: i64 = 2_400_000;
+/// The manual promises about 1,100,000.
+const KEYS_MIN: i64 = 1_000_000;
 /// An unoptimized node needs longer than the request timeout to delete all keys at once.
 const KEYS_PER_DELETE: u16 = 10_000;
 const PREFIX: &str = "small/";

@@ -88,6 +88,11 @@ pub const SWEEPS_PER_TICK: usize = 16;
 /// Attempts of a read that races with compactions. After that a range reads from an engine
 /// snapshot, and a transaction times out.
 pub const READ_ATTEMPTS: usize = 4;
+/// A range scans the engine once this many of its records in a row were neighbors. Starting a scan
+/// costs several lookups.
+pub const READ_AHEAD_AFTER_RECORDS: u32 = 8;
+/// Records are neighbors if the second is among this many after the first.
+pub const READ_AHEAD_GAP_RECORDS: u8 = 4;
 /// Apply groups between two refreshes of the size on disk.
 pub const DISK_BYTES_EVERY_GROUPS: u32 = 64;
 /// A smaller state is not merged to reclaim space. This is half of the smallest quota.
@@ -140,6 +145,11 @@ pub const WATCH_QUEUE_BYTES: usize = 4 << 20;
 pub const WATCH_QUEUE_LOW_BYTES: usize = 1 << 20;
 /// Target size of the events returned by one history read.
 pub const WATCH_HISTORY_BYTES: usize = 1 << 20;
+/// A history read returns about this many events for each of its watchers, if they all watch the
+/// same keys. This bounds the work and memory of queuing them.
+pub const WATCH_HISTORY_EVENTS_EACH: usize = 64;
+/// Fewer watchers share as many events as this number would get.
+pub const WATCH_HISTORY_WATCHERS_MIN: usize = 1_024;
 /// Maximum bytes scanned by one history read. A read cannot be canceled and may match nothing.
 pub const WATCH_SCAN_MAX_BYTES: usize = 16 << 20;
 /// Maximum number of index keys searched for the first revision that concerns a watcher.
@@ -230,11 +240,27 @@ pub const GATEWAY_DISCARD_MS: u64 = 2_000;
 pub const GATEWAY_QUEUED_MS: u64 = 30_000;
 /// Timeout of an HTTP health check.
 pub const HEALTH_CHECK_MS: u64 = 5_000;
-/// Number of shards in the key index. A growing shard is copied while readers wait, for an
-/// estimated 3 ms at ten million keys.
-pub const INDEX_SHARDS: u32 = 256;
-/// A shard is shrunk only if its capacity exceeds this many keys.
-pub const INDEX_SHARD_KEYS_MIN: usize = 1_024;
+
+// The key index.
+
+/// A node of the index is split when it has this many keys or children.
+pub const INDEX_NODE_ITEMS_MAX: usize = 64;
+/// A node with fewer is merged with its neighbor.
+pub const INDEX_NODE_ITEMS_MIN: usize = 16;
+/// A longer key gets an allocation of its own, so that inserting next to it does not move it.
+pub const INDEX_PACKED_KEY_BYTES_MAX: usize = 192;
+/// Maximum number of listings at past revisions whose count is remembered for their next page.
+pub const INDEX_LISTINGS_MAX: usize = 64;
+/// A listing with fewer keys left is not remembered.
+pub const INDEX_LISTING_KEYS_MIN: u64 = 512;
+/// Nor is one whose key and range end are longer.
+pub const INDEX_LISTING_BYTES_MAX: usize = 8 << 10;
+/// The index is rebuilt in batches of its own size divided by this. Two exist at a time.
+pub const INDEX_LOAD_DIVISOR: u64 = 8;
+/// The bounds of the size of those batches.
+pub const INDEX_LOAD_BYTES: RangeInclusive<usize> = 1 << 20..=32 << 20;
+/// A deletion of a range copies this much of its keys out of the index at a time.
+pub const DELETE_KEYS_BYTES: usize = 256 << 10;
 
 /// Delay between a follower rejecting a primary-only request and asking the client to reconnect.
 pub const RECONNECT_DELAY_MS: u64 = 250;
@@ -358,11 +384,13 @@ pub const MEMORY_OVERDRAFT_DIVISOR: u64 = 32;
 pub const MEMORY_PER_WATCHER_BYTES: u64 = 4 << 10;
 /// A message up to this size is received or sent without a reservation.
 pub const MEMORY_UNRESERVED_BYTES: u64 = 64 << 10;
-/// Memory charged for a key in the index, in addition to its bytes and its versions.
-pub const MEMORY_KEY_BYTES: u64 = 176;
-/// Memory charged for a generation of a key, from its creation to its deletion.
-pub const MEMORY_GENERATION_BYTES: u64 = 64;
-/// Memory charged for a version of a key.
+/// Memory charged for a key and its first version in the index, in addition to its bytes.
+pub const MEMORY_KEY_BYTES: u64 = 78;
+/// A key's bytes are charged a third more for the allocator's rounding, but at most one page.
+pub const MEMORY_KEY_ROUNDING_BYTES_MAX: u64 = 4 << 10;
+/// Memory charged for each generation, from creation to deletion, of a key that has several puts.
+pub const MEMORY_GENERATION_BYTES: u64 = 96;
+/// Memory charged for each further version of a key.
 pub const MEMORY_VERSION_BYTES: u64 = 32;
 /// Memory charged for a lease, including its deadline and the smallest set of keys.
 pub const MEMORY_LEASE_BYTES: u64 = 640;

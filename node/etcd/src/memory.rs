@@ -11,10 +11,11 @@ use standby_interface::limits::MEMORY_MIN_BYTES;
 use standby_store::engine::FjallOptions;
 
 use crate::limits::{
-    MEMORY_CACHE_DIVISOR, MEMORY_GENERATION_BYTES, MEMORY_KEY_BYTES, MEMORY_MEMTABLE_DIVISOR,
-    MEMORY_OVERDRAFT_DIVISOR, MEMORY_PER_WATCHER_BYTES, MEMORY_REQUESTS_DIVISOR,
-    MEMORY_RESERVE_BYTES, MEMORY_RESERVE_DIVISOR, MEMORY_RESPONSES_RESERVE_DIVISOR,
-    MEMORY_UNRESERVED_BYTES, MEMORY_VERSION_BYTES, RECORD_CACHE_BYTES,
+    MEMORY_CACHE_DIVISOR, MEMORY_GENERATION_BYTES, MEMORY_KEY_BYTES, MEMORY_KEY_ROUNDING_BYTES_MAX,
+    MEMORY_MEMTABLE_DIVISOR, MEMORY_OVERDRAFT_DIVISOR, MEMORY_PER_WATCHER_BYTES,
+    MEMORY_REQUESTS_DIVISOR, MEMORY_RESERVE_BYTES, MEMORY_RESERVE_DIVISOR,
+    MEMORY_RESPONSES_RESERVE_DIVISOR, MEMORY_UNRESERVED_BYTES, MEMORY_VERSION_BYTES,
+    RECORD_CACHE_BYTES,
 };
 
 /// The estimated memory of a part of the state.
@@ -25,6 +26,8 @@ pub(crate) struct Footprint {
     /// Keys of which a compaction has left only their deletion.
     tombstones: u64,
     keys: u64,
+    /// The generations of the keys whose versions are stored outside the tree.
+    generations: u64,
     versions: u64,
 }
 
@@ -38,17 +41,19 @@ impl Footprint {
 
     /// A key in the index, without its versions.
     pub fn key(key: &[u8], generations: usize) -> Self {
-        let bytes = key.len() as u64 + generations as u64 * MEMORY_GENERATION_BYTES;
+        let bytes = key.len() as u64;
+        let rounding = (bytes / 3).min(MEMORY_KEY_ROUNDING_BYTES_MAX);
         Self {
             keys: 1,
-            ..Self::live(MEMORY_KEY_BYTES + MEMORY_VERSION_BYTES + bytes)
+            generations: generations as u64,
+            ..Self::live(MEMORY_KEY_BYTES + bytes + rounding)
         }
     }
 
     /// Like [`Footprint::key`], for a key that has only its deletion.
     pub fn tombstone(key: &[u8]) -> Self {
         Self {
-            tombstones: Self::key(key, 1).live,
+            tombstones: Self::key(key, 0).live,
             keys: 1,
             ..Self::default()
         }
@@ -64,6 +69,11 @@ impl Footprint {
     /// The versions beyond each key's first.
     fn history(self) -> u64 {
         (self.versions - self.keys) * MEMORY_VERSION_BYTES
+            + self.generations * MEMORY_GENERATION_BYTES
+    }
+
+    pub fn total(self) -> u64 {
+        self.live + self.tombstones + self.history()
     }
 
     fn combine(self, other: Self, with: fn(u64, u64) -> u64) -> Self {
@@ -71,6 +81,7 @@ impl Footprint {
             live: with(self.live, other.live),
             tombstones: with(self.tombstones, other.tombstones),
             keys: with(self.keys, other.keys),
+            generations: with(self.generations, other.generations),
             versions: with(self.versions, other.versions),
         }
     }
@@ -161,8 +172,7 @@ impl Memory {
     /// Publishes the state's size.
     pub(crate) fn set_state(&self, state: Footprint, is_fully_compacted: bool) {
         let used = &self.used;
-        let total = state.live + state.tombstones + state.history();
-        used.state.store(total, Ordering::Relaxed);
+        used.state.store(state.total(), Ordering::Relaxed);
         used.tombstones.store(state.tombstones, Ordering::Relaxed);
         used.history.store(state.history(), Ordering::Relaxed);
         (used.is_fully_compacted).store(is_fully_compacted, Ordering::Relaxed);

@@ -145,7 +145,7 @@ async fn report_names_memory_as_the_cause_of_refused_writes() {
 
 /// Puts 32-byte keys with 16-byte values until they are refused. Returns how many were stored.
 async fn fill(kv: &mut Client, prefix: char) -> i64 {
-    for first in (0..1_200_000).step_by(1_000) {
+    for first in (0..2_400_000).step_by(1_000) {
         let put = |n| TxnOp::put(format!("{prefix}{n:031}"), [7; 16], None);
         let puts: Vec<TxnOp> = (first..first + 1_000).map(put).collect();
         if let Err(error) = kv.txn(Txn::new().and_then(puts)).await {
@@ -162,7 +162,7 @@ async fn count(kv: &mut Client) -> i64 {
 }
 
 #[tokio::test]
-#[ignore = "writes about a million keys"]
+#[ignore = "writes about two million keys"]
 async fn small_puts_stay_within_the_memory_limit_also_after_a_restart() {
     const LIMIT_MIB: u64 = 256;
     let dir = tempfile::tempdir().expect("a temporary directory");

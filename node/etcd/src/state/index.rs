@@ -4,17 +4,25 @@
 //! A read at a revision ignores later ones, so the index may run ahead of the readable revision
 //! while a group is applied.
 
+mod batch;
+mod capacity;
 mod generations;
+mod keys;
+mod listings;
+mod tree;
+mod versions;
+pub(super) mod work;
 
-use std::collections::{BTreeMap, btree_map};
-use std::hash::{BuildHasher, RandomState};
-use std::ops::Bound;
+use std::convert::Infallible;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use indexmap::IndexMap;
+use bytes::Bytes;
 
-use self::generations::Generations;
-use crate::limits::{INDEX_SHARD_KEYS_MIN, INDEX_SHARDS};
+pub(crate) use self::batch::{Change, LoadBatch};
+use self::listings::Listings;
+use self::tree::{Node, Span};
+use self::versions::Versions;
 use crate::memory::Footprint;
 
 /// A revision and the number of a change within it.
@@ -41,36 +49,15 @@ pub(crate) enum Swept {
     UpTo(Option<Key>),
 }
 
-/// A key, shared by the hash map and the tree.
+/// A key that is cheap to clone.
 pub(crate) type Key = Arc<[u8]>;
 
 /// All keys that exist or have uncompacted history.
-///
-/// Point lookups use a hash map and take constant time; the tree serves only ranges. The map is
-/// sharded, so that growing it never stalls the node for long.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct KeyIndex {
-    shards: Box<[Shard]>,
-    ordered: BTreeMap<Key, Slot>,
-    /// Selects the shard. Randomly keyed, like the shards, because clients choose the keys.
-    hasher: RandomState,
+    root: Node,
+    listings: Listings,
     footprint: Footprint,
-    existing: u64,
-}
-
-type Shard = IndexMap<Key, Generations>;
-
-/// Where a key's generations are stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Slot {
-    shard: u32,
-    at: u32,
-}
-
-impl Default for KeyIndex {
-    fn default() -> Self {
-        Self::with_shards(INDEX_SHARDS)
-    }
 }
 
 /// The keys that a request selects.
@@ -84,7 +71,7 @@ pub(crate) struct KeyRange<'a> {
 enum End<'a> {
     Point,
     Open,
-    CompareSource(&'a [u8]),
+    Before(&'a [u8]),
 }
 
 impl<'a> KeyRange<'a> {
@@ -94,65 +81,70 @@ impl<'a> KeyRange<'a> {
         let end = match range_end {
             [] => End::Point,
             [0] => End::Open,
-            end => End::CompareSource(end),
+            end => End::Before(end.max(key)),
         };
         Self { key, end }
+    }
+
+    /// The bounds; `None` for a single key.
+    const fn span(self) -> Option<Span<'a>> {
+        let to = match self.end {
+            End::Point => return None,
+            End::Open => None,
+            End::Before(end) => Some(end),
+        };
+        let from = Some(self.key);
+        Some(Span { from, to })
     }
 }
 
 impl KeyIndex {
-    fn with_shards(count: u32) -> Self {
-        Self {
-            shards: (0..count).map(|_| Shard::default()).collect(),
-            ordered: BTreeMap::new(),
-            hasher: RandomState::new(),
-            footprint: Footprint::default(),
-            existing: 0,
-        }
-    }
-
     pub const fn footprint(&self) -> Footprint {
         self.footprint
     }
 
     /// The number of keys whose newest change is not a deletion.
     pub const fn existing(&self) -> u64 {
-        self.existing
-    }
-
-    #[cfg(test)]
-    pub fn len(&self) -> usize {
-        self.ordered.len()
+        self.root.existing()
     }
 
     pub fn get(&self, key: &[u8], revision: i64) -> Option<Located> {
-        self.find(key)?.at(revision)
+        self.root.get(key)?.at(revision)
     }
 
-    /// Calls `visit` in key order for the range's keys that exist at `revision`.
-    pub fn visit(&self, range: KeyRange<'_>, revision: i64, mut visit: impl FnMut(&[u8], Located)) {
-        if let End::Point = range.end {
-            if let Some(located) = self.get(range.key, revision) {
-                visit(range.key, located);
-            }
-            return;
-        }
-        for (key, slot) in self.in_order(range) {
-            if let Some(located) = self.shards[slot.shard()][slot.at()].at(revision) {
-                visit(key, located);
-            }
-        }
+    /// Calls `visit` in key order for the range's keys that exist at `revision`, until it breaks.
+    pub fn visit<B>(
+        &self,
+        range: KeyRange<'_>,
+        revision: i64,
+        mut visit: impl FnMut(&[u8], Located) -> ControlFlow<B>,
+    ) -> ControlFlow<B> {
+        let is_vacant = |node: &Node| node.is_vacant_at(revision);
+        self.walk(range, &is_vacant, &mut |key, versions| {
+            let located = versions.at(revision);
+            located.map_or(ControlFlow::Continue(()), |located| visit(key, located))
+        })
     }
 
-    /// The range's keys in order. Empty for a single-key range.
-    fn in_order(&self, range: KeyRange<'_>) -> btree_map::Range<'_, Key, Slot> {
-        let end = match range.end {
-            End::Open => Bound::Unbounded,
-            End::CompareSource(end) if end > range.key => Bound::Excluded(end),
-            End::CompareSource(_) | End::Point => Bound::Excluded(range.key),
-        };
-        self.ordered
-            .range::<[u8], _>((Bound::Included(range.key), end))
+    fn walk<B>(
+        &self,
+        range: KeyRange<'_>,
+        skip: &impl Fn(&Node) -> bool,
+        visit: &mut impl FnMut(&[u8], &Versions) -> ControlFlow<B>,
+    ) -> ControlFlow<B> {
+        if let Some(span) = range.span() {
+            return self.root.walk(span, skip, visit);
+        }
+        let versions = self.root.get(range.key);
+        versions.map_or(ControlFlow::Continue(()), |it| visit(range.key, it))
+    }
+
+    /// The number of the range's keys that exist at `revision`, which must not be compacted.
+    pub fn count(&self, range: KeyRange<'_>, revision: i64) -> u64 {
+        match range.span() {
+            Some(span) => self.listings.count(&self.root, span, revision),
+            None => self.get(range.key, revision).is_some().into(),
+        }
     }
 
     /// Returns the first revision from `from` on that changed a key in `ranges`, or `i64::MAX` if
@@ -164,22 +156,18 @@ impl KeyIndex {
         max: usize,
     ) -> Option<i64> {
         let (mut first, mut visited) = (i64::MAX, 0);
-        let mut search = |generations: Option<&Generations>| {
-            first = generations.map_or(first, |generations| {
-                first.min(generations.changed_from(from))
-            });
-            visited += 1;
-            (visited <= max).then_some(())
-        };
         for range in ranges {
-            if let End::Point = range.end {
-                search(self.find(range.key))?;
-                continue;
+            let before = visited;
+            let searched = self.walk(range, &|_| false, &mut |_, versions| {
+                first = first.min(versions.changed_from(from));
+                visited += 1;
+                continue_if(visited <= max)
+            });
+            // A range without keys also costs a search.
+            visited = visited.max(before + 1);
+            if searched.is_break() || visited > max {
+                return None;
             }
-            for (_, slot) in self.in_order(range) {
-                search(Some(&self.shards[slot.shard()][slot.at()]))?;
-            }
-            search(None)?;
         }
         Some(first)
     }
@@ -187,50 +175,54 @@ impl KeyIndex {
     /// Returns the versions of the range's keys that exist at `revision`, in key order.
     pub fn find_all(&self, range: KeyRange<'_>, revision: i64) -> Vec<Located> {
         let mut found = Vec::new();
-        self.visit(range, revision, |_, located| found.push(located));
+        let ControlFlow::<Infallible>::Continue(()) = self.visit(range, revision, |_, located| {
+            found.push(located);
+            ControlFlow::Continue(())
+        });
         found
     }
 
-    /// Returns the range's keys that exist at `revision`, in order. The keys of a span are shared
-    /// rather than copied.
-    pub fn keys(&self, range: KeyRange<'_>, revision: i64) -> Vec<Key> {
-        if let End::Point = range.end {
-            return Vec::from_iter(self.get(range.key, revision).map(|_| range.key.into()));
-        }
-        let exists = |slot: &Slot| self.shards[slot.shard()][slot.at()].at(revision).is_some();
-        let found = self.in_order(range).filter(|(_, slot)| exists(slot));
-        found.map(|(key, _)| Arc::clone(key)).collect()
+    /// Returns the first of the range's keys that exist at `revision`, in order, until they take
+    /// `max_bytes` of memory. Also returns whether it stopped for that reason.
+    pub fn keys(&self, range: KeyRange<'_>, revision: i64, max_bytes: usize) -> (Vec<Bytes>, bool) {
+        let (mut keys, mut bytes) = (Vec::new(), 0);
+        let visited = self.visit(range, revision, |key, _| {
+            keys.push(Bytes::copy_from_slice(key));
+            bytes += size_of::<Bytes>() + key.len();
+            continue_if(bytes < max_bytes)
+        });
+        (keys, visited.is_break())
     }
 
     /// Records a put at `rev`. Returns the version before that revision and the new version.
     pub fn put(&mut self, key: &[u8], rev: Rev) -> (Option<Located>, Located) {
-        self.add_version(key, |generations| {
-            (generations.at(rev.main - 1), generations.put(rev))
+        self.add_version(key, rev, |versions| {
+            (versions.at(rev.main - 1), versions.put(rev))
         })
     }
 
     /// Records the deletion of an existing key at `rev`.
     pub fn delete(&mut self, key: &[u8], rev: Rev) {
-        self.add_version(key, |generations| generations.end(rev));
+        self.add_version(key, rev, |versions| versions.delete(rev));
     }
 
-    /// Adds a stored record while rebuilding the index. Records must arrive in revision order.
-    pub fn restore(&mut self, key: &[u8], rev: Rev, created: i64, version: i64) {
-        self.add_version(key, |generations| {
-            generations.restore(rev, created, version);
+    /// Adds stored records while rebuilding the index. Records must arrive in revision order.
+    pub fn load(&mut self, batch: &LoadBatch) {
+        batch.for_each_sorted(|key, change| {
+            self.add_version(key, change.rev, |versions| {
+                versions.restore(change.rev, change.created, change.version);
+            });
         });
     }
 
-    fn add_version<T>(&mut self, key: &[u8], add: impl FnOnce(&mut Generations) -> T) -> T {
-        let generations = self.find_or_insert(key);
-        let before = generations.footprint(key);
-        let existed = generations.at(i64::MAX).is_some();
-        let added = add(generations);
-        let exists = generations.at(i64::MAX).is_some();
-        let after = generations.footprint(key);
-        self.footprint = self.footprint + after + Footprint::versions(1) - before;
-        self.existing = self.existing + u64::from(exists) - u64::from(existed);
-        added
+    fn add_version<T>(&mut self, key: &[u8], rev: Rev, add: impl FnOnce(&mut Versions) -> T) -> T {
+        self.root.update(key, rev.main, |versions| {
+            let before = versions.footprint(key);
+            let added = add(versions);
+            let after = versions.footprint(key) + Footprint::versions(1);
+            self.footprint = self.footprint + after - before;
+            added
+        })
     }
 
     /// Compacts up to `max_keys` keys after `cursor`, stopping once `dropped` holds `max_revs`
@@ -242,90 +234,27 @@ impl KeyIndex {
         (max_keys, max_revs): (usize, usize),
         dropped: &mut Vec<Rev>,
     ) -> Swept {
-        let from = cursor.clone();
-        let from = from
-            .as_ref()
-            .map_or(Bound::Unbounded, |key| Bound::Excluded(&key[..]));
-        let mut emptied = Vec::new();
-        let mut last = cursor;
-        let mut all = true;
-        let keys = self.ordered.range::<[u8], _>((from, Bound::Unbounded));
-        for (visited, (key, slot)) in keys.enumerate() {
-            let generations = &mut self.shards[slot.shard()][slot.at()];
-            let (before, dropped_before) = (generations.footprint(key), dropped.len());
-            let done = visited < max_keys && generations.compact(revision, max_revs, dropped);
+        let mut visited = 0;
+        let swept = self.root.sweep(cursor.as_deref(), &mut |key, versions| {
+            let (before, dropped_before) = (versions.footprint(key), dropped.len());
+            let done = visited < max_keys && versions.compact(revision, max_revs, dropped);
             let freed = before + Footprint::versions(dropped.len() - dropped_before);
-            self.footprint = self.footprint + generations.footprint(key) - freed;
-            if !done {
-                all = false;
-                break;
-            }
-            if generations.is_empty() {
-                emptied.push(Arc::clone(key));
-            }
-            last = Some(Arc::clone(key));
-        }
-        for key in emptied {
-            self.remove(&key);
-        }
-        if all { Swept::All } else { Swept::UpTo(last) }
-    }
-
-    fn shard_of(&self, key: &[u8]) -> u32 {
-        let count = self.shards.len() as u64;
-        u32::try_from(self.hasher.hash_one(key) % count).expect("there are fewer than 2^32 shards")
-    }
-
-    fn find(&self, key: &[u8]) -> Option<&Generations> {
-        let slot = self.shard_of(key);
-        self.shards[slot as usize].get(key)
-    }
-
-    fn find_or_insert(&mut self, key: &[u8]) -> &mut Generations {
-        let number = self.shard_of(key);
-        let shard = &mut self.shards[number as usize];
-        let at = shard.get_index_of(key).unwrap_or_else(|| {
-            // Copy the key, because its buffer may be a slice of a whole request.
-            let key = Key::from(key);
-            let (at, _) = shard.insert_full(Arc::clone(&key), Generations::default());
-            self.ordered.insert(key, Slot::new(number, at));
-            at
+            self.footprint = self.footprint + versions.footprint(key) - freed;
+            visited += 1;
+            continue_if(done).map_break(|()| key.to_vec())
         });
-        &mut shard[at]
-    }
-
-    fn remove(&mut self, key: &[u8]) {
-        let slot = self
-            .ordered
-            .remove(key)
-            .expect("the removed key is in the index");
-        let shard = &mut self.shards[slot.shard()];
-        shard.swap_remove_index(slot.at());
-        // `swap_remove` moved the shard's last key into this slot, if there was another.
-        if let Some((moved, _)) = shard.get_index(slot.at()) {
-            *self
-                .ordered
-                .get_mut(moved)
-                .expect("every key in a shard is also in the tree") = slot;
-        }
-        if shard.capacity() > INDEX_SHARD_KEYS_MIN && shard.len() < shard.capacity() / 4 {
-            shard.shrink_to(shard.len() * 2);
-        }
+        let ControlFlow::Break(unfinished) = swept else {
+            return Swept::All;
+        };
+        Swept::UpTo(self.root.key_before(&unfinished).map(Key::from).or(cursor))
     }
 }
 
-impl Slot {
-    fn new(shard: u32, at: usize) -> Self {
-        let at = u32::try_from(at).expect("a shard has fewer than 2^32 keys");
-        Self { shard, at }
-    }
-
-    const fn shard(self) -> usize {
-        self.shard as usize
-    }
-
-    const fn at(self) -> usize {
-        self.at as usize
+const fn continue_if(condition: bool) -> ControlFlow<()> {
+    if condition {
+        ControlFlow::Continue(())
+    } else {
+        ControlFlow::Break(())
     }
 }
 

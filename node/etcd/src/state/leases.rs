@@ -140,7 +140,7 @@ impl Leases {
     }
 
     /// Attaches `key` to the lease `id`, or detaches it if `id` is 0.
-    pub fn bind(&mut self, key: &Bytes, id: i64) {
+    pub fn bind(&mut self, key: &[u8], id: i64) {
         if id == 0 {
             self.detach(key);
         } else if self.of_key.get(key) != Some(&id) {
@@ -156,6 +156,10 @@ impl Leases {
     }
 
     pub fn detach(&mut self, key: &[u8]) {
+        // Saves hashing the key.
+        if self.of_key.is_empty() {
+            return;
+        }
         let Some(id) = self.of_key.remove(key) else {
             return;
         };

@@ -1,10 +1,8 @@
 //! Rebuilds the in-memory state with one scan of the engine.
 
-use std::collections::HashMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use prost::Message;
 use standby_core::Position;
 use standby_interface::MachineError;
@@ -14,7 +12,7 @@ use super::alarms::Alarms;
 use super::core::{Core, NOT_COMPACTED, Sweep};
 use super::index::Rev;
 use super::write::Head;
-use super::{records, storage, undecodable};
+use super::{rebuild, records, storage, undecodable};
 use crate::auth::{self, AuthStore};
 use crate::limits::RECORDS_PER_PART;
 use crate::pb::statepb;
@@ -51,12 +49,9 @@ pub(super) fn load(engine: &dyn Engine) -> Result<(Core, Head), MachineError> {
         });
     }
     remove_partial_entry(engine, head.revision)?;
-    let leased = load_index(engine, &mut core)?;
     load_leases(engine, &mut core)?;
+    rebuild::index(engine, &mut core)?;
     core.alarms = Alarms::load(engine)?;
-    for (key, lease) in leased {
-        core.leases.bind(&key, lease);
-    }
     Ok((core, head))
 }
 
@@ -130,40 +125,6 @@ fn number(engine: &dyn Engine, name: &'static [u8]) -> Result<Option<i64>, Machi
     let number =
         records::decode_number(&bytes).ok_or_else(|| undecodable(Position::START, reason()))?;
     Ok(Some(number))
-}
-
-/// Builds the index. Returns the lease ID of each existing key that has one.
-fn load_index(engine: &dyn Engine, core: &mut Core) -> Result<HashMap<Bytes, i64>, MachineError> {
-    let position = core.applied;
-    let mut leased = HashMap::new();
-    let (from, to) = (&[records::RECORD][..], &[records::RECORD + 1][..]);
-    for pair in engine.range(Bound::Included(from), Bound::Excluded(to)) {
-        let (key, record) = pair.map_err(storage)?;
-        let rev = records::record_rev(&key)
-            .ok_or_else(|| undecodable(position, format!("{key:?} is not a valid record key")))?;
-        if rev.main > core.readable {
-            let newest = core.readable;
-            let reason = format!(
-                "a record has revision {}, above the current revision {newest}",
-                rev.main
-            );
-            return Err(undecodable(position, reason));
-        }
-        let kv = records::decode_record(rev, record).map_err(|error| {
-            undecodable(
-                position,
-                format!("record {}.{}: {error}", rev.main, rev.sub),
-            )
-        })?;
-        core.index
-            .restore(&kv.key, rev, kv.create_revision, kv.version);
-        if records::is_tombstone(&kv) || kv.lease == 0 {
-            leased.remove(&kv.key);
-        } else {
-            leased.insert(Bytes::copy_from_slice(&kv.key), kv.lease);
-        }
-    }
-    Ok(leased)
 }
 
 fn load_leases(engine: &dyn Engine, core: &mut Core) -> Result<(), MachineError> {

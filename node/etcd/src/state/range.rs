@@ -3,6 +3,7 @@
 //! a write.
 
 use std::cmp::Ordering;
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
@@ -75,6 +76,12 @@ pub(crate) fn read_revision(requested: i64, newest: i64, compacted: i64) -> Resu
     }
 }
 
+/// The maximum number of keys in the response.
+fn limit(request: &RangeRequest) -> usize {
+    let limit = usize::try_from(request.limit).ok();
+    limit.filter(|limit| *limit > 0).unwrap_or(usize::MAX)
+}
+
 /// Searches the index. Revisions from `compacted` to `newest` are readable.
 pub(crate) fn plan(
     core: &Core,
@@ -82,39 +89,72 @@ pub(crate) fn plan(
     compacted: i64,
     request: &RangeRequest,
 ) -> Result<Plan, EtcdError> {
+    plan_within(core, (newest, compacted), request, None)
+}
+
+/// Like [`plan`], but fails if the keys that it finds outgrow `memory`.
+pub(crate) fn plan_within(
+    core: &Core,
+    (newest, compacted): (i64, i64),
+    request: &RangeRequest,
+    mut memory: Option<&mut Reservation>,
+) -> Result<Plan, EtcdError> {
     let revision = read_revision(request.revision, newest, compacted)?;
+    let range = KeyRange::new(&request.key, &request.range_end);
     // One extra key shows whether to set `more`.
-    let wanted = if request.limit <= 0 || !is_key_order(request) || has_revision_filters(request) {
-        usize::MAX
-    } else {
-        usize::try_from(request.limit)
-            .unwrap_or(usize::MAX)
-            .saturating_add(1)
-    };
+    let wanted = limit(request).saturating_add(1);
+    let stops_early = is_key_order(request) && !has_revision_filters(request);
     let index_only = is_index_only(request);
-    let mut plan = Plan {
-        newest,
-        count: 0,
-        found: Vec::new(),
-    };
-    core.index.visit(
-        KeyRange::new(&request.key, &request.range_end),
-        revision,
-        |key, located| {
-            plan.count += 1;
-            if !request.count_only && plan.found.len() < wanted && passes_filters(request, located)
-            {
-                let cached = if index_only {
-                    Cached::Key(Bytes::copy_from_slice(key))
-                } else {
-                    let record = core.cache.get(located.modified);
-                    record.map_or(Cached::Nothing, Cached::Record)
-                };
-                plan.found.push(Found { located, cached });
+    let (mut found, mut visited, mut reserved) = (Vec::new(), 0, 0);
+    let collect = |key: &[u8], located| {
+        if request.count_only || (stops_early && found.len() == wanted) {
+            return ControlFlow::Break(Ok(()));
+        }
+        visited += 1;
+        if !passes_filters(request, located) {
+            return ControlFlow::Continue(());
+        }
+        if found.len() == wanted.saturating_mul(2) {
+            keep_best(request, &mut found, wanted);
+        }
+        if found.len() == reserved {
+            reserved += 1;
+            let bytes = MEMORY_RESPONSE_KEY_BYTES + key.len() as u64;
+            if memory.as_mut().is_some_and(|memory| !memory.grow(bytes)) {
+                return ControlFlow::Break(Err(EtcdError::ResponseTooLarge));
             }
-        },
-    );
-    Ok(plan)
+        }
+        let cached = if index_only {
+            Cached::Key(Bytes::copy_from_slice(key))
+        } else {
+            let record = core.cache.get(located.modified);
+            record.map_or(Cached::Nothing, Cached::Record)
+        };
+        found.push(Found { located, cached });
+        ControlFlow::Continue(())
+    };
+    let count = match core.index.visit(range, revision, collect) {
+        ControlFlow::Continue(()) => visited,
+        ControlFlow::Break(stopped) => stopped.map(|()| core.index.count(range, revision))?,
+    };
+    Ok(Plan {
+        newest,
+        count: i64::try_from(count).expect("the key count fits in i64"),
+        found,
+    })
+}
+
+/// Keeps the `wanted` versions that come first in the request's order, if the index tells which
+/// they are. Sorting them together with later keys gives the same result as sorting all.
+fn keep_best(request: &RangeRequest, found: &mut Vec<Found>, wanted: usize) {
+    match (request.sort_target(), request.sort_order()) {
+        (SortTarget::Value, _) => {}
+        (SortTarget::Key, SortOrder::Descend) => drop(found.drain(..found.len() - wanted)),
+        _ => {
+            sort_by_index(request, found);
+            found.truncate(wanted);
+        }
+    }
 }
 
 impl Plan {
@@ -138,10 +178,7 @@ impl Plan {
         fetch: Fetch<'_>,
         mut memory: Option<Reservation>,
     ) -> Result<Option<RangeResponse>, EtcdError> {
-        let limit = usize::try_from(request.limit)
-            .ok()
-            .filter(|limit| *limit > 0);
-        let limit = limit.unwrap_or(usize::MAX);
+        let limit = limit(request);
         let more = self.found.len() > limit;
         let by_value = request.sort_target() == SortTarget::Value;
         if !by_value {
@@ -160,8 +197,8 @@ impl Plan {
                     None => return Ok(None),
                 },
             };
-            // The response is encoded into a second copy.
-            let bytes = MEMORY_RESPONSE_KEY_BYTES + 2 * (kv.key.len() + kv.value.len()) as u64;
+            // The response is encoded into a second copy. The plan reserved the first of the key.
+            let bytes = (kv.key.len() + 2 * kv.value.len()) as u64;
             if memory.as_mut().is_some_and(|memory| !memory.grow(bytes)) {
                 return Err(EtcdError::ResponseTooLarge);
             }

@@ -4,6 +4,7 @@
 //! compaction can therefore invalidate a read, which then restarts at the current revision, or
 //! fails as compacted if it named a revision.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use super::core::{Core, Shared, decode, fetch_from};
 use super::image::Image;
 use super::index::{KeyRange, Rev};
 use super::leases::{Grant, LeaseChanges, LeaseInfo};
+use super::read_ahead::ReadAhead;
 use super::{range, records};
 use crate::auth::Published;
 use crate::error::EtcdError;
@@ -195,25 +197,28 @@ impl ReadView {
     /// # Errors
     /// etcd's errors for a compacted or future revision, and storage failures.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResponse, EtcdError> {
+        let plan_in = |core: &Core| {
+            let mut memory = self.memory().response();
+            let revisions = (core.readable, core.compacted);
+            let plan = range::plan_within(core, revisions, request, memory.as_mut());
+            plan.map(|plan| (plan, memory))
+        };
         for _ in 0..READ_ATTEMPTS {
-            let plan = {
-                let core = self.readable()?;
-                range::plan(&core, core.readable, core.compacted, request)?
-            };
-            let fetch = |rev| self.shared.stored(rev);
-            if let Some(response) = plan.finish(request, &fetch, self.memory().response())? {
+            let (plan, memory) = plan_in(&*self.readable()?)?;
+            let records = RefCell::new(ReadAhead::new(&*self.shared.engine));
+            let fetch = |rev| records.borrow_mut().fetch(rev);
+            if let Some(response) = plan.finish(request, &fetch, memory)? {
                 return Ok(response);
             }
         }
         // Compactions invalidated every attempt, so read from an engine snapshot, which they cannot
         // change.
-        let (plan, image) = {
+        let ((plan, memory), image) = {
             let core = self.readable()?;
-            let plan = range::plan(&core, core.readable, core.compacted, request)?;
-            (plan, self.shared.engine.snapshot())
+            (plan_in(&core)?, self.shared.engine.snapshot())
         };
         let fetch = |rev| fetch_from(&*image, rev);
-        plan.finish_pinned(request, &fetch, self.memory().response())
+        plan.finish_pinned(request, &fetch, memory)
     }
 
     pub(super) fn readable(&self) -> Result<RwLockReadGuard<'_, Core>, EtcdError> {
@@ -296,7 +301,8 @@ impl ReadView {
             } else {
                 None
             };
-            bytes += push_event(&mut chunk.revisions, rev, kv, prev_kv);
+            let weight = filter.weight(&kv.key);
+            bytes += push_event(&mut chunk.revisions, rev, kv, prev_kv).max(weight);
             // A chunk becomes one response, so a large revision must not join earlier ones.
             if bytes > limit_bytes.saturating_add(limit_bytes) && chunk.revisions.len() > 1 {
                 chunk.revisions.pop();

@@ -10,7 +10,7 @@ use super::counters::{DELETES, PUTS};
 use super::index::{KeyRange, Located, Rev};
 use super::{EventSink, range, records};
 use crate::error::EtcdError;
-use crate::limits::RECORDS_PER_PART;
+use crate::limits::{DELETE_KEYS_BYTES, RECORDS_PER_PART};
 use crate::pb::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::pb::mvccpb::event::EventType;
 use crate::pb::mvccpb::{Event, KeyValue};
@@ -163,11 +163,16 @@ impl<'a> WriteTxn<'a> {
     pub fn delete_range(&mut self, key: &[u8], range_end: &[u8]) -> Result<i64, EtcdError> {
         DELETES.inc();
         let range = KeyRange::new(key, range_end);
-        let keys = self.core.index.keys(range, self.newest());
-        for key in &keys {
-            self.delete(&Bytes::copy_from_slice(key))?;
+        let mut deleted = 0;
+        loop {
+            // The search skips the keys that earlier rounds deleted.
+            let (keys, has_more) = (self.core.index).keys(range, self.newest(), DELETE_KEYS_BYTES);
+            keys.iter().try_for_each(|key| self.delete(key))?;
+            deleted += keys.len();
+            if !has_more {
+                return Ok(i64::try_from(deleted).expect("the key count fits in i64"));
+            }
         }
-        Ok(i64::try_from(keys.len()).expect("the key count fits in i64"))
     }
 
     fn delete(&mut self, key: &Bytes) -> Result<(), EtcdError> {

@@ -8,18 +8,17 @@
 //! Only applied events arrive here. They are committed (V6), so watchers never see anything that
 //! could be undone.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::history::{HistoryChunk, HistoryError, Interest, RevisionEvents};
+use super::history::{HistoryError, Interest, RevisionEvents};
 use super::interests::Interests;
+use super::plan::{Deliveries, ReadPlan};
 use super::queue::{EventOptions, Item, ItemKind, NO_WATCH, size_of_events};
 use super::range::{KeyRange, RangeIndex};
-use super::stream::{
-    ReadPlan, Serial, SharedEvents, Stream, StreamId, Watcher, WatcherState, reason,
-};
+use super::stream::{Serial, SharedEvents, Stream, StreamId, Watcher, WatcherState, reason};
 use crate::limits::{WATCH_QUEUE_LOW_BYTES, WATCHERS_MAX};
 use crate::pb::etcdserverpb::WatchCreateRequest;
 use crate::pb::etcdserverpb::watch_create_request::FilterType;
@@ -400,43 +399,27 @@ impl WatchCore {
         if stream.queue.bytes() > WATCH_QUEUE_LOW_BYTES {
             return None;
         }
-        let mut from = i64::MAX;
-        let mut index = RangeIndex::default();
-        let mut readers = BTreeMap::new();
-        let mut ranges = HashSet::new();
-        for (serial, watch_id) in &stream.unsynced {
-            let watcher = &stream.watchers[watch_id];
-            let WatcherState::Unsynced(next) = watcher.state else {
-                continue;
-            };
-            from = from.min(next);
-            index.insert(&watcher.range, *serial);
-            readers.insert(*serial, watcher.options.prev_kv);
-            ranges.insert(watcher.range.clone());
-        }
         stream.reading = true;
-        Some(ReadPlan {
-            stream: id,
-            restores: self.restores,
-            from,
-            to,
-            index,
-            readers,
-            ranges,
-        })
+        let readers = stream
+            .unsynced
+            .values()
+            .map(|id| stream.watchers[id].clone());
+        Some(ReadPlan::new(id, self.restores, readers.collect(), to))
     }
 
     /// Handles the result of a planned read. If a snapshot is replacing the history, the next plan
     /// waits for it. After a storage failure the caller must close the stream.
-    pub fn complete_read(&mut self, plan: &ReadPlan, read: Result<HistoryChunk, HistoryError>) {
+    pub fn complete_read(&mut self, plan: &ReadPlan, read: Result<Deliveries, HistoryError>) {
         let Some(stream) = self.streams.get_mut(&plan.stream) else {
             return;
         };
         stream.reading = false;
         match read {
-            Ok(chunk) => {
-                stream.deliver(plan, &chunk);
-                self.sync(plan, chunk.covered);
+            Ok(Deliveries { covered, events }) => {
+                for (serial, events) in events {
+                    stream.deliver(serial, covered, events);
+                }
+                self.sync(plan, covered);
             }
             Err(HistoryError::Compacted { compacted }) => {
                 self.watchers -= stream.end_below(compacted);

@@ -32,6 +32,11 @@ pub trait KeyFilter {
     /// Returns what the read needs for `key`.
     fn interest(&self, key: &Bytes) -> Interest;
 
+    /// The least number of bytes that an event of `key` counts toward the limit of the read.
+    fn weight(&self, _key: &Bytes) -> usize {
+        0
+    }
+
     /// Ranges that cover all selected keys, if known.
     fn ranges(&self) -> Option<&HashSet<KeyRange>> {
         None

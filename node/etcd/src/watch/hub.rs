@@ -13,8 +13,9 @@ use tokio::sync::Notify;
 
 use super::core::{WatchCore, WatchCounts};
 use super::history::{HistoryChunk, HistoryError, Interest, RevisionEvents};
+use super::plan::ReadPlan;
 use super::queue::Item;
-use super::stream::{ReadPlan, StreamId};
+use super::stream::StreamId;
 use crate::pb::etcdserverpb::WatchCreateRequest;
 
 #[derive(Debug, Default)]
@@ -175,6 +176,8 @@ impl WatchStream {
 
     /// Handles the result of a planned read; see [`WatchCore::complete_read`].
     pub fn complete_read(&self, plan: &ReadPlan, read: Result<HistoryChunk, HistoryError>) {
+        // Outside the lock, which every write needs.
+        let read = read.map(|chunk| plan.distribute(&chunk));
         self.hub.shared.lock().core.complete_read(plan, read);
     }
 

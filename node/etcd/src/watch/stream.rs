@@ -1,14 +1,10 @@
-//! The state of one watch stream and its watchers, and the delivery of history to them.
-//! [`super::WatchCore`] drives it.
+//! The state of one watch stream and its watchers. [`super::WatchCore`] drives it.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
-
-use super::history::{HistoryChunk, Interest, KeyFilter};
 use super::queue::{EventOptions, Item, ItemKind, Queue};
-use super::range::{KeyRange, RangeIndex};
+use super::range::KeyRange;
 use crate::pb::mvccpb::Event;
 use crate::pb::mvccpb::event::EventType;
 
@@ -38,7 +34,7 @@ pub(super) enum WatcherState {
     Ended,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Watcher {
     pub serial: Serial,
     pub range: KeyRange,
@@ -79,46 +75,6 @@ pub(super) struct Stream {
     pub replaced: Option<u64>,
 }
 
-/// A history read for one stream. Pass its result to [`super::WatchCore::complete_read`].
-#[derive(Debug)]
-pub struct ReadPlan {
-    pub(super) stream: StreamId,
-    /// The restore count when the plan was made.
-    pub(super) restores: u64,
-    /// First revision to read.
-    pub from: i64,
-    /// Last revision to read.
-    pub to: i64,
-    pub(super) index: RangeIndex<Serial>,
-    /// The watchers that the plan covers, and whether each wants `prev_kv`.
-    pub(super) readers: BTreeMap<Serial, bool>,
-    /// Their key ranges.
-    pub(super) ranges: HashSet<KeyRange>,
-}
-
-impl KeyFilter for ReadPlan {
-    fn interest(&self, key: &Bytes) -> Interest {
-        let wants = self.index.matching(key).map(|serial| {
-            if self.readers[&serial] {
-                Interest::WithPrevious
-            } else {
-                Interest::Events
-            }
-        });
-        wants.max().unwrap_or(Interest::Skip)
-    }
-
-    fn ranges(&self) -> Option<&HashSet<KeyRange>> {
-        Some(&self.ranges)
-    }
-}
-
-impl ReadPlan {
-    pub(super) fn covers(&self, serial: Serial) -> bool {
-        self.readers.contains_key(&serial)
-    }
-}
-
 impl Watcher {
     /// Whether the event passes the watcher's filters.
     pub fn wants(&self, event: &Event) -> bool {
@@ -155,35 +111,14 @@ impl Stream {
         Ok(self.next_id - 1)
     }
 
-    /// Queues a chunk's events as one response for each of the plan's watchers.
-    pub fn deliver(&mut self, plan: &ReadPlan, chunk: &HistoryChunk) {
-        let mut found: BTreeMap<Serial, Vec<Arc<Event>>> = BTreeMap::new();
-        for of_revision in &chunk.revisions {
-            let mut shared = SharedEvents::default();
-            for (at, event) in of_revision.events.iter().enumerate() {
-                let Some(kv) = &event.kv else { continue };
-                for serial in plan.index.matching(&kv.key) {
-                    let Some(watch_id) = self.unsynced.get(&serial) else {
-                        continue;
-                    };
-                    let watcher = &self.watchers[watch_id];
-                    let WatcherState::Unsynced(next) = watcher.state else {
-                        continue;
-                    };
-                    if of_revision.revision >= next && watcher.wants(event) {
-                        let event = shared.of(&of_revision.events, at);
-                        found.entry(serial).or_default().push(event);
-                    }
-                }
-            }
-        }
-        for (serial, events) in found {
-            let watch_id = self.unsynced[&serial];
-            if let Some(watcher) = self.watchers.get_mut(&watch_id) {
-                watcher.suppress_progress();
-                self.queue
-                    .push_events(watch_id, chunk.covered, watcher.options, events);
-            }
+    /// Queues the history up to `covered` as one response, unless the watcher was canceled.
+    pub fn deliver(&mut self, serial: Serial, covered: i64, events: Vec<Arc<Event>>) {
+        if let Some(watch_id) = self.unsynced.get(&serial)
+            && let Some(watcher) = self.watchers.get_mut(watch_id)
+        {
+            watcher.suppress_progress();
+            self.queue
+                .push_events(*watch_id, covered, watcher.options, events);
         }
     }
 

@@ -1,9 +1,8 @@
-//! One key's index entry: its generations and the revisions that changed it.
+//! The history of a key with several versions: its generations and the revisions that changed it.
 
 use smallvec::SmallVec;
 
-use super::{Located, Rev};
-use crate::memory::Footprint;
+use super::{Located, Rev, work};
 
 /// One generation of a key, from the put that created it to the deletion that ended it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,11 +55,8 @@ impl Generations {
                 version: generation.version,
             });
         }
-        let generation = self
-            .0
-            .iter()
-            .rev()
-            .find(|generation| generation.first().main <= revision)?;
+        let begun = self.count_while(|generation| generation.first().main <= revision);
+        let generation = &self.0[begun.checked_sub(1)?];
         if generation.deleted && generation.last().main <= revision {
             return None;
         }
@@ -74,15 +70,21 @@ impl Generations {
 
     /// The first revision from `from` on that changed the key, or `i64::MAX` if there is none.
     pub(super) fn changed_from(&self, from: i64) -> i64 {
-        let generation = self
-            .0
-            .iter()
-            .find(|generation| generation.last().main >= from);
+        let ended = self.count_while(|generation| generation.last().main < from);
+        let generation = self.0.get(ended);
         let first = |generation: &Generation| {
             let at = generation.revs.partition_point(|rev| rev.main < from);
             generation.revs[at].main
         };
         generation.map_or(i64::MAX, first)
+    }
+
+    /// A binary search: a lock or a queue recreates one key millions of times.
+    fn count_while(&self, holds: impl Fn(&Generation) -> bool) -> usize {
+        self.0.partition_point(|generation| {
+            work::step();
+            holds(generation)
+        })
     }
 
     pub(super) fn put(&mut self, rev: Rev) -> Located {
@@ -135,27 +137,18 @@ impl Generations {
                 continue;
             }
             dropped.extend(generation.revs.drain(..end.min(budget)));
-            if generation.revs.capacity() > 4 * generation.revs.len() {
-                generation.revs.shrink_to(2 * generation.revs.len());
+            // Memory that is no longer counted must be freed.
+            if generation.revs.capacity() > 2 * generation.revs.len() {
+                generation.revs.shrink_to_fit();
             }
             break;
         }
         // Remove the emptied generations before any lookup sees them.
         self.0.drain(..emptied);
-        if self.0.capacity() > 4 * self.0.len() {
+        if self.0.capacity() >= 2 * self.0.len() {
             self.0.shrink_to_fit();
         }
         all
-    }
-
-    /// Ends the current generation with a deletion at `rev`. The key must exist.
-    pub(super) fn end(&mut self, rev: Rev) {
-        let generation = self.current().expect("only an existing key is deleted");
-        generation.version += 1;
-        // Nothing follows a deletion, and deleting must work when memory is short.
-        generation.revs.reserve_exact(1);
-        generation.revs.push(rev);
-        generation.deleted = true;
     }
 
     /// Adds a stored record, in revision order. Earlier records may have been compacted. A
@@ -165,6 +158,7 @@ impl Generations {
         match self.current() {
             Some(generation) => {
                 generation.version += 1;
+                // Nothing follows a deletion, and deleting must work when memory is short.
                 generation.revs.reserve_exact(usize::from(deletion));
                 generation.revs.push(rev);
                 generation.deleted = deletion;
@@ -178,18 +172,38 @@ impl Generations {
         }
     }
 
-    /// The memory of the index entry of `key`, without that of its versions.
-    pub(super) fn footprint(&self, key: &[u8]) -> Footprint {
-        match &self.0[..] {
-            [] => Footprint::default(),
-            [only] if only.deleted && only.revs.len() == 1 => Footprint::tombstone(key),
-            all => Footprint::key(key, all.len()),
-        }
+    /// The put and the deletion after it, if there is at most one of each.
+    pub(super) fn as_single(&self) -> Option<(Option<Located>, Option<Rev>)> {
+        let only = match &self.0[..] {
+            [] => return Some((None, None)),
+            [only] => only,
+            _ => return None,
+        };
+        let puts = only.revs.len() - usize::from(only.deleted);
+        let put = (puts == 1).then(|| Located {
+            modified: only.first(),
+            created: only.created,
+            version: only.version_of(0),
+        });
+        (puts <= 1).then(|| (put, only.deleted.then(|| only.last())))
     }
 
-    /// Whether compaction has removed every generation.
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    pub(super) fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Whether the newest change is a put.
+    pub(super) fn exists(&self) -> bool {
+        self.0.last().is_some_and(|generation| !generation.deleted)
+    }
+
+    /// The heap memory in use, if this is boxed.
+    #[cfg(test)]
+    pub(super) fn allocated(&self) -> usize {
+        use super::capacity::{allocated, size_class};
+        let spilled = usize::from(self.0.spilled()) * self.0.capacity() * size_of::<Generation>();
+        let revs: usize = self.0.iter().map(|it| allocated(&it.revs)).sum();
+        size_class(size_of::<Self>()) + size_class(spilled) + revs
     }
 
     fn current(&mut self) -> Option<&mut Generation> {

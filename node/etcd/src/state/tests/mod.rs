@@ -11,6 +11,7 @@ mod model;
 mod property;
 mod restore;
 mod resume;
+mod scale;
 mod semantics;
 
 use std::sync::Arc;

@@ -234,7 +234,8 @@ fn history_read_for_a_canceled_watch_is_dropped_even_if_its_id_is_reused() {
         .history
         .read(plan.from, plan.to, &|key| plan.interest(key), 10)
         .unwrap();
-    harness.core.complete_read(&plan, Ok(chunk));
+    let read = Ok(plan.distribute(&chunk));
+    harness.core.complete_read(&plan, read);
     assert_eq!(
         harness.drain(),
         ["5 created @2", "5 canceled @2", "5 created @2"]

@@ -159,6 +159,7 @@ impl Harness {
         };
         let want = |key: &Bytes| plan.interest(key);
         let read = self.history.read(plan.from, plan.to, &want, limit_events);
+        let read = read.map(|chunk| plan.distribute(&chunk));
         self.core.complete_read(&plan, read);
         true
     }

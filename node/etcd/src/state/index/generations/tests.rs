@@ -14,7 +14,7 @@ fn compaction_releases_memory() {
         if main % 2 == 0 {
             often_deleted.put(rev(main));
         } else {
-            often_deleted.end(rev(main));
+            often_deleted.restore(rev(main), 0, 0);
         }
     }
     for generations in [&mut often_put, &mut often_deleted] {

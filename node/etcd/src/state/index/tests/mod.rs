@@ -1,6 +1,5 @@
-use std::collections::BTreeMap;
-
-use proptest::prelude::*;
+mod memory;
+mod model;
 
 use super::*;
 
@@ -8,6 +7,26 @@ const ALL: (usize, usize) = (usize::MAX, usize::MAX);
 
 fn rev(main: i64, sub: u32) -> Rev {
     Rev { main, sub }
+}
+
+fn every_key() -> KeyRange<'static> {
+    KeyRange::new(b"", b"\0")
+}
+
+/// Builds an index from keys with their revision, creation revision and version.
+fn loaded<'a>(records: impl IntoIterator<Item = (&'a [u8], Rev, i64, i64)>) -> KeyIndex {
+    let mut batch = LoadBatch::default();
+    for (key, rev, created, version) in records {
+        let change = Change {
+            rev,
+            created,
+            version,
+        };
+        batch.push(key, change);
+    }
+    let mut index = KeyIndex::default();
+    index.load(&batch);
+    index
 }
 
 /// A key put at 2 and 4, deleted at 6, put again at 8.
@@ -95,10 +114,11 @@ fn tombstone_at_the_compacted_revision_survives_until_the_next_compaction() {
     let mut dropped = Vec::new();
     index.sweep(3, None, ALL, &mut dropped);
     assert_eq!(dropped, [rev(2, 0)]);
-    assert_eq!(index.len(), 1, "a watch from 3 must see the deletion");
+    let first = index.first_change([every_key()].into_iter(), 3, 1);
+    assert_eq!(first, Some(3), "a watch from 3 must see the deletion");
     index.sweep(4, None, ALL, &mut dropped);
     assert_eq!(dropped, [rev(2, 0), rev(3, 0)]);
-    assert_eq!(index.len(), 0);
+    assert!(index.root.get(b"k").is_none());
 }
 
 #[test]
@@ -140,11 +160,9 @@ fn key_with_many_versions_is_swept_in_parts() {
 
 #[test]
 fn rebuilt_index_matches_the_original() {
-    let mut rebuilt = KeyIndex::default();
     // The put at 2 was compacted; the other changes have records.
-    rebuilt.restore(b"k", rev(4, 1), 2, 2);
-    rebuilt.restore(b"k", rev(6, 0), 0, 0);
-    rebuilt.restore(b"k", rev(8, 0), 8, 1);
+    let records = [(rev(4, 1), 2, 2), (rev(6, 0), 0, 0), (rev(8, 0), 8, 1)];
+    let rebuilt = loaded(records.map(|(rev, created, version)| (&b"k"[..], rev, created, version)));
     for revision in 4..10 {
         assert_eq!(
             at(&rebuilt, revision),
@@ -169,90 +187,38 @@ fn range_end_is_exclusive() {
         (b"d", b"", ""),
     ];
     for (key, end, found) in expected {
-        let mut keys = Vec::new();
-        index.visit(KeyRange::new(key, end), 2, |key, _| {
-            keys.extend_from_slice(key);
-        });
-        assert_eq!(keys, found.as_bytes(), "{key:?} to {end:?}");
+        let range = KeyRange::new(key, end);
+        let (keys, _) = index.keys(range, 2, usize::MAX);
+        assert_eq!(keys.concat(), found.as_bytes(), "{key:?} to {end:?}");
+        assert_eq!(index.count(range, 2), found.len() as u64);
     }
 }
 
-#[derive(Clone, Debug)]
-enum Op {
-    Put(u8),
-    Delete(u8),
-    /// Compacts this many revisions back, sweeping in steps of this many keys and versions.
-    Compact(i64, usize, usize),
-}
-
-fn ops() -> impl Strategy<Value = Vec<Op>> {
-    let op = prop_oneof![
-        6 => any::<u8>().prop_map(Op::Put),
-        4 => any::<u8>().prop_map(Op::Delete),
-        1 => (0..40_i64, 1..9_usize, 1..9_usize).prop_map(|(back, keys, revs)| Op::Compact(back, keys, revs)),
-    ];
-    prop::collection::vec(op, 0..300)
-}
-
-/// For each revision, the mod revision of every existing key.
-type Model = Vec<BTreeMap<u8, i64>>;
-
-fn assert_like_model(index: &KeyIndex, model: &Model, revision: usize) {
-    let at = i64::try_from(revision).unwrap();
-    let mut found = BTreeMap::new();
-    let mut before = None;
-    index.visit(KeyRange::new(b"\0", b"\0"), at, |key, located| {
-        assert!(before < Some(key[0]), "ascending");
-        before = Some(key[0]);
-        found.insert(key[0], located.modified.main);
-    });
-    assert_eq!(found, model[revision], "at {revision}");
-    for key in 0..=u8::MAX {
-        let single = index.get(&[key], at).map(|located| located.modified.main);
-        assert_eq!(
-            single,
-            model[revision].get(&key).copied(),
-            "{key} at {revision}"
-        );
+#[test]
+fn deleted_keys_are_skipped_by_whole_subtrees() {
+    let mut index = KeyIndex::default();
+    for number in 0..20_000_u32 {
+        index.put(&number.to_be_bytes(), rev(2, number));
     }
+    for number in 0..19_999_u32 {
+        index.delete(&number.to_be_bytes(), rev(3, number));
+    }
+    let steps = work::steps_of(|| assert_eq!(index.find_all(every_key(), 3).len(), 1));
+    assert!(steps < 200, "{steps}");
+    assert_eq!(index.find_all(every_key(), 2).len(), 20_000);
 }
 
-proptest! {
-    /// With few shards, removals constantly move keys between slots.
-    #[test]
-    fn uncompacted_revisions_match_the_model(ops in ops(), shards in 1..4_u32) {
-        let mut index = KeyIndex::with_shards(shards);
-        let mut model: Model = vec![BTreeMap::new()];
-        let mut compacted = 0;
-        for op in ops {
-            let revision = i64::try_from(model.len()).unwrap();
-            let mut now = model.last().unwrap().clone();
-            match op {
-                Op::Put(key) => {
-                    now.insert(key, revision);
-                    index.put(&[key], rev(revision, 0));
-                }
-                Op::Delete(key) => {
-                    if now.remove(&key).is_none() {
-                        continue;
-                    }
-                    index.delete(&[key], rev(revision, 0));
-                }
-                Op::Compact(back, keys, revs) => {
-                    compacted = compacted.max(revision - 1 - back);
-                    let mut cursor = None;
-                    while let Swept::UpTo(after) =
-                        index.sweep(compacted, cursor, (keys, revs), &mut Vec::new())
-                    {
-                        cursor = after;
-                    }
-                    continue;
-                }
-            }
-            model.push(now);
-        }
-        for revision in usize::try_from(compacted).unwrap()..model.len() {
-            assert_like_model(&index, &model, revision);
-        }
+#[test]
+fn numbers_that_do_not_fit_inline_are_kept_exactly() {
+    let far = 1 << 40;
+    for (created, version) in [(2, 7), (far - 1, far), (far + 1, 1)] {
+        let mut index = loaded([(&b"k"[..], rev(far, 0), created, version)]);
+        assert_eq!(at(&index, far), Some((far, created, version)));
+        index.put(b"k", rev(far + 1, 0));
+        index.sweep(far + 1, None, ALL, &mut Vec::new());
+        assert_eq!(at(&index, far + 1), Some((far + 1, created, version + 1)));
+        index.delete(b"k", rev(far + 2, 0));
+        index.sweep(far + 3, None, ALL, &mut Vec::new());
+        assert_eq!(index.footprint(), Footprint::default());
     }
 }
