@@ -25,6 +25,9 @@ use crate::workload::{Target, Tls};
 /// The container name in a node's pod.
 pub const NODE_CONTAINER: &str = "node";
 
+/// Appended to a [`manifest`], runs a relay on every host.
+pub const RELAY: &str = "  relay: {}\n";
+
 /// A `StandbyCluster` on the local Kubernetes.
 #[derive(Clone)]
 pub struct Database<'a> {
@@ -131,6 +134,13 @@ impl<'a> Database<'a> {
             condition(&status, "Safe")
         })
         .await
+    }
+
+    /// Waits until the relay is ready on every host.
+    pub async fn wait_for_relays(&self) -> Result<()> {
+        let ready = |status: &StandbyClusterStatus| condition(status, "RelayReady");
+        self.wait_for_status("the relays", CLUSTER_READY_TIMEOUT, ready)
+            .await
     }
 
     /// Waits until the condition of type `kind` has the given reason.
@@ -334,12 +344,19 @@ impl<'a> Database<'a> {
         self.target_of("rw").await
     }
 
-    /// One of the cluster's Services: `rw`, `ro`, `r`, `ha`, `relay` or `GROUP-ro`.
-    pub async fn target_of(&self, kind: &str) -> Result<Target> {
+    /// The IP address of one of the cluster's Services: `rw`, `ha`, `relay`, `ro`, `r` or
+    /// `GROUP-ro`.
+    pub async fn service_address(&self, kind: &str) -> Result<String> {
         let name = format!("{}-{kind}", self.name);
         let service: Service = self.cluster.api.objects(&self.namespace).get(&name).await?;
         let address = service.spec.and_then(|spec| spec.cluster_ip);
-        let address = address.ok_or_else(|| Error::Unexpected(format!("{name} has no address")))?;
+        address.ok_or_else(|| Error::Unexpected(format!("{name} has no address")))
+    }
+
+    /// Like [`Database::target`], for any Service of [`Database::service_address`].
+    pub async fn target_of(&self, kind: &str) -> Result<Target> {
+        let name = format!("{}-{kind}", self.name);
+        let address = self.service_address(kind).await?;
         let tls = self
             .certificates(&format!("{name}.{}.svc", self.namespace))
             .await?;

@@ -1,4 +1,4 @@
-//! Runs real etcd on loopback, as a reference for the checkers and a baseline for benchmarks.
+//! Runs real etcd, as a reference for the checkers and a baseline for benchmarks.
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -6,6 +6,7 @@ use std::process::Stdio;
 
 use tokio::process::{Child, Command};
 
+use crate::cluster::layout::{HOSTS, HostName, Layout};
 use crate::command::{poll_until, run};
 use crate::error::{Error, Result};
 use crate::go_binaries::Programs;
@@ -63,6 +64,45 @@ pub async fn start(programs: &Programs, directory: &Path, count: usize) -> Resul
     })
     .await?;
     Ok(members)
+}
+
+/// Prepares the member that runs in the network namespace of one of the three hosts. It serves
+/// clients with mutual TLS, with the files in the directory `tls`.
+pub fn on_host(
+    programs: &Programs,
+    directory: &Path,
+    (layout, host): (Layout, HostName),
+    tls: &Path,
+) -> Member {
+    let peer = |host| format!("http://{}:2380", layout.host_address(host));
+    let peers = HOSTS.map(|host| format!("{host}={}", peer(host))).join(",");
+    let (url, peer) = (
+        format!("https://{}:2379", layout.host_address(host)),
+        peer(host),
+    );
+    let tls = tls.display();
+    Member {
+        program: "nsenter".into(),
+        arguments: vec![
+            format!("--net=/run/netns/{}", layout.node_name(host)),
+            programs.text("etcd"),
+            format!("--name={host}"),
+            format!("--data-dir={}/{host}", directory.display()),
+            format!("--listen-client-urls={url}"),
+            format!("--advertise-client-urls={url}"),
+            format!("--listen-peer-urls={peer}"),
+            format!("--initial-advertise-peer-urls={peer}"),
+            format!("--initial-cluster={peers}"),
+            format!("--cert-file={tls}/tls.crt"),
+            format!("--key-file={tls}/tls.key"),
+            format!("--trusted-ca-file={tls}/ca.crt"),
+            "--client-cert-auth".to_owned(),
+            "--log-level=warn".to_owned(),
+        ],
+        log: directory.join(format!("{host}.log")),
+        child: None,
+        url,
+    }
 }
 
 impl Member {

@@ -34,7 +34,7 @@ pub enum Fault {
 
 impl Fault {
     /// The name in reports and for `--only`.
-    pub fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::PrimaryKilled => "primary-killed",
             Self::PrimaryHostGone => "primary-host-gone",
@@ -51,6 +51,9 @@ impl Fault {
 pub struct Measurement {
     /// The name of the fault.
     pub fault: &'static str,
+    /// The time of the fault, in microseconds since the Unix epoch.
+    #[serde(skip)]
+    pub fault_us: i64,
     /// The longest time without an acknowledged write, in milliseconds.
     pub gap_ms: f64,
     /// The start of that gap, in milliseconds after the fault. Negative if it began before.
@@ -63,8 +66,23 @@ pub struct Measurement {
     pub to: String,
 }
 
+impl Measurement {
+    /// The same failover with the write gap of `load`, under another name.
+    pub fn seen_by(&self, name: &'static str, load: &(impl Load + ?Sized)) -> Result<Self> {
+        let gap = load.longest_gap(self.fault_us);
+        let gap =
+            gap.ok_or_else(|| Error::Unexpected("nothing was written after the fault".to_owned()))?;
+        Ok(Self {
+            fault: name,
+            gap_ms: gap.millis(),
+            gap_began_ms: (gap.from_us - self.fault_us) / 1_000,
+            ..self.clone()
+        })
+    }
+}
+
 /// Writes to acknowledge before and after a fault, so that the gap has two ends.
-const WRITES_AROUND: usize = 200;
+pub const WRITES_AROUND: usize = 200;
 
 /// Waits for a Ready cluster, injects the fault, and waits for writes to resume. Call [`heal`]
 /// afterwards.
@@ -84,17 +102,15 @@ pub async fn measure(
     let at_us = now_us();
     inject(db, &victim, fault).await?;
     workload.wait_for_acks(WRITES_AROUND).await?;
-    let gap = workload.longest_gap(at_us);
-    let gap =
-        gap.ok_or_else(|| Error::Unexpected("nothing was written after the fault".to_owned()))?;
     let failover = match fault {
         Fault::StandbyKilled => None,
         _ => Some(db.wait_for_failover_after(epoch).await?),
     };
     let measurement = Measurement {
         fault: fault.name(),
-        gap_ms: gap.millis(),
-        gap_began_ms: (gap.from_us - at_us) / 1_000,
+        fault_us: at_us,
+        gap_ms: 0.0,
+        gap_began_ms: 0,
         steps: failover
             .as_ref()
             .map(|one| steps_after(one, at_us))
@@ -102,7 +118,7 @@ pub async fn measure(
         from: victim.name_any(),
         to: db.status().await?.primary.unwrap_or_default(),
     };
-    Ok((measurement, failover))
+    Ok((measurement.seen_by(fault.name(), workload)?, failover))
 }
 
 /// Reverts the fault of [`measure`] and waits for the failed node to rejoin.
@@ -155,9 +171,14 @@ pub async fn arrange(db: &Database<'_>, fault: Fault) -> Result<()> {
     let to = to.ok_or_else(|| {
         Error::Unexpected(format!("no node is on a host that suits {}", fault.name()))
     })?;
-    request_switchover_now(db, &to).await?;
+    switch_over_to(db, &to).await
+}
+
+/// Makes the node `to` the primary, and waits until the cluster is Ready again.
+pub async fn switch_over_to(db: &Database<'_>, to: &str) -> Result<()> {
+    request_switchover_now(db, to).await?;
     db.wait_for_status("the switchover", FAILOVER_TIMEOUT, |status| {
-        if status.primary.as_ref() == Some(&to) {
+        if status.primary.as_deref() == Some(to) {
             Ok(())
         } else {
             Err(format!("{:?} is primary, not {to}", status.primary))

@@ -147,6 +147,14 @@ pub const HISTORY_CHECKER: Module = Module {
     ..DEFAULTS
 };
 
+/// etcd's client with default settings, used by the demo and `bench failover`.
+const DEFAULT_CLIENT: Module = Module {
+    directory: "client",
+    title: "etcd's Go client",
+    programs: &[("client", ".")],
+    ..DEFAULTS
+};
+
 /// etcd's published tests, used by `conformance etcd`.
 const ETCD_TESTS: Module = Module {
     directory: "etcdtests",
@@ -314,6 +322,12 @@ pub fn etcd_fixtures() -> Result<PathBuf> {
 pub fn build_s3_server(progress: &Progress) -> Result<PathBuf> {
     let directory = S3_SERVER.build(&go_version()?, "", progress)?;
     Ok(directory.join(S3_SERVER.programs[0].0))
+}
+
+/// Builds the client with default settings unless it is cached, and returns its path.
+pub fn build_default_client(progress: &Progress) -> Result<PathBuf> {
+    let directory = DEFAULT_CLIENT.build(&go_version()?, "", progress)?;
+    Ok(directory.join(DEFAULT_CLIENT.programs[0].0))
 }
 
 /// Finds the programs in the cache without building any.

@@ -2,6 +2,7 @@
 //! generators and consistency checkers. Used by the e2e tests, the demo and the benchmarks; not
 //! part of the product.
 
+pub mod application;
 pub mod bench;
 pub mod cargo;
 pub mod checked_load;
@@ -10,6 +11,7 @@ pub mod cluster;
 pub mod command;
 pub mod conformance;
 pub mod database;
+pub mod default_client;
 pub mod demo;
 pub mod dist;
 pub mod error;

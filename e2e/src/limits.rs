@@ -48,6 +48,12 @@ pub const WATCH_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The page size for reading back all keys.
 pub const READ_PAGE_KEYS: i64 = 2_000;
 
+/// The request deadline of etcd's Go client, in milliseconds: the shortest that the manual advises.
+pub const DEFAULT_CLIENT_DEADLINE_MS: u64 = 2_000;
+/// How long the other operator takes to connect to the nodes, once their primary is on the
+/// leader's host. Its connections are not visible from outside.
+pub const OPERATOR_WARM_UP: Duration = Duration::from_secs(1);
+
 /// The number of log lines shown after a failure.
 pub const LOG_TAIL_LINES: usize = 60;
 /// The default timeout of one e2e test.
@@ -65,6 +71,10 @@ pub const CHECKED_LOAD_CLIENTS: usize = 4;
 /// The delay between a checked-load client's requests. Checking time grows superlinearly with the
 /// history.
 pub const CHECKED_LOAD_PAUSE: Duration = Duration::from_millis(10);
+/// The number of checked-load clients that connect through `-ha`.
+pub const FORWARDED_CLIENTS: usize = 2;
+/// The delay between their requests. Longer, so that they add little to the checking time.
+pub const FORWARDED_PAUSE: Duration = Duration::from_millis(30);
 /// The request interval of a client that is pinned to one node.
 pub const PINNED_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of in-flight requests of a pinned client.

@@ -3,10 +3,7 @@
 use std::path::Path;
 
 use standby_venv::Venv;
-use tempfile::TempDir;
-use tokio::process::Command;
 
-use crate::database::Database;
 use crate::error::{Error, Result};
 use crate::paths::repository;
 
@@ -37,57 +34,4 @@ pub fn python_clients() -> Result<Venv> {
     let requirements = include_str!("../etcd/clients/requirements.txt");
     Venv::get("etcd-clients", requirements)
         .map_err(|error| Error::Machine(format!("Python packages: {error}")))
-}
-
-/// What an application's pod has, for a program on the test machine: the client certificate, and the
-/// name of the read-write Service.
-pub struct Application {
-    directory: TempDir,
-}
-
-impl Application {
-    /// Writes the client certificate of `db` and a hosts file to a temporary directory.
-    pub async fn new(db: &Database<'_>) -> Result<Self> {
-        let target = db.target().await?;
-        let url: Option<http::Uri> = target.endpoints[0].parse().ok();
-        let (Some(address), Some(tls)) = (url.as_ref().and_then(http::Uri::host), &target.tls)
-        else {
-            return Err(Error::Unexpected(format!(
-                "{:?} is not a TLS endpoint",
-                target.endpoints
-            )));
-        };
-        let hosts = format!("127.0.0.1 localhost\n{address} {}-rw\n", db.name);
-        let directory = TempDir::new().map_err(Error::file("create", std::env::temp_dir()))?;
-        for (name, text) in [
-            ("ca.crt", &tls.authority),
-            ("tls.crt", &tls.certificate),
-            ("tls.key", &tls.key),
-            ("hosts", &hosts),
-        ] {
-            let path = directory.path().join(name);
-            std::fs::write(&path, text).map_err(Error::file("write", &path))?;
-        }
-        Ok(Self { directory })
-    }
-
-    /// The directory with the certificates. The test may add its own files.
-    pub fn directory(&self) -> &Path {
-        self.directory.path()
-    }
-
-    /// Runs `program` in a mount namespace in which `/etc/hosts` names the Service.
-    pub fn command(&self, program: &Path) -> Command {
-        let script = r#"mount --bind "$0" /etc/hosts && exec "$@""#;
-        let mut command = Command::new("unshare");
-        command
-            .args(["--mount", "sh", "-c", script])
-            .arg(self.directory().join("hosts"))
-            .arg(program)
-            .kill_on_drop(true);
-        for proxy in ["HTTPS_PROXY", "https_proxy"] {
-            command.env_remove(proxy);
-        }
-        command
-    }
 }

@@ -109,6 +109,11 @@ async fn run_operators(cluster: &Cluster, count: u8, node_selector: &Value) -> R
         .patch(&name, &PatchParams::default(), &Patch::Merge(&wanted))
         .await?;
     wait_for_rollout(cluster, &format!("deployment/{name}")).await?;
+    wait_for_operators(cluster, count).await
+}
+
+/// Waits until exactly `count` operator pods exist and are ready.
+pub async fn wait_for_operators(cluster: &Cluster, count: u8) -> Result<()> {
     let pods: Api<Pod> = cluster.api.objects(OPERATOR_NAMESPACE);
     poll_until(
         &format!("{count} operators"),

@@ -80,9 +80,12 @@ pub async fn run(options: &Options) -> Result<()> {
     }
     save(&results, options.json.as_deref())?;
     if let Some(file) = &options.figure {
+        let rows = times
+            .into_iter()
+            .map(|(name, times_ms)| chart::Row::new(name, times_ms));
         let svg = chart::dot_plot(
             "Time from the fault to its detection, and until writes resume",
-            &times,
+            &rows.collect::<Vec<_>>(),
         );
         std::fs::write(file, svg).map_err(Error::file("write", file))?;
     }

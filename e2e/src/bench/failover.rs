@@ -1,125 +1,119 @@
 //! `bench failover`: measures repeated failovers on the local Kubernetes, from the client side and
-//! from the status.
+//! from the status, and those of three members of etcd for comparison.
 
-use std::collections::BTreeMap;
-use std::path::Path;
+mod cases;
+mod etcd_members;
+mod figure;
+mod results;
+mod standby;
 
-use serde::Serialize;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use super::{Case, save, select_by_name};
-use crate::cargo::Profile;
-use crate::cluster::Cluster;
-use crate::database::{self, Database};
-use crate::error::{Result, ensure};
-use crate::failover::{self, Fault};
-use crate::operator;
+use self::cases::{CASES, Client, FailoverCase};
+use self::results::Results;
+use super::{existing_file, parse_output_path, save, select_by_name};
+use crate::default_client::Settings;
+use crate::error::{Error, Result, ensure};
+use crate::limits::DEFAULT_CLIENT_DEADLINE_MS;
 use crate::progress::Progress;
-use crate::workload::{Plan, Verdict, Workload};
 
-#[derive(Serialize)]
-struct Results {
-    cases: Vec<Case>,
-    /// Every run in order, for breaking down a long gap.
-    runs: Vec<failover::Measurement>,
-    /// `None` if the benchmark was aborted.
-    verdict: Option<Verdict>,
+/// The further options of `bench failover`.
+#[derive(clap::Args)]
+pub struct Options {
+    /// The deadline of each request of etcd's Go client.
+    #[arg(long, default_value_t = DEFAULT_CLIENT_DEADLINE_MS, value_parser = clap::value_parser!(u64).range(100..=30_000))]
+    deadline_ms: u64,
+    /// Use the quickly compiling images of the e2e tests instead of release builds.
+    #[arg(long)]
+    fast: bool,
+    /// Write a chart to this file as SVG.
+    #[arg(long, value_name = "FILE", value_parser = parse_output_path)]
+    figure: Option<PathBuf>,
+    /// Measure nothing, and draw the chart from the JSON of earlier runs. May be repeated.
+    #[arg(long, value_name = "FILE", requires = "figure", conflicts_with_all = ["only", "kills", "json"], value_parser = existing_file)]
+    from: Vec<PathBuf>,
 }
 
-/// Times in milliseconds, by fault and step.
-type Times = BTreeMap<String, Vec<f64>>;
+/// What the parts of one run share.
+struct Setup<'a> {
+    number: u8,
+    kills: usize,
+    options: &'a Options,
+    cases: Vec<&'static FailoverCase>,
+    progress: Progress,
+}
 
-fn times(runs: &[failover::Measurement]) -> Times {
-    let mut times = Times::new();
-    for run in runs {
-        let mut note = |what: &str, time_ms: f64| {
-            let name = format!("{}/{what}", run.fault);
-            times.entry(name).or_default().push(time_ms);
-        };
-        note("gap", run.gap_ms);
-        for (name, after_ms) in &run.steps {
-            let after_ms = i32::try_from(*after_ms).unwrap_or(0);
-            note(name.trim_end_matches("Ms"), f64::from(after_ms));
+impl Setup<'_> {
+    fn selected(&self, wanted: impl Fn(Client) -> bool) -> Vec<&'static FailoverCase> {
+        let cases = self.cases.iter().copied();
+        cases.filter(|case| wanted(case.client)).collect()
+    }
+
+    fn settings(&self) -> Settings {
+        Settings {
+            deadline: Duration::from_millis(self.options.deadline_ms),
+            observe: false,
         }
     }
-    times
-}
 
-const FAULTS: [Fault; 5] = [
-    Fault::PrimaryKilled,
-    Fault::StandbyKilled,
-    Fault::Switchover,
-    Fault::PrimaryHostGone,
-    Fault::LeaderAndPrimaryGone,
-];
-
-/// Injects each fault named in `only`, or every fault, `kills` times. After an error the cluster is
-/// left in place for debugging.
-pub async fn run(number: u8, kills: usize, only: &[String], json: Option<&Path>) -> Result<()> {
-    let faults = select_by_name(&FAULTS, |fault| fault.name(), only)?;
-    let progress = Progress::new();
-    let cluster = Cluster::attach_or_up(number, &progress).await?;
-    operator::install(&cluster, 2, Profile::Release, &progress).await?;
-    let namespace = cluster.api.namespace("bench-failover").await?;
-    let mut runs = Vec::new();
-    let outcome = measure(
-        &cluster,
-        &namespace.name,
-        (&faults, kills),
-        &mut runs,
-        &progress,
-    )
-    .await;
-    let (verdict, broken) = match outcome {
-        Ok(verdict) => (Some(verdict), None),
-        Err(error) => (None, Some(error)),
-    };
-    let cases: Vec<Case> = times(&runs)
-        .iter()
-        .filter_map(|(name, times_ms)| Case::of(name, times_ms))
-        .collect();
-    for case in &cases {
-        progress.println(&format!(
-            "{:<40} {:>3} runs  p50 {:>7.0} ms  p99 {:>7.0} ms",
-            case.name, case.runs, case.p50_ms, case.p99_ms
-        ));
-    }
-    let results = Results {
-        cases,
-        runs,
-        verdict,
-    };
-    save(&results, json)?;
-    if let Some(error) = broken {
-        return Err(error);
-    }
-    crate::faults::heal(&cluster).await?;
-    namespace.remove().await?;
-    let clean = results.verdict.as_ref().is_none_or(Verdict::is_clean);
-    ensure(clean, || format!("{:?}", results.verdict))
-}
-
-async fn measure(
-    cluster: &Cluster,
-    namespace: &str,
-    (faults, kills): (&[&Fault], usize),
-    runs: &mut Vec<failover::Measurement>,
-    progress: &Progress,
-) -> Result<Verdict> {
-    let manifest = database::unthrottled_manifest("db");
-    let db = Database::apply(cluster, namespace, &manifest).await?;
-    let workload = Workload::start(Plan::new(db.target().await?, "bench")).await?;
-    for &&fault in faults {
-        let step = progress.counted(fault.name());
-        step.set_length(u64::try_from(kills).unwrap_or(u64::MAX));
-        for _ in 0..kills {
-            failover::arrange(&db, fault).await?;
-            let (results, _) = failover::measure(&db, &workload, fault).await?;
-            failover::heal(&db, &results).await?;
-            runs.push(results);
+    /// Calls `run` once for each repetition of a fault, with a progress bar.
+    async fn repeat(&self, title: &str, mut run: impl AsyncFnMut() -> Result<()>) -> Result<()> {
+        let step = self.progress.counted(title);
+        step.set_length(u64::try_from(self.kills).unwrap_or(u64::MAX));
+        for _ in 0..self.kills {
+            run().await?;
             step.inc(1);
         }
         step.done();
+        Ok(())
     }
-    let (_, verdict) = workload.finish().await?;
-    Ok(verdict)
 }
+
+/// Measures each case named in `only`, or every case, `kills` times. After an error the results so
+/// far are saved, and the cluster is left in place for debugging.
+pub async fn run(
+    number: u8,
+    kills: usize,
+    only: &[String],
+    options: &Options,
+    json: Option<&Path>,
+) -> Result<()> {
+    if !options.from.is_empty() {
+        let samples = options.from.iter().map(|file| figure::read(file));
+        let samples: Vec<_> = samples.collect::<Result<_>>()?;
+        return draw(&samples.concat(), options);
+    }
+    let setup = Setup {
+        number,
+        kills,
+        options,
+        cases: select_by_name(&CASES, |case| case.name, only)?,
+        progress: Progress::new(),
+    };
+    let mut results = Results::new(options.deadline_ms);
+    let outcome = Box::pin(async {
+        etcd_members::measure(&setup, &mut results).await?;
+        standby::measure(&setup, &mut results).await
+    })
+    .await;
+    results.summarize();
+    for line in results.lines() {
+        setup.progress.println(&line);
+    }
+    save(&results, json)?;
+    outcome?;
+    let problems = results.problems();
+    ensure(problems.is_empty(), || problems.join("; "))?;
+    draw(&figure::parse(&serde_json::to_vec(&results)?)?, options)
+}
+
+fn draw(samples: &[figure::Sample], options: &Options) -> Result<()> {
+    let Some(file) = &options.figure else {
+        return Ok(());
+    };
+    std::fs::write(file, figure::draw(samples)?).map_err(Error::file("write", file))
+}
+
+#[cfg(test)]
+mod tests;

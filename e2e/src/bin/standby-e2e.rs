@@ -85,14 +85,17 @@ enum Task {
 
 #[derive(Subcommand)]
 enum Bench {
-    /// Measure the write gap and each step of repeated failovers on the local Kubernetes.
+    /// Measure the write gap and each step of repeated failovers on the local Kubernetes, with tuned
+    /// and default clients, and compare them with etcd's.
     Failover {
         /// How many times to inject each fault.
         #[arg(long, default_value_t = 20)]
         kills: usize,
-        /// Inject only these faults (comma-separated).
+        /// Measure only these cases (comma-separated).
         #[arg(long, value_name = "NAMES", value_delimiter = ',')]
         only: Vec<String>,
+        #[command(flatten)]
+        options: bench::failover::Options,
     },
     /// Compare Standby with a three-member etcd, using etcd's load generator.
     Etcd {
@@ -226,9 +229,11 @@ async fn run(arguments: Arguments) -> Result<()> {
 
 async fn measure(number: u8, what: Bench, json: Option<&Path>) -> Result<()> {
     match what {
-        Bench::Failover { kills, only } => {
-            bench::failover::run(number, kills, &only, json).await?;
-        }
+        Bench::Failover {
+            kills,
+            only,
+            options,
+        } => bench::failover::run(number, kills, &only, &options, json).await?,
         Bench::Etcd { only, rounds, node } => bench::etcd::run(&only, rounds, node, json).await?,
         Bench::Zeo(options) => bench::zeo::run(&options, number, json).await?,
         Bench::Backup(options) => bench::backup::run(&options, json).await?,

@@ -9,6 +9,9 @@ pub const HOSTS: [HostName; 3] = [HostName('a'), HostName('b'), HostName('c')];
 /// The highest cluster number. Cluster C uses the addresses `10.(100+C).0.0/16`.
 pub const HIGHEST_NUMBER: u8 = 99;
 
+/// The distance between the numbers of a cluster and of its second one.
+const SECOND_OFFSET: u8 = 50;
+
 /// The port of the API server.
 pub const API_PORT: u16 = 6443;
 
@@ -53,6 +56,12 @@ impl Layout {
             number,
             dual_stack: false,
         }
+    }
+
+    /// The layout of a second cluster, for a test or benchmark that needs two.
+    #[must_use]
+    pub fn second(self) -> Self {
+        Self::new((self.number + SECOND_OFFSET) % (HIGHEST_NUMBER + 1))
     }
 
     /// The same layout with IPv6 too. Hosts and pods have it first, and Services second.

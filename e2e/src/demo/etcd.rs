@@ -1,13 +1,18 @@
-//! The demo's etcd clients: four writers and a watch.
+//! The demo's etcd client: four writers, a reader and a watch on etcd's Go client.
+
+use std::time::Duration;
 
 use serde::Serialize;
 
 use super::{Options, inject_faults, save};
+use crate::application::Address;
 use crate::database::Database;
+use crate::default_client::{DefaultClient, Settings, WRITERS};
 use crate::error::Result;
 use crate::failover::Measurement;
+use crate::limits::DEFAULT_CLIENT_DEADLINE_MS;
 use crate::progress::Progress;
-use crate::workload::{Load, Plan, Workload, now_us};
+use crate::workload::Load;
 
 /// Writes to acknowledge before the first fault, so that there is data to lose.
 const FIRST_WRITES: usize = 1_000;
@@ -24,24 +29,36 @@ struct Report {
     watch_events_untrue: usize,
     writes_in_doubt: usize,
     watch_reopened: u64,
+    failed_requests: usize,
 }
 
 /// Runs the clients through the faults, and returns descriptions of the violations.
 pub(super) async fn run(
     db: &Database<'_>,
+    host: &str,
     options: &Options,
     progress: &Progress,
 ) -> Result<Vec<String>> {
-    progress.println("4 clients are writing through the Service, and 1 is watching");
-    let run = format!("demo-{}", now_us());
-    let workload = Workload::start(Plan::new(db.target().await?, &run)).await?;
-    workload.wait_for_acks(FIRST_WRITES).await?;
-    let failovers = inject_faults(db, &workload, options, progress).await?;
+    progress.println(&format!(
+        "etcd's Go client with default settings connects to {}-relay on {host}: {WRITERS} writers, \
+         1 reader and 1 watch",
+        db.name
+    ));
+    let settings = Settings {
+        deadline: Duration::from_millis(DEFAULT_CLIENT_DEADLINE_MS),
+        observe: true,
+    };
+    let mut client = DefaultClient::start(db, Address::Relay, host, settings).await?;
+    client.wait_for_acks(FIRST_WRITES).await?;
+    let failovers = inject_faults(db, &client, host, options, progress).await?;
     let step = progress.step("reading back every acknowledged write");
-    let (_, verdict) = workload.finish().await?;
+    client.stop().await?;
+    let failed_requests = client.failures(0).len();
+    let verdict = client.finish(&db.target().await?).await?;
     step.done();
     progress.println(&format!(
-        "acknowledged writes {}, lost {}; watch events missed {}, duplicated {}",
+        "acknowledged writes {}, lost {}; failed requests {failed_requests}; watch events missed {}, \
+         duplicated {}",
         verdict.acknowledged_writes,
         verdict.lost_writes,
         verdict.watch_events_missed,
@@ -56,6 +73,7 @@ pub(super) async fn run(
         watch_events_untrue: verdict.watch_events_untrue,
         writes_in_doubt: verdict.writes_in_doubt,
         watch_reopened: verdict.watch_reopened,
+        failed_requests,
     };
     save(&report, options)?;
     Ok(verdict.examples)

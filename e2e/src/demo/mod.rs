@@ -1,5 +1,6 @@
 //! The demo: installs Standby, writes continuously, kills the primary, then its host, and shows
-//! that no write was lost. It uses only what a user has: the chart, `kubectl` and a stock client.
+//! that no write was lost. It uses only what a user has: the chart, `kubectl` and a stock client
+//! with default settings, which connects through the relay.
 
 mod etcd;
 mod zeo;
@@ -57,12 +58,15 @@ pub async fn run(options: &Options) -> Result<()> {
     ));
     let db = Database::apply(&cluster, NAMESPACE, &manifest).await?;
     wait_by_kubectl(&cluster.api, name).await?;
+    db.wait_for_relays().await?;
     step.done();
     show(&cluster, &progress).await?;
 
+    // The first round loses the primary and then the standby's host, and so spares this one.
+    let host = faults::host_of(&cluster, &db.replica().await?)?.node();
     let problems = match options.interface {
-        Interface::Etcd => etcd::run(&db, options, &progress).await?,
-        Interface::Zeo => zeo::run(&db, options, &progress).await?,
+        Interface::Etcd => etcd::run(&db, &host, options, &progress).await?,
+        Interface::Zeo => zeo::run(&db, &host, options, &progress).await?,
     };
     print_next_steps(&cluster, name, &progress);
     ensure(problems.is_empty(), || {
@@ -78,10 +82,11 @@ fn name(interface: Interface) -> &'static str {
     }
 }
 
-/// Injects both faults in every round.
+/// Injects both faults in every round. `clients_host` is never powered off.
 async fn inject_faults(
     db: &Database<'_>,
     workload: &dyn Load,
+    clients_host: &str,
     options: &Options,
     progress: &Progress,
 ) -> Result<Vec<Measurement>> {
@@ -91,6 +96,11 @@ async fn inject_faults(
             progress.println(&format!("round {} of {}", round + 1, options.rounds));
         }
         for fault in [Fault::PrimaryKilled, Fault::PrimaryHostGone] {
+            let primary_host = faults::host_of(db.cluster, &db.primary().await?)?.node();
+            if fault == Fault::PrimaryHostGone && primary_host == clients_host {
+                progress.println("switching over, because the clients run on the primary's host");
+                failover::switch_over_to(db, &db.standby().await?.name_any()).await?;
+            }
             failovers.push(inject_and_recover(db, workload, fault, progress).await?);
         }
     }
@@ -106,7 +116,7 @@ fn manifest(options: &Options) -> String {
     } else {
         database::manifest(name)
     };
-    options.interface.select_in(&text)
+    options.interface.select_in(&text) + database::RELAY
 }
 
 async fn wait_by_kubectl(api: &Kubernetes, name: &str) -> Result<()> {
@@ -147,10 +157,9 @@ async fn inject_and_recover(
     let host = faults::host_of(db.cluster, &primary)?;
     let (name, node) = (primary.name_any(), host.node());
     progress.println(&match fault {
-        Fault::PrimaryHostGone if runs_operator_leader(db.cluster, host).await => format!(
-            "powering off {node}, which runs {name} and the operator leader: writes pause a few \
-             seconds longer, until another operator takes over"
-        ),
+        Fault::PrimaryHostGone if runs_operator_leader(db.cluster, host).await => {
+            format!("powering off {node}, which runs {name} and the operator leader")
+        }
         Fault::PrimaryHostGone => {
             format!("powering off {node}, which runs {name}")
         }

@@ -3,13 +3,12 @@
 use serde::Serialize;
 
 use super::{Options, inject_faults, save};
-use crate::cluster::network::CLIENT_SYSCTLS;
 use crate::database::Database;
 use crate::error::Result;
 use crate::failover::Measurement;
 use crate::progress::Progress;
 use crate::workload::Load;
-use crate::zeo::{BankLoad, ServerSync, Violation, check};
+use crate::zeo::{BankLoad, Violation, check};
 
 /// Commits to acknowledge before the first fault, so that there is data to lose.
 const FIRST_WRITES: usize = 100;
@@ -30,17 +29,18 @@ struct Report {
 /// Runs the clients through the faults, and returns descriptions of the violations.
 pub(super) async fn run(
     db: &Database<'_>,
+    host: &str,
     options: &Options,
     progress: &Progress,
 ) -> Result<Vec<String>> {
     progress.println(&format!(
         "3 ZEO clients are committing bank transfers, a shared counter and blobs, and 3 more are \
-         reading\nthey run with server-sync and {}, to notice a silent host",
-        CLIENT_SYSCTLS.join(", ")
+         reading\nthey have default settings, and connect to {}-relay on {host}",
+        db.name
     ));
-    let load = BankLoad::start(db, ServerSync::All).await?;
+    let load = BankLoad::start_through_relay(db, host).await?;
     load.wait_for_acks(FIRST_WRITES).await?;
-    let failovers = inject_faults(db, &load, options, progress).await?;
+    let failovers = inject_faults(db, &load, host, options, progress).await?;
     let step = progress.step("auditing the bank on every node and in every cache");
     let history = load.finish().await?;
     let verdict = check(&history);

@@ -128,6 +128,13 @@ async fn pages(
 
 /// Checks a history against the final contents of the store.
 pub fn compare(history: &History, stored: &BTreeMap<String, Stored>) -> Verdict {
+    let mut verdict = compare_writes(history, stored);
+    compare_watch(history, stored, &mut verdict);
+    verdict
+}
+
+/// Like [`compare`], for a history without a watch.
+pub fn compare_writes(history: &History, stored: &BTreeMap<String, Stored>) -> Verdict {
     let mut verdict = Verdict {
         watch_reopened: history.watch_reopened,
         ..Verdict::default()
@@ -156,7 +163,6 @@ pub fn compare(history: &History, stored: &BTreeMap<String, Stored>) -> Verdict 
             }
         }
     }
-    compare_watch(history, stored, &mut verdict);
     verdict
 }
 

@@ -87,6 +87,12 @@ impl History {
         Gap::longest(&times, since_us)
     }
 
+    /// The time of the last acknowledgment, or 0 before the first.
+    pub fn last_acknowledged_us(&self) -> i64 {
+        let last = self.puts.iter().rev().find(|put| put.revision.is_some());
+        last.map_or(0, |put| put.ended_us)
+    }
+
     /// The number of acknowledged puts.
     pub fn acknowledged(&self) -> usize {
         self.puts
@@ -122,10 +128,7 @@ impl Shared {
     }
 
     pub(super) fn last_acknowledged_us(&self) -> i64 {
-        self.change(|history| {
-            let last = history.puts.iter().rev().find(|put| put.revision.is_some());
-            last.map_or(0, |put| put.ended_us)
-        })
+        self.change(|history| history.last_acknowledged_us())
     }
 
     pub(super) fn last_seen(&self) -> i64 {

@@ -40,6 +40,17 @@ impl BankLoad {
         Ok(load)
     }
 
+    /// Starts clients with default settings, which all connect through the relay of the host with
+    /// the Node name `host`.
+    pub async fn start_through_relay(db: &Database<'_>, host: &str) -> Result<Self> {
+        let python = Python::zeo(db.cluster.layout)?.on_host(host);
+        let relay = db.target_of("relay").await?;
+        let clients = plan::clients(&relay, &relay, ServerSync::Off);
+        let mut load = Self::start_clients(&python, &db.namespace, relay, clients).await?;
+        load.nodes = Some(db.node_lookup());
+        Ok(load)
+    }
+
     /// Starts load on a single server, for testing the checker itself.
     pub async fn start_on(python: &Python, name: &str, server: Target) -> Result<Self> {
         let clients = plan::clients(&server, &server, ServerSync::Some);

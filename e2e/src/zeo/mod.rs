@@ -7,9 +7,11 @@ mod load;
 mod plan;
 mod process;
 pub mod python;
+mod writer;
 pub mod zope;
 
 pub use self::check::{Verdict, Violation, check};
 pub use self::history::{Commit, CommitOutcome, History, Ledger, Observation, State};
 pub use self::load::{BankLoad, outcome};
 pub use self::plan::{Role, ServerSync};
+pub use self::writer::Writer;

@@ -12,6 +12,8 @@ pub enum ServerSync {
     All,
     /// One writer and one reader keep ZEO's default, and so rely on the server to disconnect them.
     Some,
+    /// None, which is ZEO's default.
+    Off,
 }
 
 /// What a client does.
@@ -53,14 +55,14 @@ pub struct Client {
 
 /// Three writers and a restarting client on `read_write`, and two readers on `read_only`.
 pub(super) fn clients(read_write: &Target, read_only: &Target, sync: ServerSync) -> Vec<Client> {
-    let all = sync == ServerSync::All;
+    let (all, some) = (sync == ServerSync::All, sync != ServerSync::Off);
     [
-        ("writer-1", Role::Writer, read_write, true, true),
-        ("writer-2", Role::Writer, read_write, false, true),
+        ("writer-1", Role::Writer, read_write, true, some),
+        ("writer-2", Role::Writer, read_write, false, some),
         ("writer-3", Role::Writer, read_write, false, all),
-        ("restarting", Role::Restarting, read_write, true, true),
+        ("restarting", Role::Restarting, read_write, true, some),
         ("read-only", Role::ReadOnly, read_only, true, all),
-        ("fallback", Role::Fallback, read_only, false, true),
+        ("fallback", Role::Fallback, read_only, false, some),
     ]
     .map(
         |(name, role, target, persistent_cache, server_sync)| Client {

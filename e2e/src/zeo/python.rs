@@ -15,6 +15,7 @@ use crate::workload::now_us;
 pub struct Python {
     venv: Venv,
     layout: Layout,
+    network_namespace: String,
 }
 
 impl Python {
@@ -31,7 +32,19 @@ impl Python {
 
     fn new(venv: std::io::Result<Venv>, layout: Layout) -> Result<Self> {
         let venv = venv.map_err(|error| Error::Machine(format!("Python packages: {error}")))?;
-        Ok(Self { venv, layout })
+        Ok(Self {
+            venv,
+            layout,
+            network_namespace: layout.clients(),
+        })
+    }
+
+    /// Moves the clients to a host, given by its Node name. They then use that host's relay, and
+    /// the kernel's default TCP settings.
+    #[must_use]
+    pub fn on_host(mut self, node: &str) -> Self {
+        node.clone_into(&mut self.network_namespace);
+        self
     }
 
     /// Runs an installed program in the clients' network namespace.
@@ -43,7 +56,7 @@ impl Python {
     pub fn wrapped_program(&self, wrapper: &[&str], name: &str) -> Command {
         let mut command = Command::new("nsenter");
         command
-            .arg(format!("--net=/run/netns/{}", self.layout.clients()))
+            .arg(format!("--net=/run/netns/{}", self.network_namespace))
             .args(wrapper)
             .arg(self.venv.bin(name))
             .env("PYTHONDONTWRITEBYTECODE", "1")

@@ -51,6 +51,7 @@ scenarios! {
     delete: Core,
     zeo_failover: Core,
 
+    ha_failover: AllFailures.etcd_only(),
     hosted_api_server: AllFailures.etcd_only(),
     patroni: AllFailures.etcd_only().timeout(patroni::TIMEOUT),
     relay_sidecar: AllFailures.both_interfaces().timeout(relay_sidecar::TIMEOUT),

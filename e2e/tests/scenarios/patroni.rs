@@ -4,12 +4,13 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use standby_e2e::application::Application;
 use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::{Error, Result, ensure};
 use standby_e2e::faults;
 use standby_e2e::kubernetes::tail;
 use standby_e2e::limits::{CLUSTER_READY_TIMEOUT, COMMAND_TIMEOUT};
-use standby_e2e::manual::{Application, client_example, python_clients};
+use standby_e2e::manual::{client_example, python_clients};
 use standby_e2e::paths::repository;
 use standby_e2e::zeo::python::spawn_logged;
 use tokio::io::{AsyncBufReadExt, BufReader};

@@ -15,7 +15,7 @@ use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use standby_e2e::cargo::Profile;
-use standby_e2e::cluster::layout::HIGHEST_NUMBER;
+use standby_e2e::cluster::layout::Layout;
 use standby_e2e::cluster::{Cluster, network};
 use standby_e2e::database::{Database, manifest};
 use standby_e2e::error::Result;
@@ -36,8 +36,6 @@ const FAIL_FAST_VARIABLE: &str = "STANDBY_E2E_FAIL_FAST";
 const ZEO: &str = "zeo";
 /// The number of operator replicas at the start of every test.
 pub const OPERATORS: u8 = 2;
-/// The distance between the numbers of the local Kubernetes and of a test's second one.
-const REMOTE_OFFSET: u8 = 50;
 
 /// The environment of one test.
 pub struct TestEnv {
@@ -420,7 +418,7 @@ impl Suite {
     }
 
     fn remote_number(&self) -> u8 {
-        (self.number + REMOTE_OFFSET) % (HIGHEST_NUMBER + 1)
+        Layout::new(self.number).second().number()
     }
 
     /// Starts a second Kubernetes with one operator and `namespace`, and connects it to `home`.

@@ -1,4 +1,4 @@
-use super::{dot_plot, round_up};
+use super::{Row, dot_plot, round_up};
 
 #[test]
 fn the_axis_ends_at_a_round_number() {
@@ -8,7 +8,7 @@ fn the_axis_ends_at_a_round_number() {
 
 #[test]
 fn draws_one_dot_per_sample() {
-    let rows = vec![("killed".to_owned(), vec![10.0, 20.0, 30.0])];
+    let rows = vec![Row::new("killed".to_owned(), vec![10.0, 20.0, 30.0])];
     let svg = dot_plot("times", &rows);
     assert_eq!(svg.matches("<circle").count(), 3);
     assert!(svg.contains("killed"));

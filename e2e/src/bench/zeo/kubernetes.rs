@@ -1,24 +1,19 @@
 //! The parts that need the real operator and Service, on the local Kubernetes.
 
-use std::process::Stdio;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-
-use k8s_openapi::api::core::v1::Service;
 use serde::Serialize;
-use tokio::io::{AsyncBufReadExt, BufReader};
-use tokio::process::Child;
 
 use super::maintenance::{self, Upload};
-use super::{Setup, failed, load, servers};
+use super::{Setup, load};
 use crate::bench::percentile;
 use crate::cargo::Profile;
 use crate::cluster::Cluster;
+use crate::cluster::layout::HOSTS;
 use crate::database::{self, Database};
-use crate::error::{Error, Result, ensure};
+use crate::error::{Result, ensure};
 use crate::failover::{self, Fault};
 use crate::interface::Interface;
 use crate::operator;
-use crate::workload::{Gap, Load};
+use crate::zeo::Writer;
 
 /// Calls `measure` with a new three-node cluster and the address of its read-write Service. After
 /// an error the cluster is left in place for debugging.
@@ -37,9 +32,7 @@ async fn with_database<T>(
         &Interface::Zeo.select_in(&manifest),
     )
     .await?;
-    let service: Service = cluster.api.objects(&namespace.name).get("db-rw").await?;
-    let ip = service.spec.and_then(|spec| spec.cluster_ip);
-    let ip = ip.ok_or_else(|| Error::Unexpected("db-rw has no address".to_owned()))?;
+    let ip = db.service_address("rw").await?;
     let figures = measure(&db, format!("{ip}:8100")).await?;
     namespace.remove().await?;
     Ok(figures)
@@ -84,16 +77,18 @@ pub struct Outage {
 }
 
 pub async fn outage(setup: &Setup<'_>) -> Result<Outage> {
-    with_database(setup, async |db, address| {
-        let writer = Writer::start(&address)?;
+    with_database(setup, async |db, _| {
+        let host = db.cluster.layout.node_name(HOSTS[0]);
+        let writer = Writer::start(db, "rw", &host).await?;
         let mut runs = Vec::new();
         for _ in 0..setup.options.kills {
             let (run, _) = failover::measure(db, &writer, Fault::PrimaryKilled).await?;
             failover::heal(db, &run).await?;
             runs.push(run);
         }
-        let ascending = writer.commits().is_sorted_by(|one, next| one.1 < next.1);
-        ensure(ascending, || "an acknowledged commit was lost".to_owned())?;
+        ensure(writer.lost() == 0, || {
+            "an acknowledged commit was lost".to_owned()
+        })?;
         let gaps_ms: Vec<f64> = runs.iter().map(|run| run.gap_ms).collect();
         Ok(Outage {
             p50_ms: percentile(&gaps_ms, 50),
@@ -102,57 +97,4 @@ pub async fn outage(setup: &Setup<'_>) -> Result<Outage> {
         })
     })
     .await
-}
-
-/// A running `writer.py`, which is killed on drop.
-struct Writer {
-    _child: Child,
-    /// The time and the written number of each acknowledged commit.
-    commits: Arc<Mutex<Vec<(i64, u64)>>>,
-}
-
-impl Writer {
-    fn start(address: &str) -> Result<Self> {
-        let mut python = servers::python("writer.py")?;
-        python.arg(address).stdin(Stdio::null());
-        python.stdout(Stdio::piped()).kill_on_drop(true);
-        let mut child = python.spawn().map_err(failed("start the Python client"))?;
-        let mut lines = BufReader::new(child.stdout.take().expect("stdout is piped")).lines();
-        let commits = Arc::new(Mutex::new(Vec::new()));
-        let shared = commits.clone();
-        tokio::spawn(async move {
-            while let Ok(Some(line)) = lines.next_line().await {
-                let fields = line.split_once(' ');
-                let commit =
-                    fields.and_then(|(at, number)| at.parse().ok().zip(number.parse().ok()));
-                shared
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .extend(commit);
-            }
-        });
-        Ok(Self {
-            _child: child,
-            commits,
-        })
-    }
-
-    fn commits(&self) -> MutexGuard<'_, Vec<(i64, u64)>> {
-        self.commits.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Load for Writer {
-    fn acknowledged(&self) -> usize {
-        self.commits().len()
-    }
-
-    fn last_acknowledged_us(&self) -> i64 {
-        self.commits().last().map_or(0, |(at_us, _)| *at_us)
-    }
-
-    fn longest_gap(&self, since_us: i64) -> Option<Gap> {
-        let times_us: Vec<i64> = self.commits().iter().map(|(at_us, _)| *at_us).collect();
-        Gap::longest(&times_us, since_us)
-    }
 }

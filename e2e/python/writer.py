@@ -1,7 +1,7 @@
 """Usage: writer.py HOST:PORT
 
-A stock client with default settings increments a number until it is killed. After each commit it
-prints the time in microseconds since the Unix epoch and the number.
+A stock client with default settings increments a number until it is killed. After each attempt it
+prints the time in microseconds since the Unix epoch, and the number or `failed`.
 """
 
 import sys
@@ -21,6 +21,7 @@ def main() -> None:
             transaction.commit()
         except TransientError:
             transaction.abort()
+            print(time.time_ns() // 1000, "failed", flush=True)
             continue
         print(time.time_ns() // 1000, number, flush=True)
 
