@@ -60,6 +60,7 @@ impl Example {
         .await?;
 
         let code = client_example(heading, &certificates.for_node("application")?)?
+            .replace("db-ha", "localhost")
             .replace("db-rw", "localhost")
             .replace(":2379", &format!(":{port}"))
             .replace("port=2379", &format!("port={port}"));
@@ -104,14 +105,24 @@ impl Example {
     }
 }
 
-#[tokio::test]
-#[ignore = "compiles the client; runs with --full"]
-async fn go_example_writes() -> Result<()> {
-    let example = Example::prepare("Go", "main.go").await?;
+async fn run_go(heading: &str) -> Result<()> {
+    let example = Example::prepare(heading, "main.go").await?;
     let mut go = example.command("go", &["run", "-trimpath"]);
     go.current_dir(repository().join("e2e/go/etcd"))
         .envs([("CGO_ENABLED", "0"), ("GOWORK", "off")]);
     example.run(go).await
+}
+
+#[tokio::test]
+#[ignore = "compiles the client; runs with --full"]
+async fn go_example_writes() -> Result<()> {
+    Box::pin(run_go("Go")).await
+}
+
+#[tokio::test]
+#[ignore = "compiles the client; runs with --full"]
+async fn tuned_go_example_writes() -> Result<()> {
+    Box::pin(run_go("Go, tuned")).await
 }
 
 #[tokio::test]
