@@ -14,6 +14,7 @@ use crate::clock::Clock;
 use crate::http::Readiness;
 use crate::k8s::cache::Caches;
 use crate::leader::isolation::Reachability;
+use crate::leader::leadership::Leadership;
 use crate::metrics::Metrics;
 
 /// Namespace and name of a `StandbyCluster`.
@@ -68,6 +69,8 @@ pub struct Context {
     pub caches: Caches,
     /// Wake-up signals for the cluster actors.
     pub wakers: Wakers,
+    /// This replica's role in the election.
+    pub leadership: Arc<Leadership>,
     /// The hosts on which nodes are reachable.
     pub reachability: Arc<Reachability>,
     /// The source named in emitted Events.

@@ -55,6 +55,10 @@ pub struct Flags {
     /// This replica's identity in leader election. Must be unique among replicas.
     #[arg(long, env = "POD_NAME")]
     pub identity: String,
+    /// The host (Kubernetes Node) that this replica runs on. If that host goes silent while this
+    /// replica leads, another one takes over before the lease expires. Default: none does.
+    #[arg(long, env = "STANDBY_HOST_NAME")]
+    pub host_name: Option<String>,
     /// Milliseconds after which an unrenewed lease expires.
     #[arg(long, env = "STANDBY_LEASE_DURATION_MS", default_value_t = 3_000)]
     pub lease_duration_ms: u64,

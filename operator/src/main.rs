@@ -1,5 +1,4 @@
-//! The operator binary: parses flags, sets up logging, runs leader election and, while leading, the
-//! controller.
+//! The operator binary: parses flags, sets up logging, and runs leader election and the controller.
 
 mod clock;
 mod context;
@@ -22,7 +21,7 @@ use kube::runtime::events::Reporter;
 use kube::{Api, Client, Config};
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
@@ -135,23 +134,15 @@ async fn run(
         caches,
         heartbeats.clone(),
         metrics,
-        readiness.clone(),
-    ));
-    let (leading, is_leading) = watch::channel(false);
-    let candidate = Candidate {
-        leases: Api::namespaced(clients.election, &flags.lease_namespace),
-        name: flags.lease_name.clone(),
-        identity: flags.identity.clone(),
-        times: flags.lease_times(),
-        clock,
         readiness,
-    };
+    ));
+    let candidate = candidate(&flags, clients.election, &context);
     let (work, release) = (stop.child_token(), CancellationToken::new());
     let (reachability, stop_controller) = (Arc::clone(&context.reachability), work.clone());
     let synced = CancellationToken::new();
-    let candidacy = join_election(candidate, leading, synced.clone(), release.clone());
+    let candidacy = join_election(candidate, synced.clone(), release.clone());
     let mut election = heartbeats.spawn(candidacy);
-    let mut controller_task = tokio::spawn(lead(context, synced, is_leading, work));
+    let mut controller_task = tokio::spawn(control(context, synced, work));
     let isolated = tokio::select! {
         // The election task returns on its own only when leadership is lost.
         result = &mut election => {
@@ -163,7 +154,7 @@ async fn run(
             false
         }
         result = &mut controller_task => {
-            result??;
+            result?;
             false
         }
         () = reachability.wait_until_isolated(&resignations) => true,
@@ -192,7 +183,7 @@ async fn run(
 
 /// Waits for the controller to stop, then releases the lease, so that two leaders never overlap.
 async fn stop_and_release(
-    mut controller_task: JoinHandle<anyhow::Result<()>>,
+    mut controller_task: JoinHandle<()>,
     release: CancellationToken,
     election: JoinHandle<ElectionEnd>,
 ) -> anyhow::Result<()> {
@@ -229,6 +220,7 @@ fn context(
         clock,
         caches,
         wakers: Wakers::default(),
+        leadership: Arc::default(),
         reachability: Arc::default(),
         reporter,
         events: Arc::new(Semaphore::new(EVENTS_QUEUED_MAX)),
@@ -239,11 +231,23 @@ fn context(
     }
 }
 
+fn candidate(flags: &Flags, client: Client, context: &Context) -> Candidate {
+    Candidate {
+        leases: Api::namespaced(client, &flags.lease_namespace),
+        name: flags.lease_name.clone(),
+        identity: flags.identity.clone(),
+        host: flags.host_name.clone().filter(|name| !name.is_empty()),
+        times: flags.lease_times(),
+        clock: context.clock,
+        leadership: context.leadership.clone(),
+        readiness: context.readiness.clone(),
+    }
+}
+
 /// Joins the election once the caches are synced. A leader with empty caches would only block the
 /// other replicas.
 async fn join_election(
     candidate: Candidate,
-    leading: watch::Sender<bool>,
     synced: CancellationToken,
     release: CancellationToken,
 ) -> ElectionEnd {
@@ -251,30 +255,17 @@ async fn join_election(
         () = synced.cancelled() => {}
         () = release.cancelled() => return ElectionEnd::Stopped,
     }
-    Box::pin(candidate.run(leading, release)).await
+    Box::pin(candidate.run(release)).await
 }
 
-/// Syncs the caches, waits for leadership, and runs the controller.
-async fn lead(
-    context: Arc<Context>,
-    synced: CancellationToken,
-    mut is_leading: watch::Receiver<bool>,
-    stop: CancellationToken,
-) -> anyhow::Result<()> {
+/// Syncs the caches and runs the controller, which only monitors until this replica leads.
+async fn control(context: Arc<Context>, synced: CancellationToken, stop: CancellationToken) {
     tokio::select! {
         () = context.caches.ready(&context.readiness) => {}
-        () = stop.cancelled() => return Ok(()),
+        () = stop.cancelled() => return,
     }
     synced.cancel();
-    tokio::select! {
-        leads = is_leading.wait_for(|leads| *leads) => {
-            leads.context("the leader election task exited")?;
-        }
-        () = stop.cancelled() => return Ok(()),
-    }
-    context.metrics.is_leader.set(1);
     supervisor::run(context, stop).await;
-    Ok(())
 }
 
 /// Cancels `stop` on SIGTERM or SIGINT.

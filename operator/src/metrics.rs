@@ -75,6 +75,8 @@ pub struct Metrics {
     registry: Registry,
     /// 1 while this replica is the leader.
     pub is_leader: IntGauge,
+    /// The clusters on the leader's host that this follower is connected to.
+    pub monitored_clusters: IntGauge,
     /// Failovers and switchovers, by fault.
     pub failovers: IntCounterVec,
     /// Views recorded.
@@ -99,6 +101,10 @@ impl Metrics {
         let is_leader = IntGauge::new(
             "standby_operator_is_leader",
             "1 while this replica is the leader",
+        )?;
+        let monitored_clusters = IntGauge::new(
+            "standby_operator_monitored_clusters",
+            "Clusters with a primary on the leader's host that this follower is connected to",
         )?;
         let failovers = IntCounterVec::new(
             Opts::new(
@@ -132,6 +138,7 @@ impl Metrics {
             &["condition", "status"],
         )?;
         registry.register(Box::new(is_leader.clone()))?;
+        registry.register(Box::new(monitored_clusters.clone()))?;
         registry.register(Box::new(failovers.clone()))?;
         registry.register(Box::new(views_recorded.clone()))?;
         registry.register(Box::new(reconcile_errors.clone()))?;
@@ -151,6 +158,7 @@ impl Metrics {
             backups: BackupMetrics::new(&registry)?,
             registry,
             is_leader,
+            monitored_clusters,
             failovers,
             views_recorded,
             reconcile_errors,

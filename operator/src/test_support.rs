@@ -25,6 +25,7 @@ use crate::context::{Context, Key, Wakers};
 use crate::http::Readiness;
 use crate::k8s::cache::Caches;
 use crate::k8s::cache::view_watermark::ViewWatermarks;
+use crate::leader::leadership::{Leadership, Role};
 use crate::metrics::Metrics;
 
 /// The key of the test cluster.
@@ -109,13 +110,16 @@ pub fn context_with(caches: Caches) -> (Context, Server) {
     (context_of(client, caches), server)
 }
 
-/// Creates a context with the given client and caches.
+/// Creates a leader's context with the given client and caches.
 pub fn context_of(client: Client, caches: Caches) -> Context {
     let reporter = Reporter {
         controller: "standby-operator".into(),
         instance: None,
     };
+    let leadership = Leadership::default();
+    leadership.set_role(Role::Leader);
     Context {
+        leadership: Arc::new(leadership),
         reachability: Arc::default(),
         heartbeats: tokio::runtime::Handle::current(),
         reporter,

@@ -77,6 +77,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
+            - name: STANDBY_HOST_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
             - name: STANDBY_MEMORY_DIR
               value: /var/lib/standby-operator
             {{- with .Values.extraEnv }}

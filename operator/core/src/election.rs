@@ -8,8 +8,12 @@
 //! candidate whose writes time out therefore writes a longer duration into the lease, and shortens
 //! it again once responses are fast.
 
+mod early;
+
 use standby_core::Micros;
 
+use self::early::Evidence;
+pub use self::early::{ANNOTATION_HOLDER, Holder};
 use crate::limits::{
     LEASE_CALL_MS, LEASE_DOUBLINGS_MAX, LEASE_QUICK_WRITES, LEASE_STRETCH_KEPT_MS,
 };
@@ -157,6 +161,7 @@ pub struct Election {
     fast_writes: u32,
     /// When a write last timed out.
     last_write_timeout: Micros,
+    evidence: Evidence,
 }
 
 impl Election {
@@ -184,6 +189,7 @@ impl Election {
     /// Records the response to a read that was sent at `sent`.
     pub fn record_read(&mut self, times: &LeaseTimes, sent: Micros, now: Micros) {
         self.reads = self.reads.relaxed(times, now.since(sent));
+        self.evidence.record_read(sent, now);
         // A follower never writes, so it would not otherwise learn that writes are fast again.
         if !self.is_leader()
             && now.since(self.last_write_timeout).as_millis() >= LEASE_STRETCH_KEPT_MS
@@ -252,6 +258,8 @@ impl Election {
 pub enum Verdict {
     /// Try to acquire the lease now, conditional on the version last observed.
     Acquire,
+    /// The same, before the lease has expired, because the leader's host is silent.
+    AcquireEarly,
     /// This replica leads and must renew now.
     Renew,
     /// This replica leads.
@@ -302,8 +310,12 @@ pub fn evaluate(election: &Election, me: &str, times: &LeaseTimes, now: Micros) 
     if unchanged >= duration {
         return Verdict::Acquire;
     }
+    let due = duration.min(election.overdue_after(times).unwrap_or(duration));
+    if unchanged >= due {
+        return Verdict::AcquireEarly;
+    }
     Verdict::Follow {
-        wait: times.retry_every.min(duration.since(unchanged)),
+        wait: times.retry_every.min(due.since(unchanged)),
     }
 }
 

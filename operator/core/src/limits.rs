@@ -101,6 +101,11 @@ pub const LEASE_DOUBLINGS_MAX: u32 = 4;
 pub const LEASE_QUICK_WRITES: u32 = 10;
 /// How long after a write timeout a non-leader keeps the election's timing doubled.
 pub const LEASE_STRETCH_KEPT_MS: u64 = 60_000;
+/// How late a renewal must be before a follower takes the lease from a leader whose host is silent. A
+/// read of the lease that takes this long shows that the API server may be the cause.
+pub const LEASE_OVERDUE_MS: u64 = 200;
+/// How long after its last read of the lease a follower keeps monitoring the leader's host.
+pub const LEASE_UNREAD_MAX_MS: u64 = 10_000;
 /// A silent member leaves its group's Service once another member has been heard this much later.
 /// `detection.silenceMinMs` applies instead if it is longer.
 pub const MEMBER_SILENT_MS: u64 = 3_000;

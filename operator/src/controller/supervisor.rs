@@ -1,4 +1,4 @@
-//! Runs one actor per cluster while this replica leads, and wakes actors when their objects change.
+//! Runs one actor per cluster, and wakes actors when their objects or this replica's role change.
 //! The loop makes no API calls itself, because a slow call would delay all wake-ups.
 
 use std::collections::HashMap;
@@ -15,13 +15,15 @@ use crate::context::{Context, Key};
 use crate::controller::actor::Actor;
 use crate::controller::apply::finalizers;
 use crate::k8s::cache::Change;
+use crate::leader::leadership::Role;
 use crate::limits::ms;
 
 /// Runs the actors until `stop` is canceled.
 pub async fn run(context: Arc<Context>, stop: CancellationToken) {
     let mut changes = context.caches.changes();
+    let mut roles = context.leadership.roles();
     let mut actors = Actors::new(context, stop.clone());
-    actors.sync_all();
+    actors.role_changed();
     let mut ticks = tokio::time::interval(ms(RETRY_MAX_MS));
     loop {
         tokio::select! {
@@ -31,6 +33,7 @@ pub async fn run(context: Arc<Context>, stop: CancellationToken) {
                 Ok(Change::Everything) | Err(RecvError::Lagged(_)) => actors.sync_all(),
                 Err(RecvError::Closed) => return,
             },
+            Ok(()) = roles.changed() => actors.role_changed(),
             Some(finished) = actors.running.join_next() => actors.finished(finished),
             // No wake-up is needed: actors requeue themselves.
             _ = ticks.tick() => actors.start_all(),
@@ -70,6 +73,15 @@ impl Actors {
         }
     }
 
+    fn leads(&self) -> bool {
+        self.context.leadership.role() == Role::Leader
+    }
+
+    fn role_changed(&mut self) {
+        self.context.metrics.is_leader.set(self.leads().into());
+        self.sync_all();
+    }
+
     /// Starts missing actors and wakes all of them. Used after changes were missed.
     fn sync_all(&mut self) {
         self.start_all();
@@ -88,7 +100,7 @@ impl Actors {
     /// while the task is running are left for its next run.
     fn release_orphans(&mut self) {
         let current = self.releasing.as_ref();
-        if current.is_some_and(|task| !task.is_finished()) {
+        if !self.leads() || current.is_some_and(|task| !task.is_finished()) {
             return;
         }
         let mut orphans = self.context.caches.terminating_views();

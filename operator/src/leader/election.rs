@@ -6,17 +6,20 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
+use kube::ResourceExt;
 use kube::api::{Api, PostParams};
 use standby_core::Micros;
-use standby_operator_core::election::{Call, Election, LeaseTimes, Verdict, evaluate};
+use standby_operator_core::election::{
+    ANNOTATION_HOLDER, Call, Election, Holder, LeaseTimes, Verdict, evaluate,
+};
 use standby_operator_core::reconciler::limits::LEASE_RETRY_MS;
-use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::clock::Clock;
 use crate::http::Readiness;
 use crate::k8s::call::{ApiError, CallPolicy, call_api, call_hedged};
+use crate::leader::leadership::{Leadership, Role};
 use crate::limits::ms;
 
 /// Readiness topic for leader election.
@@ -30,10 +33,14 @@ pub struct Candidate {
     pub name: String,
     /// This replica's holder identity.
     pub identity: String,
+    /// The host that this replica runs on, if known.
+    pub host: Option<String>,
     /// Lease duration, renew deadline and polling intervals.
     pub times: LeaseTimes,
     /// The monotonic clock.
     pub clock: Clock,
+    /// Receives this replica's role, and provides the evidence for an early takeover.
+    pub leadership: Arc<Leadership>,
     /// Receives the reason why this replica cannot take part in the election or has lost
     /// leadership.
     pub readiness: Arc<Readiness>,
@@ -49,21 +56,22 @@ pub enum ElectionEnd {
 }
 
 impl Candidate {
-    /// Takes part in the election until leadership is lost or `stop` is canceled. Sets `leading` on
-    /// acquiring the lease.
-    pub async fn run(self, leading: watch::Sender<bool>, stop: CancellationToken) -> ElectionEnd {
+    /// Takes part in the election until leadership is lost or `stop` is canceled.
+    pub async fn run(self, stop: CancellationToken) -> ElectionEnd {
         let mut election = Election::default();
         let mut lease: Option<Lease> = None;
         loop {
-            let next_wait = self.step(&mut election, &mut lease, &leading);
+            let next_wait = self.step(&mut election, &mut lease);
             let Some(wait) = next_wait.await else {
                 let why = "leadership was lost and this replica is rejoining the election: the lease \
                      was taken or not renewed";
                 self.readiness.wait(TOPIC, why);
                 return ElectionEnd::Lost;
             };
+            self.leadership.set_role(self.role(&election));
             tokio::select! {
                 () = tokio::time::sleep(ms(wait.as_millis())) => {}
+                () = self.leadership.host_fell_silent() => {}
                 () = stop.cancelled() => {
                     if election.is_leader() {
                         self.release(&election, lease).await;
@@ -74,19 +82,24 @@ impl Candidate {
         }
     }
 
+    fn role(&self, election: &Election) -> Role {
+        if election.is_leader() {
+            return Role::Leader;
+        }
+        let host = election.monitored_host(self.host.as_deref(), self.clock.now());
+        Role::Follower {
+            monitored_host: host.map(str::to_owned),
+        }
+    }
+
     /// Runs one election step, bounded by the renew deadline while leading. Returns the time until
     /// the next step, or `None` if leadership is lost.
-    async fn step(
-        &self,
-        election: &mut Election,
-        lease: &mut Option<Lease>,
-        leading: &watch::Sender<bool>,
-    ) -> Option<Micros> {
+    async fn step(&self, election: &mut Election, lease: &mut Option<Lease>) -> Option<Micros> {
         let Some(remaining) = election.remaining(&self.times, self.clock.now()) else {
-            return self.read_and_write(election, lease, leading).await;
+            return self.read_and_write(election, lease).await;
         };
         // A response after the renew deadline is useless: another replica may lead by then.
-        let step = self.read_and_write(election, lease, leading);
+        let step = self.read_and_write(election, lease);
         let wait = tokio::time::timeout(ms(remaining.as_millis()), step)
             .await
             .ok()??;
@@ -98,7 +111,6 @@ impl Candidate {
         &self,
         election: &mut Election,
         lease: &mut Option<Lease>,
-        leading: &watch::Sender<bool>,
     ) -> Option<Micros> {
         if !election.is_leader() {
             if let Err(error) = self.read(election, lease).await {
@@ -107,11 +119,15 @@ impl Candidate {
                 return Some(self.times.retry_every);
             }
             self.readiness.ready(TOPIC);
+            election.set_silent_hosts(self.leadership.silent_hosts());
         }
         match evaluate(election, &self.identity, &self.times, self.clock.now()) {
             Verdict::Lost => return None,
             Verdict::Lead { wait } | Verdict::Follow { wait } => return Some(wait),
             Verdict::Acquire | Verdict::Renew => {}
+            Verdict::AcquireEarly => {
+                warn!("taking over early: the leader's host is silent and its renewal is overdue");
+            }
         }
         let first = !election.is_leader();
         match self.write(election, lease).await {
@@ -119,7 +135,6 @@ impl Candidate {
                 self.readiness.ready(TOPIC);
                 if first {
                     info!(identity = %self.identity, "leading");
-                    leading.send_replace(true);
                 }
             }
             Err(error) => {
@@ -172,6 +187,8 @@ impl Candidate {
             let duration = Micros::from_millis(u64::try_from(seconds).unwrap_or(0) * 1_000);
             let version = found.metadata.resource_version.as_deref().unwrap_or("");
             election.observe(&holder, version, duration, self.clock.now());
+            let text = found.annotations().get(ANNOTATION_HOLDER);
+            election.observe_holder(text.and_then(|text| Holder::from_annotation(text, &holder)));
         }
         *lease = found;
         Ok(())
@@ -242,7 +259,7 @@ impl Candidate {
         let acquired = previous.and_then(|spec| spec.acquire_time.clone());
         let same = previous_holder == holder;
         let seconds = election.duration(&self.times).as_millis().div_ceil(1_000);
-        Lease {
+        let mut lease = Lease {
             metadata: ObjectMeta {
                 name: Some(self.name.clone()),
                 resource_version: current.and_then(|l| l.metadata.resource_version.clone()),
@@ -256,7 +273,19 @@ impl Candidate {
                 lease_transitions: Some(transitions + i32::from(!same)),
                 ..LeaseSpec::default()
             }),
-        }
+        };
+        let own = self.host.clone().map(|host| Holder {
+            host,
+            renew_every: self.times.renew_every,
+        });
+        let annotations = lease.annotations_mut();
+        match own {
+            Some(own) => {
+                annotations.insert(ANNOTATION_HOLDER.into(), own.annotation(&self.identity))
+            }
+            None => annotations.remove(ANNOTATION_HOLDER),
+        };
+        lease
     }
 }
 

@@ -2,4 +2,5 @@
 
 pub mod election;
 pub mod isolation;
+pub mod leadership;
 pub mod term;

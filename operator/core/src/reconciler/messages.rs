@@ -13,7 +13,7 @@ use super::node_commands::NodeCommands;
 use super::record::ViewWrite;
 use super::round::Round;
 use super::view_freshness::ViewHints;
-use crate::model::{Event, Observation, PlannedAction};
+use crate::model::{Event, Observation, PlannedAction, Stream};
 use crate::resources::endpoint_slice::Family;
 use crate::tracker::Failover;
 
@@ -148,6 +148,17 @@ impl Requeue {
             after,
             alive: Vec::new(),
             thresholds: Thresholds::default(),
+        }
+    }
+
+    /// Waits for `after`, or until a stream is lost that is alive in `observation`.
+    pub(super) fn watching(observation: &Observation, after: Micros) -> Self {
+        let nodes = observation.all_nodes();
+        let alive = nodes.filter(|(_, facts)| facts.stream == Stream::Alive);
+        Self {
+            after,
+            alive: alive.map(|(name, _)| name.clone()).collect(),
+            thresholds: observation.cluster.thresholds,
         }
     }
 

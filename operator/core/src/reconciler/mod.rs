@@ -15,8 +15,10 @@ mod backup;
 mod endpoint;
 mod events;
 mod feed;
+mod last_failover;
 pub mod limits;
 mod messages;
+mod monitor;
 mod node_commands;
 mod pass;
 mod record;
@@ -42,6 +44,7 @@ pub use self::endpoint::{
 };
 pub use self::feed::{FeedConfig, Source};
 pub use self::messages::{Effect, Input, Report, Requeue, Step};
+pub use self::monitor::{Monitoring, monitored_nodes};
 pub use self::node_commands::{Commands, NodeCommands};
 pub use self::record::{RecordError, ViewRecord, ViewWrite, prepare_write};
 pub use self::round::Round;
@@ -74,6 +77,8 @@ pub struct Reconciler {
     record: ViewRecord,
     /// When `recorded` was last confirmed by a live read or by our own write.
     confirmed_at: Option<Micros>,
+    /// The primary was on the previous leader's host, so a failover may wait for the first read.
+    was_monitored: bool,
     /// The round whose view was sent last, until that view is seen recorded.
     unconfirmed_write: Option<Arc<Round>>,
 
@@ -106,6 +111,7 @@ impl Default for Reconciler {
             recorded: Recorded::Unknown,
             record: ViewRecord::default(),
             confirmed_at: None,
+            was_monitored: false,
             unconfirmed_write: None,
             stage: Stage::Idle,
             rounds: 0,

@@ -15,7 +15,7 @@ use super::record::{self, RecordError};
 use super::round::Round;
 use super::view_freshness::{self, ViewHints};
 use super::{Reconciler, limits};
-use crate::model::{Event, Moment, Observation, Recorded, Stream};
+use crate::model::{Event, Moment, Observation, Recorded};
 use crate::plan::{Plan, plan};
 use crate::resources::endpoint_slice::Family;
 use crate::tracker::{Impact, Writer};
@@ -67,10 +67,10 @@ impl Reconciler {
                 self.on_refreshed(result, watermark.as_ref(), started, moment);
             }
             (Stage::Observing, Input::Observed(observation, slices)) => {
-                self.on_observed(*observation, &slices, now);
+                self.on_observed(*observation, &slices, moment);
             }
             (Stage::ReadingForWrite(round), Input::ViewRead { result, .. }) => match result {
-                Ok(object) => self.write_view(round, object.map(|object| *object), now),
+                Ok(object) => self.write_view(round, object.map(|object| *object), moment),
                 Err(failure) => self.on_write_failed(ViewFailure::Api(failure), now),
             },
             (Stage::Writing(round, change), Input::ViewWritten(result)) => {
@@ -99,9 +99,10 @@ impl Reconciler {
             .adopted_epoch
             .take_if(|_| self.record.closure().is_some());
         if view_freshness::needs_live_read(&self.recorded, hints, self.confirmed_at, now) {
-            let urgency = match self.confirmed_at {
-                None => Urgency::Takeover,
-                Some(_) => Urgency::Failover,
+            let urgency = if self.confirmed_at.is_some() || self.was_monitored {
+                Urgency::Failover
+            } else {
+                Urgency::Takeover
             };
             self.read_view(urgency, Stage::Refreshing { started: now });
         } else {
@@ -124,6 +125,9 @@ impl Reconciler {
     /// Stores the result of a live read as the recorded view.
     fn accept_view(&mut self, result: ViewResult, moment: Moment) -> Result<(), ViewFailure> {
         let object = result.map_err(ViewFailure::Api)?.map(|object| *object);
+        if let Some(object) = &object {
+            self.recover_failover(object, moment);
+        }
         self.recorded = self.record.on_read(object, moment.wall)?;
         Ok(())
     }
@@ -188,7 +192,8 @@ impl Reconciler {
         self.emit_plan_events(&round.plan);
     }
 
-    fn on_observed(&mut self, observation: Observation, slices: &CachedSlices, now: Micros) {
+    fn on_observed(&mut self, observation: Observation, slices: &CachedSlices, moment: Moment) {
+        let now = moment.now;
         self.tracker.observe(&observation, now);
         let plan = plan(&observation, &mut self.tracker, now);
         let round = Arc::new(Round { observation, plan });
@@ -205,7 +210,7 @@ impl Reconciler {
         }
         self.unconfirmed_write = Some(round.clone());
         match self.record.take_object() {
-            Some(object) => self.write_view(round, Some(object), now),
+            Some(object) => self.write_view(round, Some(object), moment),
             None => self.read_view(Urgency::Failover, Stage::ReadingForWrite(round)),
         }
     }
@@ -268,17 +273,18 @@ impl Reconciler {
     }
 
     /// Writes the round's view on top of `current`, if that is what the plan assumed.
-    fn write_view(&mut self, round: Arc<Round>, current: Option<StandbyView>, now: Micros) {
+    fn write_view(&mut self, round: Arc<Round>, current: Option<StandbyView>, moment: Moment) {
         let cluster = self.spec.cluster().expect("a pass starts only with a spec");
         let planned = round.plan.view_to_record().expect("the plan has a view");
         match record::prepare_write(cluster, current, planned, &round.observation.losses) {
             Ok((mut write, change)) => {
                 write.raise_level(round.plan.raised_level.unwrap_or(round.observation.level()));
+                self.store_failover(&mut write, planned.0, moment);
                 self.stage = Stage::Writing(round, change);
                 self.effects.push(Effect::WriteView(write));
             }
             Err(RecordError::Superseded) => self.on_superseded(),
-            Err(error) => self.on_write_failed(error.into(), now),
+            Err(error) => self.on_write_failed(error.into(), moment.now),
         }
     }
 
@@ -373,13 +379,9 @@ impl Reconciler {
             self.background.retry_in(now),
         ];
         let retries = retries.into_iter().flatten();
-        let nodes = round.observation.all_nodes();
-        let alive = nodes.filter(|(_, facts)| facts.stream == Stream::Alive);
-        self.effects.push(Effect::Requeue(Requeue {
-            after: retries.fold(round.plan.requeue_after, Micros::min),
-            alive: alive.map(|(name, _)| name.clone()).collect(),
-            thresholds: round.observation.cluster.thresholds,
-        }));
+        let after = retries.fold(round.plan.requeue_after, Micros::min);
+        let requeue = Requeue::watching(&round.observation, after);
+        self.effects.push(Effect::Requeue(requeue));
     }
 
     fn back_off(&mut self) {

@@ -36,7 +36,8 @@ pub(super) fn rows(inputs: Inputs<'_>) -> Vec<FailoverStatus> {
     rows
 }
 
-fn row(failover: &Failover, moment: Moment) -> FailoverStatus {
+/// The row of one failover.
+pub(crate) fn row(failover: &Failover, moment: Moment) -> FailoverStatus {
     let offset_ms = |at: Micros| saturating_i64(at.since(failover.noticed).as_millis());
     FailoverStatus {
         epoch: saturating_i64(failover.from.next().0),

@@ -20,6 +20,7 @@ mod site;
 
 use standby_api::{StandbyClusterStatus, names};
 
+pub(crate) use self::failovers::row as failover_row;
 use self::fields::{saturating_i32, saturating_i64, truncate_text};
 use self::inputs::Inputs;
 pub use self::normalize::{differs, strip_numbers};

@@ -13,8 +13,8 @@ mod timers;
 
 use std::collections::BTreeMap;
 
-use standby_api::StandbyClusterStatus;
 use standby_api::reasons::{Fault, Phase};
+use standby_api::{FailoverStatus, StandbyClusterStatus};
 use standby_core::{Epoch, Index, Micros, NodeId, View};
 
 pub(crate) use self::blocked_rollout::BlockedRollout;
@@ -143,17 +143,22 @@ impl Tracker {
         self.replicas.restore(status, moment);
         self.suspicion_failovers.clear();
         for row in &status.failovers {
-            let fault = row.fault.parse::<Fault>().ok();
-            let at = moment.monotonic_at(row.time.0);
-            if fault.is_some_and(is_suspicion) {
-                self.suspicion_failovers.push(at);
-            }
-            if fault != Some(Fault::Switchover) {
-                let last_failed = self.last_failed.entry(row.from.clone()).or_default();
-                *last_failed = at.max(*last_failed);
-            }
+            self.restore_failover(row, moment);
         }
-        self.suspicion_failovers.sort_unstable();
+    }
+
+    /// Adds a failover that another operator recorded to the history.
+    pub(crate) fn restore_failover(&mut self, row: &FailoverStatus, moment: Moment) {
+        let fault = row.fault.parse::<Fault>().ok();
+        let at = moment.monotonic_at(row.time.0);
+        if fault.is_some_and(is_suspicion) {
+            self.suspicion_failovers.push(at);
+            self.suspicion_failovers.sort_unstable();
+        }
+        if fault != Some(Fault::Switchover) {
+            let last_failed = self.last_failed.entry(row.from.clone()).or_default();
+            *last_failed = at.max(*last_failed);
+        }
     }
 
     /// Committed entries stay committed until a data loss is approved or another cluster takes over

@@ -95,7 +95,7 @@ impl Driver {
         self.now = self.now.plus(Micros::from_millis(millis));
     }
 
-    fn moment(&self) -> Moment {
+    pub fn moment(&self) -> Moment {
         Moment {
             now: self.now,
             wall: Timestamp::UNIX_EPOCH,

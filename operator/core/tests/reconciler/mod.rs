@@ -8,3 +8,4 @@ mod level;
 mod refused;
 mod slices;
 mod spec;
+mod takeover;

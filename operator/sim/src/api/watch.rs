@@ -3,6 +3,8 @@
 
 use std::rc::Rc;
 
+use standby_api::StandbyViewSpec;
+
 use super::{Api, Objects};
 use crate::operator::CacheUpdate;
 use crate::report::FaultKind;
@@ -67,6 +69,10 @@ impl<W: Workload> World<W> {
     }
 }
 
+fn view_spec(objects: &Objects) -> Option<Rc<StandbyViewSpec>> {
+    objects.view.as_ref().map(|view| Rc::new(view.spec.clone()))
+}
+
 impl Api {
     /// The changes since the previous call.
     fn updates(&mut self) -> Vec<CacheUpdate> {
@@ -89,7 +95,7 @@ impl Api {
         }
         let epoch = |objects: &Objects| objects.view.as_ref().map(|view| view.spec.epoch);
         if notified.is_none_or(|notified| epoch(notified) != epoch(now)) {
-            updates.push(CacheUpdate::View(watch_sequence, epoch(now)));
+            updates.push(CacheUpdate::View(watch_sequence, view_spec(now)));
         }
         if notified.is_none_or(|notified| notified.slice_version() != now.slice_version()) {
             updates.push(CacheUpdate::Slice(watch_sequence, now.slice_version()));
@@ -106,13 +112,12 @@ impl Api {
     /// The current state of every kind.
     pub fn current_state(&self) -> [CacheUpdate; 6] {
         let (now, watch_sequence) = (&self.objects, self.watch_sequence);
-        let epoch = now.view.as_ref().map(|view| view.spec.epoch);
         [
             CacheUpdate::Pods(watch_sequence, now.pods.clone()),
             CacheUpdate::Pvcs(watch_sequence, now.pvcs.clone()),
             CacheUpdate::Hosts(watch_sequence, now.hosts.clone()),
             CacheUpdate::Cluster(watch_sequence, now.cluster.clone()),
-            CacheUpdate::View(watch_sequence, epoch),
+            CacheUpdate::View(watch_sequence, view_spec(now)),
             CacheUpdate::Slice(watch_sequence, now.slice_version()),
         ]
     }

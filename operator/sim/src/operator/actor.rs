@@ -35,7 +35,7 @@ const PASS_GAP: Time = 50;
 /// Maximum interval between writes of the groups' status.
 const GROUP_STATUS_INTERVAL: Time = 10 * SECOND;
 
-/// The leader's state for the cluster.
+/// An operator's state for the cluster.
 #[derive(Debug, Default)]
 pub struct Actor {
     pub(super) reconciler: Reconciler,
@@ -101,8 +101,24 @@ impl Actor {
         self.streams.get(name)?.link.report()
     }
 
+    /// Prepares for the first pass as the leader, which keeps only the streams.
+    pub(super) fn take_over(&mut self) {
+        self.reconciler.take_over();
+        self.resource = None;
+    }
+
+    /// Forgets the spec, after the streams have been closed.
+    pub(super) fn stop_monitoring(&mut self) {
+        (self.reconciler, self.resource) = (Reconciler::default(), None);
+    }
+
     /// Loads the spec if the resource has changed.
-    fn load_spec(&mut self, resource: Rc<StandbyCluster>, groups: &[GroupStatus], moment: Moment) {
+    pub(super) fn load_spec(
+        &mut self,
+        resource: Rc<StandbyCluster>,
+        groups: &[GroupStatus],
+        moment: Moment,
+    ) {
         let known = self.resource.as_ref();
         if known.is_some_and(|known| Rc::ptr_eq(known, &resource)) {
             return;
@@ -132,7 +148,7 @@ impl Actor {
 }
 
 impl<W: Workload> World<W> {
-    /// The actor of operator `which`, if it is the leader. A fault can kill it in the middle of a pass.
+    /// The actor of operator `which`, if it runs. A fault can kill it in the middle of a pass.
     pub(super) fn actor(&mut self, which: usize) -> Option<&mut Actor> {
         self.operators[which].actor.as_deref_mut()
     }
@@ -186,7 +202,11 @@ impl<W: Workload> World<W> {
         for done in std::mem::take(&mut actor.done) {
             self.on_done(which, done, now);
         }
-        self.start_pass(which);
+        if self.operators[which].leading {
+            self.start_pass(which);
+        } else {
+            self.monitor(which);
+        }
     }
 
     fn on_done(&mut self, which: usize, done: Done, now: Micros) {
@@ -214,7 +234,7 @@ impl<W: Workload> World<W> {
         let streams = actor.streams.values();
         let reports = streams.filter_map(|stream| stream.link.report());
         let hints = ViewHints {
-            cached_epoch: operator.cache.view.1,
+            cached_epoch: operator.cache.view.1.as_ref().map(|view| view.epoch),
             adopted_epoch: reports.map(NodeReport::epoch).max(),
         };
         self.drive(which, Input::Start(hints));
@@ -330,7 +350,7 @@ impl<W: Workload> World<W> {
         }
     }
 
-    fn end_pass(&mut self, which: usize, requeue: Requeue) {
+    pub(super) fn end_pass(&mut self, which: usize, requeue: Requeue) {
         let deadline = self.operator_now(which).plus(requeue.after);
         if let Some(actor) = self.actor(which) {
             actor.in_pass = false;

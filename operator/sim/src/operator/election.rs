@@ -1,17 +1,30 @@
 //! Drives the operator's leader election.
 
-use standby_operator_core::election::{Call, LeaseTimes, Verdict, evaluate};
+use standby_operator_core::election::{Call, Holder, LeaseTimes, Verdict, evaluate};
 use standby_operator_core::reconciler::limits::LEASE_RETRY_MS;
 
 use super::OperatorEvent;
 use crate::api::{ApiRequest, Purpose, Response};
-use crate::time::{MS, SECOND};
+use crate::time::{MS, SECOND, Time};
 use crate::workload::Workload;
 use crate::world::World;
 
 impl<W: Workload> World<W> {
-    pub(super) fn election_step(&mut self, which: usize) {
-        if self.operators[which].election.is_leader() {
+    /// Ends a step of the election, and schedules the next one.
+    pub(super) fn schedule_election(&mut self, which: usize, after: Time) {
+        self.update_monitored_host(which);
+        let due = self.now + after;
+        self.operators[which].election_due = Some(due);
+        self.schedule_for_operator(which, after, OperatorEvent::Election(due));
+    }
+
+    pub(super) fn election_step(&mut self, which: usize, due: Time) {
+        let operator = &mut self.operators[which];
+        if operator.election_due != Some(due) {
+            return;
+        }
+        operator.election_due = None;
+        if operator.election.is_leader() {
             self.elect(which);
         } else {
             self.read_lease(which);
@@ -28,14 +41,16 @@ impl<W: Workload> World<W> {
     /// Evaluates the election, and writes the Lease if it is due.
     fn elect(&mut self, which: usize) {
         let now = self.operator_now(which);
-        let operator = &self.operators[which];
+        let operator = &mut self.operators[which];
+        let silent_hosts = operator.silent_host.iter().cloned().collect();
+        operator.election.set_silent_hosts(silent_hosts);
         let (election, times) = (&operator.election, LeaseTimes::default());
         match evaluate(election, &operator.name, &times, now) {
             Verdict::Lost => self.leadership_lost(which),
             Verdict::Lead { wait } | Verdict::Follow { wait } => {
-                self.schedule_for_operator(which, wait.0, OperatorEvent::Election);
+                self.schedule_election(which, wait.0);
             }
-            Verdict::Acquire | Verdict::Renew => {
+            Verdict::Acquire | Verdict::AcquireEarly | Verdict::Renew => {
                 let over = operator.lease_version;
                 let request =
                     ApiRequest::WriteLease(over, operator.name.clone(), election.duration(&times));
@@ -43,6 +58,18 @@ impl<W: Workload> World<W> {
                 self.call(which, Purpose::WriteLease(now), request, limit.0);
             }
         }
+    }
+
+    /// Stands in for the Lease's annotation, which the simulated API server does not store.
+    fn holder_in(&self, answer: &Response) -> Option<Holder> {
+        let Response::Lease(Some((name, ..))) = answer else {
+            return None;
+        };
+        let holder = self.operators.iter().find(|it| it.name == *name)?;
+        Some(Holder {
+            host: format!("h{}", holder.host),
+            renew_every: LeaseTimes::default().renew_every,
+        })
     }
 
     fn leadership_lost(&mut self, which: usize) {
@@ -59,6 +86,7 @@ impl<W: Workload> World<W> {
     ) {
         let now = self.operator_now(which);
         let times = LeaseTimes::default();
+        let described = self.holder_in(&answer);
         let operator = &mut self.operators[which];
         let name = operator.name.clone();
         match (purpose, answer) {
@@ -69,6 +97,7 @@ impl<W: Workload> World<W> {
                     operator
                         .election
                         .observe(&holder, &version.to_string(), duration, now);
+                    operator.election.observe_holder(described);
                 }
                 return self.elect(which);
             }
@@ -79,7 +108,9 @@ impl<W: Workload> World<W> {
                 operator.lease_version = Some(version);
                 if !operator.leading {
                     operator.leading = true;
-                    operator.actor = Some(Box::default());
+                    if let Some(actor) = &mut operator.actor {
+                        actor.take_over();
+                    }
                     self.note(|| format!("operator {which} becomes the leader"));
                     self.report.leadership_acquired += 1;
                     self.wake(which);
@@ -102,12 +133,12 @@ impl<W: Workload> World<W> {
         match evaluate(&operator.election, &name, &times, self.operator_now(which)) {
             Verdict::Lost => self.leadership_lost(which),
             Verdict::Lead { wait } => {
-                self.schedule_for_operator(which, wait.0, OperatorEvent::Election);
+                self.schedule_election(which, wait.0);
             }
             Verdict::Renew => {
-                self.schedule_for_operator(which, LEASE_RETRY_MS * MS, OperatorEvent::Election);
+                self.schedule_election(which, LEASE_RETRY_MS * MS);
             }
-            _ => self.schedule_for_operator(which, times.retry_every.0, OperatorEvent::Election),
+            _ => self.schedule_election(which, times.retry_every.0),
         }
     }
 }

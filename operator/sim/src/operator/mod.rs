@@ -1,17 +1,18 @@
-//! The two operator replicas: leader election, caches and the leader's actor. All decisions come
+//! The two operator replicas: leader election, caches and the cluster's actor. All decisions come
 //! from `standby-operator-core`.
 
 mod actor;
 mod background;
 mod calls;
 mod election;
+mod monitor;
 mod observe;
 mod stream;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use standby_api::StandbyCluster;
+use standby_api::{StandbyCluster, StandbyViewSpec};
 use standby_core::Micros;
 use standby_operator_core::election::Election;
 use standby_operator_core::reconciler::ApiTimeout;
@@ -32,8 +33,8 @@ pub enum CacheUpdate {
     Pvcs(u64, Rc<BTreeMap<String, Pvc>>),
     Hosts(u64, Rc<Vec<HostObject>>),
     Cluster(u64, Rc<StandbyCluster>),
-    /// The epoch of the recorded view.
-    View(u64, Option<i64>),
+    /// The recorded view.
+    View(u64, Option<Rc<StandbyViewSpec>>),
     /// The resourceVersion of the read-write EndpointSlice.
     Slice(u64, Option<u64>),
 }
@@ -45,7 +46,7 @@ pub struct Cache {
     pvcs: (u64, Rc<BTreeMap<String, Pvc>>),
     hosts: (u64, Rc<Vec<HostObject>>),
     cluster: (u64, Option<Rc<StandbyCluster>>),
-    view: (u64, Option<i64>),
+    view: (u64, Option<Rc<StandbyViewSpec>>),
     slice: (u64, Option<u64>),
 }
 
@@ -64,8 +65,8 @@ impl Cache {
             CacheUpdate::Cluster(sequence, cluster) if sequence >= self.cluster.0 => {
                 self.cluster = (sequence, Some(cluster));
             }
-            CacheUpdate::View(sequence, epoch) if sequence >= self.view.0 => {
-                self.view = (sequence, epoch);
+            CacheUpdate::View(sequence, view) if sequence >= self.view.0 => {
+                self.view = (sequence, view);
             }
             CacheUpdate::Slice(sequence, version) if sequence >= self.slice.0 => {
                 self.slice = (sequence, version);
@@ -81,8 +82,8 @@ impl Cache {
 pub enum OperatorEvent {
     /// Lists all objects to populate the caches.
     List,
-    /// Runs the next step of the leader election.
-    Election,
+    /// Runs the next step of the leader election, unless a later timer has replaced this one.
+    Election(Time),
     /// Starts a reconcile pass if one is due, unless a later timer has replaced this one.
     Reconcile(u64),
     /// Starts connecting to a node.
@@ -112,9 +113,15 @@ pub struct Operator {
     election: Election,
     api_timeout: ApiTimeout,
     lease_version: Option<u64>,
+    /// When the election's next step is due, unless one is running.
+    election_due: Option<Time>,
+    /// While it follows, the host whose primaries it monitors.
+    monitored_host: Option<String>,
+    /// That host, while the primary on it is lost.
+    silent_host: Option<String>,
     /// It considers itself the leader.
     pub leading: bool,
-    /// Present while it is the leader.
+    /// Present while it runs.
     pub actor: Option<Box<Actor>>,
 }
 
@@ -133,6 +140,9 @@ impl Operator {
             election: Election::default(),
             api_timeout: ApiTimeout::default(),
             lease_version: None,
+            election_due: None,
+            monitored_host: None,
+            silent_host: None,
             leading: false,
             actor: None,
         }
@@ -193,11 +203,12 @@ impl<W: Workload> World<W> {
         *operator = Operator {
             up: true,
             run,
+            actor: Some(Box::default()),
             ..fresh
         };
         self.note(|| format!("operator {which} starts"));
         self.schedule_for_operator(which, 50 * MS, OperatorEvent::List);
-        self.schedule_for_operator(which, 60 * MS, OperatorEvent::Election);
+        self.schedule_election(which, 60 * MS);
     }
 
     /// Terminates an operator process, and restarts it after `again` if that is set.
@@ -227,7 +238,7 @@ impl<W: Workload> World<W> {
         }
         match event {
             OperatorEvent::List => self.list(which),
-            OperatorEvent::Election => self.election_step(which),
+            OperatorEvent::Election(due) => self.election_step(which, due),
             OperatorEvent::Reconcile(stamp) => self.reconcile(which, stamp),
             OperatorEvent::Dial(pod) => self.dial_node(which, &pod),
             OperatorEvent::Dialed(pod, stamp) => self.on_dialed(which, &pod, stamp),

@@ -6,7 +6,9 @@ use std::net::Ipv4Addr;
 
 use jiff::Timestamp;
 use standby_core::Micros;
-use standby_operator_core::model::{HostFacts, Moment, NodeFacts, Observation, PodFacts, PvcFacts};
+use standby_operator_core::model::{
+    ClusterFacts, HostFacts, Moment, NodeFacts, Observation, PodFacts, PvcFacts,
+};
 
 use crate::workload::Workload;
 use crate::world::World;
@@ -156,11 +158,13 @@ impl<W: Workload> World<W> {
         cache.hosts.1.iter().enumerate().any(able)
     }
 
-    /// Builds the observation, and starts or stops streams to match the pods.
-    pub(super) fn observe(&mut self, which: usize) -> Option<Observation> {
-        let Moment { now, wall } = self.operator_moment(which);
-        let mut seen = std::mem::take(&mut self.actor(which)?.seen);
-        let mut nodes = self.nodes(which, &mut seen, now);
+    /// The facts about every node, with those that never take over marked.
+    pub(super) fn cached_nodes(
+        &self,
+        which: usize,
+        seen: &mut FirstSeen,
+    ) -> BTreeMap<String, NodeFacts> {
+        let mut nodes = self.nodes(which, seen, self.operator_now(which));
         for (name, node) in &mut nodes {
             node.never_promoted = self.profile.is_never_promoted(name);
             // The node controller marks the pods of an unreachable host as not ready.
@@ -168,16 +172,36 @@ impl<W: Workload> World<W> {
                 pod.ready &= node.host == HostFacts::Ready;
             }
         }
-        self.sync_streams(which);
+        nodes
+    }
+
+    /// Starts or stops streams to match `nodes`, and adds their state. Returns the spec's facts.
+    pub(super) fn observe_streams(
+        &mut self,
+        which: usize,
+        nodes: &mut BTreeMap<String, NodeFacts>,
+    ) -> Option<ClusterFacts> {
+        let now = self.operator_now(which);
+        self.sync_streams(which, nodes);
         let actor = self.actor(which)?;
-        actor.seen = seen;
         let facts = actor.facts.clone()?;
-        for (name, node) in &mut nodes {
+        for (name, node) in nodes {
             if let Some(stream) = actor.streams.get(name) {
                 node.stream = stream.link.state(now, &facts.thresholds);
                 node.report = stream.link.report().cloned();
             }
         }
+        Some(facts)
+    }
+
+    /// Builds the observation, and starts or stops streams to match the pods.
+    pub(super) fn observe(&mut self, which: usize) -> Option<Observation> {
+        let wall = self.wall();
+        let mut seen = std::mem::take(&mut self.actor(which)?.seen);
+        let mut nodes = self.cached_nodes(which, &mut seen);
+        self.actor(which)?.seen = seen;
+        let facts = self.observe_streams(which, &mut nodes)?;
+        let actor = self.actor(which)?;
         let observation = actor.reconciler.observation(facts, nodes, wall);
         Some(Observation {
             // Stands in for the view's annotation and the status, which the simulated API server

@@ -1,10 +1,12 @@
-//! The leader's control streams to the nodes: simulated connections around the real [`Session`] and
+//! An operator's control streams to the nodes: simulated connections around the real [`Session`] and
 //! [`NodeLink`].
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use standby_core::Micros;
 use standby_core::feed::{Source, SourceKind};
+use standby_operator_core::model::NodeFacts;
 use standby_operator_core::reconciler::limits::NODE_CONNECT_MS;
 use standby_operator_core::reconciler::{self, Commands, NodeCommands, NodeLink, Session};
 
@@ -48,8 +50,8 @@ impl<W: Workload> World<W> {
         self.actor(which)?.streams.get_mut(pod)
     }
 
-    /// Keeps one stream per pod that has an address. A recreated pod gets a new stream.
-    pub(super) fn sync_streams(&mut self, which: usize) {
+    /// Keeps one stream to each of `nodes` that has an address. A recreated pod gets a new stream.
+    pub(super) fn sync_streams(&mut self, which: usize, nodes: &BTreeMap<String, NodeFacts>) {
         let pods = self.operators[which].cache.pods.1.clone();
         let Some(actor) = self.actor(which) else {
             return;
@@ -60,7 +62,7 @@ impl<W: Workload> World<W> {
         let heartbeat = cluster.detection.heartbeat_interval;
         let mut obsolete = Vec::new();
         actor.streams.retain(|name, stream| {
-            let pod = pods.get(name);
+            let pod = pods.get(name).filter(|_| nodes.contains_key(name));
             let keep =
                 pod.is_some_and(|pod| pod.uid == stream.pod_uid && pod.ip == Some(stream.ip));
             obsolete.extend(stream.conn.filter(|_| !keep));
@@ -69,7 +71,7 @@ impl<W: Workload> World<W> {
         for conn in obsolete {
             self.close_stream_connection(which, conn);
         }
-        for (name, pod) in pods.iter() {
+        for (name, pod) in pods.iter().filter(|(name, _)| nodes.contains_key(*name)) {
             if let (Some(ip), None) = (pod.ip, self.stream(which, name)) {
                 let stream = NodeStream {
                     link: NodeLink::new(heartbeat, self.operator_now(which)),

@@ -6,6 +6,7 @@ mod background;
 mod backup;
 mod events;
 mod groups;
+mod monitor;
 mod pass;
 mod refusals;
 mod routes;
@@ -95,6 +96,9 @@ impl Actor {
 
     /// Runs until the cluster is deleted or `stop` is canceled.
     pub async fn run(mut self, stop: CancellationToken) {
+        if !self.monitor_until_leading(&stop).await {
+            return;
+        }
         self.context.metrics.per_cluster.track(&self.key);
         loop {
             let span = info_span!(

@@ -1,10 +1,12 @@
 //! Drives the reconciler through one pass by executing its effects.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kube::ResourceExt;
 use standby_api::{StandbyCluster, StandbyClusterSpec};
-use standby_operator_core::model::{Observation, cluster_facts};
+use standby_core::detect::Thresholds;
+use standby_operator_core::model::{NodeFacts, Observation, cluster_facts};
 use standby_operator_core::reconciler::{
     CachedSlices, Effect, EndpointWrite, Input, Requeue, SpecContext, Urgency, ViewHints,
 };
@@ -88,7 +90,10 @@ impl Actor {
     }
 
     /// Passes the cached resource to the reconciler. One that cannot be deserialized gets a placeholder spec.
-    fn load_spec(&mut self, cached: Result<StandbyCluster, Box<InvalidCluster>>) -> StandbyCluster {
+    pub(super) fn load_spec(
+        &mut self,
+        cached: Result<StandbyCluster, Box<InvalidCluster>>,
+    ) -> StandbyCluster {
         let (context, key) = (&self.context, &self.key);
         let (resource, decode_error) = match cached {
             Ok(resource) => (resource, None),
@@ -114,7 +119,7 @@ impl Actor {
 
     /// Reads the TLS identity for the streams if it is not known yet. A cluster that is being deleted needs none,
     /// and the permission to read it may have been deleted with the namespace.
-    async fn load_identity(&self, resource: &StandbyCluster) -> Result<(), StepError> {
+    pub(super) async fn load_identity(&self, resource: &StandbyCluster) -> Result<(), StepError> {
         let has_spec = self.reconciler.spec().cluster().is_some();
         let deleting = resource.metadata.deletion_timestamp.is_some();
         if has_spec
@@ -153,14 +158,25 @@ impl Actor {
             now,
         );
         observe::mark_movable(hosts, &self.volumes, &cluster, &mut nodes);
-        self.sync_streams(&cluster, &nodes);
-        for (name, node) in &mut nodes {
-            if let Some(stream) = self.streams.get(name) {
-                (node.stream, node.report) = stream.state(now, &facts.thresholds);
-            }
-        }
+        self.observe_streams(&cluster, &facts.thresholds, &mut nodes);
         let wall = self.context.clock.moment().wall;
         self.reconciler.observation(facts, nodes, wall)
+    }
+
+    /// Starts or stops streams to match `nodes`, and adds each stream's state and last report to them.
+    pub(super) fn observe_streams(
+        &mut self,
+        cluster: &ValidatedCluster,
+        thresholds: &Thresholds,
+        nodes: &mut BTreeMap<String, NodeFacts>,
+    ) {
+        self.sync_streams(cluster, nodes);
+        let now = self.context.clock.now();
+        for (name, node) in nodes {
+            if let Some(stream) = self.streams.get(name) {
+                (node.stream, node.report) = stream.state(now, thresholds);
+            }
+        }
     }
 
     pub(super) fn cached_slices(&self) -> CachedSlices {

@@ -170,3 +170,63 @@ async fn cluster_is_released_after_namespace_deletion_removed_the_role() {
     leading.abort();
     stop.cancel();
 }
+
+/// Caches with the cluster `db`, whose primary runs on the host `h1`, and with orphaned views.
+fn caches_with_cluster(stop: &CancellationToken) -> Caches {
+    let watches = mock_client(|_, uri, _| {
+        let existing = |kind| {
+            let mut object = terminating(kind);
+            object["metadata"]["deletionTimestamp"] = Value::Null;
+            vec![object]
+        };
+        let pod = json!({"spec": {"nodeName": "h1", "containers": []}, "metadata":
+            {"name": "db-1", "namespace": "shop", "labels": {"standby.dev/cluster": "db"}}});
+        let items = match uri {
+            uri if uri.contains("watch=") => return None,
+            uri if uri.contains("/standbyclusters") => existing("StandbyCluster"),
+            uri if uri.contains("/standbyviews") => [existing("StandbyView"), orphans()].concat(),
+            uri if uri.contains("/pods") => vec![pod],
+            _ => Vec::new(),
+        };
+        Some((200, list("Some", &items)))
+    });
+    Caches::start(&watches, &[], ViewWatermarks::default(), stop)
+}
+
+#[tokio::test(start_paused = true)]
+async fn follower_only_reads_the_identity_of_clusters_on_the_leaders_host() {
+    let (send, mut calls) = mpsc::unbounded_channel();
+    let client = mock_client(move |method, uri, _| {
+        // Fails only after the test has finished.
+        let _ = send.send(format!("{method} {uri}"));
+        let data = json!({"ca.crt": "", "tls.crt": "", "tls.key": ""});
+        Some(match uri {
+            uri if uri.contains("/secrets/") => (200, json!({"metadata": {}, "data": data})),
+            _ => (500, failure(500, "InternalError")),
+        })
+    });
+    let stop = CancellationToken::new();
+    let context = Arc::new(context_of(client, caches_with_cluster(&stop)));
+    context.caches.ready(&context.readiness).await;
+    let running = tokio::spawn(run(context.clone(), stop.clone()));
+    let mut calls_as = async |role| {
+        context.leadership.set_role(role);
+        tokio::time::sleep(LIMIT).await;
+        std::iter::from_fn(|| calls.try_recv().ok()).collect::<Vec<_>>()
+    };
+    let following = |host: &str| Role::Follower {
+        monitored_host: Some(host.into()),
+    };
+    assert_eq!(calls_as(following("h2")).await, [""; 0]);
+    let read = "GET /api/v1/namespaces/shop/secrets/db-operator-tls";
+    assert_eq!(calls_as(following("h1")).await, [read]);
+    assert_eq!(context.metrics.is_leader.get(), 0);
+
+    let as_leader = calls_as(Role::Leader).await;
+    let has = |part| as_leader.iter().any(|call| call.contains(part));
+    assert!(has("/standbyviews/db") && has("/gone-"), "{as_leader:?}");
+    assert!(!has("/secrets/"), "{as_leader:?}");
+    assert_eq!(context.metrics.is_leader.get(), 1);
+    running.abort();
+    stop.cancel();
+}

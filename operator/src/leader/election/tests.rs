@@ -1,5 +1,5 @@
 use super::*;
-use crate::test_support::{Server, failure, serve, server};
+use crate::test_support::{Server, failure, key, serve, server};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -9,8 +9,10 @@ fn candidate() -> (Candidate, Server) {
         leases: Api::namespaced(client, "operators"),
         name: "standby-operator".into(),
         identity: "a".into(),
+        host: Some("h1".into()),
         times: LeaseTimes::default(),
         clock: Clock::start(),
+        leadership: Arc::default(),
         readiness: Arc::new(Readiness::default()),
     };
     (candidate, server)
@@ -25,12 +27,48 @@ fn stored(holder: &str, version: &str) -> Value {
     })
 }
 
+fn on_host(host: &str) -> Holder {
+    Holder {
+        host: host.into(),
+        renew_every: LeaseTimes::default().renew_every,
+    }
+}
+
+/// Answers every read with a lease that `b` holds and `annotated_by` described, and reports a lost
+/// primary on that host after `lost_after_ms`. Returns the time until the candidate writes.
+async fn takeover_ms(annotated_by: &str, lost_after_ms: u64) -> u64 {
+    let (candidate, mut server) = candidate();
+    let (clock, leadership) = (candidate.clock, candidate.leadership.clone());
+    let mut lease = stored("b", "7");
+    let annotation = on_host("h2").annotation(annotated_by);
+    lease["metadata"]["annotations"] = json!({ANNOTATION_HOLDER: annotation});
+    let started = clock.now();
+    tokio::spawn(candidate.run(CancellationToken::new()));
+    tokio::spawn(async move {
+        tokio::time::sleep(ms(lost_after_ms)).await;
+        leadership.set_lost_primary(&key(), Some("h2".into()));
+    });
+    while serve(&mut server, 200, lease.clone()).await.0 == Method::GET {}
+    clock.now().since(started).as_millis()
+}
+
+#[tokio::test(start_paused = true)]
+async fn follower_takes_over_as_soon_as_the_host_is_silent_and_a_renewal_is_overdue() {
+    assert_eq!(takeover_ms("b", 1_050).await, 1_200);
+    assert_eq!(takeover_ms("b", 1_300).await, 1_300);
+}
+
+#[tokio::test(start_paused = true)]
+async fn follower_waits_out_the_lease_of_a_leader_that_kept_its_predecessors_annotation() {
+    assert_eq!(takeover_ms("c", 1_050).await, 3_000);
+}
+
 #[tokio::test]
 async fn acquires_a_released_lease_with_compare_and_swap() {
     let (candidate, mut server) = candidate();
-    let (leading, is_leading) = watch::channel(false);
+    let mut roles = candidate.leadership.roles();
     let stop = CancellationToken::new();
-    let run = tokio::spawn(candidate.run(leading, stop.clone()));
+    let run = tokio::spawn(candidate.run(stop.clone()));
     let (method, _) = serve(&mut server, 200, stored("", "7")).await;
     assert_eq!(method, Method::GET);
     let (method, written) = serve(&mut server, 200, stored("a", "8")).await;
@@ -38,9 +76,10 @@ async fn acquires_a_released_lease_with_compare_and_swap() {
     assert_eq!(written["metadata"]["resourceVersion"], "7");
     assert_eq!(written["spec"]["holderIdentity"], "a");
     assert_eq!(written["spec"]["leaseTransitions"], 5);
-    is_leading
-        .clone()
-        .wait_for(|leads| *leads)
+    let annotation = &written["metadata"]["annotations"][ANNOTATION_HOLDER];
+    assert_eq!(*annotation, on_host("h1").annotation("a"));
+    roles
+        .wait_for(|role| *role == Role::Leader)
         .await
         .expect("acquires the lease");
     stop.cancel();
@@ -55,8 +94,7 @@ async fn leader_steps_down_at_the_renew_deadline_and_reports_why() {
     let (candidate, mut server) = candidate();
     let (times, clock) = (candidate.times, candidate.clock);
     let readiness = candidate.readiness.clone();
-    let (leading, _is_leading) = watch::channel(false);
-    let run = tokio::spawn(candidate.run(leading, CancellationToken::new()));
+    let run = tokio::spawn(candidate.run(CancellationToken::new()));
     serve(&mut server, 200, stored("", "7")).await;
     serve(&mut server, 200, stored("a", "8")).await;
     let took = clock.now();
@@ -79,8 +117,7 @@ async fn leader_steps_down_at_the_renew_deadline_and_reports_why() {
 async fn leader_survives_one_unanswered_renewal() {
     let (candidate, mut server) = candidate();
     let stop = CancellationToken::new();
-    let (leading, _is_leading) = watch::channel(false);
-    let run = tokio::spawn(candidate.run(leading, stop.clone()));
+    let run = tokio::spawn(candidate.run(stop.clone()));
     serve(&mut server, 200, stored("", "7")).await;
     serve(&mut server, 200, stored("a", "8")).await;
     let _unanswered = server.next_request().await.expect("a renewal");
@@ -97,8 +134,7 @@ async fn leader_survives_a_second_of_failed_renewals() {
     let (candidate, mut server) = candidate();
     let clock = candidate.clock;
     let stop = CancellationToken::new();
-    let (leading, _is_leading) = watch::channel(false);
-    let run = tokio::spawn(candidate.run(leading, stop.clone()));
+    let run = tokio::spawn(candidate.run(stop.clone()));
     serve(&mut server, 200, stored("", "7")).await;
     serve(&mut server, 200, stored("a", "8")).await;
     serve(&mut server, 500, failure(500, "InternalError")).await;
@@ -115,8 +151,7 @@ async fn leader_survives_a_second_of_failed_renewals() {
 #[tokio::test(start_paused = true)]
 async fn candidate_requests_a_longer_lease_after_a_write_timeout() {
     let (candidate, mut server) = candidate();
-    let (leading, _is_leading) = watch::channel(false);
-    tokio::spawn(candidate.run(leading, CancellationToken::new()));
+    tokio::spawn(candidate.run(CancellationToken::new()));
     serve(&mut server, 200, stored("", "7")).await;
     let _unanswered = server.next_request().await.expect("a write");
     let _hedged = server.next_request().await.expect("the hedged write");
@@ -129,8 +164,7 @@ async fn candidate_requests_a_longer_lease_after_a_write_timeout() {
 async fn leader_steps_down_when_another_replica_holds_the_lease() {
     let (mut candidate, mut server) = candidate();
     candidate.times.renew_every = Micros::from_millis(1);
-    let (leading, _is_leading) = watch::channel(false);
-    let run = tokio::spawn(candidate.run(leading, CancellationToken::new()));
+    let run = tokio::spawn(candidate.run(CancellationToken::new()));
     serve(&mut server, 200, stored("", "7")).await;
     serve(&mut server, 200, stored("a", "8")).await;
     serve(&mut server, 409, failure(409, "Conflict")).await;

@@ -1,0 +1,140 @@
+//! What a follower concludes from its streams, and what a new leader inherits.
+
+use standby_api::reasons::Fault;
+use standby_api::{StandbyClusterStatus, StandbyView};
+use standby_core::detect::Loss;
+use standby_core::{Micros, View};
+use standby_operator_core::model::{LinkState, PrimaryLink, Stream};
+use standby_operator_core::reconciler::{Effect, Monitoring, Urgency, monitored_nodes};
+
+use super::driver::{Driver, resource, valid_spec};
+use crate::support::{ObservationExt, healthy_view, id, up};
+
+const SILENCE: Micros = Micros::from_millis(2_000);
+
+/// Makes the primary silent to the operator and to the standby.
+fn silence_primary(mut driver: Driver) -> Driver {
+    let (silence, phi) = (SILENCE, 20.0);
+    driver.world.node_of(1).stream = Stream::Lost(Loss::Silent { silence, phi });
+    driver.world.report_of(2).link = Some(PrimaryLink {
+        state: LinkState::Silent,
+        silent: silence,
+        phi,
+        ..PrimaryLink::default()
+    });
+    driver
+}
+
+fn monitor(driver: &mut Driver, view: &View) -> Monitoring {
+    let world = driver.world.clone();
+    let reconciler = &mut driver.reconciler;
+    reconciler.monitor(world.cluster, view, world.nodes, world.wall)
+}
+
+#[test]
+fn only_the_candidates_of_a_primary_on_the_leaders_host_are_monitored() {
+    let mut world = Driver::new().world;
+    world.pod_of(1).host = Some("h1".into());
+    world.pod_of(2).host = Some("h2".into());
+    world.node_of(3).never_promoted = true;
+    let names = |host| {
+        let nodes = monitored_nodes(&healthy_view(), world.nodes.clone(), host)?;
+        Some(nodes.into_keys().collect::<Vec<_>>().join(" "))
+    };
+    assert_eq!(names("h1").as_deref(), Some("db-1 db-2"));
+    assert_eq!(names("h2"), None);
+}
+
+#[test]
+fn a_primary_is_lost_only_if_its_standby_confirms_the_silence_and_a_failover_would_follow() {
+    let healthy = monitor(&mut Driver::new(), &healthy_view());
+    assert!(healthy.connected && !healthy.primary_lost);
+    assert_eq!(healthy.requeue.alive, ["db-1", "db-2", "db-3"]);
+    let lost = monitor(&mut silence_primary(Driver::new()), &healthy_view());
+    assert!(lost.primary_lost && !lost.connected);
+
+    let changes: [fn(&mut Driver); 6] = [
+        |it| it.world.report_of(2).link = Some(up()),
+        |it| it.world.node_of(1).stream = Stream::Alive,
+        |it| it.world.lose(1),
+        |it| it.world.lose(2),
+        |it| it.world.cluster.automatic = false,
+        |it| it.world.cluster.requests.paused = true,
+    ];
+    for (case, change) in changes.iter().enumerate() {
+        let mut driver = silence_primary(Driver::new());
+        change(&mut driver);
+        let monitoring = monitor(&mut driver, &healthy_view());
+        assert!(!monitoring.primary_lost, "case {case}");
+    }
+    let without_standby = healthy_view().promote(id(1));
+    assert!(!monitor(&mut silence_primary(Driver::new()), &without_standby).primary_lost);
+}
+
+#[test]
+fn a_follower_that_takes_over_reads_the_view_urgently_and_promotes_without_a_grace_period() {
+    let mut driver = silence_primary(Driver::new());
+    monitor(&mut driver, &healthy_view());
+    driver.reconciler.take_over();
+    driver.load(&resource("c0ffee", &valid_spec()), None);
+    driver.start();
+    let last = driver.effects.last();
+    assert!(matches!(last, Some(Effect::ReadView(Urgency::Failover))));
+    driver.view_read(&healthy_view(), "41");
+    assert_eq!(driver.pending_view().primary, id(2));
+}
+
+/// The view object with which a leader records a failover.
+fn promotion() -> StandbyView {
+    let mut leader = silence_primary(Driver::steady());
+    leader.start();
+    *leader.pending_write()
+}
+
+/// A new leader that finds `stored` and `object`, and the status that it computes.
+fn successor(stored: StandbyClusterStatus, object: StandbyView) -> (Driver, StandbyClusterStatus) {
+    let mut driver = Driver::without_spec();
+    let mut resource = resource("c0ffee", &valid_spec());
+    resource.status = Some(stored);
+    driver.load(&resource, None);
+    driver.start();
+    driver.object_read(object);
+    let round = driver.effects.iter().find_map(|effect| match effect {
+        Effect::Planned(round) => Some(round.clone()),
+        _ => None,
+    });
+    let (round, moment) = (round.expect("a plan"), driver.moment());
+    let status = driver.reconciler.update_status(&round, moment);
+    (driver, status)
+}
+
+#[test]
+fn a_failover_that_the_previous_leader_did_not_report_is_recorded_and_counted_once() {
+    let mut stored = StandbyClusterStatus::default();
+    for _leader in 0..2 {
+        let (driver, status) = successor(stored, promotion());
+        let [row] = &status.failovers[..] else {
+            panic!("{:?}", status.failovers);
+        };
+        assert_eq!((row.epoch, &*row.from, &*row.to), (3, "db-1", "db-2"));
+        assert_eq!(row.fault, Fault::Unreachable.as_str());
+        assert_eq!(driver.reconciler.tracker().suspicion_failovers.len(), 1);
+        stored = status;
+    }
+}
+
+#[test]
+fn a_damaged_failover_annotation_is_ignored_or_shortened() {
+    let rows = |from: &str, to: &str| {
+        let mut object = promotion();
+        let annotations = object.metadata.annotations.as_mut().expect("annotations");
+        let text = annotations.get_mut("standby.dev/last-failover");
+        let text = text.expect("the annotation");
+        *text = text.replace(from, to);
+        let (_, status) = successor(StandbyClusterStatus::default(), object);
+        status.failovers
+    };
+    assert!(rows("{", "[").is_empty());
+    assert!(rows(r#""epoch":3"#, r#""epoch":4"#).is_empty());
+    assert_eq!(rows("db-1", &"x".repeat(100))[0].from.chars().count(), 63);
+}

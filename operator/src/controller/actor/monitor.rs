@@ -1,0 +1,104 @@
+//! The actor's work until this replica leads. If the cluster's primary is on the leader's host, it keeps streams
+//! to the nodes and reports the primary's loss to the election. The streams carry over into the first pass.
+
+use std::collections::BTreeMap;
+
+use kube::ResourceExt;
+use standby_api::StandbyCluster;
+use standby_core::{Micros, View};
+use standby_operator_core::model::{NodeFacts, cluster_facts};
+use standby_operator_core::reconciler::{Monitoring, Reconciler, Step, monitored_nodes};
+use tokio_util::sync::CancellationToken;
+use tracing::{Instrument, info_span};
+
+use super::{Actor, streams, telemetry};
+use crate::controller::observe::{self, FirstSeen};
+use crate::k8s::cache::InvalidCluster;
+use crate::leader::leadership::Role;
+
+type Cached = Result<StandbyCluster, Box<InvalidCluster>>;
+
+impl Actor {
+    /// Returns `true` once this replica leads, and `false` if the cluster is deleted or `stop` is canceled first.
+    pub(super) async fn monitor_until_leading(&mut self, stop: &CancellationToken) -> bool {
+        let (mut connected, mut identity_read_at) = (false, self.context.clock.now());
+        let leads = loop {
+            let Role::Follower { monitored_host } = self.context.leadership.role() else {
+                break true;
+            };
+            let Some(cached) = self.context.caches.cluster(&self.key) else {
+                break false;
+            };
+            self.expire_identity(&mut identity_read_at);
+            let span =
+                info_span!("cluster", namespace = %self.key.namespace, cluster = %self.key.name);
+            // Boxed so that an idle actor does not hold the memory for the API call.
+            let monitoring = Box::pin(self.monitor(cached, monitored_host.as_deref()));
+            let monitoring = monitoring.instrument(span).await;
+            let monitoring = monitoring.unwrap_or_else(|| self.stop_monitoring());
+            let lost_on = monitored_host.filter(|_| monitoring.primary_lost);
+            self.context.leadership.set_lost_primary(&self.key, lost_on);
+            let change = i64::from(monitoring.connected) - i64::from(connected);
+            self.context.metrics.monitored_clusters.add(change);
+            connected = monitoring.connected;
+            let clock = self.context.clock;
+            tokio::select! {
+                () = self.wake.notified() => {}
+                () = streams::sleep_until_due(&monitoring.requeue, &self.streams, clock) => {}
+                () = stop.cancelled() => break false,
+            }
+        };
+        self.context.leadership.set_lost_primary(&self.key, None);
+        let gauge = &self.context.metrics.monitored_clusters;
+        gauge.sub(i64::from(connected));
+        self.reconciler.take_over();
+        leads
+    }
+
+    /// Makes the next evaluation read the TLS identity again from time to time, because the leader renews it.
+    fn expire_identity(&self, read_at: &mut Micros) {
+        let now = self.context.clock.now();
+        if now.since(*read_at) >= self.reapply_interval() {
+            self.tls.send_replace(None);
+            *read_at = now;
+        }
+    }
+
+    /// Evaluates the cluster, or returns `None` if it is not to be monitored.
+    async fn monitor(&mut self, cached: Cached, leader_host: Option<&str>) -> Option<Monitoring> {
+        let leader_host = leader_host?;
+        let view = self.context.caches.view(&self.key)?;
+        let view = View::try_from(&view.0.as_ref().ok()?.spec).ok()?;
+        let mut nodes = monitored_nodes(&view, self.cached_nodes(&cached), leader_host)?;
+        let resource = self.load_spec(cached);
+        let cluster = self.reconciler.spec().cluster()?.clone();
+        // Open connections keep working without the identity.
+        if let Err(error) = self.load_identity(&resource).await {
+            telemetry::step_failed(&self.context.metrics, Step::Prepare.label(), &error);
+        }
+        let facts = cluster_facts(&cluster, &resource);
+        self.observe_streams(&cluster, &facts.thresholds, &mut nodes);
+        let wall = self.context.clock.moment().wall;
+        Some(self.reconciler.monitor(facts, &view, nodes, wall))
+    }
+
+    /// The nodes without their history: the leader's timers start when it takes over.
+    fn cached_nodes(&self, cached: &Cached) -> BTreeMap<String, NodeFacts> {
+        let uid = cached.as_ref().ok().and_then(ResourceExt::uid);
+        observe::nodes(
+            &self.context,
+            &self.key,
+            &uid.unwrap_or_default(),
+            &self.volumes,
+            &mut FirstSeen::default(),
+            self.context.clock.now(),
+        )
+    }
+
+    fn stop_monitoring(&mut self) -> Monitoring {
+        self.streams.clear();
+        self.tls.send_replace(None);
+        self.reconciler = Reconciler::default();
+        Monitoring::default()
+    }
+}

@@ -1,0 +1,93 @@
+//! What the election and the cluster actors exchange: this replica's role, and the primaries that it
+//! has lost on the leader's host.
+
+use std::collections::{BTreeSet, HashMap};
+
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+
+use crate::context::Key;
+
+/// This replica's role. It is the leader at most once per term, and until the term ends.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// It writes nothing, and sends nodes nothing but pings.
+    Follower {
+        /// The host whose primaries it monitors.
+        monitored_host: Option<String>,
+    },
+    /// It reconciles all clusters.
+    Leader,
+}
+
+/// The state of the election, as far as the actors share it.
+#[derive(Debug)]
+pub struct Leadership {
+    role: watch::Sender<Role>,
+    /// The host of each lost primary.
+    lost: Mutex<HashMap<Key, String>>,
+    host_fell_silent: Notify,
+}
+
+impl Default for Leadership {
+    fn default() -> Self {
+        Self {
+            role: watch::Sender::new(Role::Follower {
+                monitored_host: None,
+            }),
+            lost: Mutex::default(),
+            host_fell_silent: Notify::new(),
+        }
+    }
+}
+
+impl Leadership {
+    /// The current role.
+    #[must_use]
+    pub fn role(&self) -> Role {
+        self.role.borrow().clone()
+    }
+
+    /// Subscribes to changes of the role.
+    #[must_use]
+    pub fn roles(&self) -> watch::Receiver<Role> {
+        self.role.subscribe()
+    }
+
+    /// Sets the role, and notifies the subscribers if it changed.
+    pub fn set_role(&self, role: Role) {
+        self.role.send_if_modified(|current| {
+            let changed = *current != role;
+            *current = role;
+            changed
+        });
+    }
+
+    /// Records the host on which a cluster's primary is lost, or `None` if it is not lost.
+    pub fn set_lost_primary(&self, key: &Key, host: Option<String>) {
+        let mut lost = self.lost.lock();
+        let Some(host) = host else {
+            lost.remove(key);
+            return;
+        };
+        // Each notification costs a read of the Lease, and a host can have hundreds of primaries.
+        if !lost.values().any(|known| *known == host) {
+            self.host_fell_silent.notify_one();
+        }
+        lost.insert(key.clone(), host);
+    }
+
+    /// The hosts with a lost primary.
+    #[must_use]
+    pub fn silent_hosts(&self) -> BTreeSet<String> {
+        self.lost.lock().values().cloned().collect()
+    }
+
+    /// Resolves when a host has been added to [`Self::silent_hosts`].
+    pub async fn host_fell_silent(&self) {
+        self.host_fell_silent.notified().await;
+    }
+}
+
+#[cfg(test)]
+mod tests;
