@@ -28,7 +28,10 @@ fn healthy_members(world: &World<impl Workload>, group: usize) -> Option<Vec<Str
     };
     let is_well = |name: &String| {
         let heard = actor.last_report(name).map(|report| now.since(report.at));
-        heard.is_some_and(|silent| silent.0 < SECOND) && in_status(name)
+        // After a restart, the kubelet may not have reported the new container yet.
+        let pod = world.api.objects.pods.get(name);
+        let runs = pod.is_some_and(|pod| !pod.container.exited);
+        heard.is_some_and(|silent| silent.0 < SECOND) && runs && in_status(name)
     };
     let agree = world.operators.iter().all(|operator| {
         operator.has_pods(&world.api.objects.pods) && operator.leading == (operator.which == leader)
