@@ -36,6 +36,9 @@ pub struct Profile {
     pub clients: usize,
     /// Every other etcd client connects to any node, which forwards its requests.
     pub forwarding: bool,
+    /// The leader names its host in the Lease, as older operators do not, so that the other one
+    /// can take over early.
+    pub early_takeover: bool,
     /// Scales the delay between a client's requests.
     pub think_time: Time,
     /// `durability: Available`.
@@ -167,6 +170,7 @@ impl Profile {
             zones: rng.index(hosts.min(3)) + 1,
             clients: rng.index(4) + 2,
             forwarding: false,
+            early_takeover: false,
             think_time: rng.between(40 * MS, 800 * MS),
             available: single || rng.permille(250),
             manual: rng.permille(120),

@@ -18,6 +18,8 @@ use crate::world::{Event, World};
 const STARTUP_TIME: Time = 12 * SECOND;
 /// One in this many seeds has replica groups.
 const SEEDS_PER_GROUP_SEED: u64 = 4;
+/// In one of this many seeds, a follower may take the Lease early.
+const SEEDS_PER_TAKEOVER_SEED: u64 = 5;
 /// Number of storms in a run.
 const STORMS: u64 = 5;
 /// Time for all nodes to catch up after the clients stop.
@@ -67,6 +69,7 @@ fn simulate<W: Workload>(seed: u64, options: RunOptions) -> Report {
         profile.add_groups(&mut rng);
     }
     profile.forwarding = has_forwarding(seed, options);
+    profile.early_takeover = options.mutant.is_none() && seed % SEEDS_PER_TAKEOVER_SEED == 4;
     let mut world = World::<W>::new(seed, rng, profile, options.mutant);
     world.start();
     world.verbose = options.verbose;

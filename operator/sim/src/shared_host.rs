@@ -45,6 +45,7 @@ impl SharedHost {
         let mut rng = Rng::new(seed);
         let profile = Profile {
             hosts: NODES + 1,
+            early_takeover: true,
             manual: false,
             watch_lag: 100 * MS,
             starts_hibernated: false,

@@ -155,6 +155,9 @@ impl<W: Workload> World<W> {
 
     /// Requests a pass.
     pub fn wake(&mut self, which: usize) {
+        if !self.operators[which].leading && !self.profile.early_takeover {
+            return;
+        }
         let Some(actor) = self.actor(which).filter(|actor| !actor.woken) else {
             return;
         };

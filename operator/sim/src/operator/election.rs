@@ -66,7 +66,7 @@ impl<W: Workload> World<W> {
             return None;
         };
         let holder = self.operators.iter().find(|it| it.name == *name)?;
-        Some(Holder {
+        self.profile.early_takeover.then(|| Holder {
             host: format!("h{}", holder.host),
             renew_every: LeaseTimes::default().renew_every,
         })
