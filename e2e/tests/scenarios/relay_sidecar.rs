@@ -60,22 +60,24 @@ async fn inject_faults(db: &Database<'_>, client: &Client) -> Result<()> {
     }
     client.expect_failures(0)?;
 
-    let since_us = now_us();
+    let (epoch, since_us) = (epoch_of(db).await?, now_us());
     host.power_off().await?;
     client.wait_for_writes("host lost", since_us).await?;
+    db.wait_for_failover_after(epoch).await?;
     faults::heal(db.cluster).await?;
     db.wait_until_healthy(&primary.name_any()).await?;
     db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
 
-    let (primary, since_us) = (db.primary().await?, now_us());
+    let (primary, epoch, since_us) = (db.primary().await?, epoch_of(db).await?, now_us());
     let stopped = faults::stop_container(db.cluster, &primary, NODE_CONTAINER)?;
     client.wait_for_writes("primary stopped", since_us).await?;
+    db.wait_for_failover_after(epoch).await?;
     stopped.undo();
     db.wait_until_healthy(&primary.name_any()).await?;
     db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
 
     let (failures, since_us) = (client.failures().len(), now_us());
-    let epoch = db.status().await?.epoch.unwrap_or(0);
+    let epoch = epoch_of(db).await?;
     db.request_switchover(SWITCHOVER_ANY, epoch).await?;
     db.wait_for_failover_after(epoch).await?;
     // The old primary forwards requests for 4 s, and then closes its connections.
@@ -86,6 +88,10 @@ async fn inject_faults(db: &Database<'_>, client: &Client) -> Result<()> {
         Interface::Etcd => client.expect_failures(failures + 1),
         Interface::Zeo => Ok(()),
     }
+}
+
+async fn epoch_of(db: &Database<'_>) -> Result<i64> {
+    Ok(db.status().await?.epoch.unwrap_or(0))
 }
 
 /// Runs the manual's pod on another host than the primary.
