@@ -8,6 +8,8 @@ pub const COMMAND_TIMEOUT: Duration = Duration::from_mins(1);
 pub const BUILD_TIMEOUT: Duration = Duration::from_hours(3);
 /// Timeout for the API server to pass `/readyz` after it starts.
 pub const API_READY_TIMEOUT: Duration = Duration::from_secs(90);
+/// Timeout for a server with millions of keys to answer after it starts.
+pub const BENCH_START_TIMEOUT: Duration = Duration::from_mins(5);
 /// Timeout for a host's Node to become Ready after it starts.
 pub const NODE_READY_TIMEOUT: Duration = Duration::from_mins(2);
 /// Timeout for `containerd` to respond after it starts.

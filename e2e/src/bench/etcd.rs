@@ -1,8 +1,10 @@
 //! `bench etcd`: runs etcd's load generator alternately against a primary with a synchronous
 //! standby and against a three-member etcd. Both run on loopback, without TLS, with data on disk.
+//! [`scale`] has the loads that measure one process.
 
 mod auth;
 mod json;
+mod scale;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -23,6 +25,8 @@ use crate::progress::Progress;
 
 /// The default number of rounds. The median is reported.
 pub const ROUNDS: usize = 3;
+/// The smallest `--size`. Some loads also run at a tenth of it.
+pub const SIZE_MIN: i64 = 20;
 
 const PUT_100: &str = "--conns=100 --clients=100 put --total=150000 --key-size=8 --val-size=256 \
                        --key-space-size=100000";
@@ -70,12 +74,15 @@ const LOADS: &[(&str, &str)] = &[
 
 #[derive(Default, Serialize)]
 struct Results {
-    /// Standby's throughput divided by etcd's. For watch latency, etcd's p50 divided by Standby's.
+    /// Standby's throughput divided by etcd's. For watch latency and the loads at scale, etcd's
+    /// figure divided by Standby's.
     ratios: BTreeMap<String, f64>,
     cases: Vec<Case>,
     per_second: BTreeMap<String, f64>,
     /// The throughput of every round, to show the spread.
     per_second_by_round: BTreeMap<String, Vec<f64>>,
+    /// The figures of the loads at scale.
+    scale: BTreeMap<String, f64>,
 }
 
 /// The load generator's report of one run.
@@ -87,14 +94,19 @@ pub(super) struct Report {
 }
 
 /// Runs the workloads named in `only`, or all of them, `rounds` times. Without `node`, it compiles a
-/// release build.
+/// release build. `size` replaces the default size of the loads at scale.
 pub async fn run(
     only: &[String],
-    rounds: usize,
+    (rounds, size): (usize, Option<u32>),
     node: Option<PathBuf>,
     json: Option<&Path>,
 ) -> Result<()> {
-    let loads = select_by_name(LOADS, |(name, _)| *name, only)?;
+    let names = LOADS.iter().map(|(name, _)| *name);
+    let names: Vec<&str> = names.chain(scale::LOADS.iter().map(|it| it.name)).collect();
+    let names = select_by_name(&names, |name| *name, only)?;
+    let loads: Vec<_> = LOADS.iter().filter(|it| names.contains(&&it.0)).collect();
+    let at_scale = scale::LOADS.iter().filter(|it| names.contains(&&it.name));
+    let at_scale: Vec<_> = at_scale.copied().collect();
     let progress = Progress::new();
     let programs = go_binaries::build_benchmark(&progress)?;
     let node = if let Some(node) = node {
@@ -106,7 +118,19 @@ pub async fn run(
     };
     let directory = cache_directory().join(format!("bench-{}", std::process::id()));
     std::fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
-    let outcome = measure(&programs, (&node, &directory), (&loads, rounds), &progress).await;
+    let outcome: Result<Results> = async {
+        let mut results = if loads.is_empty() {
+            Results::default()
+        } else {
+            measure(&programs, (&node, &directory), (&loads, rounds), &progress).await?
+        };
+        let paths = (&*node, &*programs.path("etcd"), &*directory);
+        let scaled = scale::measure(paths, (&at_scale, rounds, size), &progress).await?;
+        results.ratios.extend(scaled.ratios);
+        results.scale = scaled.figures;
+        Ok(results)
+    }
+    .await;
     std::fs::remove_dir_all(&directory).map_err(Error::file("remove", &directory))?;
     let results = outcome?;
     for (name, ratio) in &results.ratios {

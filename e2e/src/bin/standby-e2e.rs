@@ -105,6 +105,10 @@ enum Bench {
         /// The number of rounds. The median is reported.
         #[arg(long, default_value_t = bench::etcd::ROUNDS)]
         rounds: usize,
+        /// The keys of restart, memory and paginate, the watchers of lagging-watchers, or the
+        /// revisions of replay.
+        #[arg(long, value_parser = clap::value_parser!(u32).range(bench::etcd::SIZE_MIN..))]
+        size: Option<u32>,
         /// Run this standby-node instead of compiling a release build.
         #[arg(long, value_name = "FILE")]
         node: Option<PathBuf>,
@@ -234,7 +238,12 @@ async fn measure(number: u8, what: Bench, json: Option<&Path>) -> Result<()> {
             only,
             options,
         } => bench::failover::run(number, kills, &only, &options, json).await?,
-        Bench::Etcd { only, rounds, node } => bench::etcd::run(&only, rounds, node, json).await?,
+        Bench::Etcd {
+            only,
+            rounds,
+            size,
+            node,
+        } => bench::etcd::run(&only, (rounds, size), node, json).await?,
         Bench::Zeo(options) => bench::zeo::run(&options, number, json).await?,
         Bench::Backup(options) => bench::backup::run(&options, json).await?,
         Bench::Groups(options) => bench::groups::run(&options, json).await?,
