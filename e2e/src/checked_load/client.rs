@@ -1,4 +1,4 @@
-//! The clients of the checked load. Some connect through the Service, like applications. One is
+//! The clients of the checked load. Some connect through `-rw` or `-ha`, like applications. One is
 //! pinned to each node, with a long timeout, so that late responses of a stopped node are recorded
 //! too.
 
@@ -14,10 +14,10 @@ use tokio::sync::{Semaphore, watch as signal};
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep};
 
-use super::record::{Answer, Kind, Operation, PREFIX, PREFIX_END, Pair, Recorder};
+use super::record::{Answer, Kind, Operation, PREFIX, PREFIX_END, Pair, Recorder, Route};
 use crate::limits::{
-    CHECKED_LOAD_KEYS, CHECKED_LOAD_PAUSE, PINNED_INTERVAL, PINNED_OUTSTANDING, PINNED_TIMEOUT,
-    PUT_TIMEOUT, RECONNECT_PAUSE,
+    CHECKED_LOAD_KEYS, CHECKED_LOAD_PAUSE, FORWARDED_PAUSE, PINNED_INTERVAL, PINNED_OUTSTANDING,
+    PINNED_TIMEOUT, PUT_TIMEOUT, RECONNECT_PAUSE,
 };
 use crate::workload::Target;
 
@@ -104,15 +104,17 @@ fn pairs(found: &GetResponse) -> Vec<Pair> {
 /// Sends the requests of one logical client sequentially.
 pub(super) struct Sender {
     recorder: Arc<Recorder>,
+    route: Route,
     client: u64,
     free_at: i64,
 }
 
 impl Sender {
-    pub(super) fn new(recorder: Arc<Recorder>) -> Self {
+    pub(super) fn new(recorder: Arc<Recorder>, route: Route) -> Self {
         let client = recorder.client();
         Self {
             recorder,
+            route,
             client,
             free_at: 0,
         }
@@ -136,7 +138,7 @@ impl Sender {
             Ok(answer) => (Some(answer), String::new()),
             Err(error_message) => (None, error_message),
         };
-        self.recorder.operation(Operation {
+        let operation = Operation {
             client: self.client,
             call,
             returned,
@@ -148,30 +150,45 @@ impl Sender {
             revision: request.revision,
             answer: answer.clone(),
             error_message,
-        });
+        };
+        self.recorder.operation(operation, self.route);
         answer
     }
 }
 
-/// Sends a random mix of requests through the Service until stopped.
-pub(super) async fn mixed(target: Target, recorder: Arc<Recorder>, stop: signal::Receiver<bool>) {
-    let mut sender = Sender::new(recorder.clone());
+/// Sends a random mix of requests through a Service until stopped.
+pub(super) async fn mixed(
+    target: Target,
+    route: Route,
+    recorder: Arc<Recorder>,
+    stop: signal::Receiver<bool>,
+) {
+    // A forwarded request waits through a failover, so that the checker sees how it is settled.
+    let (limit, pause, reconnect_pause) = match route {
+        Route::Direct => (PUT_TIMEOUT, CHECKED_LOAD_PAUSE, RECONNECT_PAUSE),
+        Route::Forwarded => (PINNED_TIMEOUT, FORWARDED_PAUSE, FORWARDED_PAUSE),
+    };
+    let mut sender = Sender::new(recorder.clone(), route);
     let mut known: BTreeMap<String, i64> = BTreeMap::new();
     let mut connection: Option<Client> = None;
     while !*stop.borrow() {
         if connection.is_none() {
             // Without a connection nothing was sent, so there is nothing to record.
-            connection = target.quick_client().await.ok();
+            connection = match route {
+                Route::Direct => target.quick_client().await.ok(),
+                Route::Forwarded => target.watch_client().await.ok(),
+            };
         }
         let request = choose(&recorder, &known);
         let (kind, key) = (request.kind, request.key.clone());
+        let end = stopped_or(limit, stop.clone());
         let answer = match &mut connection {
-            Some(client) => sender.request(client, request, sleep(PUT_TIMEOUT)).await,
+            Some(client) => sender.request(client, request, end).await,
             None => None,
         };
         let Some(answer) = answer else {
             connection = None;
-            sleep(RECONNECT_PAUSE).await;
+            sleep(reconnect_pause).await;
             continue;
         };
         match kind {
@@ -180,7 +197,7 @@ pub(super) async fn mixed(target: Target, recorder: Arc<Recorder>, stop: signal:
             Kind::Swap if !answer.succeeded => {}
             Kind::Put | Kind::Swap => drop(known.insert(key, answer.revision)),
         }
-        sleep(CHECKED_LOAD_PAUSE).await;
+        sleep(pause).await;
     }
 }
 
@@ -253,7 +270,8 @@ pub(super) async fn pinned(
         } else {
             Request::of(Kind::Read, key)
         };
-        let (mut client, mut sender) = (client.clone(), Sender::new(recorder.clone()));
+        let (mut client, mut sender) =
+            (client.clone(), Sender::new(recorder.clone(), Route::Direct));
         let limit = stopped_or(PINNED_TIMEOUT, stop.clone());
         in_flight.spawn(async move {
             sender.request(&mut client, request, limit).await;

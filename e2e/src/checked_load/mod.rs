@@ -11,6 +11,7 @@ mod record;
 mod watcher;
 
 use std::collections::BTreeMap;
+use std::iter::repeat_n;
 use std::sync::Arc;
 
 use futures::future::LocalBoxFuture;
@@ -22,15 +23,15 @@ pub use self::checker::{Verdict, check_history};
 pub use self::record::{Answer, Event, Kind, NodeLog, Operation, Pair, Record, Response, Watch};
 
 use self::client::{Nodes, Request, Sender};
-use self::record::Recorder;
+use self::record::{Recorder, Route};
 use self::watcher::Endpoint;
 use crate::checked_workload::{CheckedWorkload, Outcome};
 use crate::command::poll_until;
 use crate::database::Database;
 use crate::error::Result;
 use crate::limits::{
-    CHECK_TIMEOUT, CHECKED_LOAD_CLIENTS, FAILOVER_TIMEOUT, LOOKUP_INTERVAL, PUT_TIMEOUT,
-    WATCH_SETTLE,
+    CHECK_TIMEOUT, CHECKED_LOAD_CLIENTS, FAILOVER_TIMEOUT, FORWARDED_CLIENTS, LOOKUP_INTERVAL,
+    PUT_TIMEOUT, WATCH_SETTLE,
 };
 use crate::workload::{Gap, Load, Target, local_revision};
 
@@ -44,13 +45,29 @@ pub struct CheckedLoad {
     clients: JoinSet<()>,
     watches: JoinSet<()>,
     lookup: JoinSet<()>,
-    /// The client ID of each node's watcher. The Service's watcher has the empty name.
-    watchers: BTreeMap<String, u64>,
+    /// The client ID of each watcher, with the node's name if it watches one node.
+    watchers: Vec<(u64, Option<String>)>,
+    /// Whether clients also connect through `-ha`.
+    forwards: bool,
 }
 
 impl CheckedLoad {
-    /// Starts load on a `StandbyCluster`, through its Service and directly on each node.
+    /// Starts load on a `StandbyCluster`, through `-rw` and `-ha`, and directly on each node.
     pub async fn start(db: &Database<'_>) -> Result<Self> {
+        let forwarding = Target {
+            // A certificate that a test supplies may name only `-rw`.
+            tls: db.target().await?.tls,
+            ..db.target_of("ha").await?
+        };
+        Self::start_with(db, Some(forwarding)).await
+    }
+
+    /// Like [`CheckedLoad::start`], for the last release, which has no `-ha`.
+    pub async fn start_without_forwarding(db: &Database<'_>) -> Result<Self> {
+        Self::start_with(db, None).await
+    }
+
+    async fn start_with(db: &Database<'_>, forwarding: Option<Target>) -> Result<Self> {
         let (publisher, nodes) = signal::channel(db.targets_of_pods().await?);
         let own = db.node_lookup();
         let mut lookup = JoinSet::new();
@@ -64,7 +81,7 @@ impl CheckedLoad {
                 }
             }
         });
-        Self::start_at(db.target().await?, nodes, lookup).await
+        Self::start_at(db.target().await?, forwarding, nodes, lookup).await
     }
 
     /// Starts load on servers with fixed addresses, for testing the checker itself.
@@ -72,10 +89,15 @@ impl CheckedLoad {
         let (publisher, nodes) = signal::channel(servers);
         let mut lookup = JoinSet::new();
         lookup.spawn(async move { publisher.closed().await });
-        Self::start_at(service, nodes, lookup).await
+        Self::start_at(service, None, nodes, lookup).await
     }
 
-    async fn start_at(service: Target, nodes: Nodes, lookup: JoinSet<()>) -> Result<Self> {
+    async fn start_at(
+        service: Target,
+        forwarding: Option<Target>,
+        nodes: Nodes,
+        lookup: JoinSet<()>,
+    ) -> Result<Self> {
         // Two TLS providers may be linked in, so one must be selected explicitly.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let recorder = Arc::new(Recorder::new());
@@ -84,24 +106,29 @@ impl CheckedLoad {
         let (stop_clients, clients_stop) = signal::channel(false);
         let (stop_watches, end) = signal::channel(false);
         let mut watches = JoinSet::new();
-        let mut numbers = BTreeMap::new();
+        let mut watcher_ids = Vec::new();
         let mut clients = JoinSet::new();
         let names: Vec<String> = nodes.borrow().keys().cloned().collect();
-        let at_service = (String::new(), Endpoint::Service(service.clone()));
-        let at_nodes = names
-            .iter()
-            .map(|name| (name.clone(), Endpoint::Node(name.clone(), nodes.clone())));
-        for (name, at) in at_nodes.chain([at_service]) {
+        let services = forwarding.iter().chain([&service]);
+        let at_services = services.map(|target| (None, Endpoint::Service(target.clone())));
+        let at_nodes = names.iter().map(|name| {
+            (
+                Some(name.clone()),
+                Endpoint::Node(name.clone(), nodes.clone()),
+            )
+        });
+        for (node, at) in at_nodes.chain(at_services) {
             let client = recorder.client();
-            numbers.insert(name, client);
+            watcher_ids.push((client, node));
             watches.spawn(watcher::run(at, client, recorder.clone(), end.clone()));
         }
-        for _ in 0..CHECKED_LOAD_CLIENTS {
-            clients.spawn(client::mixed(
-                service.clone(),
-                recorder.clone(),
-                clients_stop.clone(),
-            ));
+        let direct = repeat_n((&service, Route::Direct), CHECKED_LOAD_CLIENTS);
+        let forwarded = forwarding
+            .iter()
+            .flat_map(|target| repeat_n((target, Route::Forwarded), FORWARDED_CLIENTS));
+        for (target, route) in direct.chain(forwarded) {
+            let (recorder, stop) = (recorder.clone(), clients_stop.clone());
+            clients.spawn(client::mixed(target.clone(), route, recorder, stop));
         }
         for name in names {
             clients.spawn(client::pinned(
@@ -120,7 +147,8 @@ impl CheckedLoad {
             clients,
             watches,
             lookup,
-            watchers: numbers,
+            watchers: watcher_ids,
+            forwards: forwarding.is_some(),
         })
     }
 
@@ -152,8 +180,8 @@ impl CheckedLoad {
         let must_catch_up: Vec<u64> = self
             .watchers
             .iter()
-            .filter(|(name, _)| name.is_empty() || logs.iter().any(|log| log.node == **name))
-            .map(|(_, client)| *client)
+            .filter(|(_, node)| node.iter().all(|it| logs.iter().any(|log| log.node == *it)))
+            .map(|(client, _)| *client)
             .collect();
         // The checker reports any watch that is still behind after the timeout.
         let _ = poll_until(
@@ -189,6 +217,16 @@ impl Load for CheckedLoad {
 
     fn longest_gap(&self, since_us: i64) -> Option<Gap> {
         self.recorder.longest_gap(since_us)
+    }
+
+    /// Waits only for the first forwarded write, so that no test passes without any.
+    fn wait_for_all_clients(&self, _since_us: i64) -> LocalBoxFuture<'_, Result<()>> {
+        let check = || async {
+            let done = !self.forwards || self.recorder.forwarded() > 0;
+            done.then_some(())
+                .ok_or_else(|| self.recorder.last_forwarding_error())
+        };
+        Box::pin(poll_until("a write through -ha", FAILOVER_TIMEOUT, check))
     }
 }
 
@@ -231,7 +269,7 @@ async fn read_all_keys(service: &Target, recorder: &Arc<Recorder>) -> Result<i64
     poll_until("a linearizable read", FAILOVER_TIMEOUT, async || {
         let client = service.quick_client().await;
         let mut client = client.map_err(|error| error.to_string())?;
-        let mut sender = Sender::new(recorder.clone());
+        let mut sender = Sender::new(recorder.clone(), Route::Direct);
         let answer = sender
             .request(&mut client, Request::read_all(), sleep(PUT_TIMEOUT))
             .await;

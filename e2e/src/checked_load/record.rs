@@ -176,11 +176,25 @@ pub struct Record {
     pub must_catch_up: Vec<u64>,
 }
 
+/// The way of a request to the primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Route {
+    /// Through `-rw`, or to one node's client port.
+    Direct,
+    /// Through `-ha`. These writes do not count as progress, because some faults block only the
+    /// direct way, and their tests expect writes to stall.
+    Forwarded,
+}
+
 #[derive(Default)]
 struct Recording {
     record: Record,
-    /// The times of acknowledged writes, in microseconds since the Unix epoch.
+    /// The times of acknowledged direct writes, in microseconds since the Unix epoch.
     acknowledged_us: Vec<i64>,
+    /// The number of acknowledged forwarded writes.
+    forwarded: usize,
+    /// The error of the last forwarded request that failed.
+    forwarding_error: String,
     /// The last revision that each watcher has seen.
     seen: BTreeMap<u64, i64>,
 }
@@ -234,14 +248,21 @@ impl Recorder {
         )
     }
 
-    pub(super) fn operation(&self, operation: Operation) {
+    pub(super) fn operation(&self, operation: Operation, route: Route) {
         if let Some(answer) = &operation.answer {
             self.newest.fetch_max(answer.revision, Ordering::Relaxed);
         }
         let acknowledged = operation.kind != Kind::Read && operation.answer.is_some();
         self.change(|recording| {
-            if acknowledged {
-                recording.acknowledged_us.push(now_us());
+            match route {
+                Route::Direct if acknowledged => recording.acknowledged_us.push(now_us()),
+                Route::Forwarded if acknowledged => recording.forwarded += 1,
+                Route::Forwarded if operation.answer.is_none() => {
+                    recording
+                        .forwarding_error
+                        .clone_from(&operation.error_message);
+                }
+                _ => {}
             }
             recording.record.operations.push(operation);
         });
@@ -270,6 +291,14 @@ impl Recorder {
 
     pub(super) fn acknowledged(&self) -> usize {
         self.change(|recording| recording.acknowledged_us.len())
+    }
+
+    pub(super) fn forwarded(&self) -> usize {
+        self.change(|recording| recording.forwarded)
+    }
+
+    pub(super) fn last_forwarding_error(&self) -> String {
+        self.change(|recording| recording.forwarding_error.clone())
     }
 
     pub(super) fn last_acknowledged_us(&self) -> i64 {

@@ -1,4 +1,4 @@
-//! The watchers of the checked load, one through the Service and one per node, and the final dump
+//! The watchers of the checked load, one through each Service and one per node, and the final dump
 //! of each node's events.
 
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::workload::Target;
 
 /// The endpoint that a watcher connects to.
 pub(super) enum Endpoint {
-    /// The Service.
+    /// A Service.
     Service(Target),
     /// One node, at its pod's current address.
     Node(String, Nodes),

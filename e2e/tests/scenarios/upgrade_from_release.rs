@@ -6,6 +6,8 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use standby_api::reasons::Fault;
+use standby_e2e::checked_load::CheckedLoad;
+use standby_e2e::checked_workload::CheckedWorkload;
 use standby_e2e::command::poll_until;
 use standby_e2e::database::{Database, NODE_CONTAINER};
 use standby_e2e::error::{Result, ensure};
@@ -25,7 +27,10 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let release = released::build(&Progress::new()).await?;
     cluster.load(&release.images).await?;
     operator::deploy(cluster, &release.chart, released::COMMIT, OPERATORS).await?;
-    let mut fixture = env.fixture().await?;
+    let db = env.database("db").await?;
+    let load: Box<dyn CheckedWorkload> =
+        Box::new(CheckedLoad::start_without_forwarding(&db).await?);
+    let mut fixture = Fixture::with_load(db, load).await?;
     wait_until_all_run(&fixture.db, released::COMMIT).await?;
 
     operator::deploy(cluster, &paths::chart(), images::TAG, OPERATORS).await?;
