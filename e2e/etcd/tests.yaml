@@ -1,7 +1,7 @@
 # The published tests that `cargo xtask conformance etcd` does not run in full. It runs every test that is not listed
 # under `exceptions` or `notApplicable`, and fails if a name here matches no test.
 
-# One-member tests of features that Standby has, which it cannot pass. They count as skipped.
+# Tests of features that Standby has, which it cannot pass. They count as skipped.
 # docs/reference/etcd-conformance.md must list them.
 exceptions:
   - reason: expects NOSPACE to last until it is disarmed, but Standby clears it once space is free
@@ -23,38 +23,13 @@ exceptions:
   - reason: expects the metrics of the Go runtime, bbolt and raft
     tests:
       - e2e/TestNoMetricsMissing
+  - reason: expects one new term after a leader stops, but a switchover takes two epochs
+    tests:
+      - e2e/TestGracefulShutdown
 
 # Tests of which only these subtests apply. Each must pass.
 partial:
-  - reason: the other cases start three members
-    cases: [NoTLS]
-    tests:
-      - common/TestKVPut
-      - common/TestKVGet
-      - common/TestKVGetStream
-      - common/TestKVDelete
-      - common/TestLeaseGrantTimeToLive
-      - common/TestLeaseGrantAndList
-      - common/TestLeaseGrantTimeToLiveExpired
-      - common/TestLeaseGrantKeepAliveOnce
-      - common/TestLeaseGrantRevoke
-      - common/TestMemberList
-      - common/TestRoleAdd_Simple
-      - common/TestStatus
-      - common/TestTxnSucc
-      - common/TestTxnFail
-      - common/TestUserAdd_Simple
-      - common/TestUserAdd_DuplicateUserNotAllowed
-      - common/TestUserList
-      - common/TestUserDelete
-      - common/TestUserChangePassword
-      - common/TestWaitLeader
-      - common/TestWatch
-  - reason: the other cases start three members
-    cases: [single_node_cluster]
-    tests:
-      - e2e/TestNoErrorLogsDuringNormalOperations
-  - reason: the other cases start three members or need etcd's failpoints
+  - reason: the other cases need etcd's failpoints or a proxy for raft's peer port
     cases: [no_failures, activated_no_space_alarm]
     tests:
       - e2e/TestHTTPHealthHandler
@@ -79,38 +54,6 @@ notApplicable:
       - common/TestSnapshotWithInvalidAuth
       - common/TestSnapshotWithRootAuth
       - common/TestSnapshotWithUserAuth
-  - reason: starts several raft members
-    tests:
-      - common/TestCompact
-      - common/TestDefragOnline
-      - common/TestEndpointStatus
-      - common/TestEndpointHashKV
-      - common/TestEndpointHealth
-      - common/TestVerifyHashKVAfterCompact
-      - common/TestVerifyHashKVAfterTwoCompactsOnTombstone
-      - common/TestVerifyHashKVAfterCompactOnLastTombstone
-      - common/TestKVGetNoQuorum
-      - common/TestDefragmentWithNoAuth
-      - common/TestDefragmentWithInvalidAuth
-      - common/TestDefragmentWithRootAuth
-      - common/TestDefragmentWithUserAuth
-      - common/TestHashKVWithNoAuth
-      - common/TestHashKVWithInvalidAuth
-      - common/TestHashKVWithRootAuth
-      - common/TestHashKVWithUserAuth
-      - common/TestStatusWithNoAuth
-      - common/TestStatusWithInvalidAuth
-      - common/TestStatusWithRootAuth
-      - common/TestStatusWithUserAuth
-      - common/TestWaitLeader_MemberStop
-      - e2e/TestInPlaceRecovery
-      - e2e/TestCtlV3AuthEndpointHealth
-      - e2e/TestCtlV3MoveLeaderScenarios
-      - e2e/TestClusterVersion
-      - e2e/TestEtcdMultiPeer
-      - e2e/TestEtcdHealthyWithTinySnapshotCatchupEntries
-      - e2e/TestGracefulShutdown
-      - e2e/TestTxnRangeConsistency
   - reason: adds, removes, updates or promotes a member, which only the operator does
     tests:
       - common/TestAuthMemberAdd
@@ -203,6 +146,7 @@ notApplicable:
       - e2e/TestEtcdPeerMultiCNAuth
       - e2e/TestEtcdPeerNameAuth
       - e2e/TestEtcdPeerLocalAddr
+      - e2e/TestInPlaceRecovery
   - reason: tests etcd's configuration file, or its flags for raft, bbolt or the v2 store
     tests:
       - e2e/TestEtcdExampleConfig
@@ -242,12 +186,12 @@ alone:
   - e2e/TestWatchDelayForEvent
   - e2e/TestDeleteEventDrop_Issue18089
 
-# The subset that `cargo xtask test` runs.
+# The subset that `cargo xtask test` runs. A third part of a name selects a subtest.
 quick:
   - common/TestAuthPrefixPerm
   - common/TestAuthJWTOnly
-  - common/TestKVDelete
-  - common/TestTxnSucc
+  - common/TestKVDelete/NoTLS
+  - common/TestTxnSucc/NoTLS
   - e2e/TestConnectionMultiplexing
   - e2e/TestCtlV3AuthCertCN
   - e2e/TestCtlV3Snapshot

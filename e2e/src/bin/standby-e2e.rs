@@ -69,9 +69,15 @@ enum Task {
         #[arg(long, value_name = "FILE", value_parser = bench::parse_output_path)]
         json: Option<PathBuf>,
     },
-    /// Run the published tests of etcd and of Kubernetes' storage layer against a standalone node.
+    /// Run the published tests of etcd and of Kubernetes' storage layer.
     #[command(override_usage = "cargo xtask conformance etcd [OPTIONS]")]
     ConformanceEtcd(conformance::Options),
+    /// Act as the operator of the nodes that one of those tests starts.
+    #[command(hide = true)]
+    DirectNodes {
+        directory: PathBuf,
+        names: Vec<String>,
+    },
     /// Generate the custom resource definitions and the API reference from the Rust types.
     Crds {
         /// Do not write; fail if the files are out of date.
@@ -211,6 +217,9 @@ async fn run(arguments: Arguments) -> Result<()> {
             .await?;
         }
         Task::ConformanceEtcd(options) => drop(conformance::run(&options).await?),
+        Task::DirectNodes { directory, names } => {
+            standby_testkit::direct(&directory, &names).await?;
+        }
         Task::Crds { check } => crds(check)?,
         Task::HelmPath => print_helm_path(&progress)?,
         Task::Dist(options) => {

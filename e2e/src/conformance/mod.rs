@@ -1,5 +1,5 @@
 //! `cargo xtask conformance etcd`: runs the published tests of etcd and of Kubernetes' storage layer
-//! against a standalone node.
+//! against a standalone node, or a cluster if a test starts several members.
 
 mod runner;
 mod selection;
@@ -50,6 +50,9 @@ pub struct Options {
     /// Print every test with its duration.
     #[arg(long)]
     pub verbose: bool,
+    /// The `standby-e2e` program, if it is not the running one.
+    #[arg(skip)]
+    pub harness: Option<PathBuf>,
 }
 
 /// The number of top-level tests by outcome. Tests that do not apply are not counted.
@@ -101,6 +104,9 @@ pub async fn run(options: &Options) -> Result<Counts> {
     };
     let mut tests = Selection::read()?.plan(runner::list(&programs, suites).await?)?;
     tests.retain(|test| is_selected(test, options));
+    if options.quick {
+        tests.iter_mut().for_each(Test::keep_quick_case);
+    }
     if options.list {
         print_list(&tests);
         return Ok(Counts::default());
@@ -111,7 +117,7 @@ pub async fn run(options: &Options) -> Result<Counts> {
     ensure(options.stock || options.node.is_some(), || {
         "pass --node FILE or --stock".to_owned()
     })?;
-    let runner = Runner::new(programs, options.node.as_deref()).await?;
+    let runner = Runner::new(programs, options).await?;
     let report = run_all(&runner, &tests, options, &progress).await;
     for (suite, counts) in &report.suites {
         progress.println(&format!("{suite}: {counts}"));

@@ -2,13 +2,14 @@
 //! of the process. The tests use fixed ports, so each also gets a network namespace.
 
 use std::os::unix::fs::symlink;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Stdio;
 
 use tempfile::TempDir;
 use tokio::process::Command;
 use tokio::time::timeout;
 
+use super::Options;
 use super::selection::Test;
 use crate::command;
 use crate::error::{Error, Result};
@@ -48,8 +49,8 @@ pub struct Runner {
 }
 
 impl Runner {
-    /// Prepares to test `node` or, with `None`, etcd itself.
-    pub async fn new(programs: Programs, node: Option<&Path>) -> Result<Self> {
+    /// Prepares to test the node that `options` name, or else etcd itself.
+    pub async fn new(programs: Programs, options: &Options) -> Result<Self> {
         let root = tempfile::tempdir().map_err(Error::file("create", std::env::temp_dir()))?;
         let bin = root.path().join("bin");
         std::fs::create_dir(&bin).map_err(Error::file("create", &bin))?;
@@ -61,9 +62,13 @@ impl Runner {
         link(go_binaries::etcd_fixtures()?, "fixtures")?;
         link(programs.path("etcdctl"), "bin/etcdctl")?;
         link(programs.path("etcdutl"), "bin/etcdutl")?;
-        if let Some(node) = node {
+        if let Some(node) = &options.node {
             link(repository().join("e2e/etcd/shim"), "bin/etcd")?;
-            link(node.to_owned(), "bin/standby-node")?;
+            link(node.clone(), "bin/standby-node")?;
+            let harness = options.harness.clone();
+            let harness = harness.map_or_else(std::env::current_exe, Ok);
+            let harness = harness.map_err(Error::file("find", "standby-e2e"))?;
+            link(harness, "bin/standby-e2e")?;
         } else {
             link(programs.path("etcd"), "bin/etcd")?;
         }

@@ -22,6 +22,8 @@ pub struct Test {
     pub plan: Plan,
     pub alone: bool,
     pub quick: bool,
+    /// The only subtest that the quick subset runs.
+    quick_case: Option<String>,
 }
 
 impl Test {
@@ -32,11 +34,20 @@ impl Test {
             plan: Plan::Run,
             alone: false,
             quick: false,
+            quick_case: None,
         }
     }
 
     pub fn runs(&self) -> bool {
         matches!(self.plan, Plan::Run | Plan::RunCases { .. })
+    }
+
+    /// Restricts the test to the subtest that the quick subset names, if any.
+    pub fn keep_quick_case(&mut self) {
+        if let Some(case) = self.quick_case.take() {
+            let (cases, reason) = (vec![case], "the full run has the others".to_owned());
+            self.plan = Plan::RunCases { cases, reason };
+        }
     }
 
     /// The subtests to run; empty for all.
@@ -112,7 +123,12 @@ impl Selection {
             find(&mut tests, name)?.alone = true;
         }
         for name in &self.quick {
-            find(&mut tests, name)?.quick = true;
+            let (name, case) = match name.match_indices('/').nth(1) {
+                Some((at, _)) => (&name[..at], Some(name[at + 1..].to_owned())),
+                None => (name.as_str(), None),
+            };
+            let test = find(&mut tests, name)?;
+            (test.quick, test.quick_case) = (true, case);
         }
         Ok(tests)
     }

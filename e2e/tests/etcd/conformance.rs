@@ -9,6 +9,7 @@ async fn run(quick: bool) {
     let options = Options {
         quick,
         node: Some(node_binary().to_owned()),
+        harness: Some(env!("CARGO_BIN_EXE_standby-e2e").into()),
         ..Options::default()
     };
     if let Err(error) = conformance::run(&options).await {

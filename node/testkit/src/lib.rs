@@ -7,6 +7,7 @@
 
 mod archiver;
 mod certificates;
+mod director;
 mod etcd;
 mod feed;
 mod process;
@@ -25,6 +26,7 @@ use standby_core::{ClusterId, Index, NodeId, View};
 
 pub use archiver::Archiver;
 pub use certificates::{Certificates, Validity};
+pub use director::direct;
 pub use etcd::connect;
 pub use feed::subscription;
 pub use process::{Interface, NodeProcess, free_port};

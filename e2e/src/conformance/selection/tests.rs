@@ -13,6 +13,19 @@ fn a_test_that_is_not_listed_runs() {
 }
 
 #[test]
+fn the_quick_subset_can_name_one_subtest() {
+    let mut tests = plan("quick: [e2e/TestA/NoTLS, e2e/TestB]").expect("valid");
+    assert!(
+        tests
+            .iter()
+            .all(|test| test.quick && test.plan == Plan::Run)
+    );
+    tests.iter_mut().for_each(Test::keep_quick_case);
+    assert_eq!(tests[0].cases(), ["NoTLS"]);
+    assert_eq!(tests[1].plan, Plan::Run);
+}
+
+#[test]
 fn unknown_and_repeated_names_are_rejected() {
     let error = |yaml| plan(yaml).expect_err("invalid").to_string();
     assert!(error("quick: [common/TestA]").ends_with("common/TestA matches no test"));
