@@ -44,6 +44,8 @@ pub async fn start(programs: &Programs, directory: &Path, count: usize) -> Resul
                     format!("--listen-peer-urls={peer}"),
                     format!("--initial-advertise-peer-urls={peer}"),
                     format!("--initial-cluster={peers}"),
+                    // Several rounds of `bench etcd` write more than the default of 2 GiB.
+                    format!("--quota-backend-bytes={}", 8_u64 << 30),
                     "--log-level=warn".to_owned(),
                 ],
                 log: directory.join(format!("m{i}.log")),
