@@ -96,6 +96,12 @@ pub trait StateMachine: Send + 'static {
         None
     }
 
+    /// A position that has become durable without a checkpoint, if the state knows one. It costs no
+    /// I/O, and may lie before the last checkpoint.
+    fn flushed(&self) -> Option<Position> {
+        None
+    }
+
     /// Describes what this state already holds, for the node that will send it a snapshot. Empty if
     /// it always needs everything; otherwise at most 64 KiB, and the state stays readable at
     /// [`StateMachine::applied`] during a restore.

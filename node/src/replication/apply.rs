@@ -162,6 +162,9 @@ impl<M: StateMachine> ApplyThread<M> {
                 if due {
                     self.poll_background_work();
                 }
+            } else if since_checkpoint >= CHECKPOINT_EVERY_BYTES && self.publish_flushed() {
+                // Not zero, so that the timer still checkpoints the rest.
+                since_checkpoint = 1;
             } else if since_checkpoint >= CHECKPOINT_EVERY_BYTES || (due && since_checkpoint > 0) {
                 let done = self.checkpoint();
                 since_checkpoint = if done { 0 } else { since_checkpoint };
@@ -326,6 +329,14 @@ impl<M: StateMachine> ApplyThread<M> {
         let position = position.unwrap_or_else(|error| fatal("checkpointing the state", &error));
         self.publish_checkpoint(position);
         true
+    }
+
+    /// Publishes what the state has flushed by itself, and returns whether that was anything new.
+    /// Under a heavy load, this spares clients the wait for a checkpoint.
+    fn publish_flushed(&self) -> bool {
+        let flushed = self.machine.flushed();
+        let flushed = flushed.filter(|at| at.index > self.shared.checkpoint());
+        flushed.map(|at| self.publish_checkpoint(at)).is_some()
     }
 
     /// Publishes what the state's own threads have done. An unchanged checkpoint is published

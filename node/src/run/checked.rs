@@ -130,6 +130,10 @@ impl Engine for Checked {
         self.engine.persist()
     }
 
+    fn durable_position(&self, key: &[u8]) -> Option<Bytes> {
+        self.engine.durable_position(key)
+    }
+
     fn snapshot(&self) -> Box<dyn EngineSnapshot> {
         Box::new(CheckedSnapshot {
             snapshot: self.engine.snapshot(),

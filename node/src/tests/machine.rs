@@ -46,6 +46,8 @@ pub struct Store {
     pub checkpoints: usize,
     /// The position of a checkpoint made in the background.
     pub background: Option<Position>,
+    /// The position that became durable without a checkpoint.
+    pub flushed: Option<Position>,
 }
 
 /// The state machine for one run of a node.
@@ -135,6 +137,10 @@ impl StateMachine for Machine {
 
     fn background_checkpoint(&self) -> Option<Position> {
         self.store.lock().background
+    }
+
+    fn flushed(&self) -> Option<Position> {
+        self.store.lock().flushed
     }
 
     /// The number of commands held.

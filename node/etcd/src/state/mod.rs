@@ -346,6 +346,11 @@ impl StateMachine for EtcdState {
         Ok(self.applied)
     }
 
+    fn flushed(&self) -> Option<Position> {
+        let durable = self.shared.engine.durable_position(records::META_APPLIED)?;
+        records::decode_position(&durable)
+    }
+
     fn snapshot(&self) -> Result<Box<dyn SnapshotSource>, MachineError> {
         self.snapshot_after(&[])
     }

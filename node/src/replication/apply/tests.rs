@@ -24,14 +24,19 @@ fn at(index: u64) -> Position {
 }
 
 fn start(store: Store) -> Running {
+    start_with_entries_of(store, 1)
+}
+
+fn start_with_entries_of(store: Store, payload_bytes: u64) -> Running {
+    let payload = bytes::Bytes::from(vec![0; payload_bytes.try_into().expect("it fits")]);
     let dir = tempfile::tempdir().expect("a temporary directory");
     let options = LogOptions {
-        segment_bytes: 16 << 10,
+        segment_bytes: (3 * payload_bytes + (16 << 10)).next_multiple_of(4_096),
         preallocate: false,
         ..LogOptions::default()
     };
     let (mut writer, log, _) = Log::open(dir.path(), options).expect("open a new log");
-    let entries = [1, 2, 3].map(|index| Entry::data(at(index), "a".into()));
+    let entries = [1, 2, 3].map(|index| Entry::data(at(index), payload.clone()));
     writer.append(&entries).expect("append the entries");
     let runtime = tokio::runtime::Builder::new_current_thread().build();
     let runtime = runtime.expect("create a runtime");
@@ -121,6 +126,19 @@ fn background_checkpoint_is_published_while_idle() {
     while running.next_checkpoint() != Index(3) {}
     assert_eq!(running.shared.checkpoint(), Index(3));
     assert_eq!(running.store.lock().checkpoints, 0);
+}
+
+#[test]
+fn flushed_position_replaces_a_checkpoint_if_it_is_new() {
+    for (flushed, published, checkpoints) in [(2, 2, 0), (0, 3, 1)] {
+        let store = Store {
+            flushed: Some(at(flushed)),
+            ..Store::default()
+        };
+        let mut running = start_with_entries_of(store, CHECKPOINT_EVERY_BYTES / 3 + 1);
+        assert_eq!(running.next_checkpoint(), Index(published));
+        assert_eq!(running.store.lock().checkpoints, checkpoints);
+    }
 }
 
 #[test]

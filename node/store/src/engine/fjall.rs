@@ -229,6 +229,10 @@ impl Engine for FjallEngine {
         self.store().persist()
     }
 
+    fn durable_position(&self, key: &[u8]) -> Option<Bytes> {
+        self.store().durable_position(key)
+    }
+
     fn snapshot(&self) -> Box<dyn EngineSnapshot> {
         let store = self.store();
         Box::new(FjallSnapshot {

@@ -93,6 +93,12 @@ pub trait Engine: Send + Sync + 'static {
     /// Makes everything written so far durable.
     fn persist(&self) -> Result<(), EngineError>;
 
+    /// A value that one of the [position keys](FjallOptions::position_keys) has had, and whose batch
+    /// is known to be durable. It costs no I/O.
+    fn durable_position(&self, _key: &[u8]) -> Option<Bytes> {
+        None
+    }
+
     /// Takes a snapshot for a short read. It may pin later writes in memory until it is dropped.
     fn snapshot(&self) -> Box<dyn EngineSnapshot>;
 

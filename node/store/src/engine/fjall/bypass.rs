@@ -21,12 +21,15 @@ use crate::limits::ENGINE_BYPASS_POLL_MS;
 /// A database and its keyspaces.
 pub(super) type Target<'a> = (&'a Database, &'a Keyspaces);
 
+/// Position keys with their values.
+type Positions = Vec<(&'static [u8], Slice)>;
+
 /// The changes that are in the active memtables only.
 struct Unjournaled {
     /// The sequence number of the first one.
     since: SeqNo,
     /// The changed position keys, with their values before `since`.
-    old_positions: Vec<(&'static [u8], Slice)>,
+    old_positions: Positions,
     /// The latest put of a main key.
     last_put: (Slice, Slice),
     bytes: u64,
@@ -49,6 +52,8 @@ pub(super) struct Bypass {
     /// Whether a sealed memtable may hold changes that the journal lacks.
     is_flushing: bool,
     undo_records: UndoRecords,
+    /// The latest undo record. No crash goes back further.
+    durable: Positions,
 }
 
 impl Bypass {
@@ -58,12 +63,18 @@ impl Bypass {
             unjournaled: None,
             is_flushing: false,
             undo_records: UndoRecords::Unknown,
+            durable: Vec::new(),
         }
     }
 
     /// Size of the changes that are in the active memtables only.
     pub fn bytes(&self) -> u64 {
         self.unjournaled.as_ref().map_or(0, |it| it.bytes)
+    }
+
+    pub fn durable_position(&self, key: &[u8]) -> Option<&Slice> {
+        let found = self.durable.iter().find(|(it, _)| *it == key);
+        found.map(|(_, value)| value)
     }
 
     /// Whether the batch has only changes that an undo record can take back.
@@ -118,8 +129,7 @@ impl Bypass {
         Ok(true)
     }
 
-    /// Ties the unjournaled changes to the next flush. The caller must then sync the journal and
-    /// seal the memtables.
+    /// Ties the unjournaled changes to the next flush. The caller must then seal the memtables.
     pub fn prepare_flush(&mut self, target: Target<'_>) -> fjall::Result<()> {
         let (database, Keyspaces { main, hot, .. }) = target;
         if self.unjournaled.is_none() {
@@ -135,6 +145,8 @@ impl Bypass {
             self.undo_records = UndoRecords::Written;
         }
         commit_with_misplaced_keys(target, batch)?;
+        database.persist(PersistMode::SyncAll)?;
+        self.durable.clone_from(&unjournaled.old_positions);
         // Repeat a put, so that the flushed file has a change that is later than the undo record.
         let (key, value) = unjournaled.last_put.clone();
         let seqno = database.supervisor.seqno.next();

@@ -419,6 +419,14 @@ impl Store {
             .map_err(engine_error)
     }
 
+    pub fn durable_position(&self, key: &[u8]) -> Option<Bytes> {
+        self.writer
+            .lock()
+            .bypass
+            .durable_position(key)
+            .map(bytes_of)
+    }
+
     pub fn disk_bytes(&self) -> u64 {
         // Excludes the journals: they take up to about 150 MB whatever the state's size, and are
         // deleted automatically.

@@ -147,6 +147,8 @@ fn kill_before_the_flush_takes_the_position_back() {
     // The new position is in the journal and in a file, but its records are nowhere.
     await_flush(hot);
     assert_eq!(position_after_kill(dir.path()), flushed);
+    let durable = engine.durable_position(POSITION).expect("a position");
+    assert_eq!(durable[..], flushed.to_be_bytes());
     drop(flush_blocked);
     await_flush(main);
     assert_eq!(position_after_kill(dir.path()), sealed);
