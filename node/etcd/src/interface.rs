@@ -7,6 +7,7 @@ mod listen;
 mod options;
 mod quota;
 mod retention;
+mod startup;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -23,12 +24,13 @@ use crate::services::node::{MonotonicClock, Node, NodeParts};
 use crate::state::{EtcdState, Outcome, ReadView, engine_options};
 use crate::watch::WatchHub;
 
-use clients::{Clients, log_when_ready};
+use clients::Clients;
 use compaction::compact;
 pub use listen::ListenOptions;
 pub use options::{EtcdOptions, Quota};
 use quota::watch_quota;
 pub use retention::{CompactionMode, CompactionOptions};
+use startup::{await_ready, log_when_ready};
 
 /// The node's replication handle.
 type Log = Arc<dyn Replication<Outcome>>;
@@ -108,9 +110,10 @@ impl Interface for Etcd {
             close_signals: self.ha_signals.clone(),
         });
         let role = replication.role();
-        if parts.standalone {
+        let ready = parts.standalone.then(|| {
             tokio::spawn(log_when_ready(role.clone()));
-        }
+            await_ready(role.clone())
+        });
         let quota = self.options.quota_backend_bytes;
         let node_parts = NodeParts {
             replication,
@@ -144,6 +147,9 @@ impl Interface for Etcd {
         tokio::spawn(clients.run());
         let shutdown = parts.shutdown;
         Ok(async move {
+            if let Some(ready) = ready {
+                shutdown.run_until_cancelled(ready).await;
+            }
             let result = server.serve_with(endpoints, ha_port, shutdown).await;
             drop(reserved);
             result

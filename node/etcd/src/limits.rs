@@ -276,6 +276,8 @@ pub const REQUESTS_HELD_MS: u64 = 2_000;
 /// Window of the single connection that carries all forwarded requests: the maximum that HTTP/2
 /// allows.
 pub const H2_SHARED_WINDOW_BYTES: u32 = (1 << 31) - 1;
+/// How long a standalone node leaves connections in the accept queue while it is not primary yet.
+pub const STANDALONE_READY_MS: u64 = 5_000;
 
 // The HA port.
 

@@ -19,14 +19,6 @@ use crate::limits::{
 };
 use crate::server::{EtcdServer, Forwarder};
 
-/// Logs the line that scripts written for etcd wait for.
-pub(super) async fn log_when_ready(mut role: watch::Receiver<RoleInfo>) {
-    let is_primary = |info: &RoleInfo| info.role == Role::Primary;
-    if role.wait_for(is_primary).await.is_ok() {
-        tracing::info!("ready to serve client requests");
-    }
-}
-
 /// Follows the node's role and redirects its clients.
 pub(super) struct Clients {
     pub(super) server: EtcdServer<Log>,
