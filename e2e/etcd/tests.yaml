@@ -152,7 +152,6 @@ notApplicable:
       - e2e/TestEtcdExampleConfig
       - e2e/TestBootstrapDefragFlag
       - e2e/TestSnapshotCatchupEntriesFlag
-      - e2e/TestEtcdHealthyWithTinySnapshotCatchupEntries
       - e2e/TestEtcdDeprecatedFlags
       - e2e/TestV2DeprecationEnforceDefaultValue
       - e2e/TestV2DeprecationNotYet
