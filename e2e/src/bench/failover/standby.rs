@@ -1,5 +1,5 @@
 //! The cases of Standby, on the local Kubernetes. All etcd clients of a fault observe the same
-//! injection of it. Those with default settings start anew for each, on a host that survives it.
+//! injection of it. Those with default settings restart for each, on a host that survives it.
 
 use futures::future::try_join_all;
 use tokio::time::sleep;
