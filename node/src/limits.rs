@@ -111,8 +111,8 @@ pub const LOG_RELEASE_POLLS_MAX: u32 = 10;
 /// A primary that has had no reply from an awaited node for this long may have been replaced, and
 /// reports to clients that there is no leader. Heartbeat replies normally arrive every 100 ms.
 pub const PRIMARY_UNANSWERED_MS: u64 = 1_000;
-/// If the operator sent a command within this time, it would have pushed any view with a new
-/// primary.
+/// If the leading operator sent a command within this time, it would have pushed any view with a
+/// new primary.
 pub const OPERATOR_CONTACT_MS: u64 = 2_000;
 /// Interval at which commands and reads are dropped if their clients have disconnected or timed
 /// out.

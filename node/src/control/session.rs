@@ -83,6 +83,8 @@ impl Session {
         let mut operator = NodeSession::new(io);
         let mut changed = self.changed.clone();
         let mut silent_at = silent_at();
+        // An operator that does not lead only pings, and would not announce a new primary.
+        let mut is_leader = false;
         operator.send(&self.report(0).await?)?;
         loop {
             let (answers, refusal) = tokio::select! {
@@ -91,7 +93,10 @@ impl Session {
                         return Ok(());
                     };
                     silent_at = self::silent_at();
-                    self.shared.record_operator_contact(self.clock.now());
+                    is_leader |= matches!(order.order, Some(v1::order::Order::PushView(_)));
+                    if is_leader {
+                        self.shared.record_operator_contact(self.clock.now());
+                    }
                     (order.sequence, self.execute(order).await?)
                 }
                 change = changed.changed() => match change {

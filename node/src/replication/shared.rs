@@ -93,7 +93,7 @@ pub struct Shared {
     checkpoint: AtomicU64,
     /// Bytes received from the primary, including partial messages.
     pub from_primary_bytes: AtomicU64,
-    /// When the operator's last command arrived, on the process clock.
+    /// When the leading operator's last command arrived, on the process clock.
     last_operator_contact: AtomicU64,
     /// Number of client requests in flight.
     pub waiting: AtomicUsize,
@@ -291,12 +291,12 @@ impl Shared {
         Index(self.checkpoint.load(Ordering::SeqCst))
     }
 
-    /// Records that a command from the operator arrived.
+    /// Records that a command from the leading operator arrived.
     pub fn record_operator_contact(&self, now: Micros) {
         self.last_operator_contact.store(now.0, Ordering::Relaxed);
     }
 
-    /// When the operator's last command arrived; zero before the first.
+    /// When the leading operator's last command arrived; zero before the first.
     #[must_use]
     pub fn last_operator_contact(&self) -> Micros {
         Micros(self.last_operator_contact.load(Ordering::Relaxed))

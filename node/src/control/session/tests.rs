@@ -35,6 +35,15 @@ fn status() -> Status {
 /// Sends `order` to a node that supports level 2 and has two entries of 100 kB. Returns the reply,
 /// and the driver's commands.
 async fn execute(order: Option<v1::order::Order>) -> (v1::Report, Vec<Command>) {
+    let (report, commands, _) = execute_all(vec![order]).await;
+    (report, commands)
+}
+
+/// Like [`execute`], with several orders in one session. Also returns the time of the last operator
+/// contact after each order.
+async fn execute_all(
+    orders: Vec<Option<v1::order::Order>>,
+) -> (v1::Report, Vec<Command>, Vec<Micros>) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let options = LogOptions {
         segment_bytes: 256 << 10,
@@ -66,10 +75,8 @@ async fn execute(order: Option<v1::order::Order>) -> (v1::Report, Vec<Command>) 
     };
     let (near, far) = tokio::io::duplex(64 << 10);
     let mut operator = OperatorSession::new(near);
-    operator
-        .send(&v1::Order { sequence: 1, order })
-        .expect("send");
-    let mut commands = Vec::new();
+    let mut orders = (1..).zip(orders);
+    let (mut commands, mut contacts) = (Vec::new(), Vec::new());
     let running = session.run(far);
     tokio::pin!(running);
     loop {
@@ -81,9 +88,15 @@ async fn execute(order: Option<v1::order::Order>) -> (v1::Report, Vec<Command>) 
             },
             report = operator.recv() => {
                 let report = report.expect("receive").expect("a report");
-                if report.answers == 1 {
-                    return (report, commands);
+                if report.answers > 0 {
+                    contacts.push(session.shared.last_operator_contact());
                 }
+                let Some((sequence, order)) = orders.next() else {
+                    return (report, commands, contacts);
+                };
+                // Separates the contacts in time.
+                tokio::time::sleep(Duration::from_millis(1)).await;
+                operator.send(&v1::Order { sequence, order }).expect("send");
             }
         }
     }
@@ -104,6 +117,16 @@ async fn report_lists_capabilities_and_lag() {
     assert_eq!((report.level, report.level_max), (1, 2));
     assert_eq!(report.peers[0].lag_bytes, frame_bytes(100_000) as u64);
     assert_eq!(report.refused, "");
+}
+
+/// Otherwise the pings of a follower would keep a replaced primary from disconnecting its clients.
+#[tokio::test]
+async fn pings_count_as_operator_contact_only_after_a_push() {
+    let ping = || Some(v1::order::Order::Ping(v1::Ping {}));
+    let push = Some(v1::order::Order::PushView(v1::PushView::default()));
+    let (_, _, contacts) = execute_all(vec![ping(), push, ping()]).await;
+    assert_eq!(contacts[0], Micros(0));
+    assert!(contacts.is_sorted_by(|a, b| a < b), "{contacts:?}");
 }
 
 #[tokio::test]
