@@ -1,6 +1,6 @@
 //! Compiles the static binaries that go into images and benchmarks.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Stdio;
 
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -34,13 +34,28 @@ impl Profile {
 
     /// The path of a binary that [`compile`] built with this profile.
     pub fn binary(self, name: &str) -> PathBuf {
-        target_directory().join(TARGET).join(self.name()).join(name)
+        Workspace::this_clone().binary(self, name)
     }
 }
 
-/// Shared by all clones, so that dependencies are compiled once.
-fn target_directory() -> PathBuf {
-    cache_directory().join("target")
+/// A checkout, and the directory for its build output.
+pub(crate) struct Workspace {
+    pub source: PathBuf,
+    pub target: PathBuf,
+}
+
+impl Workspace {
+    /// The output directory is shared by all clones, so that dependencies are compiled once.
+    fn this_clone() -> Self {
+        Self {
+            source: repository(),
+            target: cache_directory().join("target"),
+        }
+    }
+
+    pub fn binary(&self, profile: Profile, name: &str) -> PathBuf {
+        self.target.join(TARGET).join(profile.name()).join(name)
+    }
 }
 
 /// A `cargo` command that runs in this clone.
@@ -82,20 +97,21 @@ pub async fn compile(
         progress.println(&format!("{PREBUILT} is set: using the existing binaries"));
         return Ok(());
     }
-    compile_workspace(&repository(), profile, packages, binaries, progress).await
+    let workspace = Workspace::this_clone();
+    clean_if_source_changed(&workspace, profile)?;
+    compile_workspace(&workspace, profile, packages, binaries, progress).await
 }
 
-/// Compiles static binaries from the workspace at `source`, with this clone's profiles.
+/// Compiles static binaries from `workspace`, with this clone's profiles.
 pub(crate) async fn compile_workspace(
-    source: &Path,
+    workspace: &Workspace,
     profile: Profile,
     packages: &[&str],
     binaries: &[&str],
     progress: &Progress,
 ) -> Result<()> {
-    clean_if_source_changed(source, profile)?;
     let step = progress.step(&format!("compiling {}", binaries.join(", ")));
-    let mut command = Command::from(subcommand("build", source, profile));
+    let mut command = Command::from(subcommand("build", workspace, profile));
     command
         .arg("--locked")
         .args(packages.iter().flat_map(|package| ["-p", package]))
@@ -133,26 +149,26 @@ pub(crate) async fn compile_workspace(
     Ok(())
 }
 
-fn subcommand(name: &str, source: &Path, profile: Profile) -> std::process::Command {
+fn subcommand(name: &str, workspace: &Workspace, profile: Profile) -> std::process::Command {
     let mut command = command();
     command
         .args([name, "--profile", profile.name(), "--target", TARGET])
         .arg("--manifest-path")
-        .arg(source.join("Cargo.toml"))
-        .env("CARGO_TARGET_DIR", target_directory());
+        .arg(workspace.source.join("Cargo.toml"))
+        .env("CARGO_TARGET_DIR", &workspace.target);
     command
 }
 
 /// Discards the workspace's own artifacts if they were built from another checkout. Cargo compares
 /// modification times only, so it would take another checkout's newer build as up to date.
-fn clean_if_source_changed(source: &Path, profile: Profile) -> Result<()> {
-    let directory = target_directory();
+fn clean_if_source_changed(workspace: &Workspace, profile: Profile) -> Result<()> {
+    let directory = &workspace.target;
     let marker = directory.join(format!("{}-source", profile.name()));
-    let source_bytes = source.as_os_str().as_encoded_bytes();
+    let source_bytes = workspace.source.as_os_str().as_encoded_bytes();
     if std::fs::read(&marker).is_ok_and(|last| last == source_bytes) {
         return Ok(());
     }
-    let status = subcommand("clean", source, profile)
+    let status = subcommand("clean", workspace, profile)
         .args(["--quiet", "--workspace"])
         .status()
         .map_err(|source| Error::Start {
@@ -160,6 +176,6 @@ fn clean_if_source_changed(source: &Path, profile: Profile) -> Result<()> {
             source,
         })?;
     ensure(status.success(), || format!("cargo clean: {status}"))?;
-    std::fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
+    std::fs::create_dir_all(directory).map_err(Error::file("create", directory))?;
     std::fs::write(&marker, source_bytes).map_err(Error::file("write", &marker))
 }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::cargo::{self, Profile};
+use crate::cargo::{self, Profile, Workspace};
 use crate::command::run;
 use crate::error::{Error, Result};
 use crate::images;
@@ -25,13 +25,17 @@ pub struct Release {
 /// Returns the release from the cache, building it first if necessary.
 pub async fn build(progress: &Progress) -> Result<Release> {
     let directory = cache_directory().join("released").join(COMMIT);
-    let source = directory.join("source");
+    let workspace = Workspace {
+        source: directory.join("source"),
+        // Not this clone's directory, whose binaries later tests still use.
+        target: directory.join("target"),
+    };
     let archives = BINARIES.map(|name| directory.join(format!("{name}.tar")));
     // The archives are written last and atomically, so they mark a complete build.
     if !archives.iter().all(|archive| archive.exists()) {
-        check_out(&source).await?;
+        check_out(&workspace.source).await?;
         cargo::compile_workspace(
-            &source,
+            &workspace,
             Profile::Fast,
             images::PACKAGES,
             &BINARIES,
@@ -39,11 +43,14 @@ pub async fn build(progress: &Progress) -> Result<Release> {
         )
         .await?;
         for (name, archive) in BINARIES.iter().zip(&archives) {
-            images::pack(&Profile::Fast.binary(name), name, COMMIT, archive)?;
+            let binary = workspace.binary(Profile::Fast, name);
+            images::pack(&binary, name, COMMIT, archive)?;
         }
+        let target = &workspace.target;
+        std::fs::remove_dir_all(target).map_err(Error::file("remove", target))?;
     }
     Ok(Release {
-        chart: source.join("charts/standby"),
+        chart: workspace.source.join("charts/standby"),
         images: archives.into(),
     })
 }
