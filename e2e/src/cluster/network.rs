@@ -1,9 +1,12 @@
 //! The network of a local cluster: a bridge in its own namespace (the switch), with a veth pair to
 //! each host, to the ZEO clients and to the test machine. It has no external connectivity.
 
+use tokio::process::Command;
+
 use super::layout::{HOSTS, HostName, Ipv6Layout, Layout};
-use crate::command::{line, run};
-use crate::error::Result;
+use crate::command::{line, run, run_unchecked};
+use crate::error::{Result, ensure};
+use crate::limits::COMMAND_TIMEOUT;
 
 /// The pod bridge on each host, created by the CNI plugin.
 pub const POD_BRIDGE: &str = "cni0";
@@ -233,6 +236,20 @@ pub async fn clear_kernel_state(layout: Layout, host: HostName) -> Result<()> {
         line(&format!("ip -n {name} link delete {POD_BRIDGE}")).await?;
     }
     Ok(())
+}
+
+/// Makes the switch forget unanswered connection attempts. It tracks each for two minutes, and sends
+/// a new connection from the same source port to the same pod, whatever the Service says by then.
+pub async fn forget_unanswered_connections(layout: Layout) -> Result<()> {
+    let mut command = Command::new("ip");
+    command.args(["netns", "exec", &layout.switch(), "conntrack"]);
+    command.args(["--delete", "--proto", "tcp", "--state", "SYN_SENT"]);
+    // The exit code is 1 also if there was nothing to delete.
+    let stderr = run_unchecked(&mut command, COMMAND_TIMEOUT).await?.stderr;
+    let stderr = String::from_utf8_lossy(&stderr);
+    ensure(stderr.contains("have been deleted"), || {
+        format!("conntrack failed: {stderr}")
+    })
 }
 
 /// Removes what [`create`] created, even if it did not finish.

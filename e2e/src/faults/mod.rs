@@ -57,6 +57,7 @@ pub async fn heal(cluster: &Cluster) -> Result<()> {
         }
         host.power_on().await?;
     }
+    network::forget_unanswered_connections(layout).await?;
     for program in control_plane::ALL {
         if program != Program::ApiServer {
             program.start(layout, &cluster.programs)?;
