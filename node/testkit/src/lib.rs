@@ -188,6 +188,22 @@ impl LoopbackCluster {
         Ok(())
     }
 
+    /// Starts a node that is expected to exit, perhaps before it accepts a control session.
+    pub async fn run_until_exit(&mut self, at: usize) -> anyhow::Result<std::process::ExitStatus> {
+        self.launch(at)?;
+        for _ in 0..WAIT_MS / POLL_MS {
+            if !self.is_running(at)? {
+                return self.wait_for_exit(at);
+            }
+            if self.sessions[at].is_none() {
+                self.sessions[at] = self.session(at).await.ok();
+                self.push(&[]).await?;
+            }
+            tokio::time::sleep(Duration::from_millis(POLL_MS)).await;
+        }
+        bail!("node-{at} did not exit: {}", self.nodes[at].log_tail())
+    }
+
     async fn connect(&self, at: usize) -> anyhow::Result<Session> {
         for _ in 0..WAIT_MS / POLL_MS {
             if let Ok(session) = self.session(at).await {

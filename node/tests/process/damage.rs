@@ -43,8 +43,7 @@ async fn node_with_a_damaged_log_discards_its_volume_and_resyncs<W: Workload>() 
     cluster.kill(2).expect("the node is running");
     damage_log(cluster.node(2).data_dir());
 
-    cluster.start_node(2).await.expect("start");
-    let exit = cluster.wait_for_exit(2).expect("the node exits");
+    let exit = cluster.run_until_exit(2).await.expect("the node exits");
     assert!(!exit.success());
     assert!(
         !cluster.node(2).data_dir().join("engine").exists(),

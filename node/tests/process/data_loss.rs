@@ -53,8 +53,7 @@ async fn force_promotion(cluster: &mut LoopbackCluster, may_lose: u64) {
     let promoted = cluster.promote_with_loss(2, may_lose).await;
     promoted.expect("force the promotion");
     // The old standby returns with the lost writes, and discards its volume.
-    cluster.start_node(1).await.expect("restart");
-    let exit = cluster.wait_for_exit(1).expect("the node exits");
+    let exit = cluster.run_until_exit(1).await.expect("the node exits");
     assert!(!exit.success());
     let started = cluster.start_node(1).await;
     started.expect("restart with an empty volume");
