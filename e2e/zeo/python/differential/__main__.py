@@ -12,6 +12,7 @@ from collections import Counter
 from pathlib import Path
 from typing import Any
 
+from .differences import is_refused_undo_of_deletion, names_another_conflict
 from .side import Error, Side
 from .steps import Generator, Step
 
@@ -44,8 +45,10 @@ def run(seed: int, steps: int, stock: Side, node: Side, kinds: Counter[str]) -> 
         if size is not None and size == stock.size():
             # FileStorage abandons a pack that frees nothing or meets a dangling reference.
             continue
+        if is_refused_undo_of_deletion(step, expected, stock):
+            continue
         actual = node.run(*step)
-        if expected != actual:
+        if expected != actual and not names_another_conflict(step, expected, actual, stock):
             print(*writes[-CONTEXT_STEPS:], sep="\n")
             print(f"seed {seed} differs at step {number}: {show(step)}")
             if isinstance(expected, list) and isinstance(actual, list):

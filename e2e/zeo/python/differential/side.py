@@ -15,7 +15,7 @@ from ZEO.ClientStorage import ClientStorage
 from ZEO.Exceptions import ServerException
 from ZODB.Connection import TransactionMetaData
 from ZODB.POSException import ConflictError, POSError, UndoError
-from ZODB.utils import p64, u64
+from ZODB.utils import maxtid, p64, u64
 
 from .records import Content
 
@@ -63,7 +63,10 @@ class _Invalidations:
 
 
 class Side:
-    def __init__(self, directory: Path, start: Callable[[], servers.Server]) -> None:
+    def __init__(
+        self, directory: Path, start: Callable[[], servers.Server], *, is_stock: bool
+    ) -> None:
+        self._is_stock = is_stock
         self._directory = directory
         self._start = start
         self._deleted: set[bytes] = set()
@@ -79,7 +82,8 @@ class Side:
             f"<filestorage>\npath {directory}/Data.fs\nblob-dir {directory}/blobs\n</filestorage>\n"
         )
         command = [sys.executable, "-m", "ZEO.runzeo", "-C", str(config)]
-        return cls(directory, lambda: servers.Server(command, address, directory / "log"))
+        log = directory / "log"
+        return cls(directory, lambda: servers.Server(command, address, log), is_stock=True)
 
     @classmethod
     def node(cls, directory: Path, encoding: str, binary: Path) -> Side:
@@ -89,7 +93,9 @@ class Side:
             f"--zeo-invalidation-queue-size={INVALIDATION_QUEUE_SIZE}",
         ]
         data, log = directory / "data", directory / "log"
-        return cls(directory, lambda: servers.start_node(binary, data, address, flags, log))
+        return cls(
+            directory, lambda: servers.start_node(binary, data, address, flags, log), is_stock=False
+        )
 
     def _open(self) -> None:
         self._server = self._start()
@@ -125,6 +131,14 @@ class Side:
     def call(self, method: str, *arguments: Any) -> Any:
         """Bypasses the client's cache."""
         return self._observer._call(method, *arguments)
+
+    def exists(self, oid: bytes) -> bool:
+        return isinstance(self.run("call", "loadBefore", oid, maxtid), tuple)
+
+    def current_tid(self, oid: bytes) -> Any:
+        """runzeo also has a tid for a deleted object if an undo has restored the deletion."""
+        tid = self.call("getTid", oid)
+        return Error("POSKeyError") if self._is_stock and not self.exists(oid) else tid
 
     def commit(self, transaction: Transaction) -> Any:
         storage = self._writer
@@ -205,8 +219,7 @@ class Side:
         """A node skips deleted objects. runzeo names them as next, and then raises POSKeyError."""
         *record, following = self.call("record_iternext", oid)
         later = map(p64, range(u64(following), oids)) if following else ()
-        live = (o for o in later if not isinstance(self.run("call", "getTid", o), Error))
-        return record, next(live, None)
+        return record, next(filter(self.exists, later), None)
 
     def length(self) -> int:
         return self.call("get_info")["length"]

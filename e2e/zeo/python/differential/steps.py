@@ -51,7 +51,7 @@ class Generator:
             self._delete: 3,
             self._read: 110,
             self._pack: 3,
-            lambda: ("restart",): 1,
+            self._restart: 1,
         }
         return self._random.choices(list(weights), list(weights.values()))[0]()
 
@@ -146,6 +146,11 @@ class Generator:
         of garbage that is written again."""
         return "pack", max(self._random.choice(self._tids[-10:]), self._last_undo_or_deletion)
 
+    def _restart(self) -> Step:
+        """If a pack has removed the last transaction, runzeo restarts with an earlier one."""
+        last = self._tids[-1]
+        return ("restart",) if self._stock.iterate(last, last) else self._write()
+
     def _read(self) -> Step:
         choice, randrange = self._random.choice, self._random.randrange
         known = list(self._revisions)
@@ -156,12 +161,12 @@ class Generator:
         first, last = randrange(4), choice((-20, -3, 0, 2, 6))
         blobs = [oid for oid in known if self._kinds[oid] == "blob"][-5:]
         blob = choice(blobs or [oid])
-        exists = isinstance(self._stock.run("call", "getTid", oid), bytes)
+        exists = self._stock.exists(oid)
         steps: list[Step] = [
             ("call", "loadBefore", oid, maxtid),
             ("call", "loadBefore", oid, near),
             ("call", "loadSerial", oid, choice((revision, revision, tid))),
-            ("call", "getTid", oid),
+            ("current_tid", oid),
             ("call", "lastTransaction"),
             ("listing", "history", oid, choice((1, 2, 100))),
             ("listing", "undoLog", first, last),
