@@ -230,6 +230,10 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
             ReplicationError::NotPrimary => EtcdError::NotLeader,
             other => other.into(),
         })?;
+        if self.node.forwards() {
+            // Clients expect the target to be the leader by now. The move has happened either way.
+            let _ = self.node.barrier().await;
+        }
         Ok(Response::new(MoveLeaderResponse { header: None }))
     }
 
