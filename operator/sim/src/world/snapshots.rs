@@ -5,6 +5,7 @@ use bytes::Bytes;
 use standby_core::Position;
 use standby_core::replica::SessionId;
 use standby_interface::{MachineError, SnapshotSource, StateMachine};
+use standby_zeo_store::StoreError;
 
 use super::{Event, NodeEvent, Packet, ProcRef, World};
 use crate::disk::DiskJob;
@@ -87,6 +88,11 @@ impl<W: Workload> World<W> {
             match outgoing.source.next_chunk() {
                 Ok(Some(chunk)) => outgoing.chunks.push(chunk),
                 Ok(None) => break,
+                // As in a node, the follower reconnects and asks again.
+                Err(error) if is_source_behind(&error) => {
+                    self.close_session(proc, session);
+                    return self.drain_outputs(proc, true);
+                }
                 Err(error) => self.snapshot_failed(proc, &error),
             }
         }
@@ -171,6 +177,12 @@ impl<W: Workload> World<W> {
         let text = format!("snapshot on run {}: {error}", proc.run);
         self.violated(Invariant::EntriesApply, text)
     }
+}
+
+/// A restarted ZEO primary refuses a resync until it has applied what the receiver already holds.
+fn is_source_behind(error: &MachineError) -> bool {
+    matches!(error, MachineError::Storage(error)
+        if matches!(error.downcast_ref(), Some(StoreError::Behind)))
 }
 
 fn restore(state: &mut impl StateMachine, snapshot: Snapshot) -> Result<(), MachineError> {
