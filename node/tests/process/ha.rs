@@ -355,3 +355,29 @@ async fn a_promoted_node_asks_only_the_clients_of_the_service_to_reconnect() {
     put.expect("the port stays open");
     assert!(!named.is_finished());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn move_leader_answers_once_the_new_primary_serves() {
+    let mut cluster = start::<Client>(2).await;
+    let mut old = client(&cluster, 0).await;
+    let members = old.member_list().await.expect("list");
+    let target = members.members()[1].id();
+    let mut moved = tokio::spawn(async move { old.move_leader(target).await });
+    let requested = cluster.wait(0, "a switchover request", |report| {
+        report.wants_switchover_to == "node-1"
+    });
+    requested.await.expect("the node requests a switchover");
+    cluster.step_down(0).await.expect("step down");
+    cluster.promote(1, true).await.expect("promote");
+    let cleared = cluster.wait(0, "no switchover request", |report| {
+        report.wants_switchover_to.is_empty()
+    });
+    cleared.await.expect("the node learns of the promotion");
+
+    // The new primary cannot serve until it has a standby.
+    let early = timeout(Duration::from_millis(200), &mut moved).await;
+    assert!(early.is_err(), "answered too early: {early:?}");
+    cluster.pair_with(0).await.expect("pair");
+    let moved = timeout(TIMEOUT, moved).await.expect("in time");
+    moved.expect("no panic").expect("MoveLeader succeeds");
+}
