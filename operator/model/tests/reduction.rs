@@ -131,7 +131,7 @@ fn reduction_preserves_successors_within_quick_bounds() {
 }
 
 /// Covers all faults in four epochs, with no entries except those that open epochs. Takes about
-/// half an hour.
+/// 15 minutes.
 #[test]
 #[ignore = "long: run by cargo xtask test --full"]
 fn reduction_preserves_successors_with_all_faults() {
