@@ -123,11 +123,10 @@ impl Actors {
         if self.known.contains_key(&key) {
             return;
         }
-        let actor = Actor::new(self.context.clone(), key.clone());
+        let actor = Box::new(Actor::new(self.context.clone(), key.clone()));
         let (stop, finished_key) = (self.stop.clone(), key.clone());
         let handle = self.running.spawn(async move {
-            // Box the large future once instead of moving it around with the task.
-            Box::pin(actor.run(stop)).await;
+            actor.run(stop).await;
             finished_key
         });
         self.known.insert(key, handle);

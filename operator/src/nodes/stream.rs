@@ -92,7 +92,7 @@ impl NodeStream {
         let (runtime, heartbeat) = (config.runtime.clone(), config.heartbeat);
         let link = Arc::new(Mutex::new(link));
         let (commands, receiver) = watch::channel(Commands::default());
-        let task = Task {
+        let mut task = Task {
             target: target.clone(),
             config,
             session: Session::new(heartbeat),
@@ -168,7 +168,7 @@ struct Task {
 }
 
 impl Task {
-    async fn run(mut self) {
+    async fn run(&mut self) {
         // A repeated error is logged once, not on every attempt.
         let mut last_error = String::new();
         while let Some(tls) = self.identity().await {

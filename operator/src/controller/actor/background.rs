@@ -6,7 +6,6 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use k8s_openapi::api::discovery::v1::EndpointSlice;
 use standby_api::StandbyClusterStatus;
 use standby_api::reasons::{EventReason, Phase};
 use standby_core::Micros;
@@ -23,7 +22,7 @@ use tracing::info;
 use super::apply_schedule::ApplySchedule;
 use super::work::{self, Budget, Work, WorkDone};
 use super::{Actor, Done};
-use crate::controller::apply::endpoints::{self, Slices};
+use crate::controller::apply::endpoints::{self, Digest, Slices};
 use crate::controller::observe::{self, Orphan, class_of};
 use crate::limits::{
     ADOPT_RETRY_MS, REAPPLY_PER_CLUSTER_MS, SANDBOX_LOOKUP_AFTER_MS, STATUS_INTERVAL_MS,
@@ -36,7 +35,7 @@ pub(super) struct Written {
     objects: ApplySchedule,
     /// When the certificates of a paused cluster were last checked.
     renewed_at: Option<Micros>,
-    slices: Option<Vec<EndpointSlice>>,
+    slices: Option<Vec<Digest>>,
     budget: Option<Budget>,
     status: Option<(StandbyClusterStatus, Micros)>,
     /// The objects whose adoption was last attempted, and when.

@@ -94,8 +94,9 @@ impl Actor {
         }
     }
 
-    /// Runs until the cluster is deleted or `stop` is canceled.
-    pub async fn run(mut self, stop: CancellationToken) {
+    /// Runs until the cluster is deleted or `stop` is canceled. The actor is boxed because a future keeps
+    /// room for each place that a value is moved through.
+    pub async fn run(mut self: Box<Self>, stop: CancellationToken) {
         if !self.monitor_until_leading(&stop).await {
             return;
         }

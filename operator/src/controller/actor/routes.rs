@@ -2,12 +2,10 @@
 //! so that a dead node leaves `NAME-ha` at once, whatever else is slow or refused.
 
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use kube::ResourceExt;
 use standby_api::addresses;
 use standby_api::reasons::Phase;
 use standby_core::Micros;
@@ -27,7 +25,8 @@ use super::events::intervention_event;
 use super::refusals::Outcomes;
 use super::{Actor, Done, telemetry};
 use crate::context::Context;
-use crate::controller::apply::{StepError, endpoints, routes};
+use crate::controller::apply::endpoints::{self, Digest, digests};
+use crate::controller::apply::{StepError, routes};
 
 /// The state of each route's background work.
 #[derive(Default)]
@@ -37,8 +36,8 @@ pub(super) struct RouteWork(BTreeMap<Route, Lane>);
 struct Lane {
     batches: BackgroundWork,
     objects: ApplySchedule,
-    /// The hash of the slices that were last written.
-    slices: Option<u64>,
+    /// The slices that were last written.
+    slices: Option<Vec<Digest>>,
 }
 
 /// What a route should have, and how the caches compare.
@@ -65,8 +64,8 @@ pub(super) struct RouteDone {
     route: Route,
     cluster: Arc<ValidatedCluster>,
     objects: Option<Result<(), StepError>>,
-    /// The hash of the written slices.
-    slices: Option<Result<u64, StepError>>,
+    /// The written slices.
+    slices: Option<Result<Vec<Digest>, StepError>>,
 }
 
 impl Actor {
@@ -104,7 +103,7 @@ impl Actor {
         let is_owned = is_cached || (!objects_due && lane.objects.is_applied());
         if !objects_due {
             let slices = &mut desired.slices;
-            slices.take_if(|slices| !is_owned || lane.slices == Some(hash(slices)));
+            slices.take_if(|slices| !is_owned || lane.slices == Some(digests(slices)));
         }
         let starts = (objects_due || desired.slices.is_some()) && lane.batches.try_start(now);
         let delays = [lane.objects.wait(now), lane.batches.retry_in(now)];
@@ -196,7 +195,7 @@ impl Actor {
             results.push((Writer::Route(route), result.err()));
         }
         if let Some(result) = done.slices {
-            lane.slices = result.as_ref().ok().copied();
+            lane.slices = result.as_ref().ok().cloned();
             results.push((Writer::RouteSlices(route), result.err()));
         }
         let mut outcomes = Outcomes::default();
@@ -223,7 +222,7 @@ async fn run(context: &Context, batch: Batch) -> RouteDone {
     let write_slices = async || {
         let slices = desired.slices.as_ref()?;
         let written = endpoints::read(context, slices).await;
-        Some(written.map(|()| hash(slices)).map_err(StepError::from))
+        Some(written.map(|()| digests(slices)).map_err(StepError::from))
     };
     let (mut objects, mut slices) = (None, None);
     if batch.is_owned {
@@ -246,25 +245,6 @@ async fn run(context: &Context, batch: Batch) -> RouteDone {
         objects,
         slices,
     }
-}
-
-/// Stands in for the slices, which would take several kilobytes per cluster.
-fn hash(slices: &[EndpointSlice]) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    for slice in slices {
-        slice.name_any().hash(&mut hasher);
-        for endpoint in &slice.endpoints {
-            let pod = endpoint.target_ref.as_ref().map(|pod| &pod.name);
-            (
-                pod,
-                &endpoint.addresses,
-                &endpoint.node_name,
-                &endpoint.zone,
-            )
-                .hash(&mut hasher);
-        }
-    }
-    hasher.finish()
 }
 
 #[cfg(test)]

@@ -74,3 +74,15 @@ async fn pass_is_retried_after_the_shortest_delay_if_either_read_fails() {
         assert_eq!(errors(&actor, "dereference"), 1);
     }
 }
+
+/// The future lives as long as its cluster, so its size is paid for every cluster.
+#[tokio::test]
+async fn idle_future_holds_no_copy_of_the_actor() {
+    let actor = Box::new(Actor::new(context().0.into(), key()));
+    let future = actor.run(CancellationToken::new());
+    assert!(
+        size_of_val(&future) < 1024,
+        "{} bytes",
+        size_of_val(&future)
+    );
+}

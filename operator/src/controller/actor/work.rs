@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use k8s_openapi::api::discovery::v1::EndpointSlice;
 use standby_api::StandbyClusterStatus;
 use standby_operator_core::model::{Action, Event, PlannedAction};
 use standby_operator_core::spec::validate::ValidatedCluster;
@@ -12,7 +11,7 @@ use super::events::intervention_event;
 use super::refusals::Outcomes;
 use super::telemetry;
 use crate::context::{Context, Key};
-use crate::controller::apply::endpoints::{self, Slices};
+use crate::controller::apply::endpoints::{self, Digest, Slices};
 use crate::controller::apply::{StepError, actions, adopt, pki, status};
 use crate::controller::observe::{Orphan, Volumes};
 use crate::nodes::tls::OperatorTls;
@@ -27,7 +26,7 @@ pub(super) struct WorkDone {
     pub(super) objects: Option<(Arc<ValidatedCluster>, bool)>,
     /// The CA may have changed, so all certificates must be checked.
     pub(super) certificates_outdated: bool,
-    pub(super) slices: Option<Vec<EndpointSlice>>,
+    pub(super) slices: Option<Vec<Digest>>,
     pub(super) status: Option<StandbyClusterStatus>,
     pub(super) budget: Option<Budget>,
     /// Writing a slice or the `PodDisruptionBudget` failed, so its current state is unknown.

@@ -14,7 +14,8 @@ pub async fn read(
     policy: CallPolicy,
 ) -> Result<Option<StandbyView>, ApiError> {
     let views: Api<StandbyView> = Api::namespaced(context.client.clone(), &key.namespace);
-    call_hedged(policy, "read the StandbyView", || views.get_opt(&key.name)).await
+    let found = call_hedged(policy, "read the StandbyView", || views.get_opt(&key.name)).await?;
+    Ok(found.map(without_managed_fields))
 }
 
 /// Creates or replaces the view object and returns it as stored.
@@ -28,7 +29,7 @@ pub async fn write(
         field_manager: Some(MANAGER.into()),
         dry_run: false,
     };
-    match write {
+    let stored = match write {
         ViewWrite::Replace(object) => {
             let replace = || views.replace(&key.name, &params, object);
             call_hedged(FAILOVER, "record the view", replace).await
@@ -37,5 +38,13 @@ pub async fn write(
             let create = views.create(&params, object);
             call_api(FAILOVER, "record the first view", create).await
         }
-    }
+    };
+    stored.map(without_managed_fields)
+}
+
+/// The reconciler keeps the object, and these fields are most of it. The API server retains them
+/// when a replacement omits them.
+fn without_managed_fields(mut view: StandbyView) -> StandbyView {
+    view.metadata.managed_fields = None;
+    view
 }

@@ -197,7 +197,7 @@ impl Caches {
                 },
             ),
             slices: watch.scoped(&labeled, &slice_lists, |slice: &EndpointSlice, _| {
-                cluster_of(slice).filter(|key| is_read_write(key, slice))
+                cluster_of(slice)
             }),
             slice_lists,
             clusters,
@@ -478,14 +478,6 @@ fn cluster_of_service(service: &Service) -> Option<Key> {
         name: cluster.to_owned(),
         namespace,
     })
-}
-
-/// Whether this is the cluster's read-write slice, the only slice whose changes matter.
-fn is_read_write(key: &Key, slice: &EndpointSlice) -> bool {
-    let name = slice.name_any();
-    [Family::V4, Family::V6]
-        .into_iter()
-        .any(|family| endpoint_slice::name(&key.name, Access::ReadWrite, family) == name)
 }
 
 /// Hash of the host fields that affect scheduling.

@@ -5,15 +5,18 @@ use std::fmt::Debug;
 
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{
-    Node, NodeSpec, NodeStatus, PersistentVolumeClaim, Pod, PodSpec, PodStatus, Service,
-    ServicePort, ServiceSpec, Toleration,
+    ContainerStatus, Node, NodeSpec, NodeStatus, PersistentVolumeClaim,
+    PersistentVolumeClaimStatus, Pod, PodSpec, PodStatus, Service, ServicePort, ServiceSpec,
+    Toleration,
 };
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::Resource;
 use kube::core::DeserializeGuard;
+use kube::{Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use standby_api::{StandbyCluster, StandbyView, names};
+use standby_operator_core::resources::endpoint_slice::{self, Family};
+use standby_operator_core::resources::service::Access;
 
 /// An object that can be cached.
 pub(super) trait Prune:
@@ -27,7 +30,18 @@ impl Prune for DeserializeGuard<StandbyCluster> {}
 
 impl Prune for DeserializeGuard<StandbyView> {}
 
-impl Prune for PersistentVolumeClaim {}
+impl Prune for PersistentVolumeClaim {
+    fn prune(&mut self) {
+        self.status = self
+            .status
+            .take()
+            .map(|status| PersistentVolumeClaimStatus {
+                phase: status.phase,
+                conditions: status.conditions,
+                ..PersistentVolumeClaimStatus::default()
+            });
+    }
+}
 
 /// Keeps placement and status. The `built-from` annotation stands in for the rest of the spec.
 impl Prune for Pod {
@@ -48,9 +62,23 @@ impl Prune for Pod {
             pod_ip: status.pod_ip,
             pod_ips: status.pod_ips.filter(|all| all.len() > 1).map(shrink),
             conditions: status.conditions.map(shrink),
-            container_statuses: status.container_statuses.map(shrink),
+            container_statuses: (status.container_statuses)
+                .map(|all| all.into_iter().map(container_state).collect()),
             ..PodStatus::default()
         });
+    }
+}
+
+/// Drops the image, resources and mounts that the kubelet repeats in a container's status.
+fn container_state(status: ContainerStatus) -> ContainerStatus {
+    ContainerStatus {
+        name: status.name,
+        container_id: status.container_id,
+        ready: status.ready,
+        restart_count: status.restart_count,
+        state: status.state,
+        last_state: status.last_state,
+        ..ContainerStatus::default()
     }
 }
 
@@ -67,13 +95,29 @@ impl Prune for DaemonSet {
     }
 }
 
-/// Only the name and `resourceVersion` are needed.
+/// Keeps the name and `resourceVersion`. Only a read-write slice keeps its cluster's label, because
+/// changes to the others do not matter.
 impl Prune for EndpointSlice {
     fn prune(&mut self) {
+        let labels = self.metadata.labels.take();
+        let cluster = labels.and_then(|mut all| all.remove_entry(names::LABEL_CLUSTER));
+        let cluster = cluster.filter(|(_, cluster)| is_read_write(cluster, &self.name_any()));
+        self.metadata = ObjectMeta {
+            labels: cluster.map(|label| [label].into()),
+            name: self.metadata.name.take(),
+            namespace: self.metadata.namespace.take(),
+            resource_version: self.metadata.resource_version.take(),
+            ..ObjectMeta::default()
+        };
         self.endpoints = Vec::new();
         self.ports = None;
-        self.metadata.owner_references = None;
     }
+}
+
+fn is_read_write(cluster: &str, slice: &str) -> bool {
+    [Family::V4, Family::V6]
+        .into_iter()
+        .any(|family| endpoint_slice::name(cluster, Access::ReadWrite, family) == slice)
 }
 
 /// Keeps the name, and the operator-managed fields that clients depend on. A group's Service also

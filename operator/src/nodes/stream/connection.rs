@@ -14,8 +14,9 @@ use super::{SessionError, Target};
 use crate::limits::{NODE_HANDSHAKE_MS, ms};
 use crate::nodes::tls::OperatorTls;
 
-/// A session with a node. Dropping it closes the connection.
-pub(super) type Connection = OperatorSession<TlsStream<TcpStream>>;
+/// A session with a node. Dropping it closes the connection. The TLS state is boxed, or each future
+/// that passes the session on would keep room for it.
+pub(super) type Connection = OperatorSession<Box<TlsStream<TcpStream>>>;
 
 /// Connects to a node and verifies its certificate.
 pub(super) async fn open(target: &Target, tls: &OperatorTls) -> Result<Connection, SessionError> {
@@ -30,5 +31,5 @@ pub(super) async fn open(target: &Target, tls: &OperatorTls) -> Result<Connectio
         .await
         .map_err(|_| SessionError::Timeout)?
         .map_err(SessionError::Handshake)?;
-    Ok(OperatorSession::new(encrypted))
+    Ok(OperatorSession::new(Box::new(encrypted)))
 }

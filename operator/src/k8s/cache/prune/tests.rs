@@ -14,3 +14,36 @@ fn pod_keeps_its_host_and_scheduling_tolerations() {
     assert_eq!(spec.node_name.as_deref(), Some("h1"));
     assert_eq!(json!(spec.tolerations), json!([everywhere]));
 }
+
+#[test]
+fn pod_keeps_the_state_of_its_containers() {
+    let kept = json!({"name": "node", "containerID": "containerd://2", "image": "", "imageID": "",
+        "ready": true, "restartCount": 1, "state": {"running": {}},
+        "lastState": {"terminated": {"exitCode": 1, "containerID": "containerd://1"}}});
+    let mut reported = kept.clone();
+    reported["image"] = json!("standby-node:dev");
+    reported["allocatedResources"] = json!({"cpu": "100m"});
+    let pod = json!({"status": {"containerStatuses": [reported]}});
+    let mut pod: Pod = serde_json::from_value(pod).expect("a pod");
+    pod.prune();
+    assert_eq!(json!(pod.status), json!({"containerStatuses": [kept]}));
+}
+
+#[test]
+fn only_a_read_write_slice_keeps_its_cluster() {
+    let pruned = |access, family| {
+        let labels = json!({names::LABEL_CLUSTER: "db", "team": "shop"});
+        let name = endpoint_slice::name("db", access, family);
+        let slice = json!({"addressType": "IPv4", "endpoints": [],
+            "metadata": {"name": name, "resourceVersion": "7", "labels": labels}});
+        let mut slice: EndpointSlice = serde_json::from_value(slice).expect("a slice");
+        slice.prune();
+        assert_eq!(slice.resource_version().as_deref(), Some("7"));
+        json!(slice.metadata.labels)
+    };
+    for family in [Family::V4, Family::V6] {
+        let labels = pruned(Access::ReadWrite, family);
+        assert_eq!(labels, json!({names::LABEL_CLUSTER: "db"}));
+        assert_eq!(pruned(Access::ReadOnly, family), json!(null));
+    }
+}
