@@ -28,6 +28,8 @@ pub struct Meters {
     pub apply: Histogram,
     /// Counts proposals that were refused or timed out.
     pub proposals_failed: IntCounter,
+    /// Counts the writes that this node passed to a primary.
+    pub forwarded_writes: ForwardedWrites,
     primary_changes: IntCounter,
     round_trips: HistogramVec,
     dial_failures: IntCounterVec,
@@ -61,6 +63,7 @@ impl Meters {
                 "etcd_server_proposals_failed_total",
                 "Writes that replication refused or did not complete.",
             )?,
+            forwarded_writes: ForwardedWrites::new()?,
             primary_changes: IntCounter::new(
                 "etcd_server_leader_changes_seen_total",
                 "Primaries that this process has seen in turn, including the first.",
@@ -119,6 +122,34 @@ impl Meters {
     }
 }
 
+/// Writes from the HA port, by their outcome.
+#[derive(Debug)]
+pub struct ForwardedWrites {
+    /// Those that took effect.
+    pub committed: IntCounter,
+    /// Those that took no effect.
+    pub refused: IntCounter,
+    /// Those that may have taken effect.
+    pub unknown: IntCounter,
+    all: IntCounterVec,
+}
+
+impl ForwardedWrites {
+    fn new() -> Result<Self> {
+        let opts = Opts::new(
+            "standby_node_forwarded_writes_total",
+            "Writes that the HA port passed to a primary, by outcome.",
+        );
+        let all = IntCounterVec::new(opts, &["outcome"])?;
+        Ok(Self {
+            committed: all.with_label_values(&["committed"]),
+            refused: all.with_label_values(&["refused"]),
+            unknown: all.with_label_values(&["unknown"]),
+            all,
+        })
+    }
+}
+
 /// Registers the node's metrics, and spawns the task that follows its role.
 pub fn start(
     registry: &Registry,
@@ -142,6 +173,7 @@ pub(crate) fn register(
     registry.register(Box::new(meters.log_sync.clone()))?;
     registry.register(Box::new(meters.apply.clone()))?;
     registry.register(Box::new(meters.proposals_failed.clone()))?;
+    registry.register(Box::new(meters.forwarded_writes.all.clone()))?;
     registry.register(Box::new(meters.primary_changes.clone()))?;
     registry.register(Box::new(meters.round_trips.clone()))?;
     registry.register(Box::new(meters.dial_failures.clone()))?;

@@ -423,7 +423,10 @@ impl<O: Send + 'static> Driver<O> {
                 ready.extend(reply.or_else(|| self.forwarded_reads.remove(&ticket)));
             }
             Output::ReadRefused(ticket) => self.refuse_read(ticket),
-            Output::Forward(output) => self.forwarding.settle(output),
+            Output::Forward(output) => {
+                let counters = &self.parts.shared.meters.forwarded_writes;
+                self.forwarding.settle(output, counters);
+            }
             Output::Role(kind) => self.role_changed(kind),
             Output::Feed(output) => self.execute_feed(output),
         }

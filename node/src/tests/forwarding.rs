@@ -64,6 +64,13 @@ fn commands(cluster: &Cluster, at: usize) -> usize {
     cluster.store(at).lock().now.commands.len()
 }
 
+/// A node's counts of committed, refused and unknown writes.
+fn outcomes(cluster: &Cluster, at: usize) -> [u64; 3] {
+    let shared = cluster.live(at).expect("the node is running").shared;
+    let writes = &shared.meters.forwarded_writes;
+    [&writes.committed, &writes.refused, &writes.unknown].map(prometheus::IntCounter::get)
+}
+
 #[test]
 fn writes_in_flight_on_every_node_survive_a_failover() {
     let mut cluster = Cluster::of_three(600, 5);
@@ -151,6 +158,7 @@ fn primary_with_a_full_disk_refuses_forwarded_writes() {
     let failures = &cluster.failures;
     let is_refused = matches!(failures[..], [ReplicationError::DiskFull { .. }]);
     assert!(is_refused, "{failures:?}");
+    assert_eq!(outcomes(&cluster, 2), [0, 1, 0]);
     assert_eq!(commands(&cluster, 0), 0);
 }
 
@@ -220,6 +228,7 @@ fn write_whose_entry_a_snapshot_covers_has_an_unknown_outcome() {
     cluster.heal(0, 2);
     await_answers(&mut cluster);
     assert_eq!(cluster.failures, [ReplicationError::RoleLost]);
+    assert_eq!(outcomes(&cluster, 2), [1, 0, 1]);
     assert_eq!(commands(&cluster, 2), 502, "it took effect once");
     cluster.check(0);
 }

@@ -10,6 +10,7 @@ use standby_core::replica::Input;
 use standby_interface::ReplicationError;
 
 use super::Driver;
+use crate::metrics::ForwardedWrites;
 use crate::replication::admission::check_disk_space;
 use crate::replication::pending::Reply;
 
@@ -30,7 +31,12 @@ impl<O> Default for Forwarding<O> {
 }
 
 impl<O> Forwarding<O> {
-    pub(super) fn settle(&mut self, output: Output) {
+    pub(super) fn settle(&mut self, output: Output, counters: &ForwardedWrites) {
+        match output {
+            Output::Committed(..) => counters.committed.inc(),
+            Output::Failed(_, Failure::Refused(_) | Failure::Unsupported) => counters.refused.inc(),
+            Output::Failed(_, Failure::Unknown) => counters.unknown.inc(),
+        }
         let (Output::Committed(ticket, _) | Output::Failed(ticket, _)) = output;
         let Some(reply) = self.waiting.remove(&ticket) else {
             return;
