@@ -52,6 +52,8 @@ impl ControlPlane {
         let audit = [
             format!("--audit-policy-file={}", policy.display()),
             format!("--audit-log-path={}", audit_log(layout).display()),
+            // The log is read by offset, so it must not be rotated.
+            "--audit-log-maxsize=0".to_owned(),
         ];
         Program::ApiServer.start_with(layout, &programs, &audit)?;
         let api = api_ready(layout, &programs).await?;
