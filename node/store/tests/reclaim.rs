@@ -5,12 +5,16 @@
 use std::ops::Bound;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use standby_store::engine::{Batch, Engine, FjallEngine, FjallOptions, Reclaimed};
 use standby_testkit::Tmpfs;
 
 const MIB: u64 = 1 << 20;
 const VALUE_BYTES: usize = 64 << 10;
+/// Enough to fill several memtables. An unpaced writer can keep the engine's workers busy for the
+/// whole minute that a merge waits for them.
+const UNPACED_WRITES: u32 = 50_000;
 
 fn open(dir: &Path) -> FjallEngine {
     let options = FjallOptions {
@@ -82,7 +86,12 @@ fn reclaim_frees_deleted_pairs_without_blocking_writes() {
         let writer = scope.spawn(|| {
             let numbers = (count..).take_while(|_| !done.load(Ordering::Relaxed));
             numbers
-                .map(|number| write(&engine, number, Some(vec![8; 10])))
+                .map(|number| {
+                    write(&engine, number, Some(vec![8; 10]));
+                    if number - count > UNPACED_WRITES {
+                        std::thread::sleep(Duration::from_millis(1));
+                    }
+                })
                 .count()
         });
         assert_eq!(engine.reclaim().unwrap(), Reclaimed::Done);
