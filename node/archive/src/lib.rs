@@ -26,4 +26,4 @@ pub use error::{Error, Result};
 pub use format::names::BaseId;
 pub use format::record::Cluster;
 pub use progress::{Cause, Progress};
-pub use store::{Checksum, Store, StoreOptions};
+pub use store::{Addressing, Checksum, Store, StoreOptions};

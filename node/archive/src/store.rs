@@ -1,22 +1,29 @@
 //! An object store, with errors that name their cause. All names are relative to its URL.
 
 mod clients;
+mod directory;
+mod limits;
+mod listing;
 mod options;
+mod tls;
+mod transport;
 
 use std::fmt;
 use std::io::Write;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::{Stream, TryStreamExt as _};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, future};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _};
 use standby_control::archive::{
     ACCESS_DENIED, BUCKET_NOT_FOUND, INVALID_SNAPSHOT, STORE_UNREACHABLE, VOLUME_ERROR,
 };
 
+use self::directory::Found;
 use self::options::Secrets;
-pub use self::options::{Checksum, StoreOptions};
+pub use self::options::{Addressing, Checksum, StoreOptions};
 use crate::error::{Error, Result};
 use crate::format::Keys;
 use crate::limits::DOWNLOAD_BYTES;
@@ -24,20 +31,26 @@ use crate::limits::DOWNLOAD_BYTES;
 /// An object in a listing.
 #[derive(Clone, Debug)]
 pub(crate) struct Listed {
-    /// The last part of its name.
+    /// Its name, relative to the listed directory.
     pub name: String,
     pub bytes: u64,
     pub modified_ms: u64,
 }
 
-impl From<ObjectMeta> for Listed {
-    fn from(meta: ObjectMeta) -> Self {
-        Self {
-            name: meta.location.filename().unwrap_or_default().to_owned(),
+impl Listed {
+    fn below(dir: &Path, meta: &ObjectMeta) -> Option<Self> {
+        Some(Self {
+            name: relative(dir, &meta.location)?,
             bytes: meta.size,
             modified_ms: u64::try_from(meta.last_modified.timestamp_millis()).unwrap_or(0),
-        }
+        })
     }
+}
+
+/// The rest of `path`, if it is below `dir`.
+fn relative(dir: &Path, path: &Path) -> Option<String> {
+    let rest: Path = path.prefix_match(dir)?.collect();
+    Some(String::from(rest)).filter(|rest| !rest.is_empty())
 }
 
 /// A client of the store. Cheap to clone.
@@ -45,6 +58,8 @@ impl From<ObjectMeta> for Listed {
 pub struct Store {
     client: Arc<dyn ObjectStore>,
     prefix: Path,
+    /// Set if the store is a directory.
+    root: Option<PathBuf>,
     url: Arc<str>,
     secrets: Arc<Secrets>,
 }
@@ -71,10 +86,11 @@ impl Store {
     }
 
     fn with_secrets(options: &StoreOptions, secrets: Secrets) -> Result<Self> {
-        let (client, prefix) = clients::build(options, &secrets)?;
+        let (client, prefix, root) = clients::build(options, &secrets)?;
         Ok(Self {
             client,
             prefix,
+            root,
             url: options.url.as_deref().unwrap_or_default().into(),
             secrets: Arc::new(secrets),
         })
@@ -160,14 +176,26 @@ impl Store {
 
     /// The objects and the names of the directories in `dir`.
     pub(crate) async fn list_dir(&self, dir: &str) -> Result<(Vec<Listed>, Vec<String>)> {
-        let listed = self
-            .client
-            .list_with_delimiter(Some(&self.path(dir)?))
-            .await;
-        let listed = listed.map_err(|error| self.error("list", dir, &error))?;
-        let dirs = listed.common_prefixes.iter().filter_map(Path::filename);
-        let dirs = dirs.map(str::to_owned).collect();
-        Ok((listed.objects.into_iter().map(Listed::from).collect(), dirs))
+        let (path, failed) = (self.path(dir)?, |error| self.error("list", dir, &error));
+        let Some(root) = &self.root else {
+            let listed = self.client.list_with_delimiter(Some(&path)).await;
+            let listed = listed.map_err(failed)?;
+            let (objects, dirs) = (listed.objects.iter(), listed.common_prefixes.iter());
+            return Ok((
+                objects.filter_map(|it| Listed::below(&path, it)).collect(),
+                dirs.filter_map(|it| relative(&path, it)).collect(),
+            ));
+        };
+        let (mut objects, mut dirs) = (Vec::new(), Vec::new());
+        let mut entries = directory::list(root.join(path.as_ref()), 1).boxed();
+        while let Some(found) = entries.try_next().await.map_err(failed)? {
+            match found {
+                Found::Object(object) => objects.push(object),
+                Found::Directory(name) => dirs.push(name),
+            }
+        }
+        dirs.sort();
+        Ok((objects, dirs))
     }
 
     /// The objects below `dir`, one page of the listing at a time.
@@ -175,10 +203,19 @@ impl Store {
         &'a self,
         dir: &'a str,
     ) -> Result<impl Stream<Item = Result<Listed>> + 'a> {
-        let objects = self
-            .client
-            .list(Some(&self.path(dir)?))
-            .map_ok(Listed::from);
+        let path = self.path(dir)?;
+        let objects = if let Some(root) = &self.root {
+            let object = |found| match found {
+                Found::Object(object) => Some(object),
+                Found::Directory(_) => None,
+            };
+            let entries = directory::list(root.join(path.as_ref()), usize::MAX);
+            entries.map_ok(object).boxed()
+        } else {
+            let objects = self.client.list(Some(&path));
+            objects.map_ok(move |it| Listed::below(&path, &it)).boxed()
+        };
+        let objects = objects.try_filter_map(future::ok);
         Ok(objects.map_err(move |error| self.error("list", dir, &error)))
     }
 }

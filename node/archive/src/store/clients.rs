@@ -1,33 +1,43 @@
 //! Builds the client for a URL. Without credentials the library would ask the instance metadata
 //! service, so only `--workload-identity` builds a client without them.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use object_store::aws::{self, AmazonS3Builder};
+use object_store::aws::{self, AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{Certificate, ClientOptions, ObjectStore, RetryConfig};
+use object_store::{ClientOptions, ObjectStore, RetryConfig};
 use standby_control::archive::{BUCKET_NOT_FOUND, INVALID_CONFIGURATION};
 
 use super::options::{
-    AWS_KEY_ID, AWS_SECRET, AWS_TOKEN, AZURE_ACCOUNT, AZURE_KEY, AZURE_SAS, Checksum, GOOGLE_KEY,
-    Secrets, StoreOptions,
+    AWS_KEY_ID, AWS_SECRET, AWS_TOKEN, AZURE_ACCOUNT, AZURE_KEY, AZURE_SAS, Addressing, Checksum,
+    GOOGLE_KEY, Secrets, StoreOptions,
 };
+use super::tls;
+use super::transport::Connector;
 use crate::error::{Error, Result};
 use crate::limits::{REQUEST_RETRIES_MAX, REQUEST_TIMEOUT_MS};
 
 type Client = Arc<dyn ObjectStore>;
 
-/// Returns the client, and the prefix within its bucket.
-pub(super) fn build(options: &StoreOptions, secrets: &Secrets) -> Result<(Client, Path)> {
+/// Returns the client, the prefix within its bucket, and the directory if the store is one.
+pub(super) fn build(
+    options: &StoreOptions,
+    secrets: &Secrets,
+) -> Result<(Client, Path, Option<PathBuf>)> {
     let url = options.url.as_deref().filter(|url| !url.is_empty());
     let url = url.ok_or_else(|| Error::configuration("--url is required"))?;
     let (scheme, rest) = url.split_once("://").unwrap_or(("file", url));
+    if options.addressing == Addressing::VirtualHosted && scheme != "s3" {
+        let message = format!("--addressing virtual-hosted needs s3://, but --url is {url:?}");
+        return Err(Error::configuration(message));
+    }
     if scheme == "file" {
-        return Ok((directory(rest)?, Path::default()));
+        return Ok((directory(rest)?, Path::default(), Some(rest.into())));
     }
     let invalid = || {
         Error::configuration(format!(
@@ -52,7 +62,7 @@ pub(super) fn build(options: &StoreOptions, secrets: &Secrets) -> Result<(Client
         "az" => cloud.azure(),
         _ => Err(invalid()),
     };
-    Ok((client?, prefix))
+    Ok((client?, prefix, None))
 }
 
 /// The directory must exist, so that an archive does not fill the disk below a missing mount.
@@ -75,7 +85,7 @@ fn shared(built: object_store::Result<impl ObjectStore>) -> Result<Client> {
     Ok(Arc::new(built.map_err(|error| rejected(&error))?))
 }
 
-fn retry() -> RetryConfig {
+pub(super) fn retry() -> RetryConfig {
     RetryConfig {
         max_retries: REQUEST_RETRIES_MAX,
         retry_timeout: Duration::from_millis(REQUEST_TIMEOUT_MS),
@@ -131,28 +141,46 @@ impl Cloud<'_> {
         Ok(Some(endpoint.trim_end_matches('/')))
     }
 
-    /// The image has no system certificates, so the public roots are built in.
     fn http(&self) -> Result<ClientOptions> {
-        // This fails only if the process has installed it already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let mut roots = Vec::new();
-        for root in webpki_root_certs::TLS_SERVER_ROOT_CERTS {
-            roots.push(Certificate::from_der(root).map_err(|error| rejected(&error))?);
+        let is_plain = self.endpoint()?.is_some_and(|it| it.starts_with("http:"));
+        Ok(ClientOptions::new().with_allow_http(is_plain))
+    }
+
+    fn connector(&self, endpoint: Option<&str>) -> Result<Connector> {
+        let has_ca_dir = self.options.ca_dir.is_some();
+        let url = endpoint.and_then(|it| reqwest::Url::parse(it).ok());
+        Ok(Connector {
+            tls: tls::config(has_ca_dir.then_some(&self.secrets.authorities))?,
+            host: url.and_then(|it| it.domain().map(str::to_owned)),
+        })
+    }
+
+    /// The library adds the bucket only to the host name of AWS itself.
+    fn virtual_hosted(&self, builder: AmazonS3Builder) -> Result<AmazonS3Builder> {
+        let needs =
+            |what| Error::configuration(format!("--addressing virtual-hosted needs {what}"));
+        let bucket = self.bucket;
+        let as_host = reqwest::Url::parse(&format!("https://{bucket}.s3"));
+        if as_host.is_err()
+            || bucket.split('.').any(str::is_empty)
+            || bucket.contains(|c: char| c.is_ascii_uppercase())
+        {
+            return Err(needs(format!(
+                "a lowercase DNS name, but the bucket is {bucket:?}"
+            )));
         }
-        let public = roots.len();
-        for pem in self.secrets.authorities.values() {
-            roots.extend(Certificate::from_pem_bundle(pem).map_err(|error| rejected(&error))?);
-        }
-        if self.options.ca_dir.is_some() && roots.len() == public {
-            return Err(Error::configuration("--ca-dir holds no PEM certificate"));
-        }
-        let options = ClientOptions::new()
-            .with_no_system_certificates(true)
-            .with_allow_http(self.endpoint()?.is_some_and(|it| it.starts_with("http:")))
-            .with_timeout(Duration::from_millis(REQUEST_TIMEOUT_MS));
-        Ok(roots
-            .into_iter()
-            .fold(options, ClientOptions::with_root_certificate))
+        let builder = builder.with_virtual_hosted_style_request(true);
+        let Some(endpoint) = s3_endpoint(&builder) else {
+            return Ok(builder);
+        };
+        let url = reqwest::Url::parse(&endpoint).ok().and_then(|mut url| {
+            let host = format!("{bucket}.{}", url.domain()?);
+            url.set_host(Some(&host)).ok().map(|()| url)
+        });
+        let url =
+            url.ok_or_else(|| needs(format!("a DNS name, but --endpoint is {endpoint:?}")))?;
+        let url = url.as_str().trim_end_matches('/');
+        Ok(builder.with_config(AmazonS3ConfigKey::S3Endpoint, url))
     }
 
     fn s3(&self) -> Result<Client> {
@@ -181,9 +209,14 @@ impl Cloud<'_> {
         if self.options.checksum == Checksum::Sha256 {
             builder = builder.with_checksum_algorithm(aws::Checksum::SHA256);
         }
+        if self.options.addressing == Addressing::VirtualHosted {
+            builder = self.virtual_hosted(builder)?;
+        }
+        let connector = self.connector(s3_endpoint(&builder).as_deref())?;
         // Not every compatible store has the bulk request, and objects are deleted one by one.
         let builder = builder
             .with_bucket_name(self.bucket)
+            .with_http_connector(connector)
             .with_disable_bulk_delete(true);
         shared(
             builder
@@ -202,7 +235,10 @@ impl Cloud<'_> {
         if let Some(endpoint) = self.endpoint()? {
             builder = builder.with_base_url(endpoint);
         }
-        let builder = builder.with_bucket_name(self.bucket).with_retry(retry());
+        let builder = builder
+            .with_http_connector(self.connector(self.endpoint()?)?)
+            .with_bucket_name(self.bucket)
+            .with_retry(retry());
         shared(builder.with_client_options(self.http()?).build())
     }
 
@@ -224,6 +260,7 @@ impl Cloud<'_> {
             builder = builder.with_endpoint(endpoint.to_owned());
         }
         let builder = builder
+            .with_http_connector(self.connector(endpoint)?)
             .with_account(account)
             .with_container_name(self.bucket);
         shared(
@@ -233,6 +270,12 @@ impl Cloud<'_> {
                 .build(),
         )
     }
+}
+
+/// With workload identity, the endpoint may come from the environment.
+fn s3_endpoint(builder: &AmazonS3Builder) -> Option<String> {
+    let keys = [AmazonS3ConfigKey::S3Endpoint, AmazonS3ConfigKey::Endpoint];
+    keys.iter().find_map(|key| builder.get_config_value(key))
 }
 
 fn is_visible(text: &str) -> bool {

@@ -34,6 +34,10 @@ pub struct StoreOptions {
     #[arg(long)]
     pub region: Option<String>,
 
+    /// Where S3 requests name the bucket. Either way, --endpoint does not contain it.
+    #[arg(long, value_enum, ignore_case = true, default_value_t)]
+    pub addressing: Addressing,
+
     /// The checksum header of S3 uploads. Buckets with Object Lock need sha256.
     #[arg(long, value_enum, ignore_case = true, default_value_t)]
     pub checksum: Checksum,
@@ -49,7 +53,8 @@ pub struct StoreOptions {
     #[arg(long)]
     pub workload_identity: bool,
 
-    /// Directory of PEM files with CAs to trust for the store, besides the public ones.
+    /// Directory of PEM files with CAs to trust for the store, besides the public ones, or with the
+    /// store's own certificate.
     #[arg(long, value_name = "DIR")]
     pub ca_dir: Option<PathBuf>,
 
@@ -57,6 +62,16 @@ pub struct StoreOptions {
     /// named current holds the name of the key for new objects.
     #[arg(long, value_name = "DIR")]
     pub encryption_dir: Option<PathBuf>,
+}
+
+/// Where S3 requests name the bucket.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub enum Addressing {
+    /// HOST/BUCKET/KEY.
+    #[default]
+    Path,
+    /// BUCKET.HOST/KEY.
+    VirtualHosted,
 }
 
 /// The checksum header of S3 uploads.

@@ -4,16 +4,16 @@ use standby_control::archive::INVALID_CONFIGURATION;
 
 use super::*;
 
-const AWS: [(&str, &str); 2] = [
+pub(super) const AWS: [(&str, &str); 2] = [
     ("AWS_ACCESS_KEY_ID", "id"),
     ("AWS_SECRET_ACCESS_KEY", "secret\n"),
 ];
 const ACCOUNT: (&str, &str) = ("AZURE_STORAGE_ACCOUNT", "account");
 /// The library reads no key from an account that disables OAuth.
-const GOOGLE: &str =
+pub(super) const GOOGLE: &str =
     r#"{"private_key": "", "private_key_id": "", "client_email": "", "disable_oauth": true}"#;
 
-fn options(url: &str) -> StoreOptions {
+pub(super) fn options(url: &str) -> StoreOptions {
     StoreOptions {
         url: Some(url.to_owned()),
         endpoint: Some("http://127.0.0.1:1".to_owned()),
@@ -21,7 +21,7 @@ fn options(url: &str) -> StoreOptions {
     }
 }
 
-fn open(mut options: StoreOptions, files: &[(&str, &str)]) -> Result<Store> {
+pub(super) fn open(mut options: StoreOptions, files: &[(&str, &str)]) -> Result<Store> {
     let dir = tempfile::tempdir().unwrap();
     for (name, text) in files {
         std::fs::write(dir.path().join(name), text).unwrap();
@@ -87,6 +87,32 @@ fn credentials_come_from_the_environment_without_a_directory() {
     let options = options("s3://bucket");
     let secrets = options.secrets(&|name| name.starts_with("AWS_").then(|| "x".to_owned()));
     assert!(Store::with_secrets(&options, secrets.unwrap()).is_ok());
+}
+
+#[test]
+fn virtual_hosted_addressing_needs_s3_and_dns_names() {
+    for (url, endpoint, text) in [
+        ("gs://bucket", "http://localhost", "needs s3://"),
+        (
+            "s3://Bucket",
+            "http://localhost",
+            "the bucket is \"Bucket\"",
+        ),
+        ("s3://a..b", "http://localhost", "the bucket is \"a..b\""),
+        ("s3://bucket", "http://127.0.0.1:1", "--endpoint is"),
+        ("s3://bucket", "http://[::1]:1", "--endpoint is"),
+    ] {
+        let options = StoreOptions {
+            addressing: Addressing::VirtualHosted,
+            endpoint: Some(endpoint.to_owned()),
+            ..options(url)
+        };
+        let error = open(options, &AWS).err().unwrap();
+        assert!(
+            error.reason == INVALID_CONFIGURATION && error.message.contains(text),
+            "{error}"
+        );
+    }
 }
 
 #[test]

@@ -1,0 +1,78 @@
+//! Lists a store that is a directory. The library's listing fails on one odd file name, and omits a
+//! file whose metadata it cannot read.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
+
+use futures::{Stream, TryStreamExt as _, stream};
+use rustix::io::Errno;
+use walkdir::{DirEntry, WalkDir};
+
+use super::Listed;
+use super::limits::DIRECTORY_PAGE_ENTRIES;
+use super::listing::is_addressable;
+
+/// A regular file or a directory.
+pub(super) enum Found {
+    Object(Listed),
+    Directory(String),
+}
+
+/// The entries up to `depth` levels below `dir`, which need not exist.
+pub(super) fn list(dir: PathBuf, depth: usize) -> impl Stream<Item = object_store::Result<Found>> {
+    let walk = WalkDir::new(&dir).min_depth(1).max_depth(depth);
+    let entries = (walk.follow_links(true).into_iter())
+        .filter_entry(|entry| entry.file_name().to_str().is_some_and(is_listed))
+        .filter_map(move |entry| match entry.and_then(|it| inspect(&dir, &it)) {
+            Err(error) if leads_nowhere(&error) => None,
+            found => found.map_err(failed).transpose(),
+        });
+    let pages = stream::try_unfold(entries, |mut entries| async move {
+        let read = tokio::task::spawn_blocking(move || {
+            let page: Vec<_> = entries.by_ref().take(DIRECTORY_PAGE_ENTRIES).collect();
+            (!page.is_empty()).then(|| (stream::iter(page), entries))
+        });
+        read.await.map_err(failed)
+    });
+    pages.try_flatten()
+}
+
+/// The library stages an upload as `NAME#NUMBER`, and only root can read `lost+found`.
+fn is_listed(name: &str) -> bool {
+    let is_staged = (name.split_once('#')).is_some_and(|(_, it)| it.parse::<u64>().is_ok());
+    is_addressable(name) && !is_staged && name != "lost+found"
+}
+
+fn inspect(dir: &Path, entry: &DirEntry) -> walkdir::Result<Option<Found>> {
+    let name = entry.path().strip_prefix(dir).unwrap_or(entry.path());
+    let (name, metadata) = (name.display().to_string(), entry.metadata()?);
+    if !metadata.is_file() {
+        return Ok(metadata.is_dir().then_some(Found::Directory(name)));
+    }
+    let modified = metadata.modified().unwrap_or(UNIX_EPOCH);
+    let modified = modified.duration_since(UNIX_EPOCH).unwrap_or_default();
+    Ok(Some(Found::Object(Listed {
+        name,
+        bytes: metadata.len(),
+        modified_ms: u64::try_from(modified.as_millis()).unwrap_or(u64::MAX),
+    })))
+}
+
+/// Whether the entry was deleted meanwhile, or is a broken or circular link.
+fn leads_nowhere(error: &walkdir::Error) -> bool {
+    let number = error.io_error().and_then(io::Error::raw_os_error);
+    let number = number.map(Errno::from_raw_os_error);
+    error.loop_ancestor().is_some()
+        || matches!(number, Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP))
+}
+
+fn failed(error: impl std::error::Error + Send + Sync + 'static) -> object_store::Error {
+    object_store::Error::Generic {
+        store: "directory",
+        source: error.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,64 @@
+use std::ffi::OsStr;
+use std::fs;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::symlink;
+
+use super::*;
+use crate::{Store, StoreOptions};
+
+fn open(dir: &Path) -> Store {
+    let options = StoreOptions {
+        url: Some(dir.display().to_string()),
+        ..StoreOptions::default()
+    };
+    Store::open(&options).unwrap()
+}
+
+async fn names(store: &Store, dir: &str) -> Vec<String> {
+    let names = store.list(dir).unwrap().map_ok(|it| it.name);
+    let mut names: Vec<_> = names.try_collect().await.unwrap();
+    names.sort();
+    names
+}
+
+#[tokio::test]
+async fn odd_files_are_skipped() {
+    let root = tempfile::tempdir().unwrap();
+    let (store, dir) = (open(root.path()), root.path().join("d"));
+    store.put("d/a", "12".into()).await.unwrap();
+    store.put("d/sub/b", "".into()).await.unwrap();
+    for name in [&b"Icon\r"[..], b"\xff", b"a#1"] {
+        fs::write(dir.join(OsStr::from_bytes(name)), "").unwrap();
+    }
+    for name in ["lost+found", "new\nline"] {
+        fs::create_dir(dir.join(name)).unwrap();
+        fs::write(dir.join(name).join("c"), "").unwrap();
+    }
+    for (name, target) in [
+        ("broken", "x"),
+        ("self", "self"),
+        ("up", "."),
+        ("in", "a/x"),
+    ] {
+        symlink(target, dir.join(name)).unwrap();
+    }
+    let _socket = std::os::unix::net::UnixListener::bind(dir.join("socket")).unwrap();
+
+    assert_eq!(names(&store, "d").await, ["a", "sub/b"]);
+    let (objects, dirs) = store.list_dir("d").await.unwrap();
+    let objects: Vec<_> = objects.iter().map(|it| (&*it.name, it.bytes)).collect();
+    assert_eq!((objects, dirs), (vec![("a", 2)], vec!["sub".to_owned()]));
+    for absent in ["x", "d/a", "d/a/x"] {
+        assert!(names(&store, absent).await.is_empty());
+    }
+}
+
+#[tokio::test]
+async fn a_listing_continues_after_a_page() {
+    let root = tempfile::tempdir().unwrap();
+    for name in 0..=DIRECTORY_PAGE_ENTRIES {
+        fs::write(root.path().join(name.to_string()), "").unwrap();
+    }
+    let names = names(&open(root.path()), "").await;
+    assert_eq!(names.len(), DIRECTORY_PAGE_ENTRIES + 1);
+}
