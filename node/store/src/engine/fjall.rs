@@ -10,6 +10,7 @@
 //!   only this module rotates memtables: both together, after a sync, with writes blocked.
 //! - Bulk writes skip fjall's journal. See [`bypass`].
 //! - fjall silently truncates a corrupt sealed journal. See [`journals`].
+//! - fjall cannot tell a torn active journal from a corrupt one. See [`active_journal`].
 //! - A directory is renamed before it is removed, because a partly removed one would open as a
 //!   state with holes.
 //! - A resync writes to a separate database. See [`resync`].
@@ -17,12 +18,15 @@
 //! A write can block indefinitely if flushing is stuck, so another thread must be able to report
 //! the stall.
 
+mod active_journal;
+mod batches;
 mod bypass;
 mod image;
 mod journals;
 mod reclaim;
 mod resync;
 mod store;
+mod unmarked;
 
 use std::fs;
 use std::io;
@@ -183,6 +187,17 @@ impl FjallEngine {
     fn store(&self) -> Arc<Store> {
         Arc::clone(&self.current.read())
     }
+}
+
+/// Syncs `dir` and the directories below it, none of which may be removed meanwhile.
+fn sync_directories(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            sync_directories(&entry.path())?;
+        }
+    }
+    sync_directory(dir)
 }
 
 fn removal_path(dir: &Path) -> PathBuf {

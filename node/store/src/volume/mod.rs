@@ -170,6 +170,8 @@ impl Volume {
         // Refuse a foreign volume before creating even the lock file.
         Identity::read(Dir { disk: &disk, path }, interface)?;
         let lock = lock(path)?;
+        // A killed process may have left names that are visible but not durable.
+        disk.sync_dir().map_err(VolumeError::io("sync", path))?;
         Self::begin(Arc::new(disk), path, (node_name, interface), Some(lock))
     }
 

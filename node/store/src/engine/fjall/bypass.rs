@@ -14,12 +14,13 @@ use std::time::Duration;
 
 use fjall::{AbstractTree, Database, Keyspace, OwnedWriteBatch, PersistMode, SeqNo, Slice};
 
+use super::active_journal::ActiveJournal;
 use super::store::Keyspaces;
 use crate::engine::Batch;
 use crate::limits::ENGINE_BYPASS_POLL_MS;
 
-/// A database and its keyspaces.
-pub(super) type Target<'a> = (&'a Database, &'a Keyspaces);
+/// A database, its keyspaces and its journal.
+pub(super) type Target<'a> = (&'a Database, &'a Keyspaces, &'a ActiveJournal);
 
 /// Position keys with their values.
 type Positions = Vec<(&'static [u8], Slice)>;
@@ -88,7 +89,7 @@ impl Bypass {
     /// Writes an allowed batch of `bytes` to the memtables. Does nothing and returns `false` if it
     /// creates a position key, or if no put of a main key would get flushed with it.
     pub fn write(&mut self, target: Target<'_>, batch: &Batch, bytes: u64) -> fjall::Result<bool> {
-        let (database, keyspaces) = target;
+        let (database, keyspaces, _) = target;
         let known = self.unjournaled.as_ref();
         let known = known.map_or(&[][..], |it| &it.old_positions);
         let mut old_positions = Vec::new();
@@ -131,7 +132,7 @@ impl Bypass {
 
     /// Ties the unjournaled changes to the next flush. The caller must then seal the memtables.
     pub fn prepare_flush(&mut self, target: Target<'_>) -> fjall::Result<()> {
-        let (database, Keyspaces { main, hot, .. }) = target;
+        let (database, Keyspaces { main, hot, .. }, journal) = target;
         if self.unjournaled.is_none() {
             return Ok(());
         }
@@ -145,7 +146,7 @@ impl Bypass {
             self.undo_records = UndoRecords::Written;
         }
         commit_with_misplaced_keys(target, batch)?;
-        database.persist(PersistMode::SyncAll)?;
+        journal.sync(database)?;
         self.durable.clone_from(&unjournaled.old_positions);
         // Repeat a put, so that the flushed file has a change that is later than the undo record.
         let (key, value) = unjournaled.last_put.clone();
@@ -159,7 +160,7 @@ impl Bypass {
     /// Makes every earlier change either flushed or journaled, which must precede any other write
     /// to the journal. `deletes` says whether that write deletes a main key.
     pub fn catch_up(&mut self, target: Target<'_>, deletes: bool) -> fjall::Result<()> {
-        let (database, Keyspaces { main, hot, .. }) = target;
+        let (database, Keyspaces { main, hot, .. }, _) = target;
         self.await_flush(target)?;
         let cancels = self.undo_records == UndoRecords::Written
             || (self.undo_records == UndoRecords::Unknown && deletes);
@@ -186,7 +187,7 @@ impl Bypass {
 
     /// Waits for the flush of the changes that bypassed the journal. The `persist` call reports a
     /// failed flush.
-    fn await_flush(&mut self, (database, keyspaces): Target<'_>) -> fjall::Result<()> {
+    fn await_flush(&mut self, (database, keyspaces, _): Target<'_>) -> fjall::Result<()> {
         while self.is_flushing && keyspaces.main.sealed_memtable_count() > 0 {
             database.persist(PersistMode::Buffer)?;
             sleep(Duration::from_millis(ENGINE_BYPASS_POLL_MS));
@@ -211,9 +212,9 @@ fn add_puts(batch: &mut OwnedWriteBatch, keyspace: &Keyspace, since: SeqNo) {
 /// Commits a batch, and takes its misplaced keys out of the main memtable again. They belong in the
 /// journal only: a file that had them would overlap all later ones.
 fn commit_with_misplaced_keys(target: Target<'_>, batch: OwnedWriteBatch) -> fjall::Result<()> {
-    let (database, keyspaces) = target;
+    let (database, keyspaces, journal) = target;
     let since = database.seqno();
-    batch.commit()?;
+    journal.commit(database, batch)?;
     let memtable = keyspaces.main.tree.active_memtable();
     let misplaced = memtable.items.iter().rev();
     let misplaced = misplaced.take_while(|entry| keyspaces.is_hot(&entry.key().user_key));

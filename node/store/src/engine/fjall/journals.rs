@@ -12,6 +12,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use super::active_journal::MARK_FILE;
 use crate::disk::sync_directory;
 
 /// Suffix of journals, as in `7.jnl`. The highest number is active and the others are sealed.
@@ -19,6 +20,11 @@ const JOURNAL: &str = ".jnl";
 /// Suffix of length links: `7-64012345.sealed` records that journal 7 had 64,012,345 bytes.
 const LENGTH_LINK: &str = ".sealed";
 const READ_BYTES: u16 = 1 << 15;
+
+/// The number and path of the active journal.
+pub(super) fn active(dir: &Path) -> io::Result<Option<(u64, PathBuf)>> {
+    Ok(numbered(dir, JOURNAL)?.pop())
+}
 
 /// Records the length of each sealed journal. Call before opening the database in `dir`.
 pub(super) fn record_lengths(dir: &Path) -> io::Result<()> {
@@ -38,6 +44,9 @@ pub(super) fn record_lengths(dir: &Path) -> io::Result<()> {
 /// open truncated a journal.
 pub(super) fn verify(dir: &Path) -> io::Result<()> {
     for (expected_bytes, link) in numbered(dir, LENGTH_LINK)? {
+        if link.ends_with(MARK_FILE) {
+            continue;
+        }
         let actual_bytes = fs::metadata(&link)?.len();
         if actual_bytes < expected_bytes {
             let file = link.display();

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::store::Store;
-use super::{FjallEngine, FjallOptions, REMOVED_SUFFIX, io_error};
+use super::{FjallEngine, FjallOptions, REMOVED_SUFFIX, io_error, sync_directories};
 use crate::disk::{create_directory, sync_directory};
 use crate::engine::{Batch, EngineError};
 
@@ -38,6 +38,12 @@ fn numbers(dir: &Path) -> io::Result<(BTreeSet<u64>, BTreeSet<u64>)> {
     Ok((all, marked))
 }
 
+/// The number of the current database.
+pub(super) fn current(dir: &Path) -> io::Result<Option<u64>> {
+    let (all, marked) = numbers(dir)?;
+    Ok(all.difference(&marked).max().copied())
+}
+
 /// The databases to open at startup.
 struct Found {
     current: u64,
@@ -49,6 +55,10 @@ struct Found {
 /// Removes replaced databases, and incomplete ones other than the resync that can be continued.
 fn clean_up(dir: &Path) -> io::Result<Found> {
     create_directory(dir)?;
+    // A killed process may have left names that are visible but not durable. Recovery deletes the
+    // files that they replace.
+    sync_directories(dir)?;
+    sync_directory(&dir.join(".."))?;
     finish_removals_in(dir)?;
     let (all, marked) = numbers(dir)?;
     let highest = all.union(&marked).max().copied().unwrap_or(0);
@@ -58,7 +68,7 @@ fn clean_up(dir: &Path) -> io::Result<Found> {
     let resync = Some(highest).filter(is_resumable);
     // A new database must be numbered below the resync that is to replace it.
     let new = resync.map_or(highest + 1, |number| number.saturating_sub(1));
-    let complete = all.difference(&marked).max().copied();
+    let complete = current(dir)?;
     for number in &all {
         if ![complete, resync].contains(&Some(*number)) {
             fs::remove_dir_all(dir.join(number.to_string()))?;

@@ -14,9 +14,10 @@ use fjall::{
 };
 use parking_lot::Mutex;
 
+use super::active_journal::ActiveJournal;
 use super::bypass::{Bypass, Target};
 use super::{FjallEngine, FjallOptions, engine_error, io_error, journals};
-use crate::disk::{DiskSpace, create_directory, disk_space};
+use crate::disk::{DiskSpace, create_directory, disk_space, sync_directory};
 use crate::engine::{Batch, EngineError, Pair, PairIter, is_empty_range};
 use crate::limits::{
     ENGINE_BYPASS_AFTER_DIVISOR, ENGINE_BYPASS_FLUSH_DIVISOR, ENGINE_BYPASS_FREE_FACTOR,
@@ -92,7 +93,7 @@ impl Keyspaces {
 
     /// Atomically moves keys that are in the wrong keyspace, because `hot_keys_from` changed or
     /// because they are an undo record (see [`super::bypass`]).
-    fn migrate_keys(&self, database: &Database) -> fjall::Result<()> {
+    fn migrate_keys(&self, database: &Database, journal: &ActiveJournal) -> fjall::Result<()> {
         let nothing = (Bound::Excluded(&[][..]), Bound::Included(&[][..]));
         let (in_main, in_apart) = match self.hot_keys_from {
             Some(from) => (
@@ -117,7 +118,7 @@ impl Keyspaces {
                 batch.remove(from, key);
             }
         }
-        batch.commit()
+        journal.commit(database, batch)
     }
 
     pub fn range<'a>(
@@ -180,6 +181,7 @@ struct Writer {
 pub(super) struct Store {
     pub keyspaces: Keyspaces,
     pub database: Database,
+    journal: ActiveJournal,
     pub memtable_bytes: u64,
     writer: Mutex<Writer>,
     /// Number of memtable rotations. Changes only while `writer` is locked.
@@ -195,6 +197,7 @@ pub(super) struct Store {
 impl Store {
     pub fn open(dir: &Path, options: &FjallOptions) -> Result<Self, EngineError> {
         create_directory(dir).map_err(io_error)?;
+        let journal = ActiveJournal::recover(dir).map_err(|error| engine_error(error.into()))?;
         journals::record_lengths(dir).map_err(io_error)?;
         let database = Database::builder(dir)
             .cache_size(options.cache_bytes)
@@ -207,7 +210,14 @@ impl Store {
             .map_err(engine_error)?;
         journals::verify(dir).map_err(|error| engine_error(error.into()))?;
         let keyspaces = Keyspaces::open(&database, options).map_err(engine_error)?;
-        keyspaces.migrate_keys(&database).map_err(engine_error)?;
+        // The caller acts on what was recovered, so no later start may drop it.
+        journal.sync(&database).map_err(engine_error)?;
+        sync_directory(dir).map_err(io_error)?;
+        // fjall does not sync the names of the keyspaces that it creates.
+        sync_directory(&dir.join("keyspaces")).map_err(io_error)?;
+        keyspaces
+            .migrate_keys(&database, &journal)
+            .map_err(engine_error)?;
         // Journal replay has put its data back into the memtables.
         let recovered = database.write_buffer_size();
         let cleanup = DirCleanup {
@@ -217,6 +227,7 @@ impl Store {
         Ok(Self {
             keyspaces,
             database,
+            journal,
             memtable_bytes: options.memtable_bytes,
             writer: Mutex::new(Writer {
                 unflushed: recovered,
@@ -236,7 +247,7 @@ impl Store {
     }
 
     fn target(&self) -> Target<'_> {
-        (&self.database, &self.keyspaces)
+        (&self.database, &self.keyspaces, &self.journal)
     }
 
     /// Whether a rotation is unwelcome: during a full merge, when a flush would make a fjall worker
@@ -261,7 +272,9 @@ impl Store {
         self.catch_up(&mut writer, false).map_err(engine_error)?;
         let mut batch = self.database.batch();
         batch.remove(&self.keyspaces.hot, key);
-        batch.commit().map_err(engine_error)
+        self.journal
+            .commit(&self.database, batch)
+            .map_err(engine_error)
     }
 
     /// Rotates the memtables, so that everything written so far gets flushed.
@@ -277,7 +290,7 @@ impl Store {
 
     /// Syncs the journal and seals both memtables for flushing.
     fn seal_memtables(&self, writer: &mut Writer) -> fjall::Result<()> {
-        self.database.persist(PersistMode::SyncAll)?;
+        self.journal.sync(&self.database)?;
         // Count first, in case only one of the two rotations succeeds.
         self.rotations.fetch_add(1, Ordering::Relaxed);
         self.keyspaces.main.rotate_memtable()?;
@@ -385,7 +398,7 @@ impl Store {
         }
         self.catch_up(writer, deletes)?;
         self.await_flushes()?;
-        inner.commit()
+        self.journal.commit(&self.database, inner)
     }
 
     /// Flushes or journals what bypassed the journal. A little is journaled, to avoid tiny files.
@@ -414,9 +427,7 @@ impl Store {
         writer.bulk_bytes = 0;
         self.catch_up(&mut writer, false).map_err(engine_error)?;
         drop(writer);
-        self.database
-            .persist(PersistMode::SyncAll)
-            .map_err(engine_error)
+        self.journal.sync(&self.database).map_err(engine_error)
     }
 
     pub fn durable_position(&self, key: &[u8]) -> Option<Bytes> {
@@ -442,10 +453,10 @@ impl Store {
 }
 
 impl Drop for Store {
-    /// Closing loses nothing: fjall syncs its journal when it is dropped.
+    /// Closing loses nothing.
     fn drop(&mut self) {
         if !*self.cleanup.remove.get_mut()
-            && let Err(error) = self.catch_up(&mut self.writer.lock(), false)
+            && let Err(error) = self.persist()
         {
             tracing::warn!(%error, "cannot store the latest changes; they will be replayed from the log");
         }
