@@ -14,6 +14,7 @@ pub mod logging;
 pub mod metrics;
 pub mod peers;
 pub mod probe;
+mod quarantine;
 pub mod recovery;
 pub mod relay;
 pub mod replication;

@@ -41,17 +41,28 @@ pub fn load_level(volume: &Volume, supported: &Capabilities) -> anyhow::Result<u
     Ok(level)
 }
 
+fn outline(recovered: &Recovered) -> LogOutline {
+    LogOutline {
+        base: recovered.base,
+        epochs: recovered.epochs.clone(),
+        last: recovered.last,
+    }
+}
+
+/// Whether the log is intact and continues a state that is applied up to `applied`.
+pub fn continues(recovered: &Recovered, applied: Position) -> bool {
+    recovered.damaged.is_none()
+        && applied.index >= recovered.base.index
+        && outline(recovered).epoch_at(applied.index) == Some(applied.epoch)
+}
+
 /// Reconciles the log with a state that is applied up to `applied`.
 pub fn reconcile(
     log: &mut LogWriter,
     recovered: &Recovered,
     applied: Position,
 ) -> Result<Reconciled, LogError> {
-    let outline = LogOutline {
-        base: recovered.base,
-        epochs: recovered.epochs.clone(),
-        last: recovered.last,
-    };
+    let outline = outline(recovered);
     if let Some(damage) = &recovered.damaged {
         let refusal = Some(RefusalReason::DamagedLog {
             what: damage.to_string(),
@@ -66,7 +77,7 @@ pub fn reconcile(
             refusal: Some(RefusalReason::LostState { applied, base }),
         });
     }
-    if outline.epoch_at(applied.index) == Some(applied.epoch) {
+    if continues(recovered, applied) {
         return Ok(Reconciled {
             outline,
             refusal: None,

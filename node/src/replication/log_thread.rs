@@ -7,7 +7,7 @@ use std::time::Duration;
 use crossbeam_channel::Sender;
 use standby_core::replica::Input;
 use standby_core::{Entry, Index, Position};
-use standby_store::engine::FjallEngine;
+use standby_store::engine::{EngineError, FjallEngine};
 use standby_store::log::{LogError, LogWriter};
 use standby_store::volume::{
     Committed, FeedSettings, PeerAddress, StoredView, Volume, VolumeError,
@@ -22,6 +22,7 @@ use crate::limits::{
     DISK_CHECK_MS, DISK_SPACE_TIMEOUT_MS, LAG_FREE_BYTES, LAG_FREE_MIN_DIVISOR, LAG_LOG_MAX_BYTES,
     LAG_SMALL_LOG_DIVISOR, LOG_MARK_AFTER_MS, RELEASE_STEP_BYTES,
 };
+use crate::quarantine::Quarantine;
 
 /// A job for the log thread.
 #[derive(Debug)]
@@ -238,6 +239,9 @@ impl LogThread {
             LogJob::Reset(position) => {
                 self.retry_while_disk_full("resetting the log", |log| log.reset(position));
                 self.update_rebuildable();
+                self.shared
+                    .snapshot_installed
+                    .store(true, Ordering::Relaxed);
                 self.notify(Input::SnapshotInstalled(position));
             }
             LogJob::StoreView(stored) => self.store_view(stored),
@@ -367,11 +371,8 @@ impl LogThread {
         // Remove the state too, or it would become the base of the new log. The engine is still
         // open and may fail as a result. Whichever thread exits the process, the next start finds
         // no state.
-        let destroyed = FjallEngine::destroy(&self.volume.engine_dir());
-        destroyed.unwrap_or_else(|error| fatal("discarding the state", &error));
-        // The primary that rejected this node has all of the quarantined data.
-        let destroyed = FjallEngine::destroy(&self.volume.damaged_engine_dir());
-        destroyed.unwrap_or_else(|error| fatal("discarding the quarantined state", &error));
+        let removed = self.remove_state();
+        removed.unwrap_or_else(|error| fatal("discarding the state", &error));
         let reset = self.log.reset(Position::START);
         reset.unwrap_or_else(|error| fatal("discarding the log", &error));
         tracing::warn!(%volume, "discarded the volume's data and assigned a new volume ID (V11)");
@@ -379,6 +380,19 @@ impl LogThread {
             what: "the volume lost acknowledged writes",
             error: "its data was discarded; the process restarts as a new, empty node".into(),
         })
+    }
+
+    /// Quarantines the state, unless it is empty or the next start needs its space.
+    fn remove_state(&self) -> Result<(), EngineError> {
+        let applied = self.shared.applied();
+        if applied == Index(0) || self.shared.disk_full.load(Ordering::Relaxed) {
+            return FjallEngine::destroy(&self.volume.engine_dir());
+        }
+        let quarantine = Quarantine::of(&self.volume);
+        if quarantine.take_state()? {
+            quarantine.record_extent(applied);
+        }
+        Ok(())
     }
 
     fn notify(&self, input: Input) {

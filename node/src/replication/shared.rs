@@ -145,6 +145,8 @@ pub struct Shared {
     pub has_holes: AtomicBool,
     /// The current restore's connection has closed.
     pub restore_interrupted: AtomicBool,
+    /// This run has durably installed a snapshot.
+    pub snapshot_installed: AtomicBool,
     /// Followers send cursors, so a repeated snapshot carries only what they lack.
     pub resyncs_resume: AtomicBool,
     /// Runs since the last warning about a peer connection.
@@ -196,6 +198,7 @@ impl Shared {
             standalone: false,
             has_holes: AtomicBool::new(false),
             restore_interrupted: AtomicBool::new(false),
+            snapshot_installed: AtomicBool::new(false),
             resyncs_resume: AtomicBool::new(false),
             peer_warning: Stopwatch::default(),
             applied_bytes: AtomicU64::new(0),

@@ -20,6 +20,7 @@ use crate::limits::{
     DISK_CHECK_MS, DISK_SPACE_TIMEOUT_MS, LOG_RETAIN_BYTES, LOG_RETAIN_DISK_DIVISOR,
 };
 use crate::peers::dialer;
+use crate::quarantine::Quarantine;
 use crate::recovery::{self, Reconciled};
 use crate::replication::memory::buffer_bytes;
 use crate::replication::{
@@ -66,13 +67,11 @@ pub(super) fn start<I: Interface>(
     let flags = EngineFlags::default();
     let can_rebuild =
         config.never_promote || recovery::is_rebuildable(&log, stored.as_ref(), &volume);
-    let ((interface, state), quarantined) =
-        super::state::open::<I>(&volume, options, can_rebuild, &flags)?;
-    let reconciled = reconcile(
-        &volume,
-        (state.applied(), quarantined),
-        (&mut log, &recovered),
-    )?;
+    let replays = |applied| recovery::continues(&recovered, applied);
+    let (interface, state) =
+        super::state::open::<I>(&volume, options, (can_rebuild, &replays), &flags)?;
+    let reconciled = reconcile(&volume, state.applied(), &mut log, &recovered)?;
+    let is_intact = reconciled.refusal.is_none();
     let clock = Clock::start();
     let run = uuid::Uuid::new_v4().simple().to_string();
     let start = Start {
@@ -95,6 +94,9 @@ pub(super) fn start<I: Interface>(
     shared.set_level(level);
     disk_watch::poll(&config.data_dir, &shared)
         .context("--data-dir: cannot determine the free space")?;
+    if is_intact {
+        Quarantine::of(&volume).remove_when_replaced(Arc::clone(&shared), reader.clone())?;
+    }
     let stored_epoch = replica.epoch().max(replica.log().last().epoch);
     let recovered_commit = replica.commit();
     let parts = Parts {
@@ -143,18 +145,19 @@ fn open_volume(config: &Config, interface: &str) -> anyhow::Result<(Volume, Clus
     Ok((volume, cluster_id, level))
 }
 
-/// Reconciles the log with the state. A quarantined state is removed only after a clean recovery;
-/// until then it may be the best copy.
+/// Reconciles the log with the state.
 fn reconcile(
     volume: &Volume,
-    (applied, quarantined): (Position, bool),
-    (log, recovered): (&mut LogWriter, &Recovered),
+    applied: Position,
+    log: &mut LogWriter,
+    recovered: &Recovered,
 ) -> anyhow::Result<Reconciled> {
+    // Only an intact log shows how far a quarantined state can reach.
+    let last = recovered.damaged.is_none().then_some(recovered.last.index);
+    Quarantine::of(volume).record_extent(last.unwrap_or_default());
     let reconciled = recovery::reconcile(log, recovered, applied)?;
     if let Some(refusal) = &reconciled.refusal {
         tracing::error!(doubt = %refusal, "this volume cannot become primary");
-    } else if !quarantined {
-        super::state::remove_quarantined(volume)?;
     }
     Ok(reconciled)
 }

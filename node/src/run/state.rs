@@ -5,12 +5,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use standby_interface::{DamageHandler, Interface, MachineError, StateDir};
+use standby_core::Position;
+use standby_interface::{DamageHandler, Interface, MachineError, StateDir, StateMachine as _};
 use standby_store::engine::{Engine, EngineError, FjallEngine, FjallOptions};
 use standby_store::volume::Volume;
 
 use super::checked::{Checked, DamagePolicy};
 use super::engine::retry_while_disk_full;
+use crate::quarantine::Quarantine;
 use crate::replication::{Fatal, LogSpace, Rebuildable, exit_fatally};
 
 /// A file in the state's directory that records damage found at run time, for an interface that
@@ -26,17 +28,17 @@ pub(super) struct EngineFlags {
     pub log_space: Arc<LogSpace>,
 }
 
-/// Opens the state on `volume`, and returns whether the existing one was quarantined.
+/// Opens the state on `volume`.
 ///
 /// `can_rebuild` means that the log or another node has all the data. Otherwise a damaged state is
 /// left in place, because a partly damaged state is better than none. `flags` applies the same rule
-/// to damage found later.
+/// to damage found later. `replays` says whether the log has all entries after a position.
 pub(super) fn open<I: Interface>(
     volume: &Volume,
     options: &I::Options,
-    can_rebuild: bool,
+    (can_rebuild, replays): (bool, &dyn Fn(Position) -> bool),
     flags: &EngineFlags,
-) -> anyhow::Result<((I, I::Machine), bool)> {
+) -> anyhow::Result<(I, I::Machine)> {
     let (dir, quarantine) = (volume.engine_dir(), volume.damaged_engine_dir());
     let state_dir = Directory {
         policy: Arc::new(DamagePolicy {
@@ -48,31 +50,59 @@ pub(super) fn open<I: Interface>(
         log_space: Arc::clone(&flags.log_space),
     };
     let open_now = || retry_while_disk_full("opening the state", || I::open(options, &state_dir));
+    let retry_truncated = |error| {
+        // A restored journal begins with another cluster's positions, which may equal this log's.
+        if is_corruption(&error)
+            && volume.load_restore()?.is_none()
+            && truncate_journal::<I>(&state_dir, options, replays)
+        {
+            return open_now();
+        }
+        Err(error)
+    };
     let damage = match state_dir.policy.recorded().filter(|_| can_rebuild) {
         Some(recorded) => recorded,
-        None => match open_now() {
+        None => match open_now().or_else(retry_truncated) {
             Err(error) if can_rebuild && is_corruption(&error) => format!("{error:#}"),
-            opened => return opened.map(|state| (state, false)),
+            opened => return opened,
         },
     };
     let kept_in = quarantine.display();
     tracing::error!(error = %damage, %kept_in, "the state is damaged; starting empty and rebuilding it");
-    // An existing quarantined state has all the data; the damaged one is then only an unfinished
-    // rebuild.
-    let is_second = quarantine.exists();
-    if is_second {
-        FjallEngine::destroy(&dir).context("removing a damaged state")?;
-    } else {
-        FjallEngine::rename(&dir, &quarantine).context("quarantining the damaged state")?;
-    }
-    let opened_empty = open_now().or_else(|error| {
-        if !is_second {
+    let taken = Quarantine::of(volume).take_state();
+    let is_kept = taken.context("quarantining the damaged state")?;
+    open_now().or_else(|error| {
+        if is_kept {
             // An empty state fails too, so the files were not the cause.
             FjallEngine::rename(&quarantine, &dir).context("restoring the quarantined state")?;
         }
         Err(error)
+    })
+}
+
+/// Drops a broken tail from a journal that an earlier version wrote, if the rest is a valid state
+/// that the log continues. Returns whether it did.
+fn truncate_journal<I: Interface>(
+    dir: &Directory,
+    options: &I::Options,
+    replays: &dyn Fn(Position) -> bool,
+) -> bool {
+    if !I::VERIFIES_AT_OPEN {
+        return false;
+    }
+    let truncated = FjallEngine::truncate_unmarked_journal(&dir.path, |copy| {
+        let copy = Directory {
+            path: copy.to_owned(),
+            ..dir.clone()
+        };
+        let applied = I::open(options, &copy).map(|(_, state)| state.applied());
+        // A state without a position may be the first part of a snapshot.
+        applied.is_ok_and(|applied| applied != Position::START && replays(applied))
     });
-    opened_empty.map(|state| (state, true))
+    truncated.unwrap_or_else(|error| {
+        tracing::warn!(%error, "cannot check whether the engine's journal is only torn");
+        false
+    })
 }
 
 /// Opens the state for a process that is no node. Damage is an error.
@@ -80,16 +110,16 @@ pub(crate) fn open_offline<I: Interface>(
     volume: &Volume,
     options: &I::Options,
 ) -> anyhow::Result<(I, I::Machine)> {
-    open::<I>(volume, options, false, &EngineFlags::default()).map(|(state, _)| state)
-}
-
-/// Removes the quarantined state to free its space. Call this only once the log and the state are
-/// intact again; until then it may be the best copy.
-pub(super) fn remove_quarantined(volume: &Volume) -> anyhow::Result<()> {
-    FjallEngine::destroy(&volume.damaged_engine_dir()).context("removing a damaged state")
+    open::<I>(
+        volume,
+        options,
+        (false, &|_| false),
+        &EngineFlags::default(),
+    )
 }
 
 /// The state's directory on the volume.
+#[derive(Clone)]
 struct Directory {
     path: PathBuf,
     quarantine: PathBuf,

@@ -2,19 +2,21 @@
 //! acknowledges; once a primary has all the data, it discards its volume and returns empty. A
 //! damaged state is rebuilt.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use standby_testkit::LoopbackCluster;
+use standby_zeo_protocol::{Oid, Tid};
 
 use crate::support::{
-    assert_holds, catch_up, client, create_all, flip_bits, shut_down, start, value,
+    assert_holds, catch_up, client, create_all, flip_bits, shut_down, start, take_over, value,
 };
-use crate::workload::Workload;
+use crate::workload::{Workload, Zeo};
 
 for_each_interface!(
     node_with_a_damaged_log_discards_its_volume_and_resyncs,
     node_with_a_damaged_state_rebuilds_it_from_its_log,
     only_copy_resumes_from_its_state_once_the_damaged_log_is_moved,
+    only_copy_replays_a_torn_journal_but_refuses_a_damaged_one,
 );
 
 /// Flips a bit in the first entry of the oldest segment.
@@ -27,6 +29,31 @@ fn damage_log(data_dir: &Path) {
         .expect("a segment exists");
     let first = usize::try_from(standby_store::log::FRAMES_START).expect("fits a usize");
     flip_bits(&oldest, first + 16, 1);
+}
+
+fn quarantine(cluster: &LoopbackCluster, at: usize) -> PathBuf {
+    cluster.node(at).data_dir().join("engine.damaged")
+}
+
+async fn wait_quarantine_removed(cluster: &LoopbackCluster, at: usize) {
+    let removed = cluster.wait(at, "no quarantine", |_| !quarantine(cluster, at).exists());
+    removed.await.expect("the replaced state is removed");
+}
+
+/// Starts a node as the only copy.
+async fn serve_alone(cluster: &mut LoopbackCluster, at: usize) {
+    cluster.start_node(at).await.expect("start");
+    cluster.promote(at, true).await.expect("promote");
+    cluster.go_alone(at).await.expect("go alone");
+    cluster.wait_serving(at).await.expect("the primary serves");
+}
+
+/// Restarts a follower with a state that its log cannot rebuild.
+async fn restart_without_log(cluster: &mut LoopbackCluster, at: usize) {
+    catch_up(cluster, at).await;
+    shut_down(cluster, at);
+    std::fs::remove_dir_all(cluster.node(at).data_dir().join("log")).expect("remove the log");
+    cluster.start_node(at).await.expect("restart");
 }
 
 /// Three nodes that have applied 50 keys.
@@ -49,6 +76,7 @@ async fn node_with_a_damaged_log_discards_its_volume_and_resyncs<W: Workload>() 
         !cluster.node(2).data_dir().join("engine").exists(),
         "the state is discarded with the log"
     );
+    assert!(quarantine(&cluster, 2).exists());
     cluster.start_node(2).await.expect("restart");
     let after = cluster.id(2).await.expect("the node reports its ID");
     assert_eq!(after.name, before.name);
@@ -72,8 +100,11 @@ async fn node_with_a_damaged_state_rebuilds_it_from_its_log<W: Workload>() {
         cluster.id(2).await.expect("the node reports its ID"),
         before
     );
-    assert!(cluster.node(2).data_dir().join("engine.damaged").exists());
+    assert!(cluster.node(2).log().contains("the state is damaged"));
     assert_holds::<W>(&cluster, 2, 50).await;
+    shut_down(&mut cluster, 2);
+    cluster.start_node(2).await.expect("restart");
+    wait_quarantine_removed(&cluster, 2).await;
 }
 
 /// The procedure that docs/troubleshooting.md gives for when the only copy is damaged.
@@ -89,10 +120,117 @@ async fn only_copy_resumes_from_its_state_once_the_damaged_log_is_moved<W: Workl
     cluster.kill(0).expect("the node is running");
 
     std::fs::rename(data.join("log"), data.join("log.damaged")).expect("move the log");
-    cluster.start_node(0).await.expect("start");
-    cluster.promote(0, true).await.expect("promote");
-    cluster.go_alone(0).await.expect("go alone");
-    cluster.wait_serving(0).await.expect("the primary serves");
+    serve_alone(&mut cluster, 0).await;
     let answer = client::<W>(&cluster, 0).await.read(0).await;
     assert_eq!(answer.expect("readable"), Some(value(0)));
+}
+
+async fn only_copy_replays_a_torn_journal_but_refuses_a_damaged_one<W: Workload>() {
+    let mut cluster = start::<W>(2).await;
+    create_all(&mut client::<W>(&cluster, 0).await, 0..5).await;
+    restart_without_log(&mut cluster, 1).await;
+    let database = cluster.node(1).data_dir().join(W::ENGINE_DIR).join("1");
+    let (journal, mark) = (database.join("0.jnl"), database.join("synced-0.sealed"));
+    let earlier_mark = std::fs::read(&mark).expect("read the sync mark");
+    create_all(&mut client::<W>(&cluster, 0).await, 5..10).await;
+    catch_up(&cluster, 1).await;
+    shut_down(&mut cluster, 1);
+    cluster.kill(0).expect("the node is running");
+    serve_alone(&mut cluster, 1).await;
+    // A primary would wait for a switchover before it shuts down.
+    cluster.kill(1).expect("the node is running");
+    cluster.start_node(1).await.expect("restart");
+    shut_down(&mut cluster, 1);
+    // The last batch's checksum.
+    let length = std::fs::read(&journal).expect("read the journal").len();
+    flip_bits(&journal, length - 5, 1);
+
+    let exit = cluster.run_until_exit(1).await.expect("the node exits");
+    let log = cluster.node(1).log_tail();
+    assert!(
+        !exit.success() && log.contains("before its last sync"),
+        "{log}"
+    );
+
+    // A power loss during the sync leaves the earlier mark.
+    std::fs::write(&mark, earlier_mark).expect("write the sync mark");
+    serve_alone(&mut cluster, 1).await;
+    assert_holds::<W>(&cluster, 1, 10).await;
+}
+
+/// A file below `dir` with exactly this content.
+fn find_file(dir: &Path, content: &[u8]) -> Option<PathBuf> {
+    std::fs::read_dir(dir).ok()?.find_map(|entry| {
+        let path = entry.ok()?.path();
+        let matches = std::fs::read(&path).is_ok_and(|found| found == content);
+        find_file(&path, content).or(matches.then_some(path))
+    })
+}
+
+/// Commits the objects 0 and 1, each with its [`value`] as a blob.
+async fn commit_blobs(cluster: &LoopbackCluster) -> Tid {
+    let Zeo(mut writer) = client(cluster, 0).await;
+    let id = writer.begin();
+    for key in 0..2 {
+        let (store, content) = ((Oid(key), Tid::ZERO, &b"record"[..]), value(key));
+        writer
+            .store_blob(id, store, &content[..])
+            .await
+            .expect("upload");
+    }
+    writer.vote(id).await.expect("vote");
+    writer.finish(id).await.expect("acknowledged")
+}
+
+async fn load_blob(cluster: &LoopbackCluster, at: usize, key: u64, tid: Tid) -> Option<Vec<u8>> {
+    let Zeo(mut reader) = Zeo::read_only(cluster.node(at)).await.expect("connect");
+    let mut content = Vec::new();
+    reader.load_blob(Oid(key), tid, &mut content).await.ok()?;
+    Some(content)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn different_damaged_blobs_on_two_nodes_leave_an_intact_copy_of_each() {
+    let mut cluster = start::<Zeo>(2).await;
+    let tid = commit_blobs(&cluster).await;
+    for (primary, standby) in [(0, 1), (1, 0)] {
+        restart_without_log(&mut cluster, standby).await;
+        cluster.step_down(primary).await.expect("step down");
+        take_over(&mut cluster, standby, primary).await;
+    }
+    catch_up(&cluster, 1).await;
+    let blobs = [0, 1].map(|at| cluster.node(at).data_dir().join("engine/blobs"));
+    let damaged = [0, 1].map(|at| {
+        let file = find_file(&blobs[at], &value(at as u64)).expect("the blob's file");
+        flip_bits(&file, 0, 1);
+        file
+    });
+
+    assert_eq!(load_blob(&cluster, 1, 1, tid).await, None);
+    let log = cluster.node(1).log_tail();
+    assert!(log.contains("fatal error, exiting"), "{log}");
+    cluster.wait_for_exit(1).expect("the node exits");
+    cluster
+        .run_until_exit(1)
+        .await
+        .expect("the node discards its volume");
+    // No resync gets past the primary's damaged blob, and no restart counts as a repair.
+    for _ in 0..2 {
+        let failures = |cluster: &LoopbackCluster| cluster.node(0).log().matches("damaged").count();
+        let before = failures(&cluster);
+        cluster.launch(1).expect("restart");
+        let failed = cluster.wait(0, "a failed resync", |_| failures(&cluster) > before);
+        failed.await.expect("the primary finds its damage");
+        cluster.kill(1).expect("the node was started");
+    }
+    assert!(find_file(&blobs[0], &value(1)).is_some());
+    let kept = find_file(&quarantine(&cluster, 1).join("blobs"), &value(0));
+
+    std::fs::copy(kept.expect("the last intact copy"), &damaged[0]).expect("repair the blob");
+    cluster.start_node(1).await.expect("restart");
+    catch_up(&cluster, 1).await;
+    wait_quarantine_removed(&cluster, 1).await;
+    for key in 0..2 {
+        assert_eq!(load_blob(&cluster, 1, key, tid).await, Some(value(key)));
+    }
 }

@@ -5,7 +5,6 @@ use bytes::Bytes;
 use standby_core::{Entry, Epoch, Index, Position};
 use standby_etcd::interface::{Etcd, EtcdOptions};
 use standby_etcd::state::{EtcdState, HOT_KEYS_FROM};
-use standby_interface::StateMachine as _;
 use standby_store::engine::{Batch, Reclaimed};
 use standby_testkit::Tmpfs;
 
@@ -36,8 +35,8 @@ fn used_volume(dir: &Path) -> Volume {
 
 fn opened(volume: &Volume, can_rebuild: bool) -> anyhow::Result<(EtcdState, bool)> {
     let (options, flags) = (EtcdOptions::default(), EngineFlags::default());
-    let ((_, state), quarantined) = open::<Etcd>(volume, &options, can_rebuild, &flags)?;
-    Ok((state, quarantined))
+    let (_, state) = open::<Etcd>(volume, &options, (can_rebuild, &|_| false), &flags)?;
+    Ok((state, volume.damaged_engine_dir().exists()))
 }
 
 /// Flips a bit at the start and in the middle of every file under `dir` whose path contains `path`.
@@ -92,15 +91,29 @@ fn damaged_only_copy_is_left_in_place() {
 }
 
 #[test]
-fn quarantined_state_is_kept_until_removed() {
+fn torn_journal_without_a_sync_mark_is_truncated_only_if_the_log_has_the_rest() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let volume = used_volume(dir.path());
-    damage(&volume.engine_dir(), "/current");
-    drop(opened(&volume, true).expect("start with an empty state"));
-    let (_state, quarantined) = opened(&volume, true).expect("open the state");
-    assert!(!quarantined && volume.damaged_engine_dir().exists());
-    remove_quarantined(&volume).expect("disk I/O");
-    assert!(!volume.damaged_engine_dir().exists());
+    let (mut state, _) = opened(&volume, false).expect("open the state");
+    let next = Position::new(Epoch(ENTRIES + 1), Index(ENTRIES + 1));
+    state.apply(&[Entry::open(next)]).expect("disk I/O");
+    drop(state);
+    let database = volume.engine_dir().join("1");
+    std::fs::remove_file(database.join("synced-0.sealed")).expect("the mark exists");
+    let mut journal = std::fs::read(database.join("0.jnl")).expect("read the journal");
+    // The last batch's checksum.
+    *journal.iter_mut().nth_back(4).expect("a batch") ^= 1;
+    std::fs::write(database.join("0.jnl"), journal).expect("write the journal");
+
+    for (log_base, expected) in [(ENTRIES + 1, None), (ENTRIES, Some(ENTRIES))] {
+        let replays = |applied: Position| applied.index.0 >= log_base;
+        let (options, flags) = (EtcdOptions::default(), EngineFlags::default());
+        let opened = open::<Etcd>(&volume, &options, (false, &replays), &flags);
+        assert_eq!(
+            opened.ok().map(|(_, state)| state.applied().index.0),
+            expected
+        );
+    }
 }
 
 #[test]

@@ -92,7 +92,7 @@ async fn damaged_record_exits_the_node_and_the_next_start_rebuilds_the_state() {
     assert!(!cluster.wait_for_exit(2).expect("the node exits").success());
 
     cluster.start_node(2).await.expect("restart");
-    assert!(data.join("engine.damaged/records").exists());
+    assert!(cluster.node(2).log().contains("the state is damaged"));
     catch_up(&cluster, 2).await;
     assert_holds::<Zeo>(&cluster, 2, 50).await;
 }
