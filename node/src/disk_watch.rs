@@ -114,12 +114,22 @@ pub fn poll(data_dir: &Path, shared: &Shared) -> io::Result<()> {
     shared
         .disk_total
         .store(space.total_bytes, Ordering::Relaxed);
+    let (inodes, free_inodes) = (space.inodes, space.inodes.free);
+    let before = std::mem::replace(&mut *shared.inodes.lock(), inodes);
+    if inodes.are_low() && !before.are_low() {
+        tracing::warn!(free_inodes, "the volume is running out of inodes");
+    }
     let full = space.free_bytes < reserve_bytes(space.total_bytes)
+        || inodes.are_exhausted()
         || shared.log_awaits_space.load(Ordering::Relaxed);
     if shared.disk_full.swap(full, Ordering::Relaxed) != full {
         let free_bytes = space.free_bytes;
         if full {
-            tracing::warn!(free_bytes, "the disk is nearly full; refusing writes");
+            tracing::warn!(
+                free_bytes,
+                free_inodes,
+                "the disk is nearly full; refusing writes"
+            );
         } else {
             tracing::info!(
                 free_bytes,

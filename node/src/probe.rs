@@ -44,6 +44,9 @@ pub struct NodeMetrics {
     waiting: IntGauge,
     disk_free: IntGauge,
     disk_full: IntGauge,
+    inodes: IntGauge,
+    free_inodes: IntGauge,
+    inodes_low: IntGauge,
     feed: FeedMetrics,
 }
 
@@ -76,6 +79,18 @@ impl NodeMetrics {
                 "Client requests waiting for replication.",
             )?,
             disk_free: gauge("standby_node_disk_free_bytes", "Free bytes on the volume.")?,
+            inodes: gauge(
+                "standby_node_disk_inodes",
+                "Inodes of the volume; 0 if it has no limit.",
+            )?,
+            free_inodes: gauge(
+                "standby_node_disk_free_inodes",
+                "Free inodes on the volume.",
+            )?,
+            inodes_low: gauge(
+                "standby_node_inodes_low",
+                "1 while the inodes are down to their reserve, so that ZEO refuses blobs.",
+            )?,
             disk_full: gauge(
                 "standby_node_disk_full",
                 "1 while writes are refused because the disk is full or the quota is reached.",
@@ -83,7 +98,7 @@ impl NodeMetrics {
         })
     }
 
-    fn gauges(&self) -> [&IntGauge; 7] {
+    fn gauges(&self) -> [&IntGauge; 10] {
         [
             &self.epoch,
             &self.primary,
@@ -92,6 +107,9 @@ impl NodeMetrics {
             &self.waiting,
             &self.disk_free,
             &self.disk_full,
+            &self.inodes,
+            &self.free_inodes,
+            &self.inodes_low,
         ]
     }
 
@@ -110,6 +128,10 @@ impl NodeMetrics {
             .set(to_i64(shared.waiting.load(Ordering::Relaxed) as u64));
         self.disk_free
             .set(to_i64(shared.disk_free.load(Ordering::Relaxed)));
+        let inodes = *shared.inodes.lock();
+        self.inodes.set(to_i64(inodes.total));
+        self.free_inodes.set(to_i64(inodes.free));
+        self.inodes_low.set(i64::from(inodes.are_low()));
         let full = [
             &shared.disk_full,
             &shared.quota_reached,

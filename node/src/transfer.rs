@@ -1,4 +1,4 @@
-//! The `import` and `export` commands, which copy a FileStorage database to or from a ZEO server.
+//! The commands for a ZEO database: `import`, `export`, `check`, `pack` and `end-import`.
 //! `import` also takes a snapshot of etcd.
 
 mod etcd;
@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context as _;
-use clap::{Args, Parser};
+use clap::{Args, Parser, Subcommand as _};
 use standby_zeo_protocol::Encoding;
 use standby_zeo_protocol::datafs::FileError;
 use standby_zeo_transfer::client::Tls;
 use standby_zeo_transfer::{
-    Client, ClientOptions, Export, ExportOptions, Import, ImportOptions, Summary, TransferError,
-    interruptible,
+    CheckOptions, Client, ClientOptions, Export, ExportOptions, Import, ImportOptions, PackOptions,
+    TransferError, check, end_import, interruptible, pack,
 };
 
 use etcd::SnapshotOptions;
@@ -26,13 +26,16 @@ pub const HELP: &str = "\
 Commands:
   standby-node import FILE  Copy a Data.fs, or a snapshot of etcd, into an empty database
   standby-node export FILE  Copy a ZEO database into a new Data.fs and blob directory
+  standby-node check        Check a ZEO database's references and blobs
+  standby-node pack         Pack a ZEO database, or report what a pack would remove
+  standby-node end-import   Let a ZEO database be packed again after an abandoned import
   standby-node archive      Continuously back up a node to an object store or a directory
   standby-node backups      List the backups there
   standby-node restore      Fill an empty data directory from a backup or an etcd snapshot
   standby-node verify       Check that the latest backup can be restored
   standby-node relay        Proxy clients on this host to a cluster's primary, through failovers";
 
-/// A transfer.
+/// A command for a database.
 #[derive(Debug, Parser)]
 #[command(name = "standby-node", max_term_width = 100)]
 pub enum Command {
@@ -41,6 +44,7 @@ pub enum Command {
     ///
     /// The whole file is checked before any of it is imported. For a Data.fs, run the same command
     /// again to resume an interrupted import, or to add transactions that were appended since.
+    /// No pack runs until the import has ended with a comparison against the file.
     Import {
         /// The source.
         #[command(flatten)]
@@ -60,6 +64,34 @@ pub enum Command {
         #[command(flatten)]
         files: ExportOptions,
         /// The source.
+        #[command(flatten)]
+        database: Database,
+    },
+    /// Check that every object and blob that a ZEO database's root reaches can be loaded.
+    ///
+    /// The exit code is 1 if any cannot. Clients may go on committing meanwhile.
+    Check {
+        /// How to check.
+        #[command(flatten)]
+        options: CheckOptions,
+        /// What to check.
+        #[command(flatten)]
+        database: Database,
+    },
+    /// Remove a ZEO database's unreachable objects and old revisions.
+    Pack {
+        /// How to pack.
+        #[command(flatten)]
+        options: PackOptions,
+        /// What to pack.
+        #[command(flatten)]
+        database: Database,
+    },
+    /// Let a ZEO database be packed again after an import that will not be completed.
+    ///
+    /// The imported transactions stay. `check` shows whether they form a whole database.
+    EndImport {
+        /// The import's target.
         #[command(flatten)]
         database: Database,
     },
@@ -116,7 +148,7 @@ impl Command {
     #[must_use]
     pub fn from_process() -> Option<Self> {
         let first = std::env::args_os().nth(1)?;
-        (first == "import" || first == "export").then(Self::parse)
+        Self::has_subcommand(first.to_str()?).then(Self::parse)
     }
 
     /// Runs the command and prints its outcome.
@@ -166,20 +198,51 @@ impl Command {
                 Ok(format!("imported {summary}"))
             }
             Self::Export { files, database } => {
-                let options = database.client_options(true)?;
-                if let Some(directory) = &database.data_dir {
-                    local::check_exists(directory)?;
-                }
+                let options = database.existing(true)?;
                 let export = Export::prepare(files)?;
                 let summary =
                     database.session(&options, async |client| export.run(client).await)?;
                 Ok(format!("exported {summary}"))
+            }
+            Self::Check { options, database } => {
+                let work = async |client: &mut Client| check(client, options).await;
+                let report = database.session(&database.existing(true)?, work)?;
+                anyhow::ensure!(report.is_ok(), "{report}");
+                Ok(report.to_string())
+            }
+            Self::Pack { options, database } => {
+                anyhow::ensure!(
+                    database.server.is_some() || options.dry_run,
+                    "a pack needs --server, because only the running node knows its --zeo-pack-gc \
+                     and --zeo-pack-keep-days; --data-dir works with --dry-run"
+                );
+                let work = async |client: &mut Client| pack(client, options).await;
+                Ok(database
+                    .session(&database.existing(true)?, work)?
+                    .to_string())
+            }
+            Self::EndImport { database } => {
+                let ended = database.session(&database.existing(false)?, end_import)?;
+                let outcome = if ended {
+                    "ended the import; packs run again"
+                } else {
+                    "no import was in progress"
+                };
+                Ok(outcome.to_owned())
             }
         }
     }
 }
 
 impl Database {
+    /// The options for a client of a database that must exist.
+    fn existing(&self, read_only: bool) -> anyhow::Result<ClientOptions> {
+        self.data_dir
+            .as_deref()
+            .map_or(Ok(()), local::check_exists)?;
+        self.client_options(read_only)
+    }
+
     fn client_options(&self, read_only: bool) -> anyhow::Result<ClientOptions> {
         Ok(ClientOptions {
             storage: self.zeo_storage.clone(),
@@ -213,11 +276,11 @@ impl Database {
     }
 
     /// Runs `work` with a client of the database.
-    fn session(
+    fn session<T>(
         &self,
         options: &ClientOptions,
-        work: impl AsyncFnOnce(&mut Client) -> Result<Summary, TransferError>,
-    ) -> anyhow::Result<Summary> {
+        work: impl AsyncFnOnce(&mut Client) -> Result<T, TransferError>,
+    ) -> anyhow::Result<T> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;

@@ -153,6 +153,17 @@ pub struct ClientIdentity {
     pub is_node: bool,
 }
 
+/// What a ZEO server reports to the operator.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ZeoStatus {
+    /// An import is in progress, so no pack runs.
+    pub importing: bool,
+    /// Why this process's last pack failed, if it did.
+    pub pack_failure: Option<String>,
+    /// How far the last transaction ID is ahead of the clock; zero within the tolerance.
+    pub tid_ahead_seconds: u64,
+}
+
 /// Services of the node process other than replication.
 pub trait Host: Send + Sync + 'static {
     /// The size of the volume's disk at the last poll.
@@ -164,6 +175,9 @@ pub trait Host: Send + Sync + 'static {
     /// Publishes the memory that the state takes, and whether writes are refused because of it.
     /// Returns the previous value of `full`.
     fn set_memory(&self, state_bytes: u64, full: bool) -> bool;
+
+    /// Publishes the status of a ZEO server.
+    fn set_zeo_status(&self, _status: ZeoStatus) {}
 
     /// Publishes that the port which forwards requests to the primary accepts connections.
     fn set_forwarding(&self) {}

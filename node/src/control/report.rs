@@ -7,6 +7,7 @@ use standby_core::Epoch;
 use standby_core::replica::{
     LinkState, PeerStatus, PrimaryLink, RefusalReason, RoleKind, Status as CoreStatus,
 };
+use standby_interface::ZeoStatus;
 use standby_store::log::LogReader;
 
 use super::Session;
@@ -29,6 +30,7 @@ impl Session {
         let if_long = |ms: u64| if ms >= STALL_REPORT_MS { ms } else { 0 };
         let memory = &self.shared.memory;
         let memory_full = memory.full.load(Ordering::Relaxed);
+        let inodes = *self.shared.inodes.lock();
         v1::Report {
             answers,
             node: Some((&self.node).into()),
@@ -64,6 +66,10 @@ impl Session {
             disk_total_bytes: number(&self.shared.disk_total),
             disk_free_bytes: number(&self.shared.disk_free),
             disk_full: self.shared.disk_full.load(Ordering::Relaxed),
+            disk_total_inodes: inodes.total,
+            disk_free_inodes: inodes.free,
+            inodes_low: inodes.are_low(),
+            zeo: self.shared.zeo.lock().clone().map(zeo_report),
             version: env!("CARGO_PKG_VERSION").into(),
             view_stored_ago_ms: status.view_stored_for.as_millis(),
             serving_ago_ms: status.serving_for.as_millis(),
@@ -91,6 +97,14 @@ impl Session {
             committed_bytes: number(&self.shared.applied_bytes),
             forwards: self.shared.forwards.load(Ordering::Relaxed) && self.shared.is_readable(),
         }
+    }
+}
+
+fn zeo_report(status: ZeoStatus) -> v1::ZeoReport {
+    v1::ZeoReport {
+        importing: status.importing,
+        pack_failure: status.pack_failure.unwrap_or_default(),
+        tid_ahead_seconds: status.tid_ahead_seconds,
     }
 }
 

@@ -7,6 +7,8 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 use standby_core::{Epoch, Index, Micros};
+use standby_interface::ZeoStatus;
+use standby_store::disk::Inodes;
 use standby_store::volume::FIRST_LEVEL;
 use tokio::sync::{Notify, watch};
 
@@ -117,6 +119,10 @@ pub struct Shared {
     pub disk_free: AtomicU64,
     /// Total bytes on the disk at the last poll.
     pub disk_total: AtomicU64,
+    /// The disk's inodes at the last poll.
+    pub inodes: Mutex<Inodes>,
+    /// What a ZEO server last published.
+    pub zeo: Mutex<Option<ZeoStatus>>,
     /// The primary is terminating and waiting for a switchover.
     pub terminating: AtomicBool,
     /// A client's switchover request: the epoch in which it was made, and the target.
@@ -184,6 +190,8 @@ impl Shared {
             disk: None,
             disk_free: AtomicU64::new(u64::MAX),
             disk_total: AtomicU64::new(u64::MAX),
+            inodes: Mutex::default(),
+            zeo: Mutex::default(),
             terminating: AtomicBool::new(false),
             wants_switchover: Mutex::new(None),
             backlog: LogBacklog::default(),

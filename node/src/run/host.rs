@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rustls_pki_types::CertificateDer;
 use standby_core::NodeId;
-use standby_interface::{ClientIdentity, Connecting, Host, Stream};
+use standby_interface::{ClientIdentity, Connecting, Host, Stream, ZeoStatus};
 
 use crate::limits::HANDSHAKE_MS;
 use crate::peers::dialer::{Addresses, connect};
@@ -36,6 +36,10 @@ impl Host for NodeHost {
         let memory = &self.shared.memory;
         memory.state_bytes.store(state_bytes, Ordering::Relaxed);
         memory.full.swap(full, Ordering::Relaxed)
+    }
+
+    fn set_zeo_status(&self, status: ZeoStatus) {
+        *self.shared.zeo.lock() = Some(status);
     }
 
     fn set_forwarding(&self) {

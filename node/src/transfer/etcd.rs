@@ -48,6 +48,7 @@ impl SnapshotOptions {
             ("--blob-dir", files.blob_dir.is_some()),
             ("--allow-missing-blobs", files.allow_missing_blobs),
             ("--allow-unreadable-records", files.allow_unreadable_records),
+            ("--keep-open", files.keep_open),
             ("--zeo-blob-dir", database.zeo_blob_dir.is_some()),
         ] {
             ensure!(!is_given, "{flag} does not apply to a snapshot of etcd");

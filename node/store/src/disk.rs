@@ -155,6 +155,49 @@ pub struct DiskSpace {
     pub total_bytes: u64,
     /// Bytes available to this process, excluding blocks reserved for root.
     pub free_bytes: u64,
+    /// The number of files and directories that it can hold.
+    pub inodes: Inodes,
+}
+
+/// The inodes of a file system. Running out of them fails like a full disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Inodes {
+    /// Zero if the file system has no limit.
+    pub total: u64,
+    /// Those available to this process.
+    pub free: u64,
+}
+
+impl Inodes {
+    /// Enough for any one operation, such as a blob with all its directories.
+    const ONE_OPERATION: u64 = 16;
+    const RESERVE_DIVISOR: u64 = 16;
+    const RESERVE_MIN: u64 = 256;
+    const RESERVE_MAX: u64 = 8_192;
+
+    /// What blobs must leave for the log, the engine and a pack.
+    #[must_use]
+    pub fn reserve(self) -> u64 {
+        (self.total / Self::RESERVE_DIVISOR).clamp(Self::RESERVE_MIN, Self::RESERVE_MAX)
+    }
+
+    /// Whether `count` are free.
+    #[must_use]
+    pub fn has(self, count: u64) -> bool {
+        self.total == 0 || self.free >= count
+    }
+
+    /// Whether even one more blob may reach the reserve.
+    #[must_use]
+    pub fn are_low(self) -> bool {
+        !self.has(self.reserve() + Self::ONE_OPERATION)
+    }
+
+    /// Whether any write may fail.
+    #[must_use]
+    pub fn are_exhausted(self) -> bool {
+        !self.has(Self::ONE_OPERATION)
+    }
 }
 
 /// Returns the size and free space of the file system that holds `path`.
@@ -163,5 +206,9 @@ pub fn disk_space(path: &Path) -> io::Result<DiskSpace> {
     Ok(DiskSpace {
         total_bytes: stat.f_blocks.saturating_mul(stat.f_frsize),
         free_bytes: stat.f_bavail.saturating_mul(stat.f_frsize),
+        inodes: Inodes {
+            total: stat.f_files,
+            free: stat.f_favail,
+        },
     })
 }

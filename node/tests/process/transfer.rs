@@ -14,6 +14,9 @@ use standby_zeo_protocol::{Oid, Tid};
 use standby_zeo_transfer::client::Tls;
 use standby_zeo_transfer::{Client, ClientOptions};
 
+use crate::support::{start, take_over};
+use crate::zeo::client::Zeo;
+
 const BINARY: &str = env!("CARGO_BIN_EXE_standby-node");
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/zeo/transfer/tests/fixtures");
 
@@ -270,4 +273,74 @@ async fn a_killed_import_into_a_cluster_resumes_and_reaches_the_standby() {
         ))
         .unwrap();
     assert!(workspace.history("copy.fs") == history);
+}
+
+const WITH_BLOBS: &str = "import fixtures/history/Data.fs --blob-dir fixtures/history/blobs";
+
+#[test]
+fn a_rerun_refuses_a_target_that_lacks_blobs() {
+    let workspace = Workspace::new();
+    let run = |line: &str| workspace.run(&format!("{line} --data-dir data"));
+    run("import fixtures/history/Data.fs --allow-missing-blobs").unwrap();
+    let error = run(WITH_BLOBS).unwrap_err();
+    assert!(error.contains("the target lacks 6 blobs"), "{error}");
+    let allowed = run(&format!("{WITH_BLOBS} --allow-missing-blobs")).unwrap();
+    assert!(allowed.contains("stay missing: 6"), "{allowed}");
+    assert!(run("check").unwrap_err().contains("2 problems"));
+}
+
+#[test]
+fn a_lost_blob_file_stops_neither_a_check_nor_an_export() {
+    let workspace = Workspace::new();
+    let run = |line: &str| workspace.run(&format!("{line} --data-dir data"));
+    run(WITH_BLOBS).unwrap();
+    assert!(run("check").unwrap().contains("no problems"));
+    let object = format!("data/engine/blobs/{}0x03", "0x00/".repeat(7));
+    fs::remove_dir_all(workspace.path(&object)).unwrap();
+    for line in ["check", "export out.fs"] {
+        let error = run(line).unwrap_err();
+        assert!(
+            error.contains("blob of object 0x0000000000000003"),
+            "{error}"
+        );
+    }
+    run("export out.fs --allow-missing-blobs").unwrap();
+    assert_eq!(blobs(&workspace.path("out.fs.blobs")).len(), 5);
+}
+
+#[test]
+fn an_import_into_a_data_directory_stays_in_progress_until_it_is_ended() {
+    let workspace = Workspace::new();
+    let run = |line: &str| workspace.run(&format!("{line} --data-dir data"));
+    run(&format!("{WITH_BLOBS} --keep-open")).unwrap();
+    assert!(
+        run("pack --dry-run")
+            .unwrap_err()
+            .contains("import is in progress")
+    );
+    assert!(run("end-import").unwrap().contains("ended the import"));
+    assert!(run("pack --dry-run").unwrap().contains("would remove"));
+    assert!(run("pack").unwrap_err().contains("needs --server"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_import_stays_in_progress_through_a_failover() {
+    let (mut cluster, workspace) = (start::<Zeo>(3).await, Workspace::new());
+    let servers = [0, 1].map(|at| cluster.node(at).client_address());
+    let run = |at: usize, line: &str| workspace.run(&format!("{line} --server {}", servers[at]));
+    run(0, &format!("{WITH_BLOBS} --keep-open")).unwrap();
+    cluster.kill(0).unwrap();
+    take_over(&mut cluster, 1, 2).await;
+    let reported = cluster.wait(1, "the import", |report| {
+        report.zeo.as_ref().is_some_and(|zeo| zeo.importing)
+    });
+    reported.await.unwrap();
+    assert!(
+        run(1, "pack")
+            .unwrap_err()
+            .contains("import is in progress")
+    );
+    run(1, WITH_BLOBS).unwrap();
+    run(1, "pack --days 0").unwrap();
+    assert!(run(1, "check").unwrap().contains("no problems"));
 }

@@ -3,6 +3,7 @@
 //! A connection reads the store as of the last commit that it has sent to its client. So a reply is
 //! never older than an invalidation before it, and no lock is held during a read.
 
+mod admin;
 mod arguments;
 mod downloads;
 mod draft;
@@ -218,7 +219,9 @@ impl Connection {
             // Without a transaction it closes the connection, so earlier commits are answered first.
             b"tpc_finish" => voting || (self.open.is_none() && !self.finishing.is_empty()),
             b"sendBlob" => self.downloads.len() >= BACKGROUND_CALLS_MAX,
-            b"pack" | b"undoLog" | b"undoInfo" => self.background.len() >= BACKGROUND_CALLS_MAX,
+            b"pack" | b"pack_days" | b"check_blob" | b"undoLog" | b"undoInfo" => {
+                self.background.len() >= BACKGROUND_CALLS_MAX
+            }
             _ => false,
         }
     }
@@ -238,6 +241,8 @@ impl Connection {
                 | b"tpc_finish"
                 | b"sendBlob"
                 | b"pack"
+                | b"pack_days"
+                | b"check_blob"
                 | b"undoLog"
                 | b"undoInfo"
         );
@@ -275,7 +280,7 @@ impl Connection {
             b"new_oids" => self.new_oids(args).await,
             b"new_oid" => self.new_oid().await,
             b"register" => self.register(args).await,
-            b"get_info" => Ok(Some(self.describe())),
+            b"get_info" => Ok(Some(self.describe(args.value(0).is_true()))),
             b"lastTransaction" => self.catch_up().await.map(|()| Some(self.seen.into())),
             b"ping" => self.catch_up().await.map(|()| NONE),
             b"server_status" => Ok(Some(Value::dict(self.shared.status()))),
@@ -284,6 +289,9 @@ impl Connection {
                 Ok(NONE)
             }
             b"pack" => self.pack(args),
+            b"pack_days" => self.pack_days(args),
+            b"set_importing" => self.set_importing(args).await,
+            b"check_blob" => self.check_blob(args),
             b"getInvalidations" => self.missed_invalidations(args).await,
             b"loadSerial" => self.load_serial(args).await,
             b"getTid" => self.current_tid(args).await,

@@ -31,6 +31,7 @@ use ports::Acceptor;
 pub struct Zeo {
     options: ZeoOptions,
     budget: Budget,
+    state_dir: PathBuf,
     blob_dir: PathBuf,
     reader: Reader,
     invalidations: Arc<Invalidations>,
@@ -64,6 +65,7 @@ impl Interface for Zeo {
         let zeo = Self {
             options: options.clone(),
             budget,
+            state_dir: dir.path().to_owned(),
             blob_dir: options.blob_dir.clone().unwrap_or_else(default_blob_dir),
             reader,
             invalidations,
@@ -91,6 +93,7 @@ impl Interface for Zeo {
             reader: self.reader.clone(),
             invalidations: Arc::clone(&self.invalidations),
             replication: parts.replication,
+            state_dir: self.state_dir.clone(),
             blob_dir: self.blob_dir.clone(),
             buffer_bytes: self.budget.buffers,
             registry: parts.registry,
@@ -107,7 +110,7 @@ impl Interface for Zeo {
         // A standalone node is always primary, so its port is open once the start is logged.
         let always_open = parts.standalone.then(|| port.listen()).transpose()?;
         let read_only = read_only_port.map(|port| port.listen()).transpose()?;
-        let shutdown = parts.shutdown;
+        let (shutdown, host) = (parts.shutdown, parts.host);
         Ok(async move {
             let read_write = async {
                 let Some(listener) = &always_open else {
@@ -127,7 +130,11 @@ impl Interface for Zeo {
             let both = async { tokio::try_join!(read_write, read_only) };
             let accepting = async { shutdown.run_until_cancelled(both).await.transpose() };
             let tasks = async {
-                server.run(shutdown.clone()).await;
+                let status = server.publish_status(|status| host.set_zeo_status(status));
+                tokio::join!(
+                    server.run(shutdown.clone()),
+                    shutdown.run_until_cancelled(status)
+                );
                 Ok(())
             };
             tokio::try_join!(accepting, tasks)?;

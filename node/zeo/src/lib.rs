@@ -14,6 +14,7 @@ mod options;
 pub mod pack;
 mod server;
 mod shared;
+mod space;
 mod term;
 
 pub use invalidations::Invalidations;

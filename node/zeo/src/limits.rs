@@ -91,7 +91,26 @@ pub const PACK_STEPS: usize = 10_000;
 pub const PACK_LOCKED_STEPS: usize = 500;
 /// The interval between checks for the end of a pack's compaction.
 pub const PACK_POLL: Duration = Duration::from_millis(10);
-/// The longest sleep of the pack schedule, so that it follows changes of the clock.
-pub const SCHEDULE_POLL: Duration = Duration::from_mins(1);
+/// The length of a pack's error in a report.
+pub const PACK_FAILURE_CHARS_MAX: usize = 1_000;
+/// The interval between readings of the clock, and between updates of the reported status.
+pub const CLOCK_POLL: Duration = Duration::from_secs(1);
+/// A greater change of the wall clock against the monotonic one is a step.
+pub const CLOCK_STEP: Duration = Duration::from_secs(1);
+/// The time from the first reading of the clock to the earliest scheduled pack, so that a pack rests
+/// on readings that are apart.
+pub const SCHEDULE_DELAY: Duration = Duration::from_secs(5);
+/// How long a step must last before the pack schedule follows it.
+pub const SCHEDULE_SETTLE: Duration = Duration::from_secs(30);
+/// How long a forward step must last before it shortens the history that a pack keeps.
+pub const RETENTION_SETTLE: Duration = Duration::from_hours(1);
+/// A last transaction ID that is further ahead of the clock is reported.
+pub const TID_AHEAD_TOLERANCE: Duration = Duration::from_mins(1);
+/// The disk space of a directory, or of the unused end of a file.
+pub const BLOCK_BYTES: u64 = 4 << 10;
+/// The disk space of a revision's index entry, in the engine's journal and its tables.
+pub const INDEX_ENTRY_BYTES: u64 = 128;
+/// The space that blobs leave free on a file system of their own.
+pub const BLOB_DIR_RESERVE_BYTES: u64 = MIB as u64;
 /// How long invalidations may wait for the reply to a vote or a finish of the same client.
 pub const INVALIDATION_DELAY: Duration = Duration::from_millis(5);

@@ -9,7 +9,8 @@ use prometheus::{
 };
 use standby_zeo_store::Reader;
 
-use crate::invalidations::Invalidations;
+use crate::clock::time_ahead;
+use crate::shared::Shared;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Metrics {
@@ -81,13 +82,9 @@ impl Metrics {
 
 /// Registers the gauges that are computed at scrape time.
 #[expect(clippy::cast_precision_loss, reason = "Prometheus samples are floats")]
-pub(crate) fn register_gauges(
-    registry: &Registry,
-    reader: &Reader,
-    invalidations: &Arc<Invalidations>,
-) -> Result<()> {
+pub(crate) fn register_gauges(registry: &Registry, shared: &Arc<Shared>) -> Result<()> {
     let from_state = |name: &str, help: &str, value: fn(&Reader) -> f64| {
-        let reader = reader.clone();
+        let reader = shared.reader.clone();
         add(
             registry,
             PullingGauge::new(name, help, Box::new(move || value(&reader))),
@@ -108,7 +105,19 @@ pub(crate) fn register_gauges(
         "The time up to which history is packed; 0 if it never was.",
         |reader| reader.info().packed.to_unix().max(0.0),
     )?;
-    let invalidations = Arc::clone(invalidations);
+    from_state(
+        "standby_zeo_last_transaction_ahead_seconds",
+        "How far the last transaction ID is ahead of the clock; 0 below a minute.",
+        |reader| time_ahead(reader.last_tid()).as_secs_f64(),
+    )?;
+    let server = Arc::downgrade(shared);
+    let importing = Box::new(move || server.upgrade().is_some_and(|it| it.is_importing()).into());
+    let help = "1 while an import is in progress, so that no pack runs.";
+    add(
+        registry,
+        PullingGauge::new("standby_zeo_import_in_progress", help, importing),
+    )?;
+    let invalidations = Arc::clone(&shared.invalidations);
     let connections = Box::new(move || invalidations.connections() as f64);
     let help = "Registered client connections.";
     add(

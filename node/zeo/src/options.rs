@@ -42,6 +42,13 @@ pub struct ServerOptions {
           default_value_t = true, action = ArgAction::Set)]
     pub pack_gc: bool,
 
+    /// Whether every pack passes over references to missing objects instead of failing. It then
+    /// removes the objects that only the missing ones referred to.
+    #[arg(long = "zeo-pack-allow-dangling-references",
+          env = "STANDBY_ZEO_PACK_ALLOW_DANGLING_REFERENCES", value_name = "BOOL",
+          default_value_t = false, action = ArgAction::Set)]
+    pub pack_allow_dangling_references: bool,
+
     /// When to pack, as five cron fields in UTC. Default: only when a client asks.
     #[arg(long = "zeo-pack-schedule", env = "STANDBY_ZEO_PACK_SCHEDULE", value_name = "CRON",
           value_parser = schedule)]
@@ -112,6 +119,7 @@ impl Default for ServerOptions {
             storage: "1".to_owned(),
             transaction_timeout: Duration::from_mins(5),
             pack_gc: true,
+            pack_allow_dangling_references: false,
             pack_schedule: None,
             pack_keep_days: 7,
             invalidation_queue_size: 10_000,

@@ -3,7 +3,8 @@
 mod collector;
 mod run;
 mod schedule;
+mod tally;
 
 pub use collector::{Collector, PackError};
-pub(crate) use run::start;
-pub(crate) use schedule::run_schedule;
+pub(crate) use run::{Request, run_schedule, start};
+pub(crate) use schedule::Schedule;

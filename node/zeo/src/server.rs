@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use prometheus::Registry;
-use standby_interface::{OrderedReplication, ReplicationError, Role, RoleInfo};
+use standby_interface::{OrderedReplication, ReplicationError, Role, RoleInfo, ZeoStatus};
 use standby_zeo_store::Reader;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, watch};
@@ -15,12 +16,16 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::budget::Budget;
+use crate::clock::{Reading, time_ahead};
 use crate::event_log::EventLog;
 use crate::invalidations::Invalidations;
-use crate::limits::{CONNECTIONS_MAX, QUIESCE_TIMEOUT, TERM_RETRY, TERM_WAIT, UNCONFIRMED_PRIMARY};
+use crate::limits::{
+    CLOCK_POLL, CONNECTIONS_MAX, QUIESCE_TIMEOUT, TERM_RETRY, TERM_WAIT, UNCONFIRMED_PRIMARY,
+};
 use crate::metrics::{Metrics, register_gauges};
 use crate::options::ServerOptions;
 use crate::shared::Shared;
+use crate::space::Space;
 use crate::term::Term;
 use crate::{connection, pack};
 
@@ -43,6 +48,8 @@ pub struct ServerParts {
     pub invalidations: Arc<Invalidations>,
     /// The replicated log.
     pub replication: Arc<dyn OrderedReplication<()>>,
+    /// The store's directory.
+    pub state_dir: PathBuf,
     /// The store's blob directory, in which clients with a shared directory leave their uploads.
     pub blob_dir: PathBuf,
     /// The memory for large requests and load replies, on all connections together.
@@ -81,12 +88,13 @@ impl Server {
             path: log_file.map(PathBuf::from).unwrap_or_default(),
             source,
         })?;
-        register_gauges(&parts.registry, &parts.reader, &parts.invalidations)?;
+        let schedule = pack::Schedule::new(parts.options.pack_schedule.clone(), Reading::now());
         let shared = Arc::new(Shared {
             options: parts.options,
             reader: parts.reader,
             invalidations: parts.invalidations,
             replication: parts.replication,
+            state_dir: parts.state_dir,
             blob_dir: parts.blob_dir,
             requests: Budget::new(parts.buffer_bytes / 2),
             replies: Budget::new(parts.buffer_bytes / 2),
@@ -94,11 +102,14 @@ impl Server {
             log,
             term: watch::Sender::new(None),
             packing: Arc::new(Semaphore::new(1)),
+            schedule: Mutex::new(schedule),
+            pack_failure: Mutex::default(),
             connection_slots: Semaphore::new(CONNECTIONS_MAX),
             stopped: CancellationToken::new(),
             started: Timestamp::now(),
             client_ids: AtomicU64::new(0),
         });
+        register_gauges(&parts.registry, &shared)?;
         Ok(Self { shared })
     }
 
@@ -111,6 +122,32 @@ impl Server {
         }
         self.shared.stopped.cancel();
         self.end_term();
+    }
+
+    /// What the node reports to the operator.
+    pub fn status(&self) -> ZeoStatus {
+        ZeoStatus {
+            importing: self.shared.is_importing(),
+            pack_failure: self.shared.pack_failure.lock().clone(),
+            tid_ahead_seconds: time_ahead(self.shared.reader.last_tid()).as_secs(),
+        }
+    }
+
+    /// Keeps publishing the status, and warns of transaction IDs in the future. Never returns.
+    pub(crate) async fn publish_status(&self, publish: impl Fn(ZeoStatus)) {
+        let mut was_ahead = false;
+        loop {
+            let status = self.status();
+            let seconds = status.tid_ahead_seconds;
+            if seconds > 0 && !was_ahead {
+                tracing::warn!(seconds, last_transaction = %self.shared.reader.last_tid(),
+                    "the last transaction ID is in the future, so a clock is or was wrong; until \
+                     that time, new transactions get wrong times and scheduled packs keep them");
+            }
+            was_ahead = seconds > 0;
+            publish(status);
+            sleep(CLOCK_POLL).await;
+        }
     }
 
     /// Serves one client until it disconnects. `peer` names it in the log.
@@ -175,7 +212,9 @@ impl Server {
     async fn run_term(&self, role: &mut watch::Receiver<RoleInfo>) -> Result<(), ReplicationError> {
         let shared = &self.shared;
         let writer = shared.replication.writer()?;
-        let term = Term::begin(writer, &shared.reader, shared.options.transaction_timeout).await?;
+        let space = Space::new(&shared.state_dir, &shared.blob_dir);
+        let timeout = shared.options.transaction_timeout;
+        let term = Term::begin(writer, &shared.reader, timeout, space).await?;
         let term = Arc::new(term);
         shared.term.send_replace(Some(Arc::clone(&term)));
         tracing::info!(last_transaction = %shared.reader.last_tid(), "serving read-write clients");

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use standby_interface::OrderedReplication;
 use standby_zeo_protocol::Value;
 use standby_zeo_store::Reader;
@@ -12,13 +13,14 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::budget::Budget;
-use crate::clock::unix_now;
+use crate::clock::{Reading, unix_now};
 use crate::commit::ClientId;
 use crate::errors::Failure;
 use crate::event_log::EventLog;
 use crate::invalidations::Invalidations;
 use crate::metrics::Metrics;
 use crate::options::ServerOptions;
+use crate::pack::Schedule;
 use crate::term::Term;
 
 pub(crate) struct Shared {
@@ -26,6 +28,7 @@ pub(crate) struct Shared {
     pub(crate) reader: Reader,
     pub(crate) invalidations: Arc<Invalidations>,
     pub(crate) replication: Arc<dyn OrderedReplication<()>>,
+    pub(crate) state_dir: PathBuf,
     pub(crate) blob_dir: PathBuf,
     /// Requests and replies have separate budgets, because a connection may hold one while it waits
     /// for the other.
@@ -36,6 +39,9 @@ pub(crate) struct Shared {
     pub(crate) term: watch::Sender<Option<Arc<Term>>>,
     /// One permit: packs do not overlap.
     pub(crate) packing: Arc<Semaphore>,
+    pub(crate) schedule: Mutex<Schedule>,
+    /// Why the last pack failed.
+    pub(crate) pack_failure: Mutex<Option<String>>,
     pub(crate) connection_slots: Semaphore,
     pub(crate) stopped: CancellationToken,
     pub(crate) started: Timestamp,
@@ -49,6 +55,18 @@ impl Shared {
 
     pub(crate) fn current_term(&self) -> Option<Arc<Term>> {
         self.term.borrow().clone()
+    }
+
+    /// Whether the store has the import mark, or a client is copying transactions without it.
+    pub(crate) fn is_importing(&self) -> bool {
+        let blocks_packs = |term: Arc<Term>| term.check_no_import(None).is_err();
+        self.reader.info().importing || self.current_term().is_some_and(blocks_packs)
+    }
+
+    /// The Unix time of a pack that keeps `days` of history, by default those of the flag.
+    pub(crate) fn pack_time(&self, days: Option<u32>) -> f64 {
+        let days = days.unwrap_or(self.options.pack_keep_days);
+        self.schedule.lock().pack_time(Reading::now(), days)
     }
 
     /// Runs a read that may wait for the disk on a blocking thread.

@@ -1,6 +1,6 @@
 //! A term: the time during which this node accepts writes through one `Writer`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -16,8 +16,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock::unix_now;
 use crate::commit::{ClientId, Conflict, Coordinator, Refusal, Transaction};
+use crate::errors::{Failure, storage_error};
 use crate::invalidations::Mailbox;
 use crate::limits::{LOCK_POLL, QUIESCE_POLL};
+use crate::space::{Claim, Need, Space};
 
 /// Why a connection is closed when its transaction times out.
 pub(crate) const TIMED_OUT: &str = "the transaction timed out";
@@ -25,9 +27,28 @@ pub(crate) const TIMED_OUT: &str = "the transaction timed out";
 struct State {
     coordinator: Coordinator,
     mailboxes: BTreeMap<ClientId, Arc<Mailbox>>,
+    /// The store's import mark, once the submitted commands are applied.
+    importing: bool,
+    /// The connections that copy transactions from another storage, with or without the mark.
+    copying: BTreeSet<ClientId>,
 }
 
 impl State {
+    /// A client that asks for a pack has finished its own copy.
+    fn check_no_import(&self, client: Option<ClientId>) -> Result<(), Failure> {
+        let advice = if self.importing {
+            "run it to its end, or abandon it with the command `end-import`"
+        } else if self.copying.iter().any(|id| Some(*id) != client) {
+            "wait until the client that is copying transactions disconnects"
+        } else {
+            return Ok(());
+        };
+        Err(storage_error(format!(
+            "cannot pack while an import is in progress: {advice}"
+        ))
+        .into())
+    }
+
     fn wake(&self, granted: Option<ClientId>) {
         if let Some(mailbox) = granted.and_then(|client| self.mailboxes.get(&client)) {
             mailbox.granted.raise();
@@ -42,6 +63,7 @@ pub(crate) struct Term {
     pub(crate) ended: CancellationToken,
     pub(crate) quiescing: CancellationToken,
     state: Mutex<State>,
+    space: Space,
     started: Instant,
     stages: AtomicU64,
     /// Queued commits whose replies have not been written.
@@ -54,6 +76,7 @@ impl Term {
         writer: Arc<dyn Writer>,
         reader: &Reader,
         timeout: Duration,
+        space: Space,
     ) -> Result<Self, ReplicationError> {
         writer.submit(Command::BeginTerm.encode())?;
         writer.flush().await?;
@@ -70,7 +93,10 @@ impl Term {
             state: Mutex::new(State {
                 coordinator,
                 mailboxes: BTreeMap::new(),
+                importing: info.importing,
+                copying: BTreeSet::new(),
             }),
+            space,
             started: Instant::now(),
             stages: AtomicU64::new(1),
             unanswered: AtomicUsize::new(0),
@@ -83,6 +109,7 @@ impl Term {
             term: Arc::clone(self),
             id,
             unanswered: 0,
+            copying: false,
         }
     }
 
@@ -95,22 +122,37 @@ impl Term {
         StageId(self.stages.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Checks that `bytes` can be written. A full queue delays the caller rather than failing it.
-    pub(crate) async fn reserve(&self, bytes: u64) -> Result<(), ReplicationError> {
-        loop {
-            match self.writer.reserve(bytes) {
-                Err(ReplicationError::Overloaded) => self.writer.flush().await?,
-                outcome => return outcome,
-            }
-        }
+    /// Claims the disk space for applying a command.
+    pub(crate) async fn claim(&self, need: Need) -> Result<Claim, Failure> {
+        self.space.claim(&*self.writer, need).await
     }
 
     /// Submits a piece once it does not delay small commits.
-    pub(crate) async fn stage(&self, piece: &Command) -> Result<(), ReplicationError> {
+    pub(crate) async fn stage(&self, piece: &Command, is_blob: bool) -> Result<(), Failure> {
         let payload = piece.encode();
-        self.reserve(payload.len() as u64).await?;
+        let _claim = self.claim(Need::of_piece(payload.len(), is_blob)).await?;
         self.writer.bulk_capacity(payload.len() as u64).await?;
-        self.writer.submit(payload)
+        Ok(self.writer.submit(payload)?)
+    }
+
+    /// Durably sets or clears the import mark, and returns its previous value.
+    pub(crate) async fn set_importing(&self, importing: bool) -> Result<bool, Failure> {
+        if importing {
+            self.claim(Need::default()).await?;
+        }
+        let previous = {
+            let mut state = self.state.lock();
+            self.writer
+                .submit(Command::set_importing(importing).encode())?;
+            std::mem::replace(&mut state.importing, importing)
+        };
+        self.writer.flush().await?;
+        Ok(previous)
+    }
+
+    /// Fails if an import rules out a pack that `client` asks for.
+    pub(crate) fn check_no_import(&self, client: Option<ClientId>) -> Result<(), Failure> {
+        self.state.lock().check_no_import(client)
     }
 
     pub(crate) async fn new_oids(
@@ -186,6 +228,7 @@ pub(crate) struct Participant {
     pub(crate) term: Arc<Term>,
     id: ClientId,
     unanswered: usize,
+    copying: bool,
 }
 
 impl Participant {
@@ -257,10 +300,33 @@ impl Participant {
         }
     }
 
-    /// Submits `Pack`, while holding the lock.
-    pub(crate) fn pack(&self, tid: Tid) -> Result<(), ReplicationError> {
-        let command = self.term.state.lock().coordinator.pack(tid);
-        self.term.writer.submit(command.encode())
+    /// Records whether this client is copying transactions from another storage.
+    pub(crate) fn set_copying(&mut self, copying: bool) {
+        if std::mem::replace(&mut self.copying, copying) != copying {
+            let clients = &mut self.term.state.lock().copying;
+            if copying {
+                clients.insert(self.id);
+            } else {
+                clients.remove(&self.id);
+            }
+        }
+    }
+
+    /// Submits `Pack` and a batch of garbage for `client`, while holding the lock. Neither can
+    /// follow the start of an import in the log.
+    pub(crate) fn pack(
+        &self,
+        tid: Option<Tid>,
+        garbage: Option<Command>,
+        client: Option<ClientId>,
+    ) -> Result<(), Failure> {
+        let mut state = self.term.state.lock();
+        state.check_no_import(client)?;
+        let pack = tid.map(|tid| state.coordinator.pack(tid));
+        for command in pack.into_iter().chain(garbage) {
+            self.term.writer.submit(command.encode())?;
+        }
+        Ok(())
     }
 }
 
@@ -269,6 +335,7 @@ impl Drop for Participant {
         self.answered(0);
         let mut state = self.term.state.lock();
         state.mailboxes.remove(&self.id);
+        state.copying.remove(&self.id);
         self.release_in(&mut state);
     }
 }

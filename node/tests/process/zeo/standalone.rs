@@ -17,7 +17,7 @@ use crate::support::{SMALL_SEGMENTS, binary, create_all, value};
 use crate::workload::Workload as _;
 
 /// Starts a node, and returns it with the client address that it logs.
-async fn start(data_dir: &Path, flags: &[&str]) -> (Child, String) {
+pub async fn start(data_dir: &Path, flags: &[&str]) -> (Child, String) {
     let mut node = Command::new(binary())
         .args([
             "--standalone",

@@ -205,6 +205,16 @@ impl Transaction {
         self.staged + self.buffer.len() as u64
     }
 
+    /// The number of changed objects.
+    pub(crate) fn written(&self) -> usize {
+        self.writes.len()
+    }
+
+    /// The objects that get a blob, in ascending order.
+    pub(crate) fn blob_oids(&self) -> impl Iterator<Item = Oid> {
+        self.blobs.keys().copied()
+    }
+
     /// The number of bytes that were taken as pieces.
     pub fn staged(&self) -> u64 {
         self.staged

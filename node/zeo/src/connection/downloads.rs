@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use standby_zeo_protocol::{Oid, Tid, Value};
-use standby_zeo_store::Blob;
+use standby_zeo_store::{Blob, Reader};
 
 use super::arguments::Arguments;
 use super::{Connection, Outcome, Reply};
@@ -32,10 +32,14 @@ impl Download {
 impl Connection {
     pub(super) async fn send_blob(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
         let (id, oid, tid) = (args.id().clone(), args.oid(0)?, args.tid(1)?);
+        // An export passes an extra argument, so that a bad file does not stop the node.
+        let open = if args.value(2).is_true() {
+            Reader::inspect_blob
+        } else {
+            Reader::open_blob
+        };
         let opened = self.shared.read(move |reader| {
-            let blob = reader
-                .open_blob(oid, tid)?
-                .ok_or_else(|| missing_object(oid))?;
+            let blob = open(reader, oid, tid)?.ok_or_else(|| missing_object(oid))?;
             let remaining = blob.size();
             Download {
                 id,

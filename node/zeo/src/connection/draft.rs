@@ -16,6 +16,7 @@ use crate::commit::{Refusal, Transaction};
 use crate::errors::{Failure, missing_object, transaction_error};
 use crate::limits::BLOB_BYTES_MAX;
 use crate::shared::Shared;
+use crate::space::{Claim, Need};
 use crate::term::Term;
 
 /// A blob that is being staged.
@@ -37,6 +38,9 @@ pub(super) struct Draft {
     upload: Option<Upload>,
     /// The staged bytes that are known to be applied, and so readable.
     flushed: u64,
+    /// The size of the uploaded blobs.
+    blob_bytes: u64,
+    claim: Option<Claim>,
 }
 
 impl Draft {
@@ -49,14 +53,24 @@ impl Draft {
             term,
             upload: None,
             flushed: 0,
+            blob_bytes: 0,
+            claim: None,
         }
     }
 
     /// Submits the full pieces. While this waits, the client's socket is not read.
     pub(super) async fn stage_pieces(&mut self) -> Outcome {
         while let Some(piece) = self.transaction.take_piece() {
-            self.term.stage(&piece).await?;
+            self.term.stage(&piece, false).await?;
         }
+        Ok(())
+    }
+
+    /// Claims the disk space for applying the commit, in place of an earlier vote's claim.
+    pub(super) async fn claim_space(&mut self) -> Outcome {
+        self.claim = None;
+        let need = Need::of_commit(&self.transaction, self.blob_bytes);
+        self.claim = Some(self.term.claim(need).await?);
         Ok(())
     }
 
@@ -107,7 +121,9 @@ impl Draft {
         upload.buffer.extend_from_slice(chunk);
         while upload.buffer.len() >= PIECE_BYTES {
             let (stage, bytes) = (upload.stage, upload.buffer.split_to(PIECE_BYTES).freeze());
-            self.term.stage(&Command::Piece { stage, bytes }).await?;
+            self.term
+                .stage(&Command::Piece { stage, bytes }, true)
+                .await?;
         }
         Ok(())
     }
@@ -121,9 +137,12 @@ impl Draft {
         let (stage, bytes) = (upload.stage, mem::take(&mut upload.buffer).freeze());
         // An empty blob needs one piece to create its stage.
         if !bytes.is_empty() || upload.size == 0 {
-            self.term.stage(&Command::Piece { stage, bytes }).await?;
+            self.term
+                .stage(&Command::Piece { stage, bytes }, true)
+                .await?;
         }
         write(&mut self.transaction, stage)?;
+        self.blob_bytes += upload.size;
         self.upload = None;
         Ok(())
     }

@@ -10,10 +10,9 @@ use super::arguments::Arguments;
 use super::{Connection, NONE, Outcome, Reply};
 use crate::clock::unix_now;
 use crate::commit::NEW_HISTORY_DESCRIPTION;
-use crate::errors::{Failure, read_only_error, value_error};
+use crate::errors::{read_only_error, value_error};
 use crate::event_log::Severity;
 use crate::limits::{LABEL_CHARS_MAX, MISSED_OIDS_MAX, OIDS_PER_CALL_MAX};
-use crate::pack;
 use crate::term::Term;
 
 const BLOB_INTERFACES: [&str; 2] = ["IBlobStorageRestoreable", "IBlobStorage"];
@@ -65,21 +64,31 @@ impl Connection {
         self.deliver()
     }
 
-    pub(super) fn describe(&self) -> Value {
+    /// With `extended`, the reply also shows that this server has the calls of `admin`.
+    pub(super) fn describe(&self, extended: bool) -> Value {
         let (info, options) = (self.shared.reader.info(), &self.shared.options);
         let blob_interfaces = BLOB_INTERFACES.into_iter().filter(|_| options.blobs);
         let interfaces = (blob_interfaces.chain(STORAGE_INTERFACES))
             .map(|name| ("ZODB.interfaces", name))
             .chain([("zope.interface", "Interface")])
             .map(|(module, name)| Value::Tuple(vec![module.into(), name.into()]));
-        Value::dict([
+        let extras = [
+            ("packed", info.packed.into()),
+            ("importing", self.shared.is_importing().into()),
+        ];
+        let fields = [
             ("length", info.objects.into()),
             ("size", info.bytes.into()),
             ("name", options.storage.clone().into()),
             ("supportsUndo", true.into()),
             ("supports_record_iternext", true.into()),
             ("interfaces", Value::Tuple(interfaces.collect())),
-        ])
+        ];
+        Value::dict(
+            fields
+                .into_iter()
+                .chain(extras.into_iter().filter(|_| extended)),
+        )
     }
 
     pub(super) fn set_label(&mut self, args: Arguments<'_>) {
@@ -111,23 +120,6 @@ impl Connection {
     async fn allocate(&mut self, count: u64) -> Outcome<Range<u64>> {
         let term = self.term()?;
         Ok(term.new_oids(count, &self.shared.reader).await?)
-    }
-
-    /// Read-only clients of the read-write port may pack: `zeopack` is one.
-    pub(super) fn pack(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
-        let finite = |value: &Value| value.as_float().filter(|time| time.is_finite());
-        let time = args.get(0, "a time in seconds", finite)?;
-        let term = Arc::clone(&self.participant.as_ref().ok_or_else(read_only_error)?.term);
-        let task = pack::start(&self.shared, term, time, self.label.clone())?;
-        if args.is_given(1) && !args.value(1).is_true() {
-            return Ok(NONE);
-        }
-        self.answer_later(args, async move {
-            task.await
-                .map_err(|error| Failure::Closed(error.to_string()))??;
-            Ok(Value::None)
-        });
-        Ok(None)
     }
 
     /// The objects changed since a reconnecting client's last tid. `None` makes it drop its cache.

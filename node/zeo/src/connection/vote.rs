@@ -65,10 +65,7 @@ impl Connection {
             return Ok(Some(Value::List(merges)));
         }
         self.look_up(true).await?;
-        let (term, transaction) = (self.term()?, &self.draft()?.transaction);
-        // Applying the commit copies the staged records, so they need their space once more.
-        let bytes = transaction.size();
-        term.reserve(bytes).await?;
+        self.draft()?.claim_space().await?;
         Ok(None)
     }
 

@@ -61,6 +61,9 @@ impl Connection {
         }
         let given =
             metadata(args).and_then(|metadata| Ok((metadata, args.optional(4, Arguments::tid)?)));
+        if matches!(given, Ok((_, None))) {
+            self.set_copying(false);
+        }
         self.open = Some(Open {
             id: id.clone(),
             phase: Phase::Collecting,
@@ -90,6 +93,9 @@ impl Connection {
 
     pub(super) async fn change(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
         let shared = Arc::clone(&self.shared);
+        if args.name() == b"restorea" {
+            self.set_copying(true);
+        }
         let open = match args.name() {
             // These carry no transaction ID, and old clients go on sending them after an abort.
             b"storeBlobStart" | b"storeBlobChunk" => match &mut self.open {

@@ -24,6 +24,19 @@ pub enum PackError {
         /// What is wrong with the record.
         problem: String,
     },
+    /// An object is missing, so whatever only it refers to would pass for garbage.
+    #[error(
+        "object {referrer} in transaction {tid} refers to object {oid}, which is missing. Restore \
+         it, or remove all that only it referred to with `pack --allow-dangling-references`"
+    )]
+    Dangling {
+        /// The missing object.
+        oid: Oid,
+        /// An object that refers to it.
+        referrer: Oid,
+        /// The revision of the referrer.
+        tid: Tid,
+    },
 }
 
 /// Finds the objects that a pack removes entirely.
@@ -35,6 +48,9 @@ pub struct Collector {
     tid: Tid,
     /// Without it there is no garbage, and nothing is read.
     collect: bool,
+    allow_dangling: bool,
+    /// The missing objects that were passed over.
+    missing: RoaringTreemap,
     marked: RoaringTreemap,
     /// Marked objects whose references have not been followed.
     unvisited: RoaringTreemap,
@@ -50,7 +66,7 @@ impl Collector {
     /// Prepares a pack to `tid`. Unreachable objects are removed only if `collect` is set.
     pub fn new(reader: Reader, tid: Tid, collect: bool) -> Result<Self, PackError> {
         // Without a root, reachability means nothing and everything would be removed.
-        let collect = collect && reader.revision(Oid::ROOT, Tid::MAX)?.is_some();
+        let collect = collect && exists(&reader, Oid::ROOT, tid)?;
         // The references of skipped revisions are unknown here, but other nodes keep those revisions.
         let incomplete = collect && reader.has_holes_after(tid);
         if incomplete {
@@ -61,6 +77,8 @@ impl Collector {
             reader,
             tid,
             collect,
+            allow_dangling: false,
+            missing: RoaringTreemap::new(),
             marked: RoaringTreemap::new(),
             unvisited: RoaringTreemap::new(),
             scanned: tid,
@@ -72,6 +90,13 @@ impl Collector {
             collector.mark(Oid::ROOT);
         }
         Ok(collector)
+    }
+
+    /// Sets whether a reference to a missing object is passed over, instead of failing the pack.
+    #[must_use]
+    pub fn allow_dangling(mut self, allow: bool) -> Self {
+        self.allow_dangling = allow;
+        self
     }
 
     /// Reads up to `steps` records. Returns true once every published commit is accounted for.
@@ -102,6 +127,15 @@ impl Collector {
         self.garbage.len()
     }
 
+    pub(super) fn is_garbage(&self, oid: Oid) -> bool {
+        self.garbage.contains(oid.0)
+    }
+
+    /// The number of missing objects that were passed over.
+    pub(super) fn missing(&self) -> u64 {
+        self.missing.len()
+    }
+
     fn mark(&mut self, oid: Oid) {
         if self.marked.insert(oid.0) {
             self.unvisited.insert(oid.0);
@@ -115,10 +149,38 @@ impl Collector {
         };
         self.mark(oid);
         let Some(data) = data else { return Ok(()) };
-        record::references(&data, |reference| self.mark(reference)).map_err(|error| {
+        let mut followed = Ok(());
+        let read = record::references(&data, |reference| {
+            if followed.is_ok() && !self.marked.contains(reference.0) {
+                followed = self.follow(reference, oid, tid);
+            }
+        });
+        read.map_err(|error| {
             let problem = error.to_string();
             PackError::Unreadable { oid, tid, problem }
-        })
+        })?;
+        followed
+    }
+
+    /// Marks `oid`, to which the revision `tid` of `referrer` refers.
+    fn follow(&mut self, oid: Oid, referrer: Oid, tid: Tid) -> Result<(), PackError> {
+        if exists(&self.reader, oid, self.tid)? {
+            self.mark(oid);
+            return Ok(());
+        }
+        // Only the states at the pack time and now must be whole.
+        let newest = self.reader.revision(referrer, Tid::MAX)?;
+        if tid > self.tid && newest.is_some_and(|newest| newest.tid > tid) {
+            return Ok(());
+        }
+        if !self.allow_dangling {
+            return Err(PackError::Dangling { oid, referrer, tid });
+        }
+        if self.missing.is_empty() {
+            tracing::warn!(%oid, %referrer, "the pack passes over a missing object");
+        }
+        self.missing.insert(oid.0);
+        Ok(())
     }
 
     /// Follows the references of one object. Oid order approximates the order on disk.
@@ -172,4 +234,12 @@ impl Collector {
         }
         Ok(true)
     }
+}
+
+/// Whether an object exists at `tid` or is written later.
+fn exists(reader: &Reader, oid: Oid, tid: Tid) -> Result<bool, StoreError> {
+    Ok(reader.revision(oid, tid)?.is_some_and(|then| !then.deleted)
+        || reader
+            .revision(oid, Tid::MAX)?
+            .is_some_and(|now| now.tid > tid))
 }

@@ -1,4 +1,4 @@
-//! Runs one pack on the primary.
+//! Runs packs on the primary.
 
 use std::sync::Arc;
 
@@ -7,11 +7,15 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::collector::{Collector, PackError};
-use crate::clock::unix_now;
+use super::tally::Tally;
+use crate::clock::{Reading, unix_now};
+use crate::commit::ClientId;
 use crate::errors::{Failure, storage_error};
 use crate::event_log::Severity;
 use crate::invalidations::Mailbox;
-use crate::limits::{PACK_LOCKED_STEPS, PACK_POLL, PACK_STEPS};
+use crate::limits::{
+    CLOCK_POLL, PACK_FAILURE_CHARS_MAX, PACK_LOCKED_STEPS, PACK_POLL, PACK_STEPS, SCHEDULE_DELAY,
+};
 use crate::shared::Shared;
 use crate::term::Term;
 
@@ -21,87 +25,159 @@ impl From<PackError> for Failure {
     }
 }
 
-/// Starts a pack to the Unix time `time`. It continues if `client` disconnects, and ends with the
-/// term.
+/// What a pack is asked to do.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Request {
+    /// The Unix time up to which it packs.
+    pub(crate) time: f64,
+    /// The connection that asks for it.
+    pub(crate) client: Option<ClientId>,
+    pub(crate) allow_dangling: bool,
+    /// Whether to count the revisions too, which takes another pass over the index.
+    pub(crate) count: bool,
+    pub(crate) dry_run: bool,
+}
+
+/// Packs at each scheduled time at which this node is the primary. Never returns.
+pub(crate) async fn run_schedule(shared: &Arc<Shared>) {
+    sleep(SCHEDULE_DELAY).await;
+    loop {
+        let is_due = shared.schedule.lock().poll(Reading::now());
+        if is_due && let Some(term) = shared.current_term() {
+            let request = Request {
+                time: shared.pack_time(None),
+                ..Request::default()
+            };
+            if let Err(error) = start(shared, term, request, "schedule".to_owned()) {
+                tracing::warn!(%error, "skipped a scheduled pack");
+            }
+        }
+        sleep(CLOCK_POLL).await;
+    }
+}
+
+/// Starts a pack. It continues if its client disconnects, and ends with the term.
 pub(crate) fn start(
     shared: &Arc<Shared>,
     term: Arc<Term>,
-    time: f64,
-    client: String,
-) -> Result<JoinHandle<Result<(), Failure>>, Failure> {
+    request: Request,
+    label: String,
+) -> Result<JoinHandle<Result<Tally, Failure>>, Failure> {
+    term.check_no_import(request.client)?;
     let permit = Arc::clone(&shared.packing).try_acquire_owned();
     let permit = permit.map_err(|_| storage_error("a pack is already running"))?;
     // A time in the future must not cover transactions that are committed later.
-    let tid = Tid::from_unix(time).min(shared.reader.last_tid());
+    let tid = Tid::from_unix(request.time).min(shared.reader.last_tid());
     let shared = Arc::clone(shared);
     Ok(tokio::spawn(async move {
-        let (log, started) = (&shared.log, Instant::now());
-        log.write(
-            Severity::Info,
-            &client,
-            format!("pack(time={time}) started"),
-        );
-        let outcome = term
-            .ended
-            .run_until_cancelled(pack(&shared, &term, tid))
-            .await;
-        let outcome = outcome.unwrap_or_else(|| Err(Failure::Closed("the term ended".to_owned())));
-        drop(permit);
+        let work = async {
+            let _permit = permit;
+            let outcome = term
+                .ended
+                .run_until_cancelled(pack(&shared, &term, tid, request));
+            outcome
+                .await
+                .unwrap_or_else(|| Err(Failure::Closed("the term ended".to_owned())))
+        };
+        if request.dry_run {
+            return work.await;
+        }
+        let log = |severity, what: &str| {
+            shared.log.write(
+                severity,
+                &label,
+                format!("pack(time={}) {what}", request.time),
+            );
+        };
+        log(Severity::Info, "started");
+        let (started, outcome) = (Instant::now(), work.await);
         match &outcome {
-            Ok(removed) => {
+            Ok(Tally { objects, .. }) => {
                 let seconds = started.elapsed().as_secs_f64();
-                let message = format!(
-                    "pack(time={time}) complete in {seconds:.1} s; removed {removed} objects"
+                log(
+                    Severity::Info,
+                    &format!("complete in {seconds:.1} s; removed {objects} objects"),
                 );
-                log.write(Severity::Info, &client, message);
+                *shared.pack_failure.lock() = None;
                 shared.metrics.last_pack.set(unix_now());
                 shared.invalidations.announce_size();
             }
             Err(error) => {
-                log.write(
-                    Severity::Warning,
-                    &client,
-                    format!("pack(time={time}) failed: {error}"),
-                );
+                log(Severity::Warning, &format!("failed: {error}"));
+                // Half an import has dangling references, which are no fault of the database.
+                term.check_no_import(request.client)?;
+                let cause = error
+                    .to_string()
+                    .chars()
+                    .take(PACK_FAILURE_CHARS_MAX)
+                    .collect();
+                *shared.pack_failure.lock() = Some(cause);
                 shared.metrics.pack_failures.inc();
             }
         }
-        outcome.map(drop)
+        outcome
     }))
 }
 
-/// Returns the number of removed objects. Nothing here reserves disk space, so that a pack works on
-/// a full disk.
-async fn pack(shared: &Shared, term: &Arc<Term>, tid: Tid) -> Result<u64, Failure> {
+/// Nothing here reserves disk space, so that a pack works on a full disk.
+async fn pack(
+    shared: &Shared,
+    term: &Arc<Term>,
+    tid: Tid,
+    request: Request,
+) -> Result<Tally, Failure> {
+    let mut tally = Tally::new(tid);
     if tid == Tid::ZERO || tid < shared.reader.info().packed {
-        return Ok(0);
+        return Ok(tally);
     }
     let collect = shared.options.pack_gc;
-    let mut collector = shared
+    let allow = request.allow_dangling || shared.options.pack_allow_dangling_references;
+    let collector = shared
         .read(move |reader| Ok(Collector::new(reader.clone(), tid, collect)?))
         .await?;
+    let mut collector = catch_up(shared, collector.allow_dangling(allow)).await?;
+    let mut counted = !request.count;
+    while !counted {
+        let count = move |reader: &_| {
+            Ok((
+                tally.advance(reader, &collector, PACK_STEPS)?,
+                tally,
+                collector,
+            ))
+        };
+        (counted, tally, collector) = shared.read(count).await?;
+    }
+    tally.missing_objects = collector.missing();
+    tally.objects = if request.dry_run {
+        collector.garbage()
+    } else {
+        remove(shared, term, collector, tid, request.client).await?
+    };
+    Ok(tally)
+}
+
+/// Writes the pack to the log, and returns the number of removed objects.
+async fn remove(
+    shared: &Shared,
+    term: &Arc<Term>,
+    mut collector: Collector,
+    tid: Tid,
+    client: Option<ClientId>,
+) -> Result<u64, Failure> {
     let mailbox = Arc::new(Mailbox::default());
     let participant = term.join(shared.new_client_id(), &mailbox);
-    let (mut locked_steps, mut removed, mut begun) = (PACK_LOCKED_STEPS, 0, false);
-    while !begun || collector.garbage() > 0 {
-        let mut caught_up = false;
-        while !caught_up {
-            (collector, caught_up) = advance(shared, collector, PACK_STEPS).await?;
-        }
+    let (mut locked_steps, mut removed, mut unwritten) = (PACK_LOCKED_STEPS, 0, Some(tid));
+    while unwritten.is_some() || collector.garbage() > 0 {
+        collector = catch_up(shared, collector).await?;
         while !participant.acquire() {
             mailbox.wake.notified().await;
         }
         term.writer.flush().await?;
+        let caught_up;
         (collector, caught_up) = advance(shared, collector, locked_steps).await?;
         if caught_up {
-            if !begun {
-                participant.pack(tid)?;
-                begun = true;
-            }
             let found = collector.garbage();
-            if let Some(garbage) = collector.take_garbage() {
-                term.writer.submit(garbage.encode())?;
-            }
+            participant.pack(unwritten.take(), collector.take_garbage(), client)?;
             removed += found - collector.garbage();
         } else {
             // Writers go on while the rest is read. A growing budget ensures that the pack ends.
@@ -115,6 +191,14 @@ async fn pack(shared: &Shared, term: &Arc<Term>, tid: Tid) -> Result<u64, Failur
         sleep(PACK_POLL).await;
     }
     Ok(removed)
+}
+
+async fn catch_up(shared: &Shared, mut collector: Collector) -> Result<Collector, Failure> {
+    let mut caught_up = false;
+    while !caught_up {
+        (collector, caught_up) = advance(shared, collector, PACK_STEPS).await?;
+    }
+    Ok(collector)
 }
 
 async fn advance(

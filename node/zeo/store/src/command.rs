@@ -22,6 +22,12 @@ const GARBAGE: u8 = 7;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StageId(pub u64);
 
+impl StageId {
+    /// The empty stage that exists while an import is in progress. It alone outlives terms and
+    /// restores. As a stage it needs no format of its own, so earlier builds can read it.
+    pub(crate) const IMPORT: Self = Self(u64::MAX);
+}
+
 /// A transaction's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Metadata {
@@ -187,6 +193,16 @@ pub enum Command {
 }
 
 impl Command {
+    /// The command that sets [`Info::importing`](crate::Info::importing).
+    pub fn set_importing(importing: bool) -> Self {
+        let (stage, bytes) = (StageId::IMPORT, Bytes::new());
+        if importing {
+            Self::Piece { stage, bytes }
+        } else {
+            Self::DropStage { stage }
+        }
+    }
+
     /// Encodes the command as a log entry's payload.
     pub fn encode(&self) -> Bytes {
         let bulk = match self {

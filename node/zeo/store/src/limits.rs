@@ -60,3 +60,11 @@ pub const CHUNK_BYTES: usize = 256 << 10;
 pub const BLOCK_MAP_BLOCKS_MAX: u64 = 4 << 20;
 /// The source maps them only if it has at least their size divided by this to read.
 pub const BLOCK_MAP_MIN_SHARE_DIVISOR: u64 = 8;
+/// Below this many free inodes, blobs are moved out of their directories.
+pub const FLATTEN_BELOW_INODES: u64 = 32;
+/// The number of directories that are then removed.
+pub const FLATTEN_DIRECTORIES: u64 = 128;
+/// The delay before another attempt to create a file on a full file system.
+pub const CREATE_RETRY_MS: u64 = 500;
+/// The number of such attempts, which take ten minutes.
+pub const CREATE_ATTEMPTS: u32 = 1_200;

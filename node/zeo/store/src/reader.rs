@@ -177,6 +177,29 @@ impl Reader {
         }
     }
 
+    /// Like [`Reader::open_blob`], but damage is only returned. Reporting it may stop the node,
+    /// which would end the export or the check that is looking for it.
+    pub fn inspect_blob(&self, oid: Oid, tid: Tid) -> Result<Option<Blob>> {
+        let Some(info) = self.record(oid, tid)?.and_then(|record| record.blob) else {
+            return Ok(None);
+        };
+        match Blob::open(self.shared(), FileName::Blob(oid, tid), info) {
+            Err(_) if !self.keeps(oid, tid)? => Ok(None),
+            opened => opened?.inspected().map(Some),
+        }
+    }
+
+    /// Whether a revision exists, and outlasts the compaction of the last pack.
+    pub fn keeps(&self, oid: Oid, tid: Tid) -> Result<bool> {
+        let pack = self.shared().view.read().summary.pack;
+        // A compaction removes an object's revisions before its marks, so the marks are read first.
+        if self.shared().index.is_garbage(oid, tid, pack)? {
+            return Ok(false);
+        }
+        let newest = self.revision(oid, tid.max(pack.tid))?;
+        Ok(newest.is_some_and(|newest| newest.tid == tid))
+    }
+
     /// Reads applied bytes of a stage. Fails with an I/O error if they are not there.
     pub fn read_stage(&self, id: StageId, offset: u64, len: usize) -> Result<Bytes> {
         let writer = self.store.writer.lock();

@@ -1,6 +1,7 @@
 //! Tests of the whole store, against a model and with injected crashes.
 
 mod formats;
+mod import;
 mod model;
 mod node;
 mod on_disk;

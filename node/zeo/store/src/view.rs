@@ -9,6 +9,7 @@ use parking_lot::RwLock;
 use quick_cache::sync::Cache;
 use standby_zeo_protocol::{Oid, Tid};
 
+use crate::command::StageId;
 use crate::error::Result;
 use crate::files::{File, FileSystem};
 use crate::index::{Extent, FileInfo, Index, Revision};
@@ -17,6 +18,7 @@ use crate::options::StoreOptions;
 
 /// The store's counters and flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Info {
     /// The last committed transaction.
     pub last: Tid,
@@ -36,6 +38,8 @@ pub struct Info {
     pub holes: usize,
     /// Whether a resync is unfinished.
     pub resyncing: bool,
+    /// Whether an import has begun and not ended.
+    pub importing: bool,
 }
 
 /// Index entries that are not in the engine yet. Their tids are above all stored ones.
@@ -58,6 +62,7 @@ pub(crate) struct View {
     pub compacted: PackPoint,
     pub holes: Holes,
     pub resyncing: bool,
+    importing: bool,
     pub overlay: Overlay,
     /// The entries that the running checkpoint is storing.
     pub frozen: Arc<Overlay>,
@@ -73,6 +78,7 @@ impl View {
         self.compacted = meta.compacted;
         self.holes.clone_from(&meta.holes);
         self.resyncing = meta.resync.is_some();
+        self.importing = meta.stages.contains_key(&StageId::IMPORT);
     }
 
     pub fn info(&self) -> Info {
@@ -87,6 +93,7 @@ impl View {
             new_history: self.summary.new_history,
             holes: self.holes.iter().filter(|it| it.through > pack.tid).count(),
             resyncing: self.resyncing,
+            importing: self.importing,
         }
     }
 

@@ -103,7 +103,7 @@ impl Writer {
             EntryKind::Data => {}
         }
         match Command::decode(entry.payload.clone())? {
-            Command::BeginTerm => self.drop_stages(),
+            Command::BeginTerm => self.drop_transactions(),
             Command::ReserveOids { end } => self.raise_next_oid(end),
             Command::Piece { stage, bytes } => {
                 let extended = self.extend_stage(self.meta.stages.get(&stage).copied(), &bytes)?;
@@ -154,7 +154,7 @@ impl Writer {
     /// Makes a restored state the start of a new cluster.
     pub fn rebase(&mut self, rebase: Rebase) -> Result<()> {
         (self.meta.applied, self.meta.summary.history) = (rebase.position, Epoch(0));
-        self.drop_stages();
+        self.drop_transactions();
         if let Some(jump) = rebase.jump {
             self.begin_history(jump.entries);
         }

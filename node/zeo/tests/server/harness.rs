@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -30,6 +30,7 @@ pub struct Log {
     role: watch::Sender<RoleInfo>,
     writer_closed: Mutex<CancellationToken>,
     pub disk_full: AtomicBool,
+    pub free_bytes: AtomicU64,
 }
 
 impl Log {
@@ -99,7 +100,9 @@ impl Writer for Handle {
     }
 
     fn reserve(&self, needed_bytes: u64) -> Result<(), ReplicationError> {
-        if self.0.disk_full.load(Ordering::SeqCst) {
+        if self.0.disk_full.load(Ordering::SeqCst)
+            || needed_bytes > self.0.free_bytes.load(Ordering::SeqCst)
+        {
             return Err(ReplicationError::DiskFull {
                 free_bytes: 0,
                 needed_bytes,
@@ -195,6 +198,7 @@ impl Node {
             }),
             writer_closed: Mutex::default(),
             disk_full: AtomicBool::new(false),
+            free_bytes: AtomicU64::new(u64::MAX),
         });
         let registry = Registry::new();
         let server = Server::new(ServerParts {
@@ -202,6 +206,7 @@ impl Node {
             reader: reader.clone(),
             invalidations,
             replication: Arc::new(Handle(Arc::clone(&log), CancellationToken::new())),
+            state_dir: dir.path().to_owned(),
             blob_dir: dir.path().join("blobs"),
             buffer_bytes: 8 << 20,
             registry: registry.clone(),

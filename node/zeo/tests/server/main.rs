@@ -7,4 +7,6 @@ mod commits;
 mod harness;
 mod pack;
 mod roles;
+mod space;
+mod transfer;
 mod undo;

@@ -2,15 +2,16 @@
 
 use std::sync::atomic::Ordering;
 
-use standby_zeo_protocol::{Oid, Tid};
-use standby_zeo_transfer::Client;
+use standby_zeo::ServerOptions;
+use standby_zeo_protocol::{Oid, Tid, Value};
+use standby_zeo_transfer::{Client, PackOptions, end_import, pack};
 
-use crate::harness::{Node, await_waiting, data, record};
+use crate::harness::{Node, await_waiting, data, record, until};
 
 const ROOT: Oid = Oid::ROOT;
-const FUTURE: f64 = 1e10;
+pub const FUTURE: f64 = 1e10;
 
-fn object(references: &[u64]) -> Vec<u8> {
+pub fn object(references: &[u64]) -> Vec<u8> {
     record(
         "app\nObject",
         &references.iter().copied().map(Oid).collect::<Vec<_>>(),
@@ -96,4 +97,172 @@ async fn an_unreadable_record_ends_the_pack_with_nothing_removed() {
     assert!(error.to_string().contains("0x0000000000000001"), "{error}");
     assert_eq!(existing(&mut client).await, [0, 1, 2, 3, 4]);
     assert_eq!(node.reader.info().packed, Tid::ZERO);
+}
+
+fn everything() -> PackOptions {
+    PackOptions {
+        days: Some(0),
+        ..PackOptions::default()
+    }
+}
+
+#[tokio::test]
+async fn a_dangling_reference_fails_the_pack_until_the_object_is_restored() {
+    let node = Node::start();
+    let mut client = node.client().await;
+    let first = populate(&mut client).await;
+    let last = client
+        .commit(&[(Oid(1), first, &object(&[9]))])
+        .await
+        .unwrap();
+    let cause = format!(
+        "object {} in transaction {last} refers to object {}",
+        Oid(1),
+        Oid(9)
+    );
+    // The referrer's revision is before the first pack time, and after the second.
+    for time in [FUTURE, first.to_unix().midpoint(last.to_unix())] {
+        let error = client.call("pack", (time, true)).await.unwrap_err();
+        assert!(error.to_string().contains(&cause), "{error}");
+    }
+    assert!(node.server.status().pack_failure.unwrap().contains(&cause));
+    assert_eq!(node.reader.info().packed, Tid::ZERO);
+
+    client
+        .commit(&[(Oid(9), Tid::ZERO, &object(&[2]))])
+        .await
+        .unwrap();
+    client.call("pack", (FUTURE, true)).await.unwrap();
+    assert_eq!(existing(&mut client).await, [0, 1, 2, 3]);
+    assert_eq!(node.server.status().pack_failure, None);
+}
+
+#[tokio::test]
+async fn deleting_a_reachable_object_makes_nothing_else_garbage() {
+    for deleted in [ROOT, Oid(1)] {
+        let node = Node::start();
+        let mut client = node.client().await;
+        let (first, id) = (populate(&mut client).await, client.begin());
+        client.one_way("deleteObject", (deleted, first, id));
+        client.vote(id).await.unwrap();
+        client.finish(id).await.unwrap();
+        let packed = client.call("pack", (FUTURE, true)).await;
+        assert_eq!(packed.is_ok(), deleted == ROOT);
+        assert_eq!(existing(&mut client).await.len(), 4);
+    }
+}
+
+#[tokio::test]
+async fn the_flag_or_the_call_allows_dangling_references() {
+    for by_flag in [false, true] {
+        let node = Node::with(ServerOptions {
+            pack_allow_dangling_references: by_flag,
+            ..ServerOptions::default()
+        });
+        let mut client = node.client().await;
+        let first = populate(&mut client).await;
+        client
+            .commit(&[(Oid(1), first, &object(&[9, 9]))])
+            .await
+            .unwrap();
+        let options = PackOptions {
+            allow_dangling_references: !by_flag,
+            ..everything()
+        };
+        let report = pack(&mut client, &options).await.unwrap();
+        assert_eq!((report.objects, report.missing_objects), (3, 1));
+        assert_eq!(existing(&mut client).await, [0, 1]);
+    }
+}
+
+#[tokio::test]
+async fn a_dry_run_counts_what_the_pack_then_removes() {
+    let node = Node::start();
+    let mut client = node.client().await;
+    let (first, id) = (populate(&mut client).await, client.begin());
+    client.store(id, (Oid(1), first, &object(&[1])));
+    client
+        .store_blob(id, (Oid(4), first, &object(&[])), &[7; 1000][..])
+        .await
+        .unwrap();
+    client.vote(id).await.unwrap();
+    client.finish(id).await.unwrap();
+    let dry_run = PackOptions {
+        dry_run: true,
+        ..everything()
+    };
+    let mut planned = pack(&mut client, &dry_run).await.unwrap();
+    let bytes = 1000 + 2 * object(&[]).len() + 3 * object(&[1]).len();
+    assert_eq!(
+        (
+            planned.objects,
+            planned.revisions,
+            planned.blobs,
+            planned.bytes
+        ),
+        (3, 5, 1, bytes as u64)
+    );
+    assert_eq!(node.reader.info().packed, Tid::ZERO);
+    let within_a_week = pack(&mut client, &PackOptions::default()).await.unwrap();
+    assert_eq!(within_a_week.revisions, 0);
+
+    planned.dry_run = false;
+    assert_eq!(pack(&mut client, &everything()).await.unwrap(), planned);
+    assert_eq!(pack(&mut client, &dry_run).await.unwrap().revisions, 0);
+}
+
+#[tokio::test]
+async fn an_import_stops_a_pack_that_is_already_running() {
+    let node = Node::start();
+    let (mut writer, mut packer) = (node.client().await, node.client().await);
+    populate(&mut writer).await;
+    let id = writer.begin();
+    writer.vote(id).await.unwrap();
+    let running = packer.request("pack", (FUTURE, true));
+    await_waiting(&mut packer, 1).await;
+    writer.call("set_importing", (true,)).await.unwrap();
+    drop(writer);
+    let error = packer.reply(running).await.unwrap_err();
+    assert!(
+        error.to_string().contains("import is in progress"),
+        "{error}"
+    );
+    assert_eq!(node.reader.info().packed, Tid::ZERO);
+    assert_eq!(node.server.status().pack_failure, None);
+
+    assert!(end_import(&mut packer).await.unwrap());
+    until(|| !node.server.status().importing).await;
+    packer.call("pack", (FUTURE, true)).await.unwrap();
+    assert_eq!(existing(&mut packer).await, [0, 1]);
+}
+
+/// Commits as `copyTransactionsFrom` does.
+async fn copy_root(client: &mut Client, tid: Tid) {
+    client.one_way("tpc_begin", (1, "", "", Value::dict([]), tid, " "));
+    client.one_way("restorea", (ROOT, tid, object(&[]), Value::None, 1));
+    client.vote(1).await.unwrap();
+    client.finish(1).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_client_that_copies_transactions_holds_off_the_packs_of_others() {
+    let node = Node::start();
+    let (mut copier, mut other) = (node.client().await, node.client().await);
+    copy_root(&mut copier, Tid(10)).await;
+    let error = other.call("pack", (FUTURE, true)).await.unwrap_err();
+    assert!(error.to_string().contains("copying"), "{error}");
+    copier.call("pack", (FUTURE, true)).await.unwrap();
+    assert!(node.server.status().importing);
+    copier.commit(&[]).await.unwrap();
+    other.call("pack", (FUTURE, true)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_transaction_id_in_the_future_is_reported() {
+    let node = Node::start();
+    let mut client = node.client().await;
+    let now = populate(&mut client).await.to_unix();
+    assert_eq!(node.server.status().tid_ahead_seconds, 0);
+    copy_root(&mut client, Tid::from_unix(now + 1e6)).await;
+    assert!((900_000..=1_000_000).contains(&node.server.status().tid_ahead_seconds));
 }

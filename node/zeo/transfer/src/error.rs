@@ -1,4 +1,4 @@
-//! Why an import or export failed.
+//! Why a command failed.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +8,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::ClientError;
 
-/// A failed import or export.
+/// A failed import, export, check or pack.
 #[derive(Debug, thiserror::Error)]
 pub enum TransferError {
     /// A local file is unusable.
@@ -57,6 +57,40 @@ pub enum TransferError {
         /// The revision.
         tid: Tid,
     },
+    /// The server's file of a blob is lost or damaged.
+    #[error(
+        "the server cannot read the blob of object {oid} in transaction {tid}: {cause}. Another \
+         node or a backup may have it; --allow-missing-blobs exports the record without it"
+    )]
+    DamagedBlob {
+        /// The object.
+        oid: Oid,
+        /// The revision.
+        tid: Tid,
+        /// The server's error.
+        cause: String,
+    },
+    /// An earlier import went without blobs that the source has now.
+    #[error(
+        "the target lacks {count} blobs of transactions that it already has (the first: {first}). \
+         A committed transaction cannot get its blobs later: import into a new database, or pass \
+         --allow-missing-blobs to go on without them"
+    )]
+    TargetLacksBlobs {
+        /// How many.
+        count: u64,
+        /// What is wrong with the first.
+        first: String,
+    },
+    /// The check at the end of an import failed.
+    #[error("the imported database differs from the file: {0}. Import into a new database")]
+    Differs(String),
+    /// A pack removed revisions of the state that was being checked.
+    #[error("the database was packed during the check; run the command again")]
+    PackedDuringCheck,
+    /// The server has only ZEO's own calls.
+    #[error("the server does not support {0}, which needs Standby 0.2.0 or later")]
+    Unsupported(&'static str),
     /// The target of an import has other transactions.
     #[error(
         "the target is not empty and has another history: its last transaction {0} is not in the \

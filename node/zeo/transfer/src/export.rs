@@ -5,12 +5,14 @@ mod destination;
 use std::path::PathBuf;
 
 use standby_zeo_protocol::datafs::{Magic, Record, Writer};
-use standby_zeo_protocol::{Tid, Value, record};
+use standby_zeo_protocol::{Oid, Tid, record};
 
 use crate::error::AtPath;
-use crate::history::{History, Item, transaction_after};
+use crate::history::{History, Item};
 use crate::limits::TRANSFER_TIMEOUT;
 use crate::progress::Progress;
+use crate::remote::{BlobState, Remote, is_packed_beyond};
+use crate::summary::Findings;
 use crate::{Client, ClientError, Summary, TransferError};
 use destination::Destination;
 
@@ -25,7 +27,7 @@ pub struct ExportOptions {
     #[arg(long, value_name = "DIR")]
     pub blob_dir: Option<PathBuf>,
 
-    /// Export blob records for which the server has no content.
+    /// Export blob records whose content is missing or damaged on the server.
     #[arg(long)]
     pub allow_missing_blobs: bool,
 
@@ -44,7 +46,7 @@ pub struct Export {
     destination: Destination,
     summary: Summary,
     blob_bytes: u64,
-    missing_blobs: u64,
+    missing_blobs: Findings,
 }
 
 impl Export {
@@ -55,7 +57,7 @@ impl Export {
             destination: Destination::create(options)?,
             summary: Summary::default(),
             blob_bytes: 0,
-            missing_blobs: 0,
+            missing_blobs: Findings::default(),
         })
     }
 
@@ -64,10 +66,8 @@ impl Export {
         client.set_timeout(TRANSFER_TIMEOUT);
         let path = self.options.file.clone();
         let last = client.last_transaction().await?;
-        let info = client.call("get_info", ()).await?;
-        let size = info.get("size").and_then(Value::as_u64).unwrap_or(0);
-        let has_blobs = supports_blobs(&info);
-        let mut progress = Progress::start("exporting", size, self.options.quiet);
+        let remote = Remote::describe(client).await?;
+        let mut progress = Progress::start("exporting", remote.size, self.options.quiet);
         let magic = if self.options.python2 {
             Magic::Python2
         } else {
@@ -83,68 +83,86 @@ impl Export {
                     self.summary.last = transaction.tid;
                 }
                 Item::Record(record) => {
-                    writer.record(&record).at(&path)?;
-                    self.summary.add_record(&record);
-                    self.copy_blob(client, &record, has_blobs).await?;
+                    if self.copy_blob(client, &remote, &record).await? {
+                        writer.record(&record).at(&path)?;
+                        self.summary.add_record(&record);
+                    }
                 }
             }
             progress.set(writer.size() + self.blob_bytes);
         }
-        // A pack to a later time removes revisions that were current at `last`.
-        if client.last_transaction().await? > last
-            && transaction_after(client, last)
-                .await?
-                .is_none_or(|next| next.packed)
+        // Any pack leaves gaps in transactions that were already written as not packed.
+        if Remote::describe(client).await?.packed != remote.packed
+            || is_packed_beyond(client, last).await?
         {
             return Err(TransferError::Packed);
         }
         writer.finish().at(&path)?;
         self.destination.publish()?;
-        if self.missing_blobs > 0 {
-            let warning = format!("blob records without a file: {}", self.missing_blobs);
-            self.summary.warnings.push(warning);
-        }
+        let warnings = &mut self.summary.warnings;
+        warnings.extend(self.missing_blobs.summary("blob records without a file"));
+        warnings.extend(remote.import_warning());
         Ok(self.summary)
     }
 
-    /// Only the server knows whether an encrypted record is a blob, so it is asked for each.
+    /// Copies a record's blob, if it has one, and returns whether the record belongs in the export.
     async fn copy_blob(
         &mut self,
         client: &mut Client,
+        remote: &Remote,
         record: &Record,
-        has_blobs: bool,
-    ) -> Result<(), TransferError> {
+    ) -> Result<bool, TransferError> {
         let (oid, tid) = (record.oid, self.summary.last);
         let data = record.data.as_deref().unwrap_or_default();
         let required = record::is_blob(data);
-        if has_blobs && (required || record::is_opaque(data)) {
-            let mut file = self.destination.blob(oid, tid)?;
-            match client.load_blob(oid, tid, &mut file).await {
-                Ok(size) => {
-                    self.summary.add_blob(size);
-                    self.blob_bytes += size;
-                    return file.finish();
-                }
-                Err(ClientError::Blob(cause)) => return Err(cause).at(&file.path),
-                Err(error) if error.is("POSKeyError") => {}
-                Err(error) => return Err(error.into()),
-            }
+        // Only the server knows whether an encrypted record is a blob, so it is asked for each.
+        if !required && !record::is_opaque(data) {
+            return Ok(true);
         }
-        if required && !self.options.allow_missing_blobs {
-            return Err(TransferError::MissingBlob { oid, tid });
+        let state = self.download(client, remote, (oid, tid)).await?;
+        match state {
+            BlobState::Present(_) => return Ok(true),
+            BlobState::Absent if !required => return Ok(true),
+            _ => {}
         }
-        self.missing_blobs += u64::from(required);
-        Ok(())
+        if remote.blobs(client, vec![(oid, tid)], false).await? == [BlobState::Removed] {
+            // A pack from before the export may still be removing its revisions.
+            let is_earlier = remote.packed.is_some_and(|packed| tid <= packed);
+            return if is_earlier {
+                Ok(false)
+            } else {
+                Err(TransferError::Packed)
+            };
+        }
+        self.missing_blobs.add(state.describe(oid, tid));
+        match state {
+            _ if self.options.allow_missing_blobs => Ok(true),
+            BlobState::Damaged(cause) => Err(TransferError::DamagedBlob { oid, tid, cause }),
+            _ => Err(TransferError::MissingBlob { oid, tid }),
+        }
     }
-}
 
-fn supports_blobs(info: &Value) -> bool {
-    let interfaces = info
-        .get("interfaces")
-        .and_then(Value::as_slice)
-        .unwrap_or_default();
-    let mut names = interfaces
-        .iter()
-        .filter_map(|interface| interface.as_slice()?.get(1)?.as_str());
-    names.any(|name| name == "IBlobStorage")
+    async fn download(
+        &mut self,
+        client: &mut Client,
+        remote: &Remote,
+        (oid, tid): (Oid, Tid),
+    ) -> Result<BlobState, TransferError> {
+        if !remote.has_blobs {
+            return Ok(BlobState::Absent);
+        }
+        let mut file = self.destination.blob(oid, tid)?;
+        let state = match remote.download(client, (oid, tid), &mut file).await {
+            Err(ClientError::Blob(cause)) => return Err(cause).at(&file.path),
+            state => state?,
+        };
+        if let BlobState::Present(size) = state {
+            self.summary.add_blob(size);
+            self.blob_bytes += size;
+            file.finish()?;
+        } else {
+            file.discard()?;
+        }
+        Ok(state)
+    }
 }

@@ -1,5 +1,6 @@
 //! Copies a `Data.fs` and its blobs to a server, keeping the transaction IDs.
 
+mod manifest;
 mod resume;
 mod source;
 
@@ -14,11 +15,14 @@ use crate::client::{Pending, TransactionId, parse};
 use crate::error::AtPath;
 use crate::limits::{IMPORT_WINDOW, TRANSFER_TIMEOUT};
 use crate::progress::Progress;
+use crate::remote::Remote;
 use crate::{Client, ClientError, Summary, TransferError};
+use manifest::Manifest;
 use source::{Blob, Source};
 
 /// What to import.
 #[derive(Debug, Clone, Default, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct ImportOptions {
     /// The FileStorage file, usually Data.fs. It is only read.
     pub file: PathBuf,
@@ -35,6 +39,11 @@ pub struct ImportOptions {
     #[arg(long)]
     pub allow_unreadable_records: bool,
 
+    /// Leave the import in progress because another run follows. No pack runs until a run without
+    /// this flag succeeds.
+    #[arg(long)]
+    pub keep_open: bool,
+
     /// Do not show progress.
     #[arg(short, long)]
     pub quiet: bool,
@@ -43,7 +52,8 @@ pub struct ImportOptions {
 /// A file that was checked completely and can be imported.
 pub struct Import {
     source: Source,
-    quiet: bool,
+    options: ImportOptions,
+    manifest: Manifest,
     /// The size of the file and its blobs.
     total_bytes: u64,
     /// The size of the blobs that are sent or already present.
@@ -69,22 +79,68 @@ impl Import {
         };
         Ok(Self {
             source,
-            quiet: options.quiet,
+            options: options.clone(),
+            manifest: Manifest::default(),
             total_bytes,
             blob_bytes: 0,
             summary,
         })
     }
 
-    /// Sends the transactions that the server lacks. It must be empty or hold a prefix of the file.
+    /// Sends the transactions that the server lacks, and compares the result with the file. The
+    /// server must be empty or hold a prefix of the file. It does not pack until a run succeeds.
     pub async fn run(mut self, client: &mut Client) -> Result<Summary, TransferError> {
         client.set_timeout(TRANSFER_TIMEOUT);
-        let present = resume::skip_present(&mut self.source, client).await?;
+        let remote = Remote::describe(client).await?;
+        // A target that is refused must not be left unable to pack.
+        self.resume(client, &remote).await?;
+        if remote.is_extended() {
+            client.call("set_importing", (true,)).await?;
+        }
+        self.send(client).await?;
+        let Self {
+            manifest,
+            mut summary,
+            options,
+            ..
+        } = self;
+        summary.warnings.extend(
+            manifest
+                .compare(client, summary.last, options.quiet)
+                .await?,
+        );
+        let warning = if !remote.is_extended() {
+            "this server cannot suspend packs for an import; do not pack it before the last run"
+        } else if options.keep_open {
+            "the import stays in progress, and no pack runs, until a run without --keep-open"
+        } else {
+            client.call("set_importing", (false,)).await?;
+            return Ok(summary);
+        };
+        summary.warnings.push(warning.to_owned());
+        Ok(summary)
+    }
+
+    /// Passes over the transactions that the target has, which must have their blobs.
+    async fn resume(&mut self, client: &mut Client, remote: &Remote) -> Result<(), TransferError> {
+        let present = resume::skip_present(&mut self.source, &mut self.manifest, client).await?;
         (self.summary.already_present, self.summary.last) = (present.transactions, present.last);
         self.blob_bytes = present.blob_bytes;
+        let lacking = self.manifest.compare_blobs(client, remote).await?;
+        if lacking.count > 0 && !self.options.allow_missing_blobs {
+            let (count, first) = (lacking.count, lacking.first);
+            return Err(TransferError::TargetLacksBlobs { count, first });
+        }
+        self.summary
+            .warnings
+            .extend(lacking.summary("blobs that an earlier run left out, and that stay missing"));
+        Ok(())
+    }
+
+    async fn send(&mut self, client: &mut Client) -> Result<(), TransferError> {
         let mut window = VecDeque::new();
         match self.send_all(client, &mut window).await {
-            Ok(()) => Ok(self.summary),
+            Ok(()) => Ok(()),
             Err(TransferError::Client(cause)) => {
                 // A server closes the connection after it refuses a transaction. Its reply says why.
                 while window
@@ -105,7 +161,7 @@ impl Import {
         client: &mut Client,
         window: &mut VecDeque<InFlight>,
     ) -> Result<(), TransferError> {
-        let mut progress = Progress::start("importing", self.total_bytes, self.quiet);
+        let mut progress = Progress::start("importing", self.total_bytes, self.options.quiet);
         let mut id = 0;
         while let Some(transaction) = self.source.next_transaction()? {
             let Transaction {
@@ -160,6 +216,7 @@ impl Import {
             (record.oid, tid, &record.data, record.data_txn, id),
         );
         self.summary.add_record(record);
+        self.manifest.add_record(record, tid);
         match (self.source.blob(record, tid)?, &record.data) {
             (Blob::File(path, _), Some(data)) => {
                 let content = File::open(&path).at(&path)?;
@@ -171,6 +228,7 @@ impl Import {
                     size => size?,
                 };
                 self.summary.add_blob(size);
+                self.manifest.add_blob(record.oid, tid, size);
                 self.blob_bytes += size;
             }
             // A pack of the source may have removed it since the check.
@@ -179,6 +237,15 @@ impl Import {
         }
         Ok(client.flush_if_full().await?)
     }
+}
+
+/// Declares an import abandoned or complete, so that packs run again. Returns whether one was in
+/// progress.
+pub async fn end_import(client: &mut Client) -> Result<bool, TransferError> {
+    if !Remote::describe(client).await?.is_extended() {
+        return Err(TransferError::Unsupported("end-import"));
+    }
+    Ok(client.call("set_importing", (false,)).await?.is_true())
 }
 
 /// Waits until the oldest transaction in `window` is committed under its own ID.

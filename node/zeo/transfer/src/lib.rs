@@ -1,19 +1,25 @@
-//! A ZEO client, and the import and export of FileStorage databases through it.
+//! A ZEO client, and the commands that work through it: import, export, check and pack.
 
 #![forbid(unsafe_code)]
 
 mod blobs;
+mod check;
 pub mod client;
 mod error;
 mod export;
 mod history;
 mod import;
 pub mod limits;
+mod pack;
 mod progress;
+mod remote;
 mod summary;
+mod walk;
 
+pub use check::{CheckOptions, CheckReport, check};
 pub use client::{Client, ClientError, ClientOptions};
 pub use error::{TransferError, interruptible};
 pub use export::{Export, ExportOptions};
-pub use import::{Import, ImportOptions};
+pub use import::{Import, ImportOptions, end_import};
+pub use pack::{PackOptions, PackReport, pack};
 pub use summary::Summary;

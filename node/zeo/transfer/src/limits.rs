@@ -40,3 +40,15 @@ pub(crate) const EXPORT_BYTES: usize = 16 << 20;
 
 /// The time between progress lines when standard error is not a terminal.
 pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The most objects or blobs that a check requests in one round trip.
+pub(crate) const CHECK_REQUESTS: usize = 512;
+
+/// The most problems that a check lists. It counts all of them.
+pub const CHECK_PROBLEMS_MAX: usize = 100;
+
+/// How long a check waits for a silent server, which may be reading a huge blob.
+pub(crate) const CHECK_TIMEOUT: Duration = Duration::from_hours(1);
+
+/// How long a pack may take. The server is silent meanwhile.
+pub(crate) const PACK_TIMEOUT: Duration = Duration::from_hours(24);

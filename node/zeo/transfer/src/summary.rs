@@ -64,3 +64,24 @@ impl fmt::Display for Summary {
             .try_for_each(|warning| write!(f, "\nwarning: {warning}"))
     }
 }
+
+/// Counts the findings of one kind, and keeps the first.
+#[derive(Default)]
+pub(crate) struct Findings {
+    pub count: u64,
+    pub first: String,
+}
+
+impl Findings {
+    pub fn add(&mut self, finding: String) {
+        if self.count == 0 {
+            self.first = finding;
+        }
+        self.count += 1;
+    }
+
+    pub fn summary(&self, kind: &str) -> Option<String> {
+        let Self { count, first } = self;
+        (*count > 0).then(|| format!("{kind}: {count} (the first: {first})"))
+    }
+}

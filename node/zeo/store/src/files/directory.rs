@@ -1,14 +1,20 @@
 //! The store's files in a real directory: `records/`, `stages/` and `blobs/`.
 
+mod flat;
+
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions, Permissions};
 use std::io;
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::RwLock;
+use standby_store::disk::disk_space;
 
 use super::{File, FileName, FileSystem, blob_path};
-use crate::limits::SYNC_FILES_MAX;
+use crate::limits::{CREATE_ATTEMPTS, CREATE_RETRY_MS, FLATTEN_BELOW_INODES, SYNC_FILES_MAX};
 
 const RECORDS_SUFFIX: &str = ".records";
 const STAGE_SUFFIX: &str = ".stage";
@@ -26,6 +32,8 @@ pub struct Directory {
     blobs: PathBuf,
     /// Whether the blobs are outside the store, where clients may read them.
     external_blobs: bool,
+    /// Whether some blobs have flat names. Held for writing while blobs are renamed.
+    flattened: RwLock<bool>,
 }
 
 impl Directory {
@@ -37,6 +45,7 @@ impl Directory {
             stages: root.join("stages"),
             blobs: blob_dir.map_or_else(|| root.join("blobs"), Path::to_owned),
             external_blobs: blob_dir.is_some(),
+            flattened: RwLock::new(false),
         };
         for path in [&directory.records, &directory.stages, &directory.blobs] {
             if !path.is_dir() {
@@ -49,17 +58,75 @@ impl Directory {
         if directory.external_blobs {
             let uploads = directory.blobs.join(CLIENT_TEMPORARY_DIR);
             fs::create_dir_all(&uploads).map_err(at(&uploads))?;
+        } else {
+            *directory.flattened.write() = flat::restore(&directory.blobs)?;
+            directory.free_inodes()?;
         }
         Ok(directory)
+    }
+
+    /// Frees inodes if hardly any are left. Clients may depend on the layout of external blobs.
+    fn free_inodes(&self) -> io::Result<()> {
+        if !self.external_blobs && !disk_space(&self.blobs)?.inodes.has(FLATTEN_BELOW_INODES) {
+            let mut flattened = self.flattened.write();
+            *flattened = true;
+            flat::flatten(&self.blobs)?;
+        }
+        Ok(())
+    }
+
+    /// Runs `create`, waiting while the file system is full. Its entry is committed, so a failure
+    /// would end the process at every start, whereas reads continue during the wait.
+    fn with_space<T>(&self, create: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        for attempt in 1..CREATE_ATTEMPTS {
+            match self.free_inodes().and_then(|()| create()) {
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+                    ) =>
+                {
+                    if attempt == 1 {
+                        tracing::error!(%error, "the store is waiting for disk space or inodes");
+                    }
+                    std::thread::sleep(Duration::from_millis(CREATE_RETRY_MS));
+                }
+                created => return created,
+            }
+        }
+        create()
+    }
+
+    /// The other path that a blob may have. Try it second, since a blob may move there at any time.
+    fn flat_path(&self, name: FileName) -> Option<PathBuf> {
+        match name {
+            FileName::Blob(oid, tid) if *self.flattened.read() => {
+                Some(flat::path(&self.blobs, oid, tid))
+            }
+            _ => None,
+        }
+    }
+
+    fn remove_flat(&self, name: FileName) -> io::Result<()> {
+        if let Some(path) = self.flat_path(name) {
+            ignore_missing(fs::remove_file(&path)).map_err(at(&path))?;
+        }
+        Ok(())
     }
 
     fn check_layout(&self) -> io::Result<()> {
         let marker = self.blobs.join(LAYOUT_MARKER);
         let found = ignore_missing(fs::read_to_string(&marker)).map_err(at(&marker))?;
-        match found.as_deref().map(str::trim) {
+        match found.as_deref().map(|it| it.trim_matches('\0').trim()) {
             Some(LAYOUT) => Ok(()),
-            // A crash can leave the marker empty.
-            None | Some("") => fs::write(&marker, LAYOUT).map_err(at(&marker)),
+            // A crash can leave the marker empty or zeroed.
+            None | Some("") => {
+                // The marker comes last, so that a start after a kill syncs the directory again.
+                let blobs = fs::canonicalize(&self.blobs)?;
+                blobs.parent().map_or(Ok(()), sync_path)?;
+                fs::write(&marker, LAYOUT).map_err(at(&marker))?;
+                sync_path(&marker)
+            }
             Some(other) => Err(io::Error::other(format!(
                 "{}: the blob directory has the layout {other:?}, but only {LAYOUT:?} is supported",
                 marker.display()
@@ -102,25 +169,34 @@ impl FileSystem for Directory {
         let path = self.path(name);
         ignore_missing(fs::remove_file(&path)).map_err(at(&path))?;
         let mut options = OpenOptions::new();
-        let file = options.read(true).write(true).create_new(true).open(&path);
-        Ok(Arc::new(file.map_err(at(&path))?))
+        options.read(true).write(true).create_new(true);
+        Ok(Arc::new(
+            self.with_space(|| options.open(&path).map_err(at(&path)))?,
+        ))
     }
 
     fn open(&self, name: FileName) -> io::Result<Arc<dyn File>> {
         let path = self.path(name);
         let writable = !matches!(name, FileName::Blob(..));
         let file = OpenOptions::new().read(true).write(writable).open(&path);
+        let file = file.or_else(|error| match self.flat_path(name) {
+            Some(flat) if error.kind() == io::ErrorKind::NotFound => fs::File::open(flat),
+            _ => Err(error),
+        });
         Ok(Arc::new(file.map_err(at(&path))?))
     }
 
     fn link(&self, from: FileName, to: FileName) -> io::Result<()> {
+        self.remove_flat(to)?;
         let (from, to) = (self.path(from), self.path(to));
-        match self.link_once(&from, &to) {
-            // A pack removed the object's empty directory in between.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => self.link_once(&from, &to),
-            linked => linked,
-        }
-        .map_err(at(&to))
+        self.with_space(|| {
+            match self.link_once(&from, &to) {
+                // A pack removed the object's empty directory in between.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => self.link_once(&from, &to),
+                linked => linked,
+            }
+            .map_err(at(&to))
+        })
     }
 
     fn remove(&self, name: FileName) -> io::Result<()> {
@@ -130,14 +206,20 @@ impl FileSystem for Directory {
             // Fails unless this was the object's last blob.
             let _ = fs::remove_dir(object);
         }
-        Ok(())
+        self.remove_flat(name)
     }
 
     fn remove_blobs(&self) -> io::Result<()> {
         for entry in fs::read_dir(&self.blobs).map_err(at(&self.blobs))? {
             let entry = entry?;
             if entry.file_name().to_string_lossy().starts_with("0x") {
-                fs::remove_dir_all(entry.path()).map_err(at(&entry.path()))?;
+                let path = entry.path();
+                let remove = if path.is_dir() {
+                    fs::remove_dir_all
+                } else {
+                    fs::remove_file
+                };
+                remove(&path).map_err(at(&path))?;
             }
         }
         Ok(())
@@ -157,7 +239,8 @@ impl FileSystem for Directory {
     }
 
     fn sync(&self, names: &[FileName]) -> io::Result<()> {
-        if names.len() > SYNC_FILES_MAX {
+        let flattened = self.flattened.read();
+        if names.len() > SYNC_FILES_MAX || *flattened {
             return [&self.records, &self.blobs]
                 .into_iter()
                 .try_for_each(|dir| sync_file_system(dir));

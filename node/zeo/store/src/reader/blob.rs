@@ -16,6 +16,7 @@ pub struct Blob {
     file: Arc<dyn File>,
     expected: BlobInfo,
     read: BlobInfo,
+    reports_damage: bool,
 }
 
 impl Blob {
@@ -26,7 +27,19 @@ impl Blob {
             file: shared.files.open(name)?,
             expected,
             read: BlobInfo::default(),
+            reports_damage: true,
         })
+    }
+
+    /// Checks the file's size, and stops reporting damage to the node.
+    pub(super) fn inspected(mut self) -> Result<Self> {
+        let (name, size, expected) = (self.name, self.file.size()?, self.expected.size);
+        if size < expected {
+            let problem = format!("{name:?} has {size} of its {expected} bytes");
+            return Err(StoreError::damaged(problem));
+        }
+        self.reports_damage = false;
+        Ok(self)
     }
 
     /// Continues after a prefix that the receiver already has.
@@ -48,7 +61,11 @@ impl Blob {
     /// The next bytes; `None` at the end. A damaged blob fails instead of returning its last chunk.
     pub fn next_chunk(&mut self, max_bytes: usize) -> Result<Option<Bytes>> {
         let chunk = self.read_chunk(max_bytes);
-        self.shared.options.checked(chunk)
+        if self.reports_damage {
+            self.shared.options.checked(chunk)
+        } else {
+            chunk
+        }
     }
 
     fn read_chunk(&mut self, max_bytes: usize) -> Result<Option<Bytes>> {

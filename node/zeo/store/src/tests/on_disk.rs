@@ -95,3 +95,13 @@ fn blob_paths_follow_the_bushy_layout() {
         "0x00/0x00/0x00/0x00/0x00/0x00/0x1b/0x7f/0x03f00000000000aa.blob"
     );
 }
+
+#[test]
+fn a_layout_marker_that_a_power_loss_zeroed_is_rewritten() {
+    let root = tempfile::tempdir().unwrap();
+    let marker = root.path().join("blobs/.layout");
+    Directory::open(root.path(), None).unwrap();
+    std::fs::write(&marker, [0; 5]).unwrap();
+    Directory::open(root.path(), None).unwrap();
+    assert_eq!(std::fs::read(marker).unwrap(), b"bushy");
+}

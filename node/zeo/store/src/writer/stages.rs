@@ -50,6 +50,13 @@ impl Writer {
         }
     }
 
+    /// Drops the stages of all open transactions.
+    pub(super) fn drop_transactions(&mut self) {
+        let import = self.meta.stages.remove_entry(&StageId::IMPORT);
+        self.drop_stages();
+        self.meta.stages.extend(import);
+    }
+
     pub fn drop_stages(&mut self) {
         for stage in std::mem::take(&mut self.meta.stages).into_values() {
             self.release_stage(stage);

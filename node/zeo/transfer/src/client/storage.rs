@@ -132,6 +132,15 @@ impl Client {
         content: impl Write,
     ) -> Result<u64, ClientError> {
         let request = self.request("sendBlob", (oid, tid));
+        self.download(request, content).await
+    }
+
+    /// Receives the content for the `sendBlob` that was just requested, and returns its size.
+    pub(crate) async fn download(
+        &mut self,
+        request: Pending,
+        content: impl Write,
+    ) -> Result<u64, ClientError> {
         self.blob_chunks = Some(Vec::new());
         let size = self.receive_blob(&request, content).await;
         self.blob_chunks = None;

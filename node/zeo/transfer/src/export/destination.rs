@@ -143,6 +143,13 @@ impl BlobFile {
         Ok(self.file.insert(file))
     }
 
+    /// Removes what a failed download has written.
+    pub fn discard(self) -> Result<(), TransferError> {
+        self.file
+            .map_or(Ok(()), |_| fs::remove_file(&self.path))
+            .at(&self.path)
+    }
+
     pub fn finish(mut self) -> Result<(), TransferError> {
         self.open().and_then(|file| file.sync_all()).at(&self.path)
     }

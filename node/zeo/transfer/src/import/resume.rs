@@ -1,4 +1,4 @@
-//! Finds where an import continues. The target's last transaction is the only state.
+//! Finds where an import continues. That follows from the target's last transaction.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -6,6 +6,7 @@ use std::hash::{BuildHasher, RandomState};
 use standby_zeo_protocol::Tid;
 use standby_zeo_protocol::datafs::Transaction;
 
+use super::manifest::Manifest;
 use super::source::{Blob, Source};
 use crate::history::{History, Item};
 use crate::limits::{SETTLE_INTERVAL, SETTLE_POLLS_MAX};
@@ -22,6 +23,7 @@ pub(super) struct Present {
 /// Moves `source` past the target's last transaction, which must be the same on both sides.
 pub(super) async fn skip_present(
     source: &mut Source,
+    manifest: &mut Manifest,
     client: &mut Client,
 ) -> Result<Present, TransferError> {
     let last = settled_last_transaction(client).await?;
@@ -37,8 +39,10 @@ pub(super) async fn skip_present(
     while let Some(transaction) = source.next_transaction()?.filter(|next| next.tid <= last) {
         present.transactions += 1;
         while let Some(record) = source.next_record()? {
+            manifest.add_record(&record, transaction.tid);
             if let Blob::File(_, size) = source.blob(&record, transaction.tid)? {
                 present.blob_bytes += size;
+                manifest.add_blob(record.oid, transaction.tid, size);
             }
             if transaction.tid == last {
                 records.insert(record.oid, hasher.hash_one(&record.data));
@@ -46,15 +50,21 @@ pub(super) async fn skip_present(
         }
         if transaction.tid == last {
             let mut stored = HashMap::new();
-            let mut same_metadata = false;
+            let (mut same_metadata, mut packed) = (false, false);
             let mut history = History::open(client, last, last).await?;
             while let Some(item) = history.next(client).await? {
                 match item {
-                    Item::Transaction(found) => same_metadata = same(&found, &transaction),
+                    Item::Transaction(found) => {
+                        (same_metadata, packed) = (same(&found, &transaction), found.packed)
+                    }
                     Item::Record(found) => {
                         _ = stored.insert(found.oid, hasher.hash_one(&found.data));
                     }
                 }
+            }
+            if packed {
+                // The check at the end shows whether the removed records are needed.
+                records.retain(|oid, _| stored.contains_key(oid));
             }
             if same_metadata && stored == records {
                 return Ok(present);

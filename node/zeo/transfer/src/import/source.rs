@@ -139,7 +139,7 @@ impl Source {
     pub fn check(&mut self, options: &ImportOptions) -> Result<(u64, Vec<String>), TransferError> {
         let mut progress = Progress::start("checking", self.reader.size(), options.quiet);
         let [mut missing, mut unreadable, mut opaque] = <[Tally; 3]>::default();
-        let mut blob_bytes = 0;
+        let (mut blob_files, mut blob_bytes) = (0_u64, 0);
         while let Some(transaction) = self.next_transaction()? {
             self.offset = self.reader.offset();
             self.within(transaction.tid.0, TID_MAX, "a transaction ID")?;
@@ -174,7 +174,10 @@ impl Source {
                 }
                 match self.blob(&record, transaction.tid)? {
                     Blob::None => {}
-                    Blob::File(_, size) => blob_bytes += size,
+                    Blob::File(_, size) => {
+                        blob_files += 1;
+                        blob_bytes += size;
+                    }
                     Blob::Missing(path) => {
                         self.tolerate_missing(path)?;
                         missing.add(offset);
@@ -188,6 +191,26 @@ impl Source {
             missing.warning("blob records without a file"),
             unreadable.warning("records that are not valid pickles"),
             opaque.warning("records that a storage wrapper hides from garbage collection"),
+            (opaque.count > 0 && blob_files == 0).then(|| {
+                format!(
+                    "no blob was found in {}, and the wrapper hides which records need one; if the \
+                     database has blobs, import it into a new one with the right --blob-dir",
+                    self.blob_dir.display()
+                )
+            }),
+        ];
+        Ok((
+            self.reader.size() + blob_bytes,
+            warnings
+                .into_iter()
+                .chain(self.format_warnings())
+                .flatten()
+                .collect(),
+        ))
+    }
+
+    fn format_warnings(&self) -> [Option<String>; 2] {
+        [
             self.reader.unfinished().map(|offset| {
                 format!(
                     "the last transaction, at offset {offset}, was never committed and is left out"
@@ -198,10 +221,6 @@ impl Source {
                  applications need zodbupdate first"
                     .to_owned()
             }),
-        ];
-        Ok((
-            self.reader.size() + blob_bytes,
-            warnings.into_iter().flatten().collect(),
-        ))
+        ]
     }
 }

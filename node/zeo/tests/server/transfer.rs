@@ -1,0 +1,246 @@
+//! Import, export and check when they meet a pack or a lost blob.
+
+use std::fs::{self, File};
+use std::path::Path;
+
+use standby_zeo::Access;
+use standby_zeo_protocol::datafs::{Magic, Record, Transaction, Writer};
+use standby_zeo_protocol::{Oid, Tid};
+use standby_zeo_store::blob_path;
+use standby_zeo_transfer::{
+    CheckOptions, Client, ClientOptions, Export, ExportOptions, Import, ImportOptions, Summary,
+    TransferError, check,
+};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use crate::harness::{Node, record};
+use crate::pack::{FUTURE, object};
+
+/// The objects of a transaction, each with its references.
+type Objects<'a> = &'a [(u64, &'a [u64])];
+
+/// The root drops object 1, and then gets it back, as by an undo.
+const UNDONE: [Objects<'_>; 3] = [&[(0, &[1]), (1, &[])], &[(0, &[]), (2, &[])], &[(0, &[1])]];
+
+async fn import(
+    node: &Node,
+    history: &[Objects<'_>],
+    keep_open: bool,
+) -> Result<Summary, TransferError> {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("Data.fs");
+    let mut writer = Writer::new(File::create_new(&file).unwrap(), Magic::Python3);
+    for (objects, tid) in history.iter().zip((1..).map(Tid)) {
+        writer
+            .begin(&Transaction {
+                tid,
+                ..Transaction::default()
+            })
+            .unwrap();
+        for (oid, references) in *objects {
+            let data = Some(object(references).into());
+            writer
+                .record(&Record {
+                    oid: Oid(*oid),
+                    data,
+                    data_txn: None,
+                })
+                .unwrap();
+        }
+    }
+    writer.finish().unwrap();
+    let options = ImportOptions {
+        file,
+        keep_open,
+        quiet: true,
+        ..ImportOptions::default()
+    };
+    Import::check(&options)?.run(&mut node.client().await).await
+}
+
+async fn packs(node: &Node) -> bool {
+    node.client()
+        .await
+        .call("pack", (FUTURE, true))
+        .await
+        .is_ok()
+}
+
+#[tokio::test]
+async fn an_import_that_is_kept_open_is_not_packed_between_its_runs() {
+    let node = Node::start();
+    import(&node, &UNDONE[..2], true).await.unwrap();
+    assert!(!packs(&node).await);
+    assert!(
+        import(&node, &UNDONE, false)
+            .await
+            .unwrap()
+            .warnings
+            .is_empty()
+    );
+    assert!(packs(&node).await);
+}
+
+#[tokio::test]
+async fn a_pack_between_two_runs_fails_the_import_only_if_it_removed_what_is_needed() {
+    let node = Node::start();
+    import(&node, &UNDONE[..2], false).await.unwrap();
+    assert!(packs(&node).await);
+    import(&node, &UNDONE[..2], false).await.unwrap();
+    for _ in 0..2 {
+        let error = import(&node, &UNDONE, false).await.unwrap_err().to_string();
+        assert!(
+            error.contains("0x0000000000000001, to which") && error.contains("was packed"),
+            "{error}"
+        );
+    }
+    assert!(node.reader.info().importing);
+}
+
+#[tokio::test]
+async fn an_import_compares_more_than_the_last_transaction() {
+    let node = Node::start();
+    import(&node, &UNDONE, false).await.unwrap();
+    let refused = import(&node, &UNDONE[..1], false).await;
+    assert!(matches!(refused, Err(TransferError::OtherHistory(_))));
+    assert!(!node.reader.info().importing);
+    let other = [&[(0, &[1][..]), (1, &[0])], UNDONE[1], UNDONE[2]];
+    let error = import(&node, &other, false).await.unwrap_err();
+    assert!(error.to_string().contains("another state"), "{error}");
+}
+
+#[tokio::test]
+async fn a_reference_that_dangles_in_the_file_is_a_warning_and_fails_the_check() {
+    let node = Node::start();
+    let summary = import(&node, &[&[(0, &[1]), (1, &[5])]], false)
+        .await
+        .unwrap();
+    let report = check(&mut node.client().await, &CheckOptions::default())
+        .await
+        .unwrap();
+    let problem = format!("object {}, to which {} refers, is missing", Oid(5), Oid(1));
+    assert!(summary.warnings[0].contains(&problem));
+    assert_eq!((report.objects, report.problems), (2, vec![problem]));
+}
+
+/// Writes the root and its blobs 1 to 3, each of which takes several chunks.
+async fn write_blobs(node: &Node) -> Tid {
+    let (mut client, serial) = (node.client().await, node.reader.last_tid());
+    let (id, blob) = (client.begin(), record("ZODB.blob\nBlob", &[]));
+    client.store(id, (Oid::ROOT, serial, &object(&[1, 2, 3])));
+    for oid in (1..=3).map(Oid) {
+        client
+            .store_blob(id, (oid, serial, &blob), &vec![7; 300_000][..])
+            .await
+            .unwrap();
+    }
+    client.vote(id).await.unwrap();
+    client.finish(id).await.unwrap()
+}
+
+async fn export(
+    mut client: Client,
+    to: &Path,
+    allow_missing_blobs: bool,
+) -> Result<Summary, TransferError> {
+    let options = ExportOptions {
+        file: to.join("Data.fs"),
+        allow_missing_blobs,
+        quiet: true,
+        ..ExportOptions::default()
+    };
+    Export::prepare(&options)?.run(&mut client).await
+}
+
+#[tokio::test]
+async fn lost_and_damaged_blobs_are_named_and_the_rest_is_exported() {
+    let (node, out) = (Node::start(), tempfile::tempdir().unwrap());
+    let tid = write_blobs(&node).await;
+    let stored = |oid| node.dir.path().join("blobs").join(blob_path(Oid(oid), tid));
+    assert_eq!(node.staged_files(), 0);
+    fs::remove_file(stored(1)).unwrap();
+    fs::write(stored(2), vec![8; 300_000]).unwrap();
+    let report = check(&mut node.client().await, &CheckOptions::default())
+        .await
+        .unwrap();
+    assert_eq!((report.blobs, report.problem_count), (1, 2), "{report}");
+
+    let strict = export(node.client().await, out.path(), false).await;
+    assert!(
+        matches!(strict, Err(TransferError::DamagedBlob { oid: Oid(1), .. })),
+        "{strict:?}"
+    );
+    let summary = export(node.client().await, out.path(), true).await.unwrap();
+    assert_eq!((summary.records, summary.blobs), (4, 1));
+    let exported = |oid| {
+        out.path()
+            .join("Data.fs.blobs")
+            .join(blob_path(Oid(oid), tid))
+            .exists()
+    };
+    assert_eq!([1, 2, 3].map(exported), [false, false, true]);
+}
+
+/// Runs `work` with a client whose first call of `method` waits until `meanwhile` is done.
+async fn interleave<T>(
+    node: &Node,
+    method: &[u8],
+    meanwhile: impl Future,
+    work: impl AsyncFnOnce(Client) -> T,
+) -> T {
+    let (stream, near) = tokio::io::duplex(1 << 16);
+    let (mut requests, mut replies) = tokio::io::split(near);
+    let (mut from_server, mut to_server) = tokio::io::split(node.socket(Access::ReadOnly));
+    tokio::spawn(async move { tokio::io::copy(&mut from_server, &mut replies).await });
+    let forward = async {
+        let (mut chunk, mut meanwhile) = (Vec::with_capacity(1 << 16), Some(meanwhile));
+        while requests.read_buf(&mut chunk).await.unwrap() > 0 {
+            if let Some(due) =
+                meanwhile.take_if(|_| chunk.windows(method.len()).any(|it| it == method))
+            {
+                due.await;
+            }
+            to_server.write_all(&chunk).await.unwrap();
+            chunk.clear();
+        }
+    };
+    let run = async {
+        work(
+            Client::over(stream, &ClientOptions::read_only())
+                .await
+                .unwrap(),
+        )
+        .await
+    };
+    tokio::join!(run, forward).0
+}
+
+#[tokio::test]
+async fn an_export_that_meets_a_pack_says_so() {
+    for (method, allow) in [
+        ("sendBlob", false),
+        ("sendBlob", true),
+        ("iterator_record_next", false),
+    ] {
+        let (node, out) = (Node::start(), tempfile::tempdir().unwrap());
+        write_blobs(&node).await;
+        write_blobs(&node).await;
+        let work = async |client| export(client, out.path(), allow).await;
+        let result = interleave(&node, method.as_bytes(), packs(&node), work).await;
+        assert!(matches!(result, Err(TransferError::Packed)), "{result:?}");
+        assert_eq!(out.path().read_dir().unwrap().count(), 0);
+    }
+}
+
+#[tokio::test]
+async fn a_check_does_not_take_a_pack_for_damage() {
+    let node = Node::start();
+    write_blobs(&node).await;
+    let meanwhile = async { (write_blobs(&node).await, packs(&node).await) };
+    let work = async |mut client| check(&mut client, &CheckOptions::default()).await;
+    let result = interleave(&node, b"check_blob", meanwhile, work).await;
+    assert!(
+        matches!(result, Err(TransferError::PackedDuringCheck)),
+        "{result:?}"
+    );
+}

@@ -1,0 +1,116 @@
+//! What the target of an import must hold, and the comparison with it.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher as _, RandomState};
+
+use standby_zeo_protocol::datafs::Record;
+use standby_zeo_protocol::{Oid, Tid};
+
+use crate::limits::CHECK_REQUESTS;
+use crate::progress::Progress;
+use crate::remote::{BlobState, Remote};
+use crate::summary::Findings;
+use crate::walk::{Found, Link, Walk};
+use crate::{Client, TransferError};
+
+/// The part of the file that has been read.
+#[derive(Default)]
+pub(super) struct Manifest {
+    hasher: RandomState,
+    /// A hash of the tid and the data of each object's current revision.
+    current: HashMap<Oid, u64>,
+    /// The blobs that are not compared yet, with their sizes.
+    blobs: Vec<((Oid, Tid), u64)>,
+}
+
+impl Manifest {
+    pub fn add_record(&mut self, record: &Record, tid: Tid) {
+        match &record.data {
+            Some(data) => self
+                .current
+                .insert(record.oid, self.hasher.hash_one((tid, data))),
+            None => self.current.remove(&record.oid),
+        };
+    }
+
+    pub fn add_blob(&mut self, oid: Oid, tid: Tid, size: u64) {
+        self.blobs.push(((oid, tid), size));
+    }
+
+    /// Finds which of the blobs added since the last call the target lacks, although it has their
+    /// revisions.
+    pub async fn compare_blobs(
+        &mut self,
+        client: &mut Client,
+        remote: &Remote,
+    ) -> Result<Findings, TransferError> {
+        let mut lacking = Findings::default();
+        for batch in std::mem::take(&mut self.blobs).chunks(CHECK_REQUESTS) {
+            let revisions = batch.iter().map(|(revision, _)| *revision).collect();
+            let states = remote.blobs(client, revisions, false).await?;
+            for (&((oid, tid), size), state) in batch.iter().zip(states) {
+                if state != BlobState::Present(size) && state != BlobState::Removed {
+                    lacking.add(format!(
+                        "{}, but its source has {size} bytes",
+                        state.describe(oid, tid)
+                    ));
+                }
+            }
+        }
+        Ok(lacking)
+    }
+
+    /// Compares the target's state at `last` with the file's. Returns a warning about references
+    /// that dangle in both.
+    pub async fn compare(
+        mut self,
+        client: &mut Client,
+        last: Tid,
+        quiet: bool,
+    ) -> Result<Option<String>, TransferError> {
+        let remote = Remote::describe(client).await?;
+        let may_be_packed = remote.packed != Some(Tid::ZERO);
+        let mut progress = Progress::start("comparing", remote.size, quiet);
+        let mut differences = self.compare_blobs(client, &remote).await?;
+        let (mut walk, mut dangling, mut bytes) = (Walk::new(last), Findings::default(), 0);
+        // The second round covers garbage, and objects behind records that hide their references.
+        for reachable in [true, false] {
+            if !reachable {
+                self.current.keys().for_each(|oid| walk.add(*oid, None));
+            }
+            while !walk.is_done() {
+                let visit = |link: Link, found| match (found, self.current.remove(&link.oid)) {
+                    (Found::Record(revision, _), expected) => {
+                        bytes += revision.data.len() as u64;
+                        let hash = self.hasher.hash_one((revision.start, &revision.data));
+                        // A pack of the source may have removed garbage that an earlier run sent.
+                        if expected.map_or(reachable, |expected| expected != hash) {
+                            differences.add(format!("{link} has another state"));
+                        }
+                    }
+                    (Found::Damaged(cause), _) => {
+                        differences.add(format!("{link} is unreadable: {cause}"))
+                    }
+                    (Found::Missing, None) if reachable => {
+                        dangling.add(format!("{link} is missing"))
+                    }
+                    (Found::Missing, Some(_)) if reachable || !may_be_packed => {
+                        differences.add(format!("{link} is missing"))
+                    }
+                    (Found::Missing, _) => {}
+                };
+                walk.step(client, visit).await?;
+                progress.set(bytes);
+            }
+        }
+        let Some(found) = differences.summary("objects and blobs that differ") else {
+            return Ok(dangling.summary("objects that the file lacks, which make a pack fail"));
+        };
+        let cause = match remote.packed {
+            Some(Tid::ZERO) => "",
+            Some(_) => "; the target was packed before the import's last run",
+            None => "; the target may have been packed meanwhile",
+        };
+        Err(TransferError::Differs(found + cause))
+    }
+}

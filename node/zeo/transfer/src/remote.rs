@@ -1,0 +1,150 @@
+//! What a server says about its database and its blobs. `runzeo` and nodes before 0.2.0 have only
+//! ZEO's own calls.
+
+use std::io::{self, Write};
+
+use standby_zeo_protocol::{Oid, Tid, Value};
+
+use crate::client::parse;
+use crate::history::transaction_after;
+use crate::{Client, ClientError};
+
+/// A server's description of its database.
+pub(crate) struct Remote {
+    pub size: u64,
+    importing: bool,
+    /// The time of the last pack; `None` if the server has only ZEO's own calls.
+    pub packed: Option<Tid>,
+    pub has_blobs: bool,
+}
+
+/// The blob of a revision on the server.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum BlobState {
+    /// It has this size.
+    Present(u64),
+    /// The revision has none.
+    Absent,
+    /// The revision itself is gone.
+    Removed,
+    /// The server cannot read the file.
+    Damaged(String),
+}
+
+impl BlobState {
+    /// A sentence about the blob of this revision.
+    pub fn describe(&self, oid: Oid, tid: Tid) -> String {
+        let state = match self {
+            Self::Present(size) => format!("has {size} bytes"),
+            Self::Absent | Self::Removed => "is missing".to_owned(),
+            Self::Damaged(cause) => format!("is unreadable: {cause}"),
+        };
+        format!("the blob of object {oid} in transaction {tid} {state}")
+    }
+}
+
+/// The server's message if it failed to read its storage. Any other error is returned.
+pub(crate) fn damage(error: ClientError) -> Result<String, ClientError> {
+    match &error {
+        ClientError::Server(raised) if error.is("StorageError") => Ok(raised.message()),
+        _ => Err(error),
+    }
+}
+
+impl Remote {
+    pub async fn describe(client: &mut Client) -> Result<Self, ClientError> {
+        let info = match client.call("get_info", (true,)).await {
+            Err(error) if error.is("TypeError") => client.call("get_info", ()).await?,
+            info => info?,
+        };
+        let interfaces = info.get("interfaces").and_then(Value::as_slice);
+        let mut names = (interfaces.into_iter().flatten())
+            .filter_map(|interface| interface.as_slice()?.get(1)?.as_str());
+        Ok(Self {
+            size: info.get("size").and_then(Value::as_u64).unwrap_or(0),
+            importing: info.get("importing").is_some_and(Value::is_true),
+            packed: info.get("packed").and_then(Value::as_tid),
+            has_blobs: names.any(|name| name == "IBlobStorage"),
+        })
+    }
+
+    pub fn is_extended(&self) -> bool {
+        self.packed.is_some()
+    }
+
+    pub fn import_warning(&self) -> Option<String> {
+        let warning = "an import is in progress, so the database may be incomplete";
+        self.importing.then(|| warning.to_owned())
+    }
+
+    /// Downloads a blob. It is `Absent` also if the revision is gone.
+    pub async fn download(
+        &self,
+        client: &mut Client,
+        (oid, tid): (Oid, Tid),
+        content: impl Write,
+    ) -> Result<BlobState, ClientError> {
+        if !self.has_blobs {
+            return Ok(BlobState::Absent);
+        }
+        let request = if self.is_extended() {
+            client.request("sendBlob", (oid, tid, true))
+        } else {
+            client.request("sendBlob", (oid, tid))
+        };
+        match client.download(request, content).await {
+            Ok(size) => Ok(BlobState::Present(size)),
+            Err(error) if error.is("POSKeyError") => Ok(BlobState::Absent),
+            Err(error) => damage(error).map(BlobState::Damaged),
+        }
+    }
+
+    /// The state of each revision's blob. With `read`, the server also verifies the content.
+    pub async fn blobs(
+        &self,
+        client: &mut Client,
+        revisions: Vec<(Oid, Tid)>,
+        read: bool,
+    ) -> Result<Vec<BlobState>, ClientError> {
+        let mut states = Vec::new();
+        if !self.is_extended() {
+            for revision in revisions {
+                states.push(self.probe(client, revision).await?);
+            }
+            return Ok(states);
+        }
+        let request = |(oid, tid)| client.request("check_blob", (oid, tid, read));
+        let requests: Vec<_> = revisions.into_iter().map(request).collect();
+        for request in requests {
+            states.push(match client.reply(request).await {
+                Ok(Value::None) => BlobState::Absent,
+                Ok(size) => BlobState::Present(parse(&size, Value::as_u64)?),
+                Err(error) if error.is("POSKeyError") => BlobState::Removed,
+                Err(error) => BlobState::Damaged(damage(error)?),
+            });
+        }
+        Ok(states)
+    }
+
+    async fn probe(
+        &self,
+        client: &mut Client,
+        revision: (Oid, Tid),
+    ) -> Result<BlobState, ClientError> {
+        match self.download(client, revision, io::sink()).await? {
+            BlobState::Absent => match client.call("loadSerial", revision).await {
+                Err(error) if error.is("POSKeyError") => Ok(BlobState::Removed),
+                loaded => loaded.map(|_| BlobState::Absent),
+            },
+            state => Ok(state),
+        }
+    }
+}
+
+/// Whether a pack may have removed revisions that were current at `tid`.
+pub(crate) async fn is_packed_beyond(client: &mut Client, tid: Tid) -> Result<bool, ClientError> {
+    Ok(client.last_transaction().await? > tid
+        && transaction_after(client, tid)
+            .await?
+            .is_none_or(|next| next.packed))
+}
