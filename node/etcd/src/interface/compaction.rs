@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use standby_interface::Role;
+use tokio::time::MissedTickBehavior;
 
 use super::Log;
 use super::retention::Retention;
@@ -79,8 +80,11 @@ pub(super) async fn compact(node: Node<Log>, retention: Retention) {
         Retention::Revisions(_) => COMPACTION_REVISIONS_INTERVAL_MS,
     };
     let mut sample_ticks = tokio::time::interval(Duration::from_millis(sample_interval_ms));
+    // Catching up after a stall would make new samples count as old.
+    sample_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     sample_ticks.reset();
     let mut pressure_checks = tokio::time::interval(Duration::from_millis(COMPACTION_CHECK_MS));
+    pressure_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut samples = RevisionSamples::default();
     samples.record(node.view().current_revision());
     let mut backoff = CompactionBackoff::default();
