@@ -1,4 +1,9 @@
-//! Archiving to a real S3 server on loopback.
+//! Archiving to object stores on loopback. The tests in this file use versitygw.
+
+mod mock;
+mod quirks;
+mod servers;
+mod vendors;
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -12,11 +17,44 @@ use standby_control::archive::{
 };
 use standby_node::replication::unix_ms;
 use standby_testkit::s3::{BUCKET, S3Process, SECRET_KEY};
+use standby_testkit::{Archiver, LoopbackCluster};
 
-use super::bucket::{Bucket, archived};
+use super::bucket::{Bucket, archived, eventually};
 use crate::snapshot::{large_value, wait_released};
 use crate::support::{assert_holds, catch_up, contents, create_all, start};
 use crate::workload::{Workload, Zeo};
+
+const NO_RETENTION: [&str; 2] = ["--retention=0s", "--deletion-delay=0s"];
+
+/// Creates the keys 5 to 14, and waits until their log has left the bucket's `keys`. The second
+/// round shows that what remains of the base backups of the first holds no log.
+async fn assert_retention_deletes_log(
+    cluster: &LoopbackCluster,
+    archiver: &mut Archiver,
+    writer: &mut impl Workload,
+    keys: impl AsyncFn() -> Vec<String>,
+) {
+    for first in [5, 10] {
+        create_all(writer, first..first + 3).await;
+        archiver.catch_up(cluster).await.expect("archived");
+        let mut old = keys().await;
+        old.retain(|key| key.contains("/log/") || key.contains("/base/"));
+        assert!(old.iter().any(|key| key.contains("/log/")), "{old:?}");
+        for key in first + 3..first + 5 {
+            create_all(writer, key..key + 1).await;
+            archiver.catch_up(cluster).await.expect("archived");
+            archiver.take_base().await.expect("a base backup");
+        }
+        let is_deleted = async || {
+            keys()
+                .await
+                .iter()
+                .all(|it| !old.contains(it))
+                .then_some(())
+        };
+        eventually("the deletion of old log and base backups", is_deleted).await;
+    }
+}
 
 /// Builds versitygw, which takes no time once it is up to date. The flags are those of the e2e
 /// harness, so that both share Go's cache.
@@ -56,9 +94,7 @@ async fn wrong_credentials_and_a_missing_bucket_are_named_and_heal_without_a_res
     let secret = server.credentials_dir().join("AWS_SECRET_ACCESS_KEY");
     fs::remove_file(&secret).expect("remove");
     fs::remove_dir(server.bucket_dir()).expect("remove");
-    let mut archiver = bucket
-        .archiver(&cluster, &["--retention=0s", "--deletion-delay=0s"])
-        .await;
+    let mut archiver = bucket.archiver(&cluster, &NO_RETENTION).await;
     for (key, reason, text) in [
         ("", INVALID_CONFIGURATION, "lack AWS_SECRET_ACCESS_KEY"),
         (SECRET_KEY, BUCKET_NOT_FOUND, "NoSuchBucket"),
