@@ -11,7 +11,7 @@ mod verify;
 use std::process::ExitCode;
 
 use clap::{Args, Parser};
-use standby_archive::{Archive, Cluster, Error, Result, Store, target};
+use standby_archive::{Archive, Catalog, Cluster, Error, Result, Store, target};
 use standby_control::archive::VOLUME_ERROR;
 
 use crate::config::LogFormat;
@@ -119,17 +119,32 @@ fn termination() -> Result<impl Future<Output = ()> + Send + 'static> {
     })
 }
 
-/// Finds the archive to read. That of the cluster `new_id`, which is being restored, is no source.
+/// Finds the archive to read. `ids` are those of the source and of the new cluster, if given.
 async fn open_source(
     store: Store,
-    named: Option<&str>,
-    new_id: Option<&str>,
+    ids: (Option<&str>, Option<&str>),
     interface: &str,
+    require_encryption: bool,
 ) -> Result<(Archive, Cluster)> {
-    let mut clusters = standby_archive::clusters(&store, named).await?;
-    clusters.retain(|(id, _)| Some(id.as_str()) != new_id);
-    let (id, cluster) = target::source(&clusters, named, &store.to_string())?;
-    let archive = Archive::new(store, id);
+    let clusters = standby_archive::clusters(&store, ids.0).await?;
+    let (id, cluster) = target::source(&clusters, ids, &store.to_string())?;
+    let mut archive = Archive::new(store, id);
     archive.check_interface(cluster, interface)?;
+    if require_encryption {
+        archive.require_encryption();
+    }
     Ok((archive, cluster.clone()))
+}
+
+/// What a command that has read `archive` appends to its message of success.
+fn warnings(archive: &Archive, catalog: &Catalog) -> String {
+    let damage = catalog.damage().last();
+    let damage = damage.map(|error| format!("; warning: a backup is unusable, because {error}"));
+    let plain = archive.plain_object().map(|name| {
+        format!(
+            "; warning: the object {name} is not encrypted, so no key proves its origin; \
+             --require-encryption refuses such objects"
+        )
+    });
+    damage.into_iter().chain(plain).collect()
 }

@@ -235,6 +235,12 @@ pub const ARCHIVE_PARTS_IN_FLIGHT_MAX: usize = 2;
 pub const ARCHIVE_THREADS_MAX: usize = 3;
 /// How long a terminating archiver tries to upload the entries that it has received.
 pub const ARCHIVE_FLUSH_AT_EXIT_MS: u64 = 5_000;
+/// How much of that time it waits for a last heartbeat, which dates the end of the archive.
+pub const ARCHIVE_LAST_HEARTBEAT_MS: u64 = 1_000;
+/// Timeout for comparing a source's log with the archive.
+pub const ARCHIVE_COMPARE_MS: u64 = 60_000;
+/// A source searches about this much of its log for the clock entry before a base backup.
+pub const ARCHIVE_STAMP_SEARCH_BYTES: u64 = 64 << 20;
 /// Maximum number of ranges, and of base backups, in an archiver's report.
 pub const ARCHIVE_REPORT_LIST_MAX: usize = 32;
 /// Maximum number of a restore's threads for decompression, files and DNS.

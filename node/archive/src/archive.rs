@@ -1,23 +1,29 @@
 //! Reads and writes the objects of one cluster's archive. Nothing relies on conditional requests,
 //! which some stores ignore.
 
+mod audit;
 mod listing;
+
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use standby_control::archive::{ARCHIVE_CONFLICT, ARCHIVE_DAMAGED};
+use standby_control::archive::{ARCHIVE_CONFLICT, ARCHIVE_DAMAGED, WRONG_KEY};
 use standby_core::{Entry, Epoch, Position};
 
+pub use self::audit::Audit;
 pub use self::listing::clusters;
+use crate::batch::Cursor;
 use crate::catalog::Base;
 use crate::error::{Error, Result};
-use crate::format::names::{self, BaseId, LogId};
+use crate::format::names::{self, BaseId, LogId, TipId};
 use crate::format::record::{self, Cluster, Marker, Tip};
 use crate::format::{object, payload};
 use crate::limits::{OBJECT_MAX_BYTES, RECORD_MAX_BYTES, SMALL_REQUESTS_IN_FLIGHT_MAX};
 use crate::retention::Step;
+use crate::stamp::{Stamp, Trail};
 use crate::store::Store;
 
 /// One cluster's directory in a store. Cheap to clone.
@@ -25,6 +31,9 @@ use crate::store::Store;
 pub struct Archive {
     store: Store,
     cluster_id: String,
+    requires_encryption: bool,
+    /// The first unencrypted object that was read although there are keys.
+    plain: Arc<OnceLock<String>>,
 }
 
 /// An object that is ready to be uploaded.
@@ -49,7 +58,27 @@ impl Archive {
     /// The archive of `cluster_id`, which need not exist yet.
     pub fn new(store: Store, cluster_id: &str) -> Self {
         let cluster_id = cluster_id.to_owned();
-        Self { store, cluster_id }
+        Self {
+            store,
+            cluster_id,
+            requires_encryption: false,
+            plain: Arc::default(),
+        }
+    }
+
+    /// Refuses to read unencrypted data from now on, which anybody with access can have written.
+    pub fn require_encryption(&mut self) {
+        self.requires_encryption = true;
+    }
+
+    /// Whether new objects are encrypted.
+    pub fn has_keys(&self) -> bool {
+        self.store.keys().current().is_some()
+    }
+
+    /// The name of an unencrypted object that was read although there are keys.
+    pub fn plain_object(&self) -> Option<&str> {
+        self.plain.get().map(String::as_str)
     }
 
     /// The store.
@@ -79,11 +108,42 @@ impl Archive {
     }
 
     fn part_name(&self, base: &Base, part: u32) -> String {
-        format!("{}/{part:010}", self.base_name(base.history, base.id))
+        format!(
+            "{}/{}",
+            self.base_name(base.history, base.id),
+            names::part(part)
+        )
+    }
+
+    fn tip_name(&self, history: Epoch, id: TipId) -> String {
+        match id.sequence {
+            0 => self.name(history, names::TIP),
+            _ => self.name(history, &format!("{}/{id}", names::TIPS)),
+        }
+    }
+
+    /// Writes an object. A bucket that forbids overwriting refuses the retry of a request whose
+    /// response was lost, so a stored object with the same content counts as success.
+    async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
+        let Err(error) = self.store.put(name, bytes.clone()).await else {
+            return Ok(());
+        };
+        let Ok(Some(stored)) = self.store.get(name, bytes.len()).await else {
+            return Err(error);
+        };
+        let (name, store) = (name.to_owned(), self.store.clone());
+        let is_same = compute(move || {
+            // Another archiver encrypts the same entries with another salt.
+            let open = |bytes| object::open(&name, bytes, store.keys());
+            stored == bytes
+                || object::key_id(&stored) == object::key_id(&bytes)
+                    && open(stored).is_ok_and(|payload| Ok(payload) == open(bytes))
+        });
+        is_same.await.then_some(()).ok_or(error)
     }
 
     async fn put_record(&self, name: &str, value: &(impl Serialize + Sync)) -> Result<()> {
-        self.store.put(name, record::encode(name, value)).await
+        self.put(name, record::encode(name, value)).await
     }
 
     async fn get_record<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
@@ -154,7 +214,7 @@ impl Archive {
 
     /// Uploads an object, and returns its size.
     pub async fn upload(&self, sealed: &Sealed) -> Result<u64> {
-        let put = self.store.put(&sealed.name, sealed.bytes.clone()).await;
+        let put = self.put(&sealed.name, sealed.bytes.clone()).await;
         put.map(|()| sealed.bytes.len() as u64)
     }
 
@@ -164,15 +224,29 @@ impl Archive {
         self.put_record(&name, &base.manifest).await
     }
 
-    /// Replaces the tip of a history.
-    pub async fn put_tip(&self, history: Epoch, tip: Tip) -> Result<()> {
-        self.put_record(&self.name(history, names::TIP), &tip).await
+    /// Adds a tip to a history.
+    pub async fn put_tip(&self, history: Epoch, id: TipId) -> Result<()> {
+        let TipId { index, unix_ms, .. } = id;
+        self.put_record(&self.tip_name(history, id), &Tip { index, unix_ms })
+            .await
     }
 
     /// Records that a base backup was restored (B6).
     pub async fn mark_verified(&self, base: &Base, message: String) -> Result<()> {
         let name = self.base_record(base.history, base.id, names::VERIFIED);
-        self.put_record(&name, &Marker { message }).await
+        match self.put_record(&name, &Marker { message }).await {
+            // The bucket may forbid overwriting.
+            Err(error) if base.verified_ms.is_some() => {
+                tracing::warn!(%error, "the base backup keeps the time of its earlier verification");
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    async fn fetch(&self, name: &str) -> Result<Bytes> {
+        let bytes = self.store.get(name, OBJECT_MAX_BYTES).await?;
+        bytes.ok_or_else(|| Error::missing(name))
     }
 
     async fn read<T: Send + 'static>(
@@ -180,10 +254,37 @@ impl Archive {
         name: String,
         decode: impl FnOnce(&str, Bytes) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let missing = || Error::new(ARCHIVE_DAMAGED, format!("the object {name} is missing"));
-        let bytes = self.store.get(&name, OBJECT_MAX_BYTES).await?;
-        let (bytes, store) = (bytes.ok_or_else(missing)?, self.store.clone());
-        compute(move || decode(&name, object::open(&name, bytes, store.keys())?)).await
+        let (bytes, archive) = (self.fetch(&name).await?, self.clone());
+        compute(move || {
+            let is_plain = object::key_id(&bytes).is_none();
+            let payload = object::open(&name, bytes, archive.store.keys())?;
+            if is_plain && archive.requires_encryption {
+                let message =
+                    format!("the object {name} is not encrypted, but encryption is required");
+                return Err(Error::new(WRONG_KEY, message));
+            }
+            if is_plain && archive.has_keys() {
+                archive.plain.get_or_init(|| name.clone());
+            }
+            decode(&name, payload)
+        })
+        .await
+    }
+
+    /// The stamp of the archived log that ends at `end`, if the objects of `trail` show it.
+    pub async fn stamp(&self, end: Cursor, trail: Trail) -> Result<Option<Stamp>> {
+        for id in trail.logs {
+            let (previous, entries) = match self.read_log(end.history, id).await {
+                Err(error) if error.is_unreadable() => return Ok(None),
+                log => log?,
+            };
+            let mut stamp = Stamp::new(previous);
+            stamp.advance(previous, &entries, end.position);
+            if stamp.unix_ms.is_some() {
+                return Ok(Some(stamp));
+            }
+        }
+        Ok(trail.base)
     }
 
     /// Reads the chunks in a part of a base backup.
@@ -206,22 +307,36 @@ impl Archive {
     /// Deletes a base backup. The manifest goes first and the marker that hides it last, so an
     /// interrupted deletion is continued.
     pub async fn delete_base(&self, history: Epoch, id: BaseId) -> Result<()> {
-        for extension in [names::MANIFEST, names::VERIFIED] {
-            self.store
-                .delete(&self.base_record(history, id, extension))
-                .await?;
-        }
+        let record = |extension| self.base_record(history, id, extension);
+        self.store.delete(&record(names::MANIFEST)).await?;
         let dir = self.base_name(history, id);
         for part in self.store.list_dir(&dir).await?.0 {
-            self.store.delete(&format!("{dir}/{}", part.name)).await?;
+            if names::parse_part(&part.name).is_some() {
+                self.store.delete(&format!("{dir}/{}", part.name)).await?;
+            }
         }
-        self.store
-            .delete(&self.base_record(history, id, names::RETIRED))
-            .await
+        self.delete_records(vec![record(names::VERIFIED), record(names::RETIRED)])
+            .await;
+        Ok(())
+    }
+
+    /// Deletes in order, up to the first failure. Markers and tips are younger than the retention,
+    /// so a bucket's lock may still hold them. The next cleanup tries again.
+    async fn delete_records(&self, names: Vec<String>) {
+        for name in names {
+            if let Err(error) = self.store.delete(&name).await {
+                return tracing::debug!(%error, "a record stays for now");
+            }
+        }
     }
 
     /// Executes the steps of a cleanup.
     pub async fn clean(&self, steps: Vec<Step>) -> Result<()> {
+        let tips = steps.iter().filter_map(|step| match *step {
+            Step::DeleteTip(history, id) => Some(self.tip_name(history, id)),
+            _ => None,
+        });
+        self.delete_records(tips.collect()).await;
         let steps = stream::iter(steps).map(|step| self.execute(step));
         steps
             .buffer_unordered(SMALL_REQUESTS_IN_FLIGHT_MAX)
@@ -242,7 +357,10 @@ impl Archive {
                 self.delete_base(history, id).await
             }
             Step::DeleteLog(history, id) => self.store.delete(&self.log_name(history, id)).await,
-            Step::DeleteTip(history) => self.store.delete(&self.name(history, names::TIP)).await,
+            Step::DeleteTip(..) => Ok(()),
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -2,6 +2,7 @@
 
 use standby_core::{Entry, Epoch, Index, Position};
 
+use crate::clock::is_future;
 use crate::format::names::LogId;
 use crate::format::payload;
 use crate::format::record::Tip;
@@ -31,8 +32,10 @@ pub struct Batch {
     start: Cursor,
     last: Position,
     payload: Vec<u8>,
-    /// Everything that was committed at this time is received.
-    until_ms: u64,
+    /// The time of the last heartbeat whose entries have arrived.
+    heartbeat_ms: u64,
+    /// The time of the last clock entry that is not in the archiver's future (B7).
+    clock_ms: u64,
     /// The oldest heartbeat whose entries have not all arrived.
     awaited: Option<Tip>,
 }
@@ -44,7 +47,8 @@ impl Batch {
             start,
             last: start.position,
             payload: Vec::new(),
-            until_ms: 0,
+            heartbeat_ms: 0,
+            clock_ms: 0,
             awaited: None,
         }
     }
@@ -70,7 +74,7 @@ impl Batch {
     }
 
     /// Adds committed entries, up to a break.
-    pub fn push(&mut self, entries: &[Entry]) -> Result<(), Break> {
+    pub fn push(&mut self, entries: &[Entry], now_ms: u64) -> Result<(), Break> {
         for entry in entries {
             let position = entry.position;
             if position.index != self.last.index.next() || position.epoch < self.last.epoch {
@@ -88,14 +92,18 @@ impl Batch {
             }
             payload::put_entry(&mut self.payload, entry);
             self.last = position;
-            self.until_ms = self.until_ms.max(entry.unix_ms().unwrap_or(0));
+            let unix_ms = entry.unix_ms().filter(|ms| !is_future(*ms, now_ms));
+            self.clock_ms = unix_ms.unwrap_or(self.clock_ms);
         }
         self.settle();
         Ok(())
     }
 
     /// Records that nothing after `commit` was committed at `unix_ms`.
-    pub fn heartbeat(&mut self, commit: Index, unix_ms: u64) {
+    pub fn heartbeat(&mut self, commit: Index, unix_ms: u64, now_ms: u64) {
+        if is_future(self.clock_ms, now_ms) {
+            self.clock_ms = 0;
+        }
         if self.awaited.is_none() {
             self.awaited = Some(Tip {
                 index: commit,
@@ -107,15 +115,20 @@ impl Batch {
 
     fn settle(&mut self) {
         if let Some(tip) = self.awaited.take_if(|tip| tip.index <= self.last.index) {
-            self.until_ms = self.until_ms.max(tip.unix_ms);
+            self.heartbeat_ms = tip.unix_ms;
         }
+    }
+
+    /// Everything that was committed at this time is received; 0 if that is unknown.
+    pub fn until_ms(&self) -> u64 {
+        self.heartbeat_ms.max(self.clock_ms)
     }
 
     /// Until when the archive is complete, while the batch is empty.
     pub fn tip(&self) -> Option<Tip> {
-        (self.is_empty() && self.until_ms > 0).then_some(Tip {
+        (self.is_empty() && self.heartbeat_ms > 0).then_some(Tip {
             index: self.last.index,
-            unix_ms: self.until_ms,
+            unix_ms: self.until_ms(),
         })
     }
 
@@ -124,7 +137,7 @@ impl Batch {
         let id = LogId {
             first: self.start.position.index.next(),
             last: self.last,
-            until_ms: self.until_ms,
+            until_ms: self.until_ms(),
         };
         self.start.position = self.last;
         (!self.is_empty()).then(|| (id, std::mem::take(&mut self.payload)))

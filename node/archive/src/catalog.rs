@@ -1,13 +1,16 @@
 //! What an archive holds, as its listing shows it, and which ranges can be restored from that.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use jiff::Timestamp;
 use standby_core::{Epoch, Index, Position};
 
-use crate::format::names::{BaseId, LogId};
-use crate::format::record::{Manifest, Tip};
+use crate::clock::is_future;
+use crate::error::Error;
+use crate::format::names::{BaseId, LogId, TipId};
+use crate::format::record::{Cluster, Manifest};
+use crate::limits::CLOCKS_AGREE_MS;
 
 /// A complete base backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +23,40 @@ pub struct Base {
     pub manifest: Manifest,
     /// When it was last restored by a verification (B6).
     pub verified_ms: Option<u64>,
+    /// When its manifest was written, by the store's clock; 0 until it is listed.
+    pub stored_ms: u64,
+}
+
+impl Base {
+    /// Its time: the source's, unless the archiver's steadier clock disagreed.
+    pub fn unix_ms(&self) -> u64 {
+        let disagrees = |ms: &u64| ms.abs_diff(self.id.unix_ms) > CLOCKS_AGREE_MS;
+        self.manifest
+            .archiver_unix_ms
+            .filter(disagrees)
+            .unwrap_or(self.id.unix_ms)
+    }
+
+    /// Its place in the order of the log (B7).
+    pub fn order(&self) -> (Epoch, Index, u64, BaseId) {
+        (self.history, self.id.index, self.manifest.sequence, self.id)
+    }
+}
+
+/// Why a base backup is not in use, and since when by the store's clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unusable {
+    /// It has no manifest.
+    Unfinished(u64),
+    /// It is about to be deleted.
+    Retired(u64),
+}
+
+/// An object's statement that the log ended at an index at a time.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Date {
+    pub index: Index,
+    pub unix_ms: u64,
 }
 
 /// The objects of one history: the time between two forced promotions.
@@ -27,12 +64,22 @@ pub struct Base {
 pub struct History {
     /// The base backups that a restore may choose.
     pub bases: BTreeMap<BaseId, Base>,
-    /// The others: retired at the given time, or else unfinished or damaged.
-    pub unusable: BTreeMap<BaseId, Option<u64>>,
+    /// Those that were complete, but cannot be read (B8).
+    pub damaged: BTreeMap<BaseId, (Base, Error)>,
+    /// The others.
+    pub unusable: BTreeMap<BaseId, Unusable>,
     /// The log objects and their sizes. They may overlap.
     pub logs: BTreeMap<LogId, u64>,
-    /// The latest tip.
-    pub tip: Option<Tip>,
+    /// The log objects that an audit found unreadable.
+    pub unreadable_logs: BTreeSet<LogId>,
+    /// The error of one of them.
+    pub log_error: Option<Error>,
+    /// The base backups that an audit with keys found unencrypted.
+    pub plain_bases: BTreeSet<BaseId>,
+    /// The last index that it found in an unencrypted log object.
+    pub plain_through: Index,
+    /// The tips.
+    pub tips: BTreeSet<TipId>,
 }
 
 /// The objects of one cluster.
@@ -40,6 +87,17 @@ pub struct History {
 pub struct Catalog {
     /// The histories, by the epoch in which they began.
     pub histories: BTreeMap<Epoch, History>,
+    /// When the newest object was written, by the store's clock.
+    pub stored_ms: u64,
+}
+
+/// The archives at one URL, by cluster ID.
+#[derive(Debug, Default)]
+pub struct Clusters {
+    /// Those with their record, oldest first.
+    pub intact: Vec<(String, Cluster)>,
+    /// Those that have base backups, but no readable record.
+    pub damaged: Vec<(String, Error)>,
 }
 
 /// A base backup and the unbroken log after it.
@@ -49,6 +107,8 @@ pub struct Range {
     pub history: Epoch,
     /// The base backup.
     pub from: BaseId,
+    /// The time from which on the range can be restored.
+    pub from_ms: u64,
     /// The last entry.
     pub end: Position,
     /// The time up to which the archive is complete.
@@ -64,7 +124,7 @@ impl Range {
 
 impl fmt::Display for Range {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (from, until) = (rfc3339(self.from.unix_ms), rfc3339(self.until_ms));
+        let (from, until) = (rfc3339(self.from_ms), rfc3339(self.until_ms));
         write!(f, "{from} to {until} (history {})", self.history.0)
     }
 }
@@ -80,7 +140,9 @@ impl History {
     /// The log objects that continue `index` without a gap, in order. Each adds entries.
     pub fn logs_after(&self, mut index: Index) -> impl Iterator<Item = LogId> {
         self.logs.keys().copied().filter(move |log| {
-            let continues = log.first <= index.next() && log.last.index > index;
+            let continues = log.first <= index.next()
+                && log.last.index > index
+                && !self.unreadable_logs.contains(log);
             if continues {
                 index = log.last.index;
             }
@@ -91,22 +153,81 @@ impl History {
     /// The highest index that any object shows to be committed.
     pub fn highest_index(&self) -> Index {
         let logs = self.logs.keys().map(|log| log.last.index);
-        let bases = self.bases.keys().map(|base| base.index);
-        let all = logs.chain(bases).chain(self.tip.map(|tip| tip.index));
+        let bases = self
+            .bases
+            .keys()
+            .chain(self.damaged.keys())
+            .map(|base| base.index);
+        let all = logs
+            .chain(bases)
+            .chain(self.tips.last().map(|tip| tip.index));
         all.max().unwrap_or_default()
     }
 
+    /// Withdraws a base backup from restores.
+    pub fn mark_damaged(&mut self, base: Base, error: Error) {
+        self.bases.remove(&base.id);
+        self.damaged.insert(base.id, (base, error));
+    }
+
+    /// The tip that was written last at `index`.
+    pub(crate) fn tip_at(&self, index: Index) -> Option<TipId> {
+        let next = TipId {
+            index: index.next(),
+            sequence: 0,
+            unix_ms: 0,
+        };
+        self.tips
+            .range(..next)
+            .next_back()
+            .copied()
+            .filter(|tip| tip.index == index)
+    }
+
+    /// The dates from one index to another, in the order of the log.
+    pub(crate) fn dates(&self, from: Index, to: Index) -> Vec<Date> {
+        let logs = self
+            .logs_after(from)
+            .map(|log| (log.last.index, log.until_ms));
+        let bases = self
+            .bases
+            .values()
+            .map(|base| (base.id.index, base.unix_ms()));
+        let tips = self
+            .tips
+            .iter()
+            .filter(|tip| self.tip_at(tip.index) == Some(**tip));
+        let all = logs
+            .chain(bases)
+            .chain(tips.map(|tip| (tip.index, tip.unix_ms)));
+        let all = all.filter(|(index, unix_ms)| (from..=to).contains(index) && *unix_ms > 0);
+        let mut dates: Vec<_> = all
+            .map(|(index, unix_ms)| Date { index, unix_ms })
+            .collect();
+        dates.sort_by_key(|date| date.index);
+        dates
+    }
+
     fn range_from(&self, base: &Base) -> Range {
-        let (mut end, mut until_ms) = (base.id.position(), base.id.unix_ms);
-        for log in self.logs_after(end.index) {
-            (end, until_ms) = (log.last, until_ms.max(log.until_ms));
-        }
-        let tip = self.tip.filter(|tip| tip.index <= end.index);
+        let last = self.logs_after(base.id.index).last();
+        let end = last.map_or(base.id.position(), |log| log.last);
+        let dates = self.dates(base.id.index, end.index);
+        let times_at = |index| {
+            dates
+                .iter()
+                .filter(move |it| it.index == index)
+                .map(|it| it.unix_ms)
+        };
+        // The last statement counts, not the highest. A numbered tip follows all others of its index.
+        let dated = dates.last().map_or(end.index, |date| date.index);
+        let tip = self.tip_at(dated).filter(|tip| tip.sequence > 0);
+        let until = times_at(dated).filter(|ms| tip.is_none_or(|tip| !is_future(*ms, tip.unix_ms)));
         Range {
             history: base.history,
             from: base.id,
+            from_ms: times_at(base.id.index).min().unwrap_or(0),
             end,
-            until_ms: until_ms.max(tip.map_or(0, |tip| tip.unix_ms)),
+            until_ms: until.max().unwrap_or(0),
         }
     }
 }
@@ -119,7 +240,34 @@ impl Catalog {
 
     /// The base backups that a restore may choose, oldest first.
     pub fn bases(&self) -> impl DoubleEndedIterator<Item = &Base> {
-        self.histories.values().flat_map(|it| it.bases.values())
+        let mut bases: Vec<_> = self
+            .histories
+            .values()
+            .flat_map(|it| it.bases.values())
+            .collect();
+        bases.sort_by_key(|base| base.order());
+        bases.into_iter()
+    }
+
+    /// The damaged base backups, each with its error.
+    pub fn damaged(&self) -> impl Iterator<Item = &(Base, Error)> {
+        self.histories.values().flat_map(|it| it.damaged.values())
+    }
+
+    /// The error of the newest base backup, if it is damaged.
+    pub fn newest_damage(&self) -> Option<&Error> {
+        let (base, error) = self.damaged().max_by_key(|(base, _)| base.order())?;
+        (Some(base.order()) > self.bases().next_back().map(Base::order)).then_some(error)
+    }
+
+    /// The errors of the base backups and of the log that cannot be read.
+    pub fn damage(&self) -> impl Iterator<Item = &Error> {
+        self.histories.values().flat_map(|history| {
+            history
+                .log_error
+                .iter()
+                .chain(history.damaged.values().map(|(_, error)| error))
+        })
     }
 
     /// The restorable ranges, oldest first.
@@ -127,9 +275,8 @@ impl Catalog {
         let mut ranges: Vec<Range> = Vec::new();
         for history in self.histories.values() {
             for base in history.bases.values() {
-                match ranges.last_mut().filter(|range| range.contains(base)) {
-                    Some(range) => range.until_ms = range.until_ms.max(base.id.unix_ms),
-                    None => ranges.push(history.range_from(base)),
+                if !ranges.last().is_some_and(|range| range.contains(base)) {
+                    ranges.push(history.range_from(base));
                 }
             }
         }
@@ -149,14 +296,14 @@ impl Catalog {
             let history = self.history_mut(epoch);
             for (id, base) in added.bases {
                 // A retired base backup stays hidden.
-                if history.unusable.get(&id).is_none_or(Option::is_none) {
+                if !matches!(history.unusable.get(&id), Some(Unusable::Retired(_))) {
+                    history.damaged.remove(&id);
                     history.unusable.remove(&id);
                     history.bases.entry(id).or_insert(base);
                 }
             }
             history.logs.extend(added.logs);
-            let tips = history.tip.into_iter().chain(added.tip);
-            history.tip = tips.max_by_key(|tip| tip.unix_ms);
+            history.tips.extend(added.tips);
         }
     }
 }

@@ -54,6 +54,18 @@ impl Error {
         Self::new(reason::ARCHIVE_DAMAGED, message)
     }
 
+    pub(crate) fn missing(name: &str) -> Self {
+        Self::new(
+            reason::ARCHIVE_DAMAGED,
+            format!("the object {name} is missing"),
+        )
+    }
+
+    /// Whether one object is at fault, so that others may still be readable.
+    pub fn is_unreadable(&self) -> bool {
+        [reason::ARCHIVE_DAMAGED, reason::WRONG_KEY].contains(&self.reason)
+    }
+
     pub(crate) fn newer(name: &str, what: impl Display) -> Self {
         let message = format!("the object {name} has {what}, which needs a newer version");
         Self::new(reason::NEWER_FORMAT, message)

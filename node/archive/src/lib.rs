@@ -1,14 +1,15 @@
 //! Base backups and archived log in object storage, for any interface.
 //!
-//! [`Batch`], [`Progress`], [`Catalog`], [`target`] and [`retention`] make the decisions, without
-//! I/O. [`Store`] and [`Archive`] read and write the objects, and [`replay`] restores them. Comments
-//! cite the rules B1 to B6 of `docs/dev/backups.md`.
+//! [`Batch`], [`Progress`], [`Catalog`], [`target`], [`time`] and [`retention`] make the decisions,
+//! without I/O. [`Store`] and [`Archive`] read and write the objects, and [`replay`] restores them.
+//! Comments cite the rules B1 to B8 of `docs/dev/backups.md`.
 
 #![forbid(unsafe_code)]
 
 mod archive;
 mod batch;
 mod catalog;
+mod clock;
 mod error;
 mod files;
 pub mod format;
@@ -16,14 +17,18 @@ pub mod limits;
 mod progress;
 pub mod replay;
 pub mod retention;
+mod stamp;
 mod store;
 pub mod target;
+pub mod time;
 
-pub use archive::{Archive, Sealed, clusters};
+pub use archive::{Archive, Audit, Sealed, clusters};
 pub use batch::{Batch, Break, Cursor};
-pub use catalog::{Base, Catalog, History, Range, rfc3339};
+pub use catalog::{Base, Catalog, Clusters, History, Range, Unusable, rfc3339};
+pub use clock::SteadyClock;
 pub use error::{Error, Result};
 pub use format::names::BaseId;
 pub use format::record::Cluster;
 pub use progress::{Cause, Progress};
+pub use stamp::{Likeness, Stamp, Trail};
 pub use store::{Addressing, Checksum, Store, StoreOptions};

@@ -17,6 +17,16 @@ pub const LOG_PER_BASE_BYTES: u64 = 1 << 30;
 pub const JUMP_ENTRIES: u64 = 1 << 36;
 /// Entries that an earlier restore from the same archive may have committed per millisecond.
 pub const JUMP_ENTRIES_PER_MS: u64 = 100;
+/// Two clocks agree if they differ by no more than this.
+pub const CLOCKS_AGREE_MS: u64 = 5_000;
+/// A smaller change of the wall clock is not a step.
+pub const CLOCK_JITTER_MS: u64 = 1_000;
+/// The archiver follows a step of its wall clock once it has lasted this long.
+pub const CLOCK_STEP_LASTS_MS: u64 = 60_000;
+/// Retention waits until the archiver's clock has been steady this long.
+pub const RETENTION_STEADY_MS: u64 = 600_000;
+/// Maximum number of log objects that are searched for the last clock entry.
+pub const STAMP_OBJECTS_MAX: usize = 256;
 /// Maximum length of an error message.
 pub const MESSAGE_CHARS_MAX: usize = 1_000;
 /// Maximum number of ranges or clusters that an error message lists.

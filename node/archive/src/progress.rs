@@ -1,16 +1,18 @@
 //! An archiver's decisions: where its log continues, and when it takes a base backup. Log and base
 //! backups are uploaded concurrently, and the log starts at the position of the first base backup.
 
-use standby_control::archive::{ARCHIVE_CONFLICT, SOURCE_UNREACHABLE};
+use standby_control::archive::{ARCHIVE_CONFLICT, ARCHIVE_DAMAGED, SOURCE_UNREACHABLE};
 use standby_core::feed::BaseInfo;
 use standby_core::{Epoch, Index};
 
 use crate::batch::Cursor;
 use crate::catalog::{Base, Catalog, Range};
+use crate::clock::is_future;
 use crate::error::{Error, Result};
-use crate::format::names::{BaseId, LogId};
-use crate::format::record::Tip;
-use crate::limits::LOG_PER_BASE_BYTES;
+use crate::format::names::{BaseId, LogId, TipId};
+use crate::format::record::{Manifest, Tip};
+use crate::limits::{LOG_PER_BASE_BYTES, STAMP_OBJECTS_MAX};
+use crate::stamp::{Likeness, Trail};
 
 /// Why a base backup is taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +21,10 @@ pub enum Cause {
     Unanchored,
     /// The source's log contradicts the archive's, which only a new history explains.
     Diverged,
+    /// The newest base backup, or the log after it, is lost or unreadable (B8).
+    Damaged,
+    /// There are keys, but the latest state needs an unencrypted object.
+    Unencrypted,
     /// A schedule or a user asked for it.
     Requested,
     /// Replaying the log would take longer than reading a new base backup.
@@ -41,6 +47,14 @@ pub struct Progress {
     running: Option<Base>,
     /// The latest tip, which may not be uploaded yet.
     tip: Option<(Epoch, Tip)>,
+    /// The sequence number of the last tip whose upload began.
+    tip_sequence: u64,
+    /// The cursor that a base backup has just set, so that there is no earlier log to mix with.
+    fresh: Option<Cursor>,
+    /// The last log object that has vanished although a base backup leads to it.
+    lost: Option<(Epoch, LogId)>,
+    /// What a listing has taken from the latest state, until that can be restored again.
+    broken: Option<Error>,
 }
 
 impl Progress {
@@ -77,7 +91,8 @@ impl Progress {
     /// Takes a listing. After the first, the log continues at the earliest gap, which the source
     /// may still be able to fill.
     pub fn listed(&mut self, catalog: Catalog) {
-        self.catalog = catalog;
+        let was_anchored = self.is_anchored();
+        let before = std::mem::replace(&mut self.catalog, catalog);
         self.catalog.merge(self.recent.clone());
         self.ranges = self.catalog.ranges();
         let newest = self.catalog.histories.keys().next_back().copied();
@@ -85,11 +100,111 @@ impl Progress {
         if !std::mem::replace(&mut self.is_listed, true) {
             self.cursor = self.next_start(None);
         }
+        let known = before.histories.iter();
+        let known = known.flat_map(|(epoch, it)| it.logs.keys().map(|log| (*epoch, *log)));
+        self.lost = self.lost.into_iter().chain(known).rfind(|(epoch, log)| {
+            let ends_range = |it: &Range| {
+                it.history == *epoch && (log.first..=log.last.index).contains(&it.end.index.next())
+            };
+            self.ranges.iter().any(ends_range)
+                && !self.catalog.histories[epoch].logs.contains_key(log)
+        });
+        // Another archiver may have begun a new history.
+        if self.is_anchored() || self.cursor.is_some_and(|it| it.history < self.history) {
+            self.broken = None;
+        } else if was_anchored {
+            let vanished = || Error::new(ARCHIVE_DAMAGED, "the newest base backup is missing");
+            self.broken = Some(self.damage().unwrap_or_else(vanished));
+        }
+    }
+
+    /// An object within the retention that is lost or unreadable.
+    pub fn damage(&self) -> Option<Error> {
+        let lost = self
+            .lost
+            .map(|(_, log)| Error::missing(&format!("log/{log}")));
+        lost.or_else(|| self.catalog.damage().last().cloned())
+    }
+
+    /// The damage that the next base backup repairs.
+    pub fn unrepaired(&self) -> Option<&Error> {
+        self.catalog.newest_damage().or(self.broken.as_ref())
+    }
+
+    /// The last position that the newest history holds, or is about to.
+    pub fn head(&self) -> Option<Cursor> {
+        let history = self.history;
+        let logs = self.catalog.histories.get(&history).into_iter();
+        let logs = logs.flat_map(|it| it.logs.keys().map(|log| log.last));
+        let bases = self.all_bases().filter(|base| base.history == history);
+        let cursor = self.cursor.filter(|cursor| cursor.history == history);
+        let all = logs
+            .chain(bases.map(|base| base.id.position()))
+            .chain(cursor.map(|it| it.position));
+        let position = all.max_by_key(|position| position.index)?;
+        Some(Cursor { history, position })
+    }
+
+    fn all_bases(&self) -> impl Iterator<Item = &Base> {
+        let damaged = self.catalog.damaged().map(|(base, _)| base);
+        damaged.chain(self.catalog.bases()).chain(&self.running)
+    }
+
+    /// Where to find the stamp of the log that ends at `end`.
+    pub fn trail(&self, end: Cursor) -> Trail {
+        let (mut index, mut trail) = (end.position.index, Trail::default());
+        let bases = self
+            .all_bases()
+            .filter(|it| it.history == end.history && it.id.index <= index);
+        let base = bases
+            .filter(|it| it.manifest.stamp.is_some())
+            .max_by_key(|it| it.order());
+        let reached = |index| base.filter(|base| base.id.index >= index);
+        let logs = self.catalog.histories.get(&end.history).into_iter();
+        for log in logs.flat_map(|history| history.logs.keys().rev()) {
+            if reached(index).is_some() || trail.logs.len() == STAMP_OBJECTS_MAX {
+                break;
+            }
+            if (log.first..=log.last.index).contains(&index) {
+                trail.logs.push(*log);
+                index = Index(log.first.0 - 1);
+            }
+        }
+        trail.base = reached(index).and_then(|base| base.manifest.stamp);
+        trail
+    }
+
+    /// Decides whether a source may continue the log at `at`, given how its log compares there and
+    /// at the [head](Self::head). Without proof, the archive gets a gap rather than a mix (B3).
+    pub fn compared(&mut self, at: Cursor, here: Likeness, head: Likeness) -> Likeness {
+        match (here, head) {
+            (_, Likeness::Different) => {
+                self.diverged(at);
+                Likeness::Different
+            }
+            (Likeness::Same, Likeness::Same) => Likeness::Same,
+            (Likeness::Unknown, _) if self.fresh == Some(at) => Likeness::Same,
+            _ => {
+                self.released(at);
+                Likeness::Unknown
+            }
+        }
     }
 
     /// The first place after `lost` from which the log would continue a base backup.
     fn next_start(&self, lost: Option<Index>) -> Option<Cursor> {
-        let ends = self.ranges.iter().map(|range| (range.history, range.end));
+        // Filling in for an unreadable object could overwrite it, and its key may still be found.
+        let is_open = |range: &&Range| {
+            let unreadable = &self.catalog.histories[&range.history].unreadable_logs;
+            unreadable
+                .last()
+                .is_none_or(|log| log.last.index <= range.end.index)
+        };
+        let ends = self
+            .ranges
+            .iter()
+            .filter(is_open)
+            .map(|range| (range.history, range.end));
         let running = self.running.map(|base| (base.history, base.id.position()));
         let starts = ends.chain(running);
         let mut starts = starts.map(|(history, position)| Cursor { history, position });
@@ -104,7 +219,7 @@ impl Progress {
 
     /// A source continues the log.
     pub fn accepted(&mut self) {
-        self.is_diverged = false;
+        (self.is_diverged, self.fresh) = (false, None);
     }
 
     /// The log object `id`, which follows `start`, is uploaded.
@@ -120,9 +235,33 @@ impl Progress {
         self.tip = Some((history, tip));
     }
 
+    /// Names the latest tip for its upload, unless the archive has it.
+    pub fn next_tip(&mut self) -> Option<(Epoch, TipId)> {
+        let (history, Tip { index, unix_ms }) = self.tip?;
+        let stored = self
+            .catalog
+            .histories
+            .get(&history)
+            .and_then(|it| it.tip_at(index));
+        if stored.is_some_and(|tip| tip.unix_ms == unix_ms) {
+            return None;
+        }
+        // An upload that failed may have been stored.
+        let sequence = self.tip_sequence.max(stored.map_or(0, |tip| tip.sequence)) + 1;
+        self.tip_sequence = sequence;
+        Some((
+            history,
+            TipId {
+                index,
+                sequence,
+                unix_ms,
+            },
+        ))
+    }
+
     /// A tip is uploaded.
-    pub fn tip_uploaded(&mut self, history: Epoch, tip: Tip) {
-        self.add(|catalog| catalog.history_mut(history).tip = Some(tip));
+    pub fn tip_uploaded(&mut self, history: Epoch, id: TipId) {
+        self.add(|catalog| _ = catalog.history_mut(history).tips.insert(id));
     }
 
     /// The source has released the entries after `at` (B1).
@@ -169,30 +308,44 @@ impl Progress {
         })
     }
 
-    /// The latest request that a complete base backup satisfies. A base backup records the request,
-    /// because the source's clock may be behind the operator's.
-    pub fn base_covers_ms(&self) -> u64 {
-        let covers = |base: &Base| base.id.unix_ms.max(base.manifest.requested_unix_ms);
-        self.catalog.bases().map(covers).max().unwrap_or(0)
+    /// The latest request that the newest base backup satisfies, while `requested_ms` is wanted. It
+    /// records its request, because the source's clock may be behind the operator's. A time from the
+    /// future satisfies no other request (B7).
+    pub fn base_covers_ms(&self, requested_ms: u64, now_ms: u64) -> u64 {
+        self.catalog.bases().next_back().map_or(0, |base| {
+            let began_ms = Some(base.id.unix_ms.min(base.unix_ms()));
+            let began_ms = began_ms.filter(|ms| !is_future(*ms, now_ms)).unwrap_or(0);
+            let recorded_ms = base.manifest.requested_unix_ms;
+            let counts = recorded_ms == requested_ms || !is_future(recorded_ms, began_ms);
+            began_ms.max(if counts { recorded_ms } else { 0 })
+        })
     }
 
     /// Why a base backup is due, if one no older than `requested_ms` is wanted.
-    pub fn base_due(&self, requested_ms: u64) -> Option<Cause> {
+    pub fn base_due(&self, requested_ms: u64, now_ms: u64) -> Option<Cause> {
         if !self.is_listed {
             return None;
         }
         if self.is_diverged {
             return Some(Cause::Diverged);
         }
+        if self.unrepaired().is_some() {
+            return Some(Cause::Damaged);
+        }
         let newest = self.catalog.bases().next_back();
         let Some(newest) = newest.filter(|_| self.is_anchored()) else {
             return Some(Cause::Unanchored);
         };
-        if requested_ms > self.base_covers_ms() {
+        if requested_ms > self.base_covers_ms(requested_ms, now_ms) {
             return Some(Cause::Requested);
         }
-        let logs = self.catalog.histories.get(&newest.history)?.logs.iter();
-        let later = logs
+        let history = self.catalog.histories.get(&newest.history)?;
+        if history.plain_bases.contains(&newest.id) || history.plain_through > newest.id.index {
+            return Some(Cause::Unencrypted);
+        }
+        let later = history
+            .logs
+            .iter()
             .rev()
             .take_while(|(log, _)| log.first > newest.id.index);
         let bytes: u64 = later.map(|(_, bytes)| bytes).sum();
@@ -200,16 +353,28 @@ impl Progress {
     }
 
     /// Admits a snapshot as the running base backup, unless it would mix two histories (B3).
-    /// `before` is the cursor from before the snapshot was requested.
+    /// `before` is the head from before the snapshot was requested, and how the source compares there.
     pub fn begin_base(
         &mut self,
         info: BaseInfo,
-        before: Option<Cursor>,
-        attempt: u32,
+        before: Option<(Cursor, Likeness)>,
+        (attempt, manifest): (u32, Manifest),
     ) -> Result<Base> {
         let (position, history) = (info.position, info.history);
-        let before = before.filter(|cursor| cursor.history == history);
-        if let Some(cursor) = before.filter(|_| self.is_diverged) {
+        let before = before.filter(|(head, _)| head.history == history);
+        let differs = |(head, likeness): &(Cursor, Likeness)| {
+            let same = self
+                .all_bases()
+                .filter(|it| it.history == history && it.id.position() == position);
+            let mut marks = same
+                .filter(|it| it.manifest.parts > 0)
+                .map(|it| it.manifest.mark);
+            self.is_diverged
+                || *likeness == Likeness::Different
+                || head.position.index == position.index && head.position != position
+                || marks.any(|mark| mark != info.mark)
+        };
+        if let Some((cursor, _)) = before.filter(differs) {
             let message = format!(
                 "the archive ends at {}, which is not in the cluster's log although no promotion \
                  was forced; the cluster was rolled back or cloned, so use another URL",
@@ -217,13 +382,16 @@ impl Progress {
             );
             return Err(Error::new(ARCHIVE_CONFLICT, message));
         }
-        if history < self.history || before.is_some_and(|it| it.position.index > position.index) {
+        if history < self.history
+            || before.is_some_and(|(it, _)| it.position.index > position.index)
+        {
             let message = format!("the source is at {position}, which is behind the archive");
             return Err(Error::new(SOURCE_UNREACHABLE, message));
         }
         self.history = history;
         if self.cursor.is_none_or(|cursor| cursor.history < history) {
             (self.cursor, self.is_diverged) = (Some(Cursor { history, position }), false);
+            self.fresh = self.cursor;
         }
         let id = BaseId {
             index: position.index,
@@ -231,15 +399,18 @@ impl Progress {
             unix_ms: info.unix_ms,
             attempt,
         };
-        let manifest = crate::format::record::Manifest {
+        let sequence = self.all_bases().map(|base| base.manifest.sequence).max();
+        let manifest = Manifest {
             mark: info.mark,
-            ..Default::default()
+            sequence: sequence.unwrap_or(0).saturating_add(1),
+            ..manifest
         };
         Ok(*self.running.insert(Base {
             history,
             id,
             manifest,
             verified_ms: None,
+            stored_ms: 0,
         }))
     }
 
@@ -254,9 +425,11 @@ impl Progress {
     pub fn end_base(&mut self, complete: Option<Base>) {
         self.running = None;
         if let Some(base) = complete {
+            self.broken = None;
             self.add(|catalog| {
                 let history = catalog.history_mut(base.history);
                 history.unusable.remove(&base.id);
+                history.damaged.remove(&base.id);
                 history.bases.insert(base.id, base);
             });
         }

@@ -4,16 +4,19 @@
 use std::time::{Duration, Instant};
 
 use futures::{Stream, StreamExt as _, stream};
-use standby_control::archive::{ARCHIVE_DAMAGED, NEWER_FORMAT, STORE_UNREACHABLE, VOLUME_ERROR};
-use standby_core::{CLOCK_EVERY_MS, Entry, Position};
+use standby_control::archive::{
+    ARCHIVE_CONFLICT, ARCHIVE_DAMAGED, NEWER_FORMAT, STORE_UNREACHABLE, VOLUME_ERROR,
+};
+use standby_core::{Entry, Epoch, Index, Position};
 use standby_interface::{MachineError, StateMachine};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::archive::Archive;
-use crate::catalog::Base;
+use crate::catalog::{Base, Catalog, rfc3339};
 use crate::error::{Error, Result};
 use crate::limits::{FETCH_ATTEMPTS_MAX, FETCH_RETRY_MS, FETCHES_IN_FLIGHT_MAX, PROGRESS_EVERY_MS};
-use crate::target::{Plan, Target};
+use crate::target::{self, Choice, Plan, Target};
+use crate::time::Search;
 
 /// The error for a failure of the state machine.
 pub fn machine_error(error: &MachineError) -> Error {
@@ -29,8 +32,21 @@ fn checked<T>(result: Result<T, MachineError>) -> Result<T> {
     result.map_err(|error| machine_error(&error))
 }
 
-/// Runs `fetch` for each item, a few ahead of the consumer. A short outage of the store must not
-/// make a long restore start over.
+/// A short outage of the store must not make a long restore start over.
+async fn retrying<T, F: Future<Output = Result<T>>>(fetch: impl Fn() -> F) -> Result<T> {
+    for _ in 1..FETCH_ATTEMPTS_MAX {
+        let attempt = fetch();
+        match attempt.await {
+            Err(error) if error.reason == STORE_UNREACHABLE => tracing::warn!(%error, "retrying"),
+            done => return done,
+        }
+        tokio::time::sleep(Duration::from_millis(FETCH_RETRY_MS)).await;
+    }
+    let attempt = fetch();
+    attempt.await
+}
+
+/// Runs `fetch` for each item, a few ahead of the consumer.
 fn prefetch<I, T, F>(
     items: impl IntoIterator<Item = I>,
     fetch: impl Fn(I) -> F + Clone + Send + 'static,
@@ -42,20 +58,7 @@ where
 {
     let tasks = stream::iter(items).map(move |item| {
         let fetch = fetch.clone();
-        AbortOnDropHandle::new(tokio::spawn(async move {
-            for _ in 1..FETCH_ATTEMPTS_MAX {
-                let attempt = fetch(item);
-                match attempt.await {
-                    Err(error) if error.reason == STORE_UNREACHABLE => {
-                        tracing::warn!(%error, "retrying");
-                    }
-                    done => return done,
-                }
-                tokio::time::sleep(Duration::from_millis(FETCH_RETRY_MS)).await;
-            }
-            let attempt = fetch(item);
-            attempt.await
-        }))
+        AbortOnDropHandle::new(tokio::spawn(retrying(move || fetch(item))))
     });
     let joined = tasks.buffered(FETCHES_IN_FLIGHT_MAX);
     joined.map(|done| done.map_err(|error| Error::new(STORE_UNREACHABLE, error))?)
@@ -66,6 +69,55 @@ fn log_progress(last: &mut Instant, doing: &str, done: usize, total: usize) {
         *last = Instant::now();
         tracing::info!("{doing}: {done} of {total} objects");
     }
+}
+
+/// Where a time lies in the log.
+#[derive(Debug)]
+pub struct Located {
+    /// The newest history that has the time.
+    pub history: Epoch,
+    /// The indexes that may be the last before the time, in order. Never empty.
+    pub indexes: Vec<Index>,
+    /// There is one index, and the clocks leave no doubt about it.
+    pub is_certain: bool,
+}
+
+/// Finds a time in the ranges of the chosen base backups.
+pub async fn locate(
+    archive: &Archive,
+    catalog: &Catalog,
+    choice: Choice,
+    time_ms: u64,
+) -> Result<Located> {
+    target::check_choice(catalog, choice)?;
+    let mut ranges = catalog.ranges();
+    ranges.retain(|range| {
+        catalog
+            .bases()
+            .any(|it| choice.admits(it) && range.contains(it))
+    });
+    for ranges in ranges.chunk_by(|a, b| a.history == b.history).rev() {
+        let (history, mut indexes, mut is_open) = (ranges[0].history, Vec::new(), false);
+        let read = async |id| Ok(retrying(|| archive.read_log(history, id)).await?.1);
+        for search in ranges
+            .iter()
+            .filter_map(|it| Search::new(catalog, *it, time_ms))
+        {
+            let (found, may_precede) = search.run(read).await?;
+            indexes.extend(found);
+            is_open |= may_precede;
+        }
+        if !indexes.is_empty() {
+            let is_certain = indexes.len() == 1 && !is_open;
+            return Ok(Located {
+                history,
+                indexes,
+                is_certain,
+            });
+        }
+    }
+    let what = format!("the time {} is outside the archive", rfc3339(time_ms));
+    Err(target::out_of_range(catalog, &what))
 }
 
 /// Restores a base backup into an empty state, which must have no readers.
@@ -112,44 +164,50 @@ pub async fn replay_log(
         async move { archive.read_log(history, id).await }
     });
     let (mut logs, mut logged) = (std::pin::pin!(logs), Instant::now());
-    // The entries before the first clock entry are dated by the base backup.
-    if is_too_late(target, plan.base.id.unix_ms) {
-        return Ok(());
-    }
+    let mut before = Vec::new();
     for (done, id) in plan.logs.iter().enumerate() {
         if is_reached(target, machine) {
             break;
         }
         let Some(log) = logs.next().await else { break };
-        let (previous, entries) = log?;
-        let entries = continuing(machine.applied(), previous, &entries).ok_or_else(|| {
+        let (previous, all) = log?;
+        if let Some(index) = first_difference(&before, &all) {
+            let message = format!(
+                "the log object {id} and the one before it have different entries at index {index}, \
+                 so two copies of the cluster were archived to one URL; choose an earlier target"
+            );
+            return Err(Error::new(ARCHIVE_CONFLICT, message));
+        }
+        let entries = continuing(machine.applied(), previous, &all).ok_or_else(|| {
             let what = format!("it does not continue the log at {}", machine.applied());
             Error::damaged(&id.to_string(), what)
         })?;
-        let is_beyond = |entry: &Entry| match target {
-            Target::Index(index) => entry.position.index > index,
-            _ => entry.unix_ms().is_some_and(|ms| is_too_late(target, ms)),
-        };
+        let is_beyond =
+            |it: &Entry| matches!(target, Target::Index(end) if it.position.index > end);
         let end = entries.iter().position(is_beyond);
         apply(machine, &entries[..end.unwrap_or(entries.len())], target)?;
         if end.is_some() {
             break;
         }
+        before = all;
         log_progress(&mut logged, "replaying", done + 1, plan.logs.len());
     }
     Ok(())
 }
 
-/// Whether a command that follows a clock entry of `unix_ms` may be later than the target.
-fn is_too_late(target: Target, unix_ms: u64) -> bool {
-    matches!(target, Target::Time(time) if unix_ms.saturating_add(CLOCK_EVERY_MS) > time)
+/// Where two overlapping log objects contradict each other (B3).
+fn first_difference(earlier: &[Entry], later: &[Entry]) -> Option<Index> {
+    let first = later.first()?.position.index;
+    let shared = &earlier[earlier.partition_point(|it| it.position.index < first)..];
+    let differing = shared.iter().zip(later).find(|(one, other)| one != other);
+    differing.map(|(entry, _)| entry.position.index)
 }
 
 fn is_reached(target: Target, machine: &impl StateMachine) -> bool {
     match target {
         Target::Mark(mark) => machine.mark() >= mark,
         Target::Index(index) => machine.applied().index >= index,
-        Target::Latest | Target::Time(_) => false,
+        Target::Latest => false,
     }
 }
 

@@ -3,8 +3,10 @@
 
 use standby_core::Epoch;
 
-use crate::catalog::Catalog;
-use crate::format::names::{BaseId, LogId};
+use crate::catalog::{Base, Catalog, Unusable};
+use crate::clock::is_future;
+use crate::format::names::{BaseId, LogId, TipId};
+use crate::limits::RETENTION_STEADY_MS;
 
 /// What to keep.
 #[derive(Clone, Copy, Debug)]
@@ -26,52 +28,86 @@ pub enum Step {
     DeleteBase(Epoch, BaseId),
     /// Delete a log object.
     DeleteLog(Epoch, LogId),
-    /// Delete the tip of a history that has nothing else.
-    DeleteTip(Epoch),
+    /// Delete a tip.
+    DeleteTip(Epoch, TipId),
+}
+
+/// A reading of the archiver's clock.
+#[derive(Clone, Copy, Debug)]
+pub struct Now {
+    /// Milliseconds since 1970.
+    pub unix_ms: u64,
+    /// For how long the clock has not stepped.
+    pub steady_ms: u64,
+}
+
+/// The oldest base backup to keep, if the window needs nothing before it. A base backup is as young
+/// as any clock says (B7). One from the future has no age, and expires with its successor.
+fn oldest_kept(catalog: &Catalog, policy: Policy, now_ms: u64) -> Option<&Base> {
+    let bases: Vec<_> = catalog.bases().collect();
+    let start_ms = now_ms.saturating_sub(policy.window_ms);
+    let times = bases
+        .iter()
+        .map(|it| it.id.unix_ms.max(it.unix_ms()).max(it.stored_ms));
+    let dated = times.enumerate().filter(|(_, ms)| !is_future(*ms, now_ms));
+    let (covering, _) = dated.take_while(|(_, ms)| *ms <= start_ms).last()?;
+    let verified = bases
+        .iter()
+        .rposition(|base| policy.keep_verified && base.verified_ms.is_some());
+    let at = covering.min(bases.len().checked_sub(2)?);
+    Some(bases[verified.map_or(at, |verified| verified.min(at))])
 }
 
 /// The steps that are due, which are independent of each other. `running` is being uploaded.
-pub fn plan(catalog: &Catalog, policy: Policy, running: Option<BaseId>, now_ms: u64) -> Vec<Step> {
-    let bases: Vec<_> = catalog.bases().collect();
-    let start_ms = now_ms.saturating_sub(policy.window_ms);
-    let covering = bases.iter().rposition(|base| base.id.unix_ms <= start_ms);
-    let verified = bases.iter().rposition(|base| base.verified_ms.is_some());
-    let keep_from = covering.unwrap_or(0).min(bases.len().saturating_sub(2));
-    let keep_from = keep_from.min(
-        verified
-            .filter(|_| policy.keep_verified)
-            .unwrap_or(usize::MAX),
-    );
-    let expired = bases[..keep_from].iter();
+pub fn plan(catalog: &Catalog, policy: Policy, running: Option<BaseId>, now: Now) -> Vec<Step> {
+    if now.steady_ms
+        < RETENTION_STEADY_MS
+            .min(policy.window_ms)
+            .min(policy.delay_ms)
+    {
+        return Vec::new();
+    }
+    // Time has passed only if both the archiver's clock and the store's say so.
+    let now_ms = now.unix_ms.min(catalog.stored_ms);
+    let oldest = oldest_kept(catalog, policy, now_ms);
+    // A damaged base backup stays as long as an intact one, because its part or key may return.
+    let all = catalog
+        .bases()
+        .chain(catalog.damaged().map(|(base, _)| base));
+    let expired = all.filter(|base| Some(base.order()) < oldest.map(Base::order));
     let mut steps: Vec<_> = expired
         .map(|base| Step::Retire(base.history, base.id))
         .collect();
 
     let is_old = |since_ms: u64| since_ms.saturating_add(policy.delay_ms) <= now_ms;
-    let newest = bases.last().map(|base| base.history);
     for (&epoch, history) in &catalog.histories {
-        let mut kept: Vec<_> = history.bases.keys().map(|id| id.index).collect();
-        for (&id, retired_ms) in &history.unusable {
-            match *retired_ms {
-                Some(retired_ms) if is_old(retired_ms) => {
-                    steps.push(Step::DeleteBase(epoch, id));
+        let mut kept: Vec<_> = history.bases.keys().chain(history.damaged.keys()).collect();
+        for (id, unusable) in &history.unusable {
+            match *unusable {
+                Unusable::Retired(ms) if is_old(ms) => {
+                    steps.push(Step::DeleteBase(epoch, *id));
                     continue;
                 }
-                None if running != Some(id) && is_old(id.unix_ms) => {
-                    steps.push(Step::Retire(epoch, id));
+                Unusable::Unfinished(ms) if running != Some(*id) && is_old(ms) => {
+                    steps.push(Step::Retire(epoch, *id));
                 }
                 _ => {}
             }
-            kept.push(id.index);
+            kept.push(id);
         }
-        let floor = kept.into_iter().min();
-        let is_over = floor.is_none() && Some(epoch) < newest;
-        let is_unused = |log: &&LogId| is_over || Some(log.last.index) <= floor;
-        let unused = history.logs.keys().filter(is_unused);
-        steps.extend(unused.map(|log| Step::DeleteLog(epoch, *log)));
-        if is_over && history.tip.is_some() {
-            steps.push(Step::DeleteTip(epoch));
-        }
+        // A base backup that is absent from one listing releases no log within the window.
+        let floor = kept.into_iter().map(|id| id.index).min();
+        let is_unused = |index| {
+            floor.is_none_or(|floor| index <= floor)
+                && oldest.is_some_and(|base| (epoch, index) <= (base.history, base.id.index))
+        };
+        let logs = history.logs.keys().filter(|log| is_unused(log.last.index));
+        steps.extend(logs.map(|log| Step::DeleteLog(epoch, *log)));
+        // The last tip of an index dates the next entry, and stays as long as that one.
+        let tips = history.tips.iter().copied();
+        let tips = tips
+            .filter(|tip| is_unused(tip.index.next()) || history.tip_at(tip.index) != Some(*tip));
+        steps.extend(tips.map(|tip| Step::DeleteTip(epoch, tip)));
     }
     steps
 }

@@ -6,19 +6,19 @@ use standby_control::archive::{
 use standby_core::{Epoch, Index, NewHistory};
 use standby_interface::Jump;
 
-use crate::catalog::{Base, Catalog, Range, rfc3339};
+use crate::catalog::{Base, Catalog, Clusters, Range, rfc3339};
 use crate::error::{Error, Result};
 use crate::format::names::{BaseId, LogId};
 use crate::format::record::Cluster;
 use crate::limits::{JUMP_ENTRIES, JUMP_ENTRIES_PER_MS, LISTED_MAX};
+
+const CHOOSE: &str = "choose the source with --source-cluster-id, or clusterId in the manifest";
 
 /// Where a restore stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
     /// At the end of the archive.
     Latest,
-    /// Before anything that was proposed after this time, in milliseconds since 1970.
-    Time(u64),
     /// At this etcd revision or ZEO transaction ID.
     Mark(u64),
     /// At this index.
@@ -32,6 +32,14 @@ pub struct Choice {
     pub history: Option<Epoch>,
     /// Only this one.
     pub base: Option<BaseId>,
+}
+
+impl Choice {
+    /// Whether a restore may start from `base`.
+    pub fn admits(self, base: &Base) -> bool {
+        self.history.is_none_or(|epoch| epoch == base.history)
+            && self.base.is_none_or(|id| id == base.id)
+    }
 }
 
 /// The objects that a restore reads.
@@ -72,41 +80,68 @@ fn with_ranges(reason: &'static str, catalog: &Catalog, what: &str) -> Error {
         .chain(listed)
         .collect::<Vec<_>>()
         .join(", ");
-    Error::new(reason, format!("{what}; restorable: {listed}"))
+    let damage = catalog.damage().last().map(|error| format!("; {error}"));
+    let damage = damage.unwrap_or_default();
+    Error::new(reason, format!("{what}; restorable: {listed}{damage}"))
+}
+
+/// Fails unless the archive has a base backup to choose.
+pub fn check_choice(catalog: &Catalog, choice: Choice) -> Result<()> {
+    if catalog.bases().any(|base| choice.admits(base)) {
+        return Ok(());
+    }
+    // A base backup whose manifest is damaged has no parts.
+    let damaged = catalog
+        .damaged()
+        .filter(|(it, _)| choice.admits(it) && it.manifest.parts > 0);
+    Err(match damaged.last() {
+        Some((_, error)) => error.clone(),
+        None if catalog.bases().next().is_none() => {
+            let message = "the archive has no complete base backup with an intact manifest";
+            Error::new(ARCHIVE_NOT_FOUND, message)
+        }
+        None => out_of_range(
+            catalog,
+            "the chosen history or base backup is not in the archive",
+        ),
+    })
 }
 
 /// Plans a restore. Whether the log reaches a [`Target::Mark`] shows only in the replay.
 pub fn plan(catalog: &Catalog, choice: Choice, target: Target) -> Result<Plan> {
+    check_choice(catalog, choice)?;
     let ranges = catalog.ranges();
-    if ranges.is_empty() {
-        let message = "the archive has no complete base backup with an intact manifest";
-        return Err(Error::new(ARCHIVE_NOT_FOUND, message));
-    }
     let range_of = |base: &Base| ranges.iter().find(|range| range.contains(base));
-    let is_chosen = |base: &&Base| {
-        choice.history.is_none_or(|epoch| epoch == base.history)
-            && choice.base.is_none_or(|id| id == base.id)
-    };
+    // After a rollback or a forced promotion, an earlier range may have the mark for other data.
+    let has_mark =
+        |base: &&Base| matches!(target, Target::Mark(mark) if base.manifest.mark <= mark);
+    let damaged = catalog
+        .damaged()
+        .filter(|(it, _)| choice.admits(it) && it.manifest.parts > 0);
+    let damaged = damaged.filter(|(base, _)| has_mark(&base)).last();
     let reaches = |base: &&Base| match target {
         Target::Latest => true,
-        Target::Time(ms) => {
-            range_of(base).is_some_and(|it| (base.id.unix_ms..=it.until_ms).contains(&ms))
-        }
-        Target::Mark(mark) => base.manifest.mark <= mark,
+        Target::Mark(_) => has_mark(base),
         Target::Index(index) => {
             range_of(base).is_some_and(|it| (base.id.index..=it.end.index).contains(&index))
         }
     };
-    let Some(base) = catalog.bases().filter(is_chosen).rfind(reaches) else {
-        let what = match target {
-            _ if !catalog.bases().any(|base| is_chosen(&base)) => {
-                "the chosen history or base backup is not in the archive".to_owned()
-            }
-            Target::Time(ms) => format!("the time {} is outside the archive", rfc3339(ms)),
-            _ => "the target is older than the oldest base backup".to_owned(),
-        };
-        return Err(out_of_range(catalog, &what));
+    let Some(base) = catalog
+        .bases()
+        .filter(|base| choice.admits(base))
+        .rfind(reaches)
+    else {
+        return Err(out_of_range(
+            catalog,
+            "the target is older than the oldest base backup",
+        ));
     };
+    if let Some((newer, error)) = damaged
+        && newer.order() > base.order()
+        && range_of(newer) != range_of(base)
+    {
+        return Err(error.clone());
+    }
     if let Some(range) = range_of(base).filter(|_| target == Target::Latest) {
         check_is_latest(catalog, choice, range)?;
     }
@@ -141,6 +176,9 @@ fn check_is_latest(catalog: &Catalog, choice: Choice, range: &Range) -> Result<(
 /// the newest up to the newest, if the log connects them.
 pub fn verification(catalog: &Catalog) -> Result<(Plan, Option<Plan>)> {
     let latest = plan(catalog, Choice::default(), Target::Latest)?;
+    if let Some(error) = catalog.newest_damage() {
+        return Err(error.clone());
+    }
     let range = catalog.ranges().pop();
     let previous = catalog.bases().rev().nth(1);
     let previous = previous.filter(|base| range.is_some_and(|range| range.contains(base)));
@@ -152,7 +190,10 @@ pub fn verification(catalog: &Catalog) -> Result<(Plan, Option<Plan>)> {
 /// The jump for a restore at `now_ms` from a source that began at `created_ms`. It grows with time,
 /// so that a second restore does not reuse the revisions of the first.
 pub fn jump(catalog: &Catalog, created_ms: u64, now_ms: u64) -> Jump {
-    let marks = catalog.bases().map(|base| base.manifest.mark);
+    let bases = catalog
+        .bases()
+        .chain(catalog.damaged().map(|(base, _)| base));
+    let marks = bases.map(|base| base.manifest.mark);
     let indexes = catalog.histories.values().map(|it| it.highest_index().0);
     let since = now_ms.saturating_sub(created_ms);
     let entries = indexes.max().unwrap_or(0).saturating_add(JUMP_ENTRIES);
@@ -164,17 +205,31 @@ pub fn jump(catalog: &Catalog, created_ms: u64, now_ms: u64) -> Jump {
 }
 
 /// Chooses among the archives at one URL: the named one, or else the only one from which no other
-/// was restored. It never guesses.
+/// was restored. It never guesses. `new_id` is the ID that the restored cluster gets.
 pub fn source<'a>(
-    clusters: &'a [(String, Cluster)],
-    named: Option<&str>,
+    found: &'a Clusters,
+    (named, new_id): (Option<&str>, Option<&str>),
     url: &str,
 ) -> Result<&'a (String, Cluster)> {
+    let clusters = &found.intact;
+    if let Some((id, _)) = clusters.iter().find(|(id, _)| Some(id.as_str()) == new_id)
+        && named.is_none_or(|named| named == id)
+    {
+        let message = format!(
+            "--cluster-id is the ID of the new cluster, but {url} already holds an archive of {id}; \
+             give a new ID or none, and {CHOOSE}"
+        );
+        return Err(Error::new(ARCHIVE_AMBIGUOUS, message));
+    }
     let has_successor = |id: &str| {
         let mut sources = clusters.iter().map(|(_, it)| it.restored_from.as_deref());
         sources.any(|source| source == Some(id))
     };
     let is_candidate = |id: &str| named.map_or_else(|| !has_successor(id), |named| named == id);
+    if let Some((id, error)) = found.damaged.iter().find(|(id, _)| is_candidate(id)) {
+        let message = format!("{error}; to restore another cluster than {id}, {CHOOSE}");
+        return Err(Error::new(error.reason, message));
+    }
     let candidates: Vec<_> = clusters.iter().filter(|(id, _)| is_candidate(id)).collect();
     if let [only] = candidates[..] {
         return Ok(only);
@@ -190,7 +245,7 @@ pub fn source<'a>(
         ),
         None => (
             ARCHIVE_AMBIGUOUS,
-            format!("the archives of several clusters; choose a cluster ID: {listed}"),
+            format!("the archives of several clusters; {CHOOSE}: {listed}"),
         ),
     };
     Err(Error::new(reason, format!("{url} holds {what}")))

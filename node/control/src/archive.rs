@@ -31,6 +31,8 @@ pub const NEWER_FORMAT: &str = "NewerFormat";
 pub const WRONG_KEY: &str = "WrongKey";
 /// The restore target is outside the archive.
 pub const TARGET_OUT_OF_RANGE: &str = "TargetOutOfRange";
+/// A clock was wrong, so the restore time fits several states.
+pub const TARGET_AMBIGUOUS: &str = "TargetAmbiguous";
 /// The file is not a usable etcd snapshot.
 pub const INVALID_SNAPSHOT: &str = "InvalidSnapshot";
 /// Replaying the log gave another state than the next base backup holds.

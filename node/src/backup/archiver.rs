@@ -12,7 +12,9 @@ mod upkeep;
 use std::sync::Arc;
 use std::time::Duration;
 
-use standby_archive::{Archive, Error, Progress, Result};
+use parking_lot::Mutex;
+use standby_archive::retention::Now;
+use standby_archive::{Archive, Cursor, Error, Progress, Result, Stamp, SteadyClock};
 use standby_core::Backoff;
 use standby_core::feed::Source;
 use tokio::sync::{Notify, watch};
@@ -21,7 +23,9 @@ use tokio_util::sync::CancellationToken;
 pub use self::options::Options;
 use super::outcome::Outcome;
 use super::{process_error, termination};
+use crate::config::InterfaceName;
 use crate::limits::{ARCHIVE_FLUSH_AT_EXIT_MS, ARCHIVE_THREADS_MAX};
+use crate::replication::{Clock, unix_ms};
 use crate::tls::Tls;
 
 /// The name in logs and in the nodes' reports.
@@ -50,6 +54,29 @@ struct State {
     /// The node whose log is being archived.
     source: Option<String>,
     lag_bytes: u64,
+    /// The client protocol, once a source has confirmed it.
+    interface: Option<InterfaceName>,
+    /// The last stamp that was read from the archive, so that redialing reads no object.
+    stamp: Option<(Cursor, Stamp)>,
+    /// A base backup is newer than the last tip.
+    is_tip_due: bool,
+}
+
+/// The process's [`SteadyClock`].
+#[derive(Clone)]
+struct WallClock {
+    monotonic: Clock,
+    steady: Arc<Mutex<SteadyClock>>,
+}
+
+impl WallClock {
+    fn now(&self) -> Now {
+        let mut steady = self.steady.lock();
+        Now {
+            unix_ms: steady.read(self.monotonic.now().as_millis(), unix_ms()),
+            steady_ms: steady.steady_ms(),
+        }
+    }
 }
 
 struct Archiver {
@@ -57,8 +84,9 @@ struct Archiver {
     /// A random ID for this run of the process.
     run: String,
     state: watch::Sender<State>,
-    /// A base backup is complete, so older ones may have expired.
-    base_added: Notify,
+    clock: WallClock,
+    /// Asks for a listing now, such as when older base backups may have expired.
+    list_now: Notify,
     shutdown: CancellationToken,
 }
 
@@ -77,7 +105,11 @@ pub(super) fn run(options: Options) -> Result<Outcome> {
             ..State::default()
         }),
         options,
-        base_added: Notify::new(),
+        clock: WallClock {
+            monotonic: Clock::start(),
+            steady: Arc::default(),
+        },
+        list_now: Notify::new(),
         shutdown: CancellationToken::new(),
     });
     let result = runtime.block_on(archiver.serve());

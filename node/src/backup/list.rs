@@ -1,7 +1,7 @@
 //! The `backups` command.
 
 use clap::Args;
-use standby_archive::{Archive, Error, Result, Store, StoreOptions, rfc3339};
+use standby_archive::{Archive, Audit, Error, Result, Store, StoreOptions, rfc3339};
 use standby_control::archive::ARCHIVE_NOT_FOUND;
 
 use super::outcome::Outcome;
@@ -29,8 +29,14 @@ pub(super) fn run(options: &Options) -> Result<Outcome> {
 
 async fn list(store: Store) -> Result<String> {
     let mut lines = Vec::new();
-    for (id, cluster) in standby_archive::clusters(&store, None).await? {
-        let catalog = Archive::new(store.clone(), &id).catalog().await?;
+    let clusters = standby_archive::clusters(&store, None).await?;
+    for (id, cluster) in clusters.intact {
+        let archive = Archive::new(store.clone(), &id);
+        let mut catalog = archive.catalog().await?;
+        // A listing needs no keys, but checks those that are given.
+        if archive.has_keys() {
+            Audit::default().run(&archive, &mut catalog).await?;
+        }
         let (interface, bytes) = (cluster.interface.escape_debug(), catalog.bytes());
         let source = cluster.restored_from.as_ref();
         let source = source.map(|id| format!(", restored from {}", id.escape_debug()));
@@ -45,13 +51,17 @@ async fn list(store: Store) -> Result<String> {
                 lines.push(format!(
                     "    base {}: {}, {}, {} bytes{}",
                     base.id,
-                    rfc3339(base.id.unix_ms),
+                    rfc3339(base.unix_ms()),
                     describe_mark(&cluster.interface, base.manifest.mark),
                     base.manifest.bytes,
                     verified.unwrap_or_default()
                 ));
             }
         }
+        lines.extend(catalog.damage().map(|error| format!("  damaged: {error}")));
+    }
+    for (id, error) in clusters.damaged {
+        lines.push(format!("cluster {id}:\n  damaged: {error}"));
     }
     if lines.is_empty() {
         return Err(Error::new(

@@ -1,13 +1,13 @@
 //! The `restore` command. The volume is marked as unfinished first and as restored last, and a node
 //! refuses to start in between, so a failed restore is never served.
 
+mod archived;
 mod options;
 
 use std::path::Path;
 
-use standby_archive::replay::{machine_error, replay_log, restore_base};
-use standby_archive::target::{self, Choice, Target};
-use standby_archive::{Catalog, Error, Result, Store};
+use standby_archive::replay::machine_error;
+use standby_archive::{Catalog, Error, Result, Store, target};
 use standby_control::archive::{INVALID_SNAPSHOT, RESTORED, VOLUME_ERROR};
 use standby_core::{ClusterId, Epoch, Index, Position};
 use standby_interface::{Interface, Jump, LEVEL_MAX, MachineError, Rebase, StateMachine};
@@ -16,9 +16,9 @@ use standby_store::volume::{Restore, Volume};
 
 pub use self::options::Options;
 use self::options::Revisions;
+use super::block_on;
 use super::outcome::{Outcome, Reached};
 use super::state::{describe_mark, open_state, open_volume, volume_error};
-use super::{block_on, open_source};
 use crate::config::InterfaceName;
 use crate::interfaces::{Etcd, Zeo};
 use crate::replication::unix_ms;
@@ -32,6 +32,7 @@ const IMPORT_ORIGIN_MS: u64 = 1_767_225_600_000;
 struct Filled {
     cluster_id: Option<String>,
     description: String,
+    warnings: String,
     jump: Jump,
 }
 
@@ -58,11 +59,13 @@ async fn restore<I: Interface>(options: &Options, flags: &I::Options) -> Result<
     volume
         .store_restore(&Restore::Unfinished)
         .map_err(volume_error)?;
-    FjallEngine::destroy(&volume.engine_dir()).map_err(volume_error)?;
-    let (interface, mut machine) = open_state::<I>(&volume, flags)?;
-    let filled = match &options.etcd_snapshot {
-        Some(path) => import(options, path, &interface, &mut machine).await?,
-        None => replay::<I>(options, &mut machine).await?,
+    let (mut machine, filled) = match &options.etcd_snapshot {
+        Some(path) => {
+            let (interface, mut machine) = empty_state::<I>(&volume, flags)?;
+            let filled = import(options, path, &interface, &mut machine).await?;
+            (machine, filled)
+        }
+        None => archived::fill::<I>(options, &volume, flags).await?,
     };
     let (index, mark) = (machine.applied().index, machine.mark());
     let rebase = Rebase {
@@ -82,7 +85,10 @@ async fn restore<I: Interface>(options: &Options, flags: &I::Options) -> Result<
     let (restored, continues) = (describe_mark(I::NAME, mark), continues.unwrap_or_default());
     Ok(Outcome {
         reason: RESTORED,
-        message: format!("restored {restored} from {}{continues}", filled.description),
+        message: format!(
+            "restored {restored} from {}{continues}{}",
+            filled.description, filled.warnings
+        ),
         cluster_id: filled.cluster_id,
         reached: Some(Reached {
             index: index.0,
@@ -131,38 +137,10 @@ fn leave_untouched(options: &Options, volume: &Volume) -> Result<Outcome> {
     })
 }
 
-async fn replay<I: Interface>(options: &Options, machine: &mut I::Machine) -> Result<Filled> {
-    let (named, new_id) = (
-        options.source_cluster_id.as_deref(),
-        options.cluster_id.as_deref(),
-    );
-    let store = Store::open(&options.store)?;
-    let (archive, cluster) = open_source(store, named, new_id, I::NAME).await?;
-    let catalog = archive.catalog().await?;
-    let choice = Choice {
-        history: options.history.map(Epoch),
-        base: options.base,
-    };
-    let plan = target::plan(&catalog, choice, options.target())?;
-    restore_base(&archive, plan.base, machine).await?;
-    replay_log(&archive, &plan, machine).await?;
-    if let Target::Mark(mark) = plan.target
-        && mark != machine.mark()
-    {
-        let [wanted, found] = [mark, machine.mark()].map(|mark| describe_mark(I::NAME, mark));
-        let what = if machine.mark() > mark {
-            format!("there is no {wanted}; the next one is {found}")
-        } else {
-            format!("the archive does not have {wanted}; the log before it ends at {found}")
-        };
-        return Err(target::out_of_range(&catalog, &what));
-    }
-    let id = archive.cluster_id();
-    Ok(Filled {
-        cluster_id: Some(id.to_owned()),
-        description: format!("the archive of the cluster {id}"),
-        jump: target::jump(&catalog, cluster.created_unix_ms, unix_ms()),
-    })
+/// Discards what an earlier attempt has left.
+fn empty_state<I: Interface>(volume: &Volume, flags: &I::Options) -> Result<(I, I::Machine)> {
+    FjallEngine::destroy(&volume.engine_dir()).map_err(volume_error)?;
+    open_state::<I>(volume, flags)
 }
 
 async fn import<I: Interface>(
@@ -195,6 +173,7 @@ async fn import<I: Interface>(
     Ok(Filled {
         cluster_id: None,
         description: format!("the etcd snapshot {path}"),
+        warnings: String::new(),
         jump: target::jump(&Catalog::default(), IMPORT_ORIGIN_MS, unix_ms()),
     })
 }

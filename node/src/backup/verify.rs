@@ -2,21 +2,21 @@
 //! and that applying is deterministic. It needs space for one state at a time.
 
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use clap::Args;
 use standby_archive::replay::{machine_error, replay_log, restore_base};
-use standby_archive::{Error, Result, Store, StoreOptions, rfc3339, target};
-use standby_control::archive::{DIGEST_MISMATCH, VERIFIED};
+use standby_archive::{Archive, Error, Result, Store, StoreOptions, rfc3339, target};
+use standby_control::archive::{DIGEST_MISMATCH, VERIFIED, WRONG_KEY};
 use standby_interface::{Interface, StateMachine as _, cgroup_memory_limit};
 use standby_store::volume::Volume;
 use tempfile::TempDir;
 
 use super::outcome::{Outcome, Reached};
 use super::state::{describe_mark, open_state, open_volume, volume_error};
-use super::{Logging, block_on, open_source};
+use super::{Logging, block_on, open_source, warnings};
 use crate::config::InterfaceName;
 use crate::interfaces::{Etcd, EtcdOptions, Zeo, ZeoOptions};
-use crate::replication::unix_ms;
 
 /// The flags of `verify`.
 #[derive(Debug, Args)]
@@ -34,6 +34,10 @@ pub struct Options {
     /// restored.
     #[arg(long, value_name = "ID")]
     source_cluster_id: Option<String>,
+
+    /// Refuse unencrypted objects, which can be forged without a key. Default: warn about them.
+    #[arg(long, requires = "encryption_dir")]
+    require_encryption: bool,
 
     /// Also write the result to this file, as JSON.
     #[arg(long, value_name = "FILE")]
@@ -77,6 +81,13 @@ impl<I: Interface> Scratch<I> {
         })
     }
 
+    /// The digest of the state that `plan` restores.
+    async fn replay(mut self, archive: &Archive, plan: &target::Plan) -> Result<u64> {
+        restore_base(archive, plan.base, &mut self.machine).await?;
+        replay_log(archive, plan, &mut self.machine).await?;
+        self.digest()
+    }
+
     fn digest(&mut self) -> Result<u64> {
         self.machine.digest().map_err(|error| machine_error(&error))
     }
@@ -87,17 +98,27 @@ async fn verify<I: Interface>(options: &Options, flags: &I::Options) -> Result<O
         Store::open(&options.store)?,
         options.source_cluster_id.as_deref(),
     );
-    let (archive, _) = open_source(store, named, None, I::NAME).await?;
-    let (latest, earlier) = target::verification(&archive.catalog().await?)?;
+    let strict = options.require_encryption;
+    let (archive, _) = open_source(store, (named, None), I::NAME, strict).await?;
+    let mut catalog = archive.catalog().await?;
+    let (latest, earlier) = target::verification(&catalog)?;
     let mut replayed = None;
     if let Some(plan) = &earlier {
-        let mut state = Scratch::<I>::create(&options.data_dir, flags)?;
-        restore_base(&archive, plan.base, &mut state.machine).await?;
-        replay_log(&archive, plan, &mut state.machine).await?;
-        replayed = Some((plan.base.id, state.digest()?));
+        match Scratch::<I>::create(&options.data_dir, flags)?
+            .replay(&archive, plan)
+            .await
+        {
+            // The newest base backup may have been taken because the keys had changed.
+            Err(error) if error.reason == WRONG_KEY => {
+                catalog
+                    .history_mut(plan.base.history)
+                    .mark_damaged(plan.base, error);
+            }
+            digest => replayed = Some((plan.base.id, digest?)),
+        }
     }
 
-    let (base, started_ms) = (latest.base, unix_ms());
+    let (base, started) = (latest.base, Instant::now());
     let mut state = Scratch::<I>::create(&options.data_dir, flags)?;
     restore_base(&archive, base, &mut state.machine).await?;
     let digest = state.digest()?;
@@ -113,17 +134,18 @@ async fn verify<I: Interface>(options: &Options, flags: &I::Options) -> Result<O
     let reached = Reached {
         index: state.machine.applied().index.0,
         mark: state.machine.mark(),
-        duration_ms: unix_ms().saturating_sub(started_ms),
+        duration_ms: started.elapsed().as_millis().try_into().unwrap_or(u64::MAX),
     };
     let compared = match replayed {
         Some(_) => "it equals a replay from the one before",
         None => "the log connects it to no earlier one to compare it with",
     };
     let message = format!(
-        "restored the base backup of {} and the log up to {} in {} ms; {compared}",
-        rfc3339(base.id.unix_ms),
+        "restored the base backup of {} and the log up to {} in {} ms; {compared}{}",
+        rfc3339(base.unix_ms()),
         describe_mark(I::NAME, reached.mark),
-        reached.duration_ms
+        reached.duration_ms,
+        warnings(&archive, &catalog)
     );
     archive.mark_verified(&base, message.clone()).await?;
     Ok(Outcome {

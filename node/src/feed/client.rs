@@ -23,7 +23,7 @@ use super::subscriber::undecodable;
 use super::wire::{self, Build, Packet};
 use crate::limits::PEER_MESSAGE_BYTES;
 use crate::peers::wire as peer;
-use crate::replication::{Capabilities, Cursor, unix_ms};
+use crate::replication::{Capabilities, Cursor};
 use crate::tls::SiteCredential;
 
 /// An open connection, which closes on drop.
@@ -36,13 +36,13 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects as the site of `site_dir`, or else without TLS, and sends `request`. The source keeps
-    /// its log after the index that `held` returns, within bounds.
+    /// Connects as the site of `site_dir`, or else without TLS, and sends `request`. `ping` returns
+    /// the time, and the index after which the source keeps its log, within bounds.
     pub async fn connect(
         source: &Source,
         (site_dir, interface): (Option<&Path>, String),
         request: &Request,
-        held: impl Fn() -> Index + Send + 'static,
+        ping: impl Fn() -> (Micros, Index) + Send + 'static,
     ) -> Result<Self, Failure> {
         let connect = async {
             let Some(dir) = site_dir else {
@@ -66,7 +66,7 @@ impl Client {
             source: source.clone(),
             frames: FramedRead::new(read, codec(PEER_MESSAGE_BYTES)),
             outgoing,
-            _writer: AbortOnDropHandle::new(tokio::spawn(keep_alive(write, queue, build, held))),
+            _writer: AbortOnDropHandle::new(tokio::spawn(keep_alive(write, queue, build, ping))),
             level: FIRST_LEVEL,
         })
     }
@@ -106,7 +106,7 @@ async fn keep_alive(
     write: WriteHalf<Stream>,
     mut queue: mpsc::Receiver<Bytes>,
     build: Build,
-    held: impl Fn() -> Index,
+    ping: impl Fn() -> (Micros, Index),
 ) {
     let mut sink = FramedWrite::new(write, codec(PEER_MESSAGE_BYTES));
     let mut pings = tokio::time::interval(Duration::from_micros(PING_EVERY.0));
@@ -116,7 +116,7 @@ async fn keep_alive(
             biased;
             Some(encoded) = queue.recv() => encoded,
             _ = pings.tick() => {
-                let (sent_at, commit) = (Micros::from_millis(unix_ms()), held());
+                let (sent_at, commit) = ping();
                 wire::encode_request(&Request::Ping { sent_at, commit }, &build)
             }
         };

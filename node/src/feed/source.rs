@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{SinkExt as _, StreamExt as _};
+use standby_archive::Stamp;
 use standby_core::feed::{Action, BaseInfo, Failure, FailureKind, Publisher, Reply, Request};
-use standby_core::{Epoch, Index, Position};
+use standby_core::{Epoch, Index, LogOutline, Position};
 use standby_interface::LEVEL_2;
 use standby_store::log::LogError;
 use standby_store::volume::FIRST_LEVEL;
@@ -17,11 +18,12 @@ use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
 use super::wire::{self, Build, Packet};
 use super::{FeedContext, codec};
 use crate::limits::{
-    APPEND_BYTES, FEED_BATCH_MS, FEED_REQUEST_BYTES, FEED_SUBSCRIBER_SILENT_MS, PEER_MESSAGE_BYTES,
+    APPEND_BYTES, ARCHIVE_STAMP_SEARCH_BYTES, FEED_BATCH_MS, FEED_REQUEST_BYTES,
+    FEED_SUBSCRIBER_SILENT_MS, PEER_MESSAGE_BYTES,
 };
 use crate::peers::connection::{CloseReason, Progress, Snapshot, exit_if_log_unreadable};
 use crate::peers::wire as peer;
-use crate::replication::{Registration, Shared, SubscriberInfo, Superseded, unix_ms};
+use crate::replication::{Registration, Shared, SubscriberInfo, Superseded, Tail, unix_ms};
 use crate::tls::CertifiedSite;
 
 /// Tells a peer why it is not served.
@@ -290,8 +292,8 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
         position: Position,
         mark: Option<u64>,
     ) -> Result<(), CloseReason> {
-        let history = self.context.offer().await?.history_at(position);
-        let Some((history, mark)) = history.zip(mark) else {
+        let offer = self.context.offer().await?;
+        let Some((history, mark)) = offer.history_at(position).zip(mark) else {
             let detail = "it has committed nothing in its current view yet";
             return self.refuse(Failure::unreachable(detail)).await;
         };
@@ -301,7 +303,8 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
             mark,
             unix_ms: unix_ms(),
         };
-        self.send(wire::encode_base_info(info)).await
+        let stamp = find_stamp(&self.context.node.tail, &offer.log, position).await;
+        self.send(wire::encode_base_info(info, stamp)).await
     }
 
     /// Encodes the next committed entries (V12).
@@ -332,6 +335,32 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
     async fn send(&mut self, encoded: Bytes) -> Result<(), CloseReason> {
         self.context.feed().sent_bytes.inc_by(encoded.len() as u64);
         Ok(self.sink.send(encoded).await?)
+    }
+}
+
+/// The stamp of the log up to `end`, which is searched backwards in growing steps. `None` if the
+/// log no longer has the entries.
+async fn find_stamp(tail: &Tail, log: &LogOutline, end: Position) -> Option<Stamp> {
+    let (mut until, mut count) = (end, 4);
+    loop {
+        let index = Index(until.index.0.saturating_sub(count)).max(log.base.index);
+        let start = Position::new(log.epoch_at(index)?, index);
+        let (mut stamp, mut at) = (Stamp::new(start), start);
+        while at.index < until.index {
+            let frames = tail.frames(at, Epoch(u64::MAX), until.index, APPEND_BYTES);
+            let encoded = wire::encode_entries(at, frames.await.ok()??.bytes);
+            let Ok(Packet::Reply(Reply::Entries { entries, .. })) = wire::decode(encoded) else {
+                return None;
+            };
+            at = Some(stamp.advance(at, &entries, until)).filter(|reached| *reached != at)?;
+        }
+        let searched = tail
+            .bytes_after(index)
+            .saturating_sub(tail.bytes_after(end.index));
+        if stamp.unix_ms.is_some() || start == log.base || searched > ARCHIVE_STAMP_SEARCH_BYTES {
+            return (index < end.index).then_some(stamp);
+        }
+        (until, count) = (start, count * 2);
     }
 }
 

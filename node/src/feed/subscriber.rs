@@ -163,7 +163,7 @@ impl<O: Send + 'static> Connection<O> {
                 Packet::Peer(packet @ (peer::Packet::SnapshotEnd(_) | peer::Packet::Level(_))) => {
                     restorer.receive(packet, true).await
                 }
-                Packet::Request(..) | Packet::BaseInfo(_) | Packet::Peer(_) => {
+                Packet::Request(..) | Packet::BaseInfo(..) | Packet::Peer(_) => {
                     Err("it sent an unexpected message".into())
                 }
             };

@@ -5,6 +5,7 @@ mod schema;
 
 use bytes::Bytes;
 use prost::Message as _;
+use standby_archive::Stamp;
 use standby_core::feed::{BaseInfo, Failure, FailureKind, Reply, Request, SourceState, Subscribe};
 use standby_core::{ClusterId, Epoch, Index, LogOutline, Message, Micros, Position, View};
 
@@ -35,8 +36,8 @@ pub enum Packet {
     Reply(Reply),
     /// To a subscriber: the snapshot starts once it has sent its cursor.
     CursorWanted,
-    /// To an archiver: the snapshot that follows.
-    BaseInfo(BaseInfo),
+    /// To an archiver: the snapshot that follows, and the stamp of the log before it if known.
+    BaseInfo(BaseInfo, Option<Stamp>),
     /// A packet of the peer protocol other than entries.
     Peer(peer::Packet),
 }
@@ -96,12 +97,14 @@ fn introduction(cluster_id: &ClusterId, name: &str, build: &Build) -> WireSubscr
 
 /// Encodes [`Packet::BaseInfo`].
 #[must_use]
-pub fn encode_base_info(info: BaseInfo) -> Bytes {
+pub fn encode_base_info(info: BaseInfo, stamp: Option<Stamp>) -> Bytes {
     finish(WireKind::BaseInfo(WireBaseInfo {
         position: Some(info.position.into()),
         history: info.history.0,
         mark: info.mark,
         unix_ms: info.unix_ms,
+        stamp_after: stamp.map(|stamp| stamp.after.into()),
+        stamp_unix_ms: stamp.and_then(|stamp| stamp.unix_ms),
     }))
 }
 
@@ -183,15 +186,7 @@ pub fn decode(bytes: Bytes) -> Result<Packet, WireError> {
             let request = Request::Base { cluster_id, name };
             return Ok(Packet::Request(request, Some(decode_build(&base))));
         }
-        WireKind::BaseInfo(info) => {
-            let position = info.position.map(Into::into);
-            return Ok(Packet::BaseInfo(BaseInfo {
-                position: position.ok_or_else(|| invalid("the base's position is missing"))?,
-                history: Epoch(info.history),
-                mark: info.mark,
-                unix_ms: info.unix_ms,
-            }));
-        }
+        WireKind::BaseInfo(info) => return decode_base_info(info),
         WireKind::Ping(ping) => {
             let (sent_at, commit) = (Micros(ping.sent_at_us), Index(ping.commit));
             return request(Request::Ping { sent_at, commit });
@@ -256,6 +251,21 @@ fn decode_subscribe(wire: WireSubscribe) -> Result<Packet, WireError> {
         probe: wire.probe,
     };
     Ok(Packet::Request(Request::Subscribe(subscribe), Some(build)))
+}
+
+fn decode_base_info(wire: WireBaseInfo) -> Result<Packet, WireError> {
+    let position = wire.position.map(Into::into);
+    let info = BaseInfo {
+        position: position.ok_or_else(|| invalid("the base's position is missing"))?,
+        history: Epoch(wire.history),
+        mark: wire.mark,
+        unix_ms: wire.unix_ms,
+    };
+    let stamp = wire.stamp_after.map(|after| Stamp {
+        after: after.into(),
+        unix_ms: wire.stamp_unix_ms,
+    });
+    Ok(Packet::BaseInfo(info, stamp))
 }
 
 fn decode_build(wire: &WireSubscribe) -> Build {

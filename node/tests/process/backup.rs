@@ -2,21 +2,25 @@
 
 mod bad_input;
 mod bucket;
+mod clocks;
 mod faults;
+mod repair;
 mod s3;
+mod standalone;
 
 use std::path::Path;
 use std::sync::Arc;
 
 use etcd_client::{Client, GetOptions, PutOptions, WatchOptions};
 use standby_control::archive::{RESTORED, TARGET_OUT_OF_RANGE, VERIFIED};
-use standby_testkit::{ClusterSpec, LoopbackCluster, free_port};
+use standby_testkit::{ClusterSpec, LoopbackCluster};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::process::Command;
 use tokio_rustls::TlsConnector;
 
-use self::bucket::{Bucket, archived, eventually, time_between_writes};
+use self::bucket::{Bucket, archived, time_between_writes};
+use self::standalone::Standalone;
 use crate::support::{
     SMALL_SEGMENTS, assert_holds, binary, catch_up, client, create_all, take_over,
 };
@@ -179,48 +183,19 @@ async fn the_archiver_waits_for_the_level_and_its_certificate_opens_no_port_of_a
 
 /// Follows the manual, with the commands alone.
 async fn a_standalone_node_is_archived_by_its_volume<W: Workload>() {
-    let (bucket, dir) = (Bucket::new(), tempfile::tempdir().expect("a directory"));
-    let [address, feed] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port().expect("a port")));
-    let spawn = |flags: &[&str], more: &[String]| {
-        let mut command = Command::new(binary());
-        command
-            .args(flags)
-            .args(more)
-            .args([W::INTERFACE.flag(), "--log-level=error"]);
-        command.kill_on_drop(true).spawn().expect("start")
-    };
-    let listen = [
-        "--standalone",
-        SMALL_SEGMENTS,
-        "--client-listen",
-        &address,
-        "--feed-listen",
-        &feed,
-    ];
-    let data_dir = |dir: &Path| [format!("--data-dir={}", dir.display())];
-    let mut node = spawn(&listen, &data_dir(dir.path()));
-    let mut archiver = spawn(
-        &["archive", "--source", &feed, "--interval=50ms"],
-        &bucket.flags,
-    );
-    let connect = async || {
-        let mut client = W::connect_to(&address).await.ok()?;
-        client.read(0).await.ok().map(|_| client)
-    };
-    create_all(&mut eventually("the node", connect).await, 0..1).await;
-    let restored = bucket.scratch("restored");
-    let listing = eventually("a backup", async || {
-        let mut command = Command::new(binary());
-        let output = command.arg("backups").args(&bucket.flags).output().await;
-        let output = String::from_utf8(output.expect("run").stdout).expect("text");
-        output.contains("restorable from").then_some(output)
-    });
-    assert!(listing.await.starts_with("cluster standalone-"));
-    let has_write = async || {
-        let outcome = bucket.run::<W>("restore", &[]).await;
-        (outcome.json["mark"].as_u64() > Some(1)).then_some(())
-    };
-    eventually("the write", has_write).await;
+    let setup = Standalone::new();
+    let mut archiver = setup.archiver(&["--interval=50ms"]);
+    let (mut node, mut writer) = setup.node::<W>("data").await;
+    create_all(&mut writer, 0..1).await;
+    setup.settle().await;
+    let (bucket, restored) = (&setup.bucket, setup.bucket.scratch("restored"));
+    let listing = Command::new(binary())
+        .arg("backups")
+        .args(&bucket.flags)
+        .output()
+        .await;
+    let listing = String::from_utf8(listing.expect("run").stdout).expect("text");
+    assert!(listing.starts_with("cluster standalone-") && listing.contains("restorable from"));
     archiver.kill().await.expect("running");
     node.kill().await.expect("running");
 
@@ -228,8 +203,7 @@ async fn a_standalone_node_is_archived_by_its_volume<W: Workload>() {
         .run_in::<W>("restore", &restored, &[])
         .await
         .assert(RESTORED, "standalone-");
-    let _node = spawn(&listen, &data_dir(&restored));
-    let mut client = eventually("the restored node", connect).await;
+    let (_node, mut client) = setup.node::<W>("restored").await;
     assert_eq!(
         client.read(0).await.expect("read"),
         Some(crate::support::value(0))

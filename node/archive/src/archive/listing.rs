@@ -7,45 +7,50 @@ use standby_control::archive::ARCHIVE_DAMAGED;
 use standby_core::Epoch;
 
 use super::Archive;
-use crate::catalog::{Base, Catalog, History};
-use crate::error::Result;
-use crate::format::names::{self, BaseId, LogId};
-use crate::format::record::Cluster;
+use crate::catalog::{Base, Catalog, Clusters, History, Unusable};
+use crate::error::{Error, Result};
+use crate::format::names::{self, BaseId, LogId, TipId};
+use crate::format::record::{Manifest, Tip};
 use crate::limits::SMALL_REQUESTS_IN_FLIGHT_MAX;
-use crate::store::Store;
+use crate::store::{Listed, Store};
 
-/// The records of one base backup, with their times.
-#[derive(Clone, Copy, Default)]
-struct Records {
-    has_manifest: bool,
+/// The objects of one base backup, with their times.
+#[derive(Default)]
+struct Objects {
+    manifest_ms: Option<u64>,
     verified_ms: Option<u64>,
     retired_ms: Option<u64>,
+    newest_ms: u64,
+    /// The sizes of its parts.
+    parts: BTreeMap<u32, u64>,
 }
 
 /// The archives in a store, by cluster ID; or only the `named` one, if it exists.
-pub async fn clusters(store: &Store, named: Option<&str>) -> Result<Vec<(String, Cluster)>> {
+pub async fn clusters(store: &Store, named: Option<&str>) -> Result<Clusters> {
     let (_, mut ids) = store.list_dir("").await?;
     if ids.iter().any(|id| Some(id.as_str()) == named) {
         ids.retain(|id| Some(id.as_str()) == named);
     }
-    let mut clusters = Vec::new();
+    let mut clusters = Clusters::default();
     for id in ids {
-        let cluster = Archive::new(store.clone(), &id).cluster().await?;
-        clusters.extend(cluster.map(|cluster| (id, cluster)));
-    }
-    clusters.sort_by_key(|(_, cluster)| cluster.created_unix_ms);
-    Ok(clusters)
-}
-
-/// A damaged manifest or tip must not make the rest of the archive unusable.
-fn skip_damaged<T>(record: Result<Option<T>>) -> Result<Option<T>> {
-    match record {
-        Err(error) if error.reason == ARCHIVE_DAMAGED => {
-            tracing::warn!(%error, "ignoring a damaged object");
-            Ok(None)
+        let archive = Archive::new(store.clone(), &id);
+        let missing = || Error::missing(&format!("{id}/{}", names::CLUSTER));
+        match archive
+            .cluster()
+            .await
+            .and_then(|it| it.ok_or_else(missing))
+        {
+            Ok(cluster) => clusters.intact.push((id, cluster)),
+            Err(error) if error.reason != ARCHIVE_DAMAGED => return Err(error),
+            // The directory is not an archive.
+            Err(_) if archive.catalog().await?.bases().next().is_none() => {}
+            Err(error) => clusters.damaged.push((id, error)),
         }
-        record => record,
     }
+    clusters
+        .intact
+        .sort_by_key(|(_, cluster)| cluster.created_unix_ms);
+    Ok(clusters)
 }
 
 impl Archive {
@@ -53,12 +58,15 @@ impl Archive {
     pub async fn catalog(&self) -> Result<Catalog> {
         let mut catalog = Catalog::default();
         let (_, dirs) = self.store.list_dir(&self.cluster_id).await?;
-        for epoch in dirs
-            .iter()
-            .filter_map(|dir| names::parse_history(dir))
-            .collect::<Vec<_>>()
-        {
-            let history = self.history(epoch).await?;
+        for dir in dirs {
+            let Some(epoch) = names::parse_history(&dir) else {
+                continue;
+            };
+            let mut history = self.history(epoch, &mut catalog.stored_ms).await?;
+            // A listing is not atomic, so it can show half of a base backup that comes or goes.
+            if !history.damaged.is_empty() {
+                history = self.history(epoch, &mut catalog.stored_ms).await?;
+            }
             if history != History::default() {
                 catalog.histories.insert(epoch, history);
             }
@@ -66,83 +74,145 @@ impl Archive {
         Ok(catalog)
     }
 
-    /// The log is listed last, so that it reaches whatever the other objects refer to.
-    async fn history(&self, epoch: Epoch) -> Result<History> {
-        let mut history = History {
-            tip: skip_damaged(self.get_record(&self.name(epoch, names::TIP)).await)?,
-            ..History::default()
-        };
-        let found = self.base_records(epoch).await?;
-        let bases = stream::iter(found).map(|(id, records)| self.base(epoch, id, records));
-        let bases: Vec<_> = bases
-            .buffered(SMALL_REQUESTS_IN_FLIGHT_MAX)
-            .try_collect()
-            .await?;
-        for (id, retired_ms, base) in bases {
-            if let Some(base) = base {
-                history.bases.insert(id, base);
-            } else {
-                history.unusable.insert(id, retired_ms);
+    /// Visits the objects below a directory, and returns the time of the newest one that `take`
+    /// knows. Unlike a listing of prefixes, this shows nothing of a deleted base backup.
+    async fn visit(
+        &self,
+        history: Epoch,
+        dir: &str,
+        mut take: impl FnMut(&Listed) -> Option<()>,
+    ) -> Result<u64> {
+        let (dir, mut newest_ms) = (self.name(history, dir), 0);
+        let mut objects = std::pin::pin!(self.store.list(&dir)?);
+        while let Some(object) = objects.try_next().await? {
+            if take(&object).is_some() {
+                newest_ms = object.modified_ms.max(newest_ms);
             }
         }
-        let dir = self.name(epoch, names::LOGS);
-        let mut logs = std::pin::pin!(self.store.list(&dir)?);
-        while let Some(log) = logs.try_next().await? {
-            history
-                .logs
-                .extend(LogId::parse(&log.name).map(|id| (id, log.bytes)));
+        Ok(newest_ms)
+    }
+
+    /// The log is listed last, so that it reaches whatever the other objects refer to.
+    async fn history(&self, epoch: Epoch, stored_ms: &mut u64) -> Result<History> {
+        let mut history = History::default();
+        match self.get_record(&self.name(epoch, names::TIP)).await {
+            Err(error) if error.reason == ARCHIVE_DAMAGED => {
+                tracing::warn!(%error, "ignoring a damaged object");
+            }
+            tip => history
+                .tips
+                .extend(tip?.map(|Tip { index, unix_ms }| TipId {
+                    index,
+                    sequence: 0,
+                    unix_ms,
+                })),
         }
+        let tip = |it: &Listed| TipId::parse(&it.name).map(|id| _ = history.tips.insert(id));
+        let tips_ms = self.visit(epoch, names::TIPS, tip).await?;
+        let bases_ms = self.list_bases(epoch, &mut history).await?;
+        let log =
+            |it: &Listed| LogId::parse(&it.name).map(|id| _ = history.logs.insert(id, it.bytes));
+        let logs_ms = self.visit(epoch, names::LOGS, log).await?;
+        *stored_ms = tips_ms.max(bases_ms).max(logs_ms).max(*stored_ms);
         Ok(history)
     }
 
-    /// Returns the ID, when the base backup was retired, and the base backup if it is usable.
-    async fn base(
-        &self,
-        history: Epoch,
-        id: BaseId,
-        records: Records,
-    ) -> Result<(BaseId, Option<u64>, Option<Base>)> {
-        if !records.has_manifest || records.retired_ms.is_some() {
-            return Ok((id, records.retired_ms, None));
-        }
-        let name = self.base_record(history, id, names::MANIFEST);
-        let base = skip_damaged(self.get_record(&name).await)?.map(|manifest| Base {
-            history,
-            id,
-            manifest,
-            verified_ms: records.verified_ms,
-        });
-        Ok((id, None, base))
-    }
-
-    async fn base_records(&self, history: Epoch) -> Result<BTreeMap<BaseId, Records>> {
-        let (objects, dirs) = self
-            .store
-            .list_dir(&self.name(history, names::BASES))
+    async fn list_bases(&self, epoch: Epoch, history: &mut History) -> Result<u64> {
+        let (mut found, mut complete) = (BTreeMap::new(), Vec::new());
+        let newest_ms = self
+            .visit(epoch, names::BASES, |it| add(&mut found, it))
             .await?;
-        let ids = dirs.iter().filter_map(|dir| BaseId::parse(dir));
-        let mut found: BTreeMap<_, _> = ids.map(|id| (id, Records::default())).collect();
-        for object in objects {
-            let (id, extension) = object.name.split_once('.').unwrap_or_default();
-            let Some(id) = BaseId::parse(id) else {
-                continue;
-            };
-            let time = Some(object.modified_ms);
-            match extension {
-                names::MANIFEST => found.entry(id).or_default().has_manifest = true,
-                names::VERIFIED => found.entry(id).or_default().verified_ms = time,
-                names::RETIRED => found.entry(id).or_default().retired_ms = time,
-                _ => {}
+        for (id, objects) in found {
+            if let Some(ms) = objects.retired_ms {
+                history.unusable.insert(id, Unusable::Retired(ms));
+            } else if let Some(stored_ms) = objects.manifest_ms {
+                let base = Base {
+                    history: epoch,
+                    id,
+                    manifest: Manifest::default(),
+                    verified_ms: objects.verified_ms,
+                    stored_ms,
+                };
+                complete.push((base, objects.parts));
+            } else {
+                history
+                    .unusable
+                    .insert(id, Unusable::Unfinished(objects.newest_ms));
             }
         }
-        Ok(found)
+        let checks = stream::iter(complete).map(|(mut base, parts)| async move {
+            (self.check_base(&mut base, &parts).await, base)
+        });
+        let mut checks = checks.buffered(SMALL_REQUESTS_IN_FLIGHT_MAX);
+        while let Some((result, base)) = checks.next().await {
+            match result {
+                Ok(()) => _ = history.bases.insert(base.id, base),
+                Err(error) if error.is_unreadable() => history.mark_damaged(base, error),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(newest_ms)
+    }
+
+    /// Reads the manifest into `base`, and compares it with the listed parts (B8).
+    async fn check_base(&self, base: &mut Base, parts: &BTreeMap<u32, u64>) -> Result<()> {
+        let name = self.base_record(base.history, base.id, names::MANIFEST);
+        base.manifest = self
+            .get_record(&name)
+            .await?
+            .ok_or_else(|| Error::missing(&name))?;
+        let mut bytes = 0_u64;
+        for part in 0..base.manifest.parts {
+            let missing = || Error::missing(&self.part_name(base, part));
+            bytes = bytes.saturating_add(*parts.get(&part).ok_or_else(missing)?);
+        }
+        if bytes != base.manifest.bytes {
+            let what = format!(
+                "its parts have {bytes} bytes instead of {}",
+                base.manifest.bytes
+            );
+            return Err(Error::damaged(&self.base_name(base.history, base.id), what));
+        }
+        Ok(())
     }
 
     /// The verified base backups of a history, and when they were verified. Takes one request.
     pub async fn verified(&self, history: Epoch) -> Result<Vec<(BaseId, u64)>> {
-        let found = self.base_records(history).await?.into_iter();
+        let mut found = BTreeMap::new();
+        for object in self
+            .store
+            .list_dir(&self.name(history, names::BASES))
+            .await?
+            .0
+        {
+            add(&mut found, &object);
+        }
         Ok(found
+            .into_iter()
             .filter_map(|(id, it)| Some((id, it.verified_ms?)))
             .collect())
     }
+}
+
+/// Adds an object to its base backup; `None` if it belongs to none.
+fn add(found: &mut BTreeMap<BaseId, Objects>, object: &Listed) -> Option<()> {
+    let (id, rest) = object.name.split_at(object.name.find(['.', '/'])?);
+    let (id, time) = (BaseId::parse(id)?, Some(object.modified_ms));
+    match rest.split_at(1) {
+        (".", names::MANIFEST) => found.entry(id).or_default().manifest_ms = time,
+        (".", names::VERIFIED) => found.entry(id).or_default().verified_ms = time,
+        (".", names::RETIRED) => found.entry(id).or_default().retired_ms = time,
+        ("/", part) => {
+            let part = names::parse_part(part)?;
+            found
+                .entry(id)
+                .or_default()
+                .parts
+                .insert(part, object.bytes);
+        }
+        _ => return None,
+    }
+    let objects = found.get_mut(&id)?;
+    objects.newest_ms = objects.newest_ms.max(object.modified_ms);
+    Some(())
 }

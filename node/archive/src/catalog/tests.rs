@@ -22,6 +22,7 @@ pub fn base(history: u64, index: u64) -> Base {
             ..Manifest::default()
         },
         verified_ms: None,
+        stored_ms: 0,
     }
 }
 
@@ -33,7 +34,21 @@ pub fn log(first: u64, last: u64) -> LogId {
     }
 }
 
+pub fn tip(index: u64, sequence: u64, unix_ms: u64) -> TipId {
+    TipId {
+        index: Index(index),
+        sequence,
+        unix_ms,
+    }
+}
+
 impl Catalog {
+    pub(crate) fn without_part(mut self, index: u64) -> Self {
+        self.history_mut(Epoch(0))
+            .mark_damaged(base(0, index), Error::missing("part"));
+        self
+    }
+
     pub(crate) fn with(mut self, epoch: u64, bases: &[u64], logs: &[(u64, u64)]) -> Self {
         let history = self.history_mut(Epoch(epoch));
         let bases = bases.iter().map(|index| base(epoch, *index));
@@ -46,13 +61,17 @@ impl Catalog {
 }
 
 pub fn catalog(bases: &[u64], logs: &[(u64, u64)]) -> Catalog {
-    Catalog::default().with(0, bases, logs)
+    Catalog {
+        stored_ms: u64::MAX,
+        ..Catalog::default()
+    }
+    .with(0, bases, logs)
 }
 
 fn spans(catalog: &Catalog) -> Vec<(u64, u64)> {
     let ranges = catalog.ranges().into_iter();
     ranges
-        .map(|range| (range.from.unix_ms, range.until_ms))
+        .map(|range| (range.from_ms, range.until_ms))
         .collect()
 }
 
@@ -77,10 +96,18 @@ fn a_gap_or_a_new_history_starts_a_range_and_overlaps_do_not() {
 fn a_tip_extends_a_range_only_if_the_log_reaches_it() {
     for (index, until_ms) in [(20, 999), (21, 200)] {
         let mut catalog = catalog(&[10], &[(11, 20)]);
-        catalog.history_mut(Epoch(0)).tip = Some(Tip {
-            index: Index(index),
-            unix_ms: 999,
-        });
+        catalog
+            .history_mut(Epoch(0))
+            .tips
+            .insert(tip(index, 1, 999));
         assert_eq!(spans(&catalog), [(100, until_ms)]);
     }
+}
+
+#[test]
+fn the_last_tip_counts_and_not_the_highest() {
+    let mut catalog = catalog(&[10], &[(11, 20)]);
+    catalog.history_mut(Epoch(0)).tips =
+        [tip(20, 0, 88_000), tip(20, 1, 99_000), tip(20, 2, 300)].into();
+    assert_eq!(spans(&catalog), [(100, 300)]);
 }

@@ -50,7 +50,7 @@ impl Keys {
     }
 
     /// The ID of the key for new objects.
-    pub(super) fn current(&self) -> Option<&str> {
+    pub(crate) fn current(&self) -> Option<&str> {
         self.current.as_deref()
     }
 

@@ -6,7 +6,9 @@ use standby_core::{Epoch, Index, Position};
 
 /// The record that describes a cluster's archive.
 pub const CLUSTER: &str = "cluster";
-/// The record of a history that says until when its log is complete.
+/// The directory of the records that say until when a history's log is complete.
+pub const TIPS: &str = "tips";
+/// The one such record that version 0.1 kept replacing.
 pub const TIP: &str = "tip";
 /// The directory of a history's base backups.
 pub const BASES: &str = "base";
@@ -30,8 +32,18 @@ pub fn parse_history(name: &str) -> Option<Epoch> {
     (history(epoch) == name).then_some(epoch)
 }
 
-/// The four numbers of a name. They are below 2^63, so that adding to them cannot overflow.
-fn numbers(name: &str) -> Option<[u64; 4]> {
+/// The name of a part in the directory of its base backup.
+pub fn part(number: u32) -> String {
+    format!("{number:010}")
+}
+
+/// The inverse of [`part`].
+pub fn parse_part(name: &str) -> Option<u32> {
+    name.parse().ok().filter(|number| part(*number) == name)
+}
+
+/// The numbers of a name. They are below 2^63, so that adding to them cannot overflow.
+fn numbers<const N: usize>(name: &str) -> Option<[u64; N]> {
     let number = |text: &str| u64::try_from(text.parse::<i64>().ok()?).ok();
     let numbers: Option<Vec<_>> = name.split('-').map(number).collect();
     numbers?.try_into().ok()
@@ -108,6 +120,40 @@ impl fmt::Display for LogId {
             f,
             "{first:020}-{last:020}-{epoch:020}-{:013}",
             self.until_ms
+        )
+    }
+}
+
+/// Identifies a tip, and states it. No name is written twice, which some buckets forbid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TipId {
+    /// The commit index.
+    pub index: Index,
+    /// Orders the tips of one index, from 1. The record [`TIP`] counts as 0.
+    pub sequence: u64,
+    /// No later entry was committed at this time.
+    pub unix_ms: u64,
+}
+
+impl TipId {
+    /// The inverse of `to_string`.
+    pub fn parse(name: &str) -> Option<Self> {
+        let [index, sequence, unix_ms] = numbers(name)?;
+        let id = Self {
+            index: Index(index),
+            sequence,
+            unix_ms,
+        };
+        (sequence > 0 && id.to_string() == name).then_some(id)
+    }
+}
+
+impl fmt::Display for TipId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{:020}-{:010}-{:013}",
+            self.index.0, self.sequence, self.unix_ms
         )
     }
 }

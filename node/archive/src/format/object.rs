@@ -83,6 +83,13 @@ pub fn seal(name: &str, level: u32, payload: &[u8], keys: &Keys) -> Result<Bytes
     Ok(out.into())
 }
 
+/// The ID of the key that an object's header names; `None` if it is not encrypted.
+pub fn key_id(bytes: &[u8]) -> Option<&[u8]> {
+    let (fixed, rest) = bytes.split_at_checked(FIXED_BYTES)?;
+    rest.get(..usize::from(*fixed.last()?))
+        .filter(|id| !id.is_empty())
+}
+
 /// Checks the object `name`, and returns its payload.
 pub fn open(name: &str, mut bytes: Bytes, keys: &Keys) -> Result<Bytes> {
     if bytes.len() < FIXED_BYTES + CHECKSUM_BYTES || !bytes.starts_with(MAGIC) {

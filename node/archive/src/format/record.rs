@@ -10,6 +10,7 @@ use standby_core::Index;
 
 use super::{VERSION, checksum};
 use crate::error::{Error, Result};
+use crate::stamp::Stamp;
 
 const MAGIC: &str = "standby-archive";
 
@@ -37,6 +38,13 @@ pub struct Manifest {
     pub bytes: u64,
     /// The time for which a base backup had been requested when this one began.
     pub requested_unix_ms: u64,
+    /// Orders base backups of one index, which no clock may do. 0 in older manifests.
+    #[serde(default)]
+    pub sequence: u64,
+    /// When it began by the archiver's clock. Its name has the source's time.
+    pub archiver_unix_ms: Option<u64>,
+    /// The stamp of the log that led to it, if the source sent one.
+    pub stamp: Option<Stamp>,
 }
 
 /// Says that nothing after an index was committed at a time.

@@ -1,6 +1,8 @@
 use super::*;
 use crate::catalog::tests::{at, catalog, log};
 
+const NOW_MS: u64 = 1_000;
+
 fn cursor(history: u64, index: u64) -> Cursor {
     Cursor {
         history: Epoch(history),
@@ -10,7 +12,7 @@ fn cursor(history: u64, index: u64) -> Cursor {
 
 fn listed(catalog: Catalog) -> Progress {
     let mut progress = Progress::default();
-    assert_eq!(progress.base_due(1), None);
+    assert_eq!(progress.base_due(1, NOW_MS), None);
     progress.listed(catalog);
     progress
 }
@@ -22,27 +24,28 @@ fn begin(progress: &mut Progress, history: u64, index: u64) -> Result<Base> {
         mark: index,
         unix_ms: 10 * index,
     };
-    progress.begin_base(info, progress.cursor(), 0)
+    let head = progress.head().map(|head| (head, Likeness::Unknown));
+    progress.begin_base(info, head, (0, Manifest::default()))
 }
 
 #[test]
 fn the_log_starts_with_the_first_base_and_counts_once_one_is_complete() {
     let mut progress = listed(Catalog::default());
     assert_eq!(
-        (progress.cursor(), progress.base_due(0)),
+        (progress.cursor(), progress.base_due(0, NOW_MS)),
         (None, Some(Cause::Unanchored))
     );
     begin(&mut progress, 0, 10).unwrap();
     progress.log_uploaded(cursor(0, 10), log(11, 20), 1);
     progress.end_base(None);
     assert_eq!(
-        (progress.complete_until_ms(), progress.base_due(0)),
+        (progress.complete_until_ms(), progress.base_due(0, NOW_MS)),
         (0, Some(Cause::Unanchored))
     );
     let base = begin(&mut progress, 0, 25).unwrap();
     progress.end_base(Some(base));
     assert_eq!(
-        (progress.cursor(), progress.base_due(0)),
+        (progress.cursor(), progress.base_due(0, NOW_MS)),
         (Some(cursor(0, 20)), None)
     );
     progress.log_uploaded(cursor(0, 20), log(21, 30), 1);
@@ -59,7 +62,7 @@ fn released_log_is_a_gap_only_if_no_later_base_continues() {
     );
     progress.released(cursor(0, 40));
     assert_eq!(
-        (progress.base_due(0), progress.has_gap()),
+        (progress.base_due(0, NOW_MS), progress.has_gap()),
         (Some(Cause::Unanchored), true)
     );
     let base = begin(&mut progress, 0, 90).unwrap();
@@ -87,10 +90,20 @@ fn a_listing_reveals_deleted_objects_but_not_those_uploaded_meanwhile() {
     progress.begin_listing();
     progress.log_uploaded(cursor(0, 10), log(11, 20), 1);
     progress.listed(catalog(&[10], &[]));
-    assert_eq!(progress.base_due(0), None);
+    assert_eq!(progress.base_due(0, NOW_MS), None);
     progress.begin_listing();
     progress.listed(catalog(&[10], &[]));
-    assert_eq!(progress.base_due(0), Some(Cause::Unanchored));
+    assert_eq!(progress.base_due(0, NOW_MS), Some(Cause::Damaged));
+    let base = begin(&mut progress, 0, 20).unwrap();
+    progress.end_base(Some(base));
+    assert_eq!(progress.base_due(0, NOW_MS), None);
+    assert!(
+        progress
+            .damage()
+            .unwrap()
+            .message
+            .contains(&log(11, 20).to_string())
+    );
 }
 
 #[test]
@@ -101,7 +114,7 @@ fn b3_a_diverged_source_is_archived_only_in_a_new_history() {
         SOURCE_UNREACHABLE
     );
     progress.diverged(cursor(0, 20));
-    assert_eq!(progress.base_due(0), Some(Cause::Diverged));
+    assert_eq!(progress.base_due(0, NOW_MS), Some(Cause::Diverged));
     assert_eq!(
         begin(&mut progress, 0, 25).unwrap_err().reason,
         ARCHIVE_CONFLICT
@@ -110,7 +123,7 @@ fn b3_a_diverged_source_is_archived_only_in_a_new_history() {
     progress.log_uploaded(cursor(0, 20), log(21, 22), 1);
     progress.end_base(Some(base));
     assert_eq!(
-        (progress.cursor(), progress.base_due(0)),
+        (progress.cursor(), progress.base_due(0, NOW_MS)),
         (Some(cursor(7, 15)), None)
     );
     assert!(begin(&mut progress, 0, 99).is_err(), "the old primary");
@@ -120,16 +133,19 @@ fn b3_a_diverged_source_is_archived_only_in_a_new_history() {
 fn a_request_is_satisfied_once_even_if_the_sources_clock_is_behind() {
     let mut progress = listed(catalog(&[10], &[]));
     assert_eq!(
-        (progress.base_due(100), progress.base_due(500)),
+        (
+            progress.base_due(100, NOW_MS),
+            progress.base_due(500, NOW_MS)
+        ),
         (None, Some(Cause::Requested))
     );
     let mut base = begin(&mut progress, 0, 11).unwrap();
     base.manifest.requested_unix_ms = 500;
     progress.end_base(Some(base));
-    assert_eq!(progress.base_due(500), None);
+    assert_eq!(progress.base_due(500, NOW_MS), None);
     progress.log_uploaded(cursor(0, 10), log(11, 11), 1);
     progress.log_uploaded(cursor(0, 11), log(12, 20), LOG_PER_BASE_BYTES + 1);
-    assert_eq!(progress.base_due(500), Some(Cause::LongLog));
+    assert_eq!(progress.base_due(500, NOW_MS), Some(Cause::LongLog));
 }
 
 #[test]
@@ -139,11 +155,63 @@ fn a_new_history_continues_from_another_archivers_base_if_there_is_one() {
     alone.history_began(Epoch(7));
     second.history_began(Epoch(7));
     assert_eq!(
-        (alone.cursor(), alone.base_due(0)),
+        (alone.cursor(), alone.base_due(0, NOW_MS)),
         (None, Some(Cause::Unanchored))
     );
     assert_eq!(
-        (second.cursor(), second.base_due(0)),
+        (second.cursor(), second.base_due(0, NOW_MS)),
         (Some(cursor(7, 12)), None)
     );
+}
+
+#[test]
+fn a_base_or_a_request_from_the_future_satisfies_no_other_request() {
+    let mut progress = listed(catalog(&[9_900], &[]));
+    assert_eq!(progress.base_due(500, NOW_MS), Some(Cause::Requested));
+    let mut base = begin(&mut progress, 0, 9_900).unwrap();
+    (base.id.unix_ms, base.manifest.requested_unix_ms) = (600, 77_000);
+    progress.end_base(Some(base));
+    let due = [500, 77_000, 700].map(|ms| progress.base_due(ms, NOW_MS));
+    assert_eq!(due, [None, None, Some(Cause::Requested)]);
+}
+
+#[test]
+fn only_damage_to_the_newest_base_asks_for_another() {
+    for (index, cause) in [(10, None), (20, Some(Cause::Damaged))] {
+        let progress = listed(catalog(&[10, 20], &[(11, 30)]).without_part(index));
+        assert_eq!(progress.base_due(0, NOW_MS), cause);
+        assert_eq!(progress.damage(), Some(Error::missing("part")));
+    }
+}
+
+#[test]
+fn b3_a_gap_is_filled_only_by_a_source_that_matches_on_both_sides() {
+    use Likeness::{Different, Same, Unknown};
+    for (here, head, verdict, next) in [
+        (Same, Same, Same, 20),
+        (Same, Different, Different, 20),
+        (Same, Unknown, Unknown, 40),
+        (Different, Same, Unknown, 40),
+        (Unknown, Same, Unknown, 40),
+    ] {
+        let mut progress = listed(catalog(&[10, 30], &[(11, 20), (31, 40)]));
+        assert_eq!(progress.compared(cursor(0, 20), here, head), verdict);
+        assert_eq!(progress.cursor(), Some(cursor(0, next)));
+        assert!(
+            begin(&mut progress, 0, 39).is_err(),
+            "it is before the head"
+        );
+    }
+}
+
+#[test]
+fn a_base_without_a_stamp_vouches_only_for_the_first_connection() {
+    let (mut progress, unknown) = (listed(Catalog::default()), Likeness::Unknown);
+    begin(&mut progress, 0, 10).unwrap();
+    assert_eq!(
+        progress.compared(cursor(0, 10), unknown, unknown),
+        Likeness::Same
+    );
+    progress.accepted();
+    assert_eq!(progress.compared(cursor(0, 10), unknown, unknown), unknown);
 }

@@ -1,6 +1,5 @@
 use super::*;
-use crate::catalog::tests::{catalog, log};
-use crate::format::record::Tip;
+use crate::catalog::tests::{catalog, log, tip};
 
 fn start(catalog: &Catalog, target: Target) -> Result<u64> {
     plan(catalog, Choice::default(), target).map(|plan| plan.base.id.index.0)
@@ -11,14 +10,14 @@ fn a_restore_starts_from_the_newest_base_before_its_target() {
     let catalog = catalog(&[10, 20, 40], &[(11, 20), (21, 30), (41, 50)]);
     for (target, base) in [
         (Target::Latest, 40),
-        (Target::Time(199), 10),
-        (Target::Time(300), 20),
+        (Target::Index(Index(19)), 10),
+        (Target::Index(Index(30)), 20),
         (Target::Mark(19), 10),
         (Target::Mark(20), 20),
     ] {
         assert_eq!(start(&catalog, target), Ok(base), "{target:?}");
     }
-    let plan = plan(&catalog, Choice::default(), Target::Time(150)).unwrap();
+    let plan = plan(&catalog, Choice::default(), Target::Index(Index(15))).unwrap();
     assert_eq!(plan.logs, [log(11, 20), log(21, 30)]);
 }
 
@@ -26,9 +25,9 @@ fn a_restore_starts_from_the_newest_base_before_its_target() {
 fn a_target_outside_the_archive_is_refused_with_the_ranges() {
     let catalog = catalog(&[10, 40], &[(11, 30), (41, 50)]);
     for target in [
-        Target::Time(99),
-        Target::Time(301),
-        Target::Time(501),
+        Target::Index(Index(9)),
+        Target::Index(Index(31)),
+        Target::Index(Index(51)),
         Target::Mark(9),
     ] {
         let error = start(&catalog, target).unwrap_err();
@@ -43,17 +42,17 @@ fn a_target_outside_the_archive_is_refused_with_the_ranges() {
 #[test]
 fn an_older_state_is_never_passed_off_as_the_latest() {
     let mut lacks_last = catalog(&[10], &[(11, 20)]);
-    lacks_last.history_mut(Epoch(0)).tip = Some(Tip {
-        index: Index(30),
-        unix_ms: 300,
-    });
+    lacks_last
+        .history_mut(Epoch(0))
+        .tips
+        .insert(tip(30, 1, 300));
     for catalog in [lacks_last, catalog(&[10], &[(11, 20), (26, 30)])] {
         let error = start(&catalog, Target::Latest).unwrap_err();
         assert!(
             error.message.contains("after index 20 is missing"),
             "{error}"
         );
-        assert_eq!(start(&catalog, Target::Time(200)), Ok(10));
+        assert_eq!(start(&catalog, Target::Index(Index(20))), Ok(10));
     }
     let forked = catalog(&[10], &[]).with(7, &[], &[(9, 12)]);
     let error = start(&forked, Target::Latest).unwrap_err();
@@ -107,8 +106,23 @@ fn the_source_is_the_named_archive_or_the_only_one_without_a_successor() {
         cluster("b", Some("a")),
         cluster("c", None),
     ];
-    let chosen = |count, named| source(&all[..count], named, "url").map(|it| it.0.as_str());
-    assert_eq!((chosen(2, None), chosen(3, Some("a"))), (Ok("b"), Ok("a")));
+    let choose = |count, ids| {
+        let found = Clusters {
+            intact: all[..count].to_vec(),
+            damaged: Vec::new(),
+        };
+        source(&found, ids, "url").map(|it| it.0.clone())
+    };
+    let chosen = |count, named| choose(count, (named, Some("new")));
+    assert_eq!(
+        [chosen(2, None).unwrap(), chosen(3, Some("a")).unwrap()],
+        ["b", "a"]
+    );
+    let mistaken = choose(2, (None, Some("b"))).unwrap_err();
+    assert!(
+        mistaken.message.contains("--source-cluster-id"),
+        "{mistaken}"
+    );
     for (count, named, reason, text) in [
         (3, None, ARCHIVE_AMBIGUOUS, "c (since 1970"),
         (1, Some("x"), ARCHIVE_NOT_FOUND, "cluster x, only of a"),
@@ -120,4 +134,20 @@ fn the_source_is_the_named_archive_or_the_only_one_without_a_successor() {
             "{error}"
         );
     }
+}
+
+#[test]
+fn an_older_base_replaces_a_damaged_one_only_if_the_log_connects_them() {
+    let connected = catalog(&[10, 20], &[(11, 20)]).without_part(20);
+    let apart = catalog(&[10, 20], &[(11, 19)]).without_part(20);
+    for target in [Target::Latest, Target::Mark(20)] {
+        assert_eq!(start(&connected, target), Ok(10));
+        assert!(
+            start(&apart, target)
+                .unwrap_err()
+                .message
+                .contains("part is missing")
+        );
+    }
+    assert_eq!(verification(&connected), Err(Error::missing("part")));
 }

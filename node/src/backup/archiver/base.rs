@@ -6,15 +6,18 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use standby_archive::format::payload;
+use standby_archive::format::record::Manifest;
 use standby_archive::limits::OBJECT_BYTES;
-use standby_archive::{Archive, Base, Cluster, Error, Result};
+use standby_archive::{Archive, Base, Cause, Cluster, Error, Result, rfc3339};
 use standby_control::archive::{SOURCE_UNREACHABLE, STORE_UNREACHABLE};
 use standby_core::Backoff;
 use standby_core::feed::{Reply, Request, Source};
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::source::{source_error, unexpected};
 use super::{Archiver, NAME, State, Task};
+use crate::config::InterfaceName;
 use crate::feed::Client;
 use crate::feed::wire::Packet;
 use crate::limits::{
@@ -22,7 +25,6 @@ use crate::limits::{
     ARCHIVE_RETRY_MAX_MS, ARCHIVE_RETRY_MIN_MS,
 };
 use crate::peers::wire as peer;
-use crate::replication::unix_ms;
 
 /// The parts of one base backup.
 struct Parts<'a> {
@@ -38,11 +40,25 @@ impl Archiver {
         let mut sources = Backoff::from_millis(ARCHIVE_RETRY_MIN_MS, ARCHIVE_RETRY_MAX_MS);
         // Repeating a whole upload costs more than dialing again.
         let mut uploads = Backoff::from_millis(ARCHIVE_RETRY_MIN_MS, ARCHIVE_BASE_RETRY_MAX_MS);
+        // A store that keeps losing objects must not cause one base backup after another.
+        let mut repairs = Backoff::from_millis(ARCHIVE_RETRY_MIN_MS, ARCHIVE_BASE_RETRY_MAX_MS);
+        // The wall clock only gives the age at the start, so no step stops the schedule (B7).
+        let age = |state: &State| {
+            let (progress, now_ms) = (&state.progress, self.clock.now().unix_ms);
+            let age_ms = now_ms.saturating_sub(progress.base_covers_ms(0, now_ms));
+            progress
+                .is_listed()
+                .then(|| (Duration::from_millis(age_ms), Instant::now()))
+        };
+        let (mut age, mut since) = self.wait_for(age).await;
+        let interval = self.options.base_interval_ms().map(Duration::from_millis);
         loop {
             let due = |state: &State| {
-                let interval_ms = self.options.base_interval_ms();
-                let expired_ms = interval_ms.map_or(0, |ms| unix_ms().saturating_sub(ms));
-                state.progress.base_due(state.base_after_ms.max(expired_ms))
+                let is_old = interval.is_some_and(|it| age + since.elapsed() >= it);
+                let cause = state
+                    .progress
+                    .base_due(state.base_after_ms, self.clock.now().unix_ms);
+                cause.or(is_old.then_some(Cause::Requested))
             };
             if due(&self.state.borrow()).is_none() {
                 self.set_failure(Task::Base, None);
@@ -52,9 +68,16 @@ impl Archiver {
             let ready = |state: &State| due(state).zip(state.source_after(sources.failures()));
             let (cause, source) = self.wait_for(ready).await;
             tracing::debug!(?cause, source = source.name, "a base backup is due");
+            match cause {
+                Cause::Damaged | Cause::Unencrypted => self.pause(&mut repairs).await,
+                _ => repairs.reset(),
+            }
+            let began = Instant::now();
             let Err(error) = self.take_base(&source).await else {
                 self.set_failure(Task::Base, None);
-                self.base_added.notify_one();
+                (age, since) = (Duration::ZERO, began);
+                self.update(|state| state.is_tip_due = true);
+                self.list_now.notify_one();
                 continue;
             };
             tracing::info!(%error, ?cause, "a base backup failed");
@@ -72,30 +95,49 @@ impl Archiver {
     }
 
     /// The record of a new archive.
-    pub(super) fn description(&self) -> Cluster {
+    pub(super) fn description(&self, interface: InterfaceName) -> Cluster {
         Cluster {
-            interface: self.options.interface.to_string(),
-            created_unix_ms: unix_ms(),
+            interface: interface.to_string(),
+            created_unix_ms: self.clock.now().unix_ms,
             restored_from: self.options.restored_from.clone(),
         }
     }
 
     async fn take_base(&self, source: &Source) -> Result<()> {
         let archive = self.archive().await;
-        let (before, requested_ms) = {
+        let (head, requested_unix_ms) = {
             let state = self.state.borrow();
-            (state.progress.cursor(), state.base_after_ms)
+            (state.progress.head(), state.base_after_ms)
         };
         let (cluster_id, name) = (self.cluster_id(), NAME.to_owned());
         let request = Request::Base { cluster_id, name };
         let mut client = self.connect(&archive, source, &request).await?;
-        let Packet::BaseInfo(info) = next(&mut client, source).await? else {
+        let Packet::BaseInfo(info, stamp) = next(&mut client, source).await? else {
             return Err(unexpected(source));
         };
-        archive.create(&self.description()).await?;
-        let attempt = uuid::Uuid::new_v4().as_fields().0;
-        let mut base = self.update(|state| state.progress.begin_base(info, before, attempt))?;
-        base.manifest.requested_unix_ms = requested_ms;
+        let manifest = Manifest {
+            requested_unix_ms,
+            archiver_unix_ms: Some(self.clock.now().unix_ms),
+            stamp,
+            ..Manifest::default()
+        };
+        archive
+            .create(&self.description(self.interface(source).await?))
+            .await?;
+        let before = match head.filter(|head| head.history == info.history) {
+            Some(head) => Some((head, self.compare(&archive, source, head).await?)),
+            None => None,
+        };
+        let attempt = (uuid::Uuid::new_v4().as_fields().0, manifest);
+        let base = self.update(|state| state.progress.begin_base(info, before, attempt))?;
+        if base.unix_ms() != info.unix_ms {
+            let (theirs, own) = (rfc3339(info.unix_ms), rfc3339(base.unix_ms()));
+            tracing::warn!(
+                theirs,
+                own,
+                "the source's clock and the archiver's disagree"
+            );
+        }
         tracing::info!(base = %base.id, source = source.name, "taking a base backup");
         let parts = Parts {
             archiver: self,

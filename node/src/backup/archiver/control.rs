@@ -67,7 +67,7 @@ impl Archiver {
             features: vec![features::ARCHIVE.to_owned()],
             level_max: LEVEL_MAX,
             refused: refused.to_owned(),
-            archive: Some(report(&self.state.borrow())),
+            archive: Some(report(&self.state.borrow(), self.clock.now().unix_ms)),
             ..v1::Report::default()
         }
     }
@@ -79,10 +79,10 @@ fn newest<T>(items: impl DoubleEndedIterator<Item = T>) -> Vec<T> {
     items
 }
 
-fn report(state: &State) -> v1::ArchiveReport {
+fn report(state: &State, now_ms: u64) -> v1::ArchiveReport {
     let (progress, catalog) = (&state.progress, state.progress.catalog());
     // A failure of the source may be the consequence of another.
-    let failures = state.failures.iter().flatten();
+    let failures = state.failures.iter().flatten().chain(progress.unrepaired());
     let failure = failures.min_by_key(|error| error.reason == SOURCE_UNREACHABLE);
     v1::ArchiveReport {
         listed: progress.is_listed(),
@@ -91,9 +91,10 @@ fn report(state: &State) -> v1::ArchiveReport {
         restorable: newest(progress.ranges().iter().map(range)),
         bases: newest(catalog.bases().map(base)),
         running_base: progress.running().map(base),
-        base_covers_unix_ms: progress.base_covers_ms(),
+        base_covers_unix_ms: progress.base_covers_ms(state.base_after_ms, now_ms),
         failure_reason: failure.map(|it| it.reason.to_owned()).unwrap_or_default(),
         failure_message: failure.map(|it| it.message.clone()).unwrap_or_default(),
+        damage: progress.damage().map(|it| it.message).unwrap_or_default(),
         gap: progress.has_gap(),
         lag_bytes: state.lag_bytes,
         stored_bytes: catalog.bytes(),
@@ -104,7 +105,7 @@ fn report(state: &State) -> v1::ArchiveReport {
 fn range(range: &Range) -> v1::RestorableRange {
     v1::RestorableRange {
         history: range.history.0,
-        from_unix_ms: range.from.unix_ms,
+        from_unix_ms: range.from_ms,
         until_unix_ms: range.until_ms,
         from_index: range.from.index.0,
         until_index: range.end.index.0,
@@ -117,7 +118,7 @@ fn base(base: &Base) -> v1::BaseBackup {
         history: base.history.0,
         index: base.id.index.0,
         mark: base.manifest.mark,
-        unix_ms: base.id.unix_ms,
+        unix_ms: base.unix_ms(),
         bytes: base.manifest.bytes,
         verified_unix_ms: base.verified_ms.unwrap_or(0),
     }

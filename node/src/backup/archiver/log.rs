@@ -3,17 +3,19 @@
 
 use std::time::Duration;
 
-use standby_archive::{Archive, Batch, Break, Cursor, Result};
+use standby_archive::{Archive, Batch, Break, Cursor, Likeness, Result};
 use standby_core::feed::limits::DETACHED_AFTER;
 use standby_core::feed::{Failure, FailureKind, Reply, Source, SourceState};
 use standby_core::{Backoff, Micros};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::source::{source_error, unexpected};
 use super::{Archiver, State, Task};
 use crate::feed::Client;
 use crate::feed::wire::Packet;
-use crate::limits::{ARCHIVE_IDLE_INTERVALS, ARCHIVE_RETRY_MAX_MS, ARCHIVE_RETRY_MIN_MS};
+use crate::limits::{
+    ARCHIVE_IDLE_INTERVALS, ARCHIVE_LAST_HEARTBEAT_MS, ARCHIVE_RETRY_MAX_MS, ARCHIVE_RETRY_MIN_MS,
+};
 
 /// One connection's log.
 struct Stream<'a> {
@@ -45,7 +47,7 @@ impl Archiver {
             });
             let ready = self.shutdown.run_until_cancelled(ready).await;
             let Some((archive, cursor, source)) = ready else {
-                return;
+                return self.upload_tip().await;
             };
             let result = self.stream_log(&archive, source, cursor).await;
             if self.update(|state| state.source.take()).is_some() {
@@ -57,16 +59,23 @@ impl Archiver {
                 if retries.failures() as usize >= self.state.borrow().sources.len() {
                     self.set_failure(Task::Log, Some(error));
                 }
-                self.pause(&mut retries).await;
+                self.shutdown
+                    .run_until_cancelled(self.pause(&mut retries))
+                    .await;
             }
         }
     }
 
     async fn stream_log(&self, archive: &Archive, source: Source, cursor: Cursor) -> Result<()> {
-        let request = self.subscribe(cursor.position, false);
+        let resumed = self
+            .shutdown
+            .run_until_cancelled(self.resume(archive, &source, cursor));
+        let Some(client) = resumed.await.transpose()?.flatten() else {
+            return Ok(());
+        };
         let mut stream = Stream {
             archiver: self,
-            client: self.connect(archive, &source, &request).await?,
+            client,
             source,
             batch: Batch::new(cursor),
             accepted_at: None,
@@ -75,7 +84,53 @@ impl Archiver {
         };
         let result = stream.run().await;
         stream.upload().await;
+        // The source may never return, as when its cluster is being deleted.
+        stream.record_tip();
+        self.upload_tip().await;
         result
+    }
+
+    /// Subscribes at `cursor` if the source's log is the archived one (B3). `None` after a gap.
+    async fn resume(
+        &self,
+        archive: &Archive,
+        source: &Source,
+        cursor: Cursor,
+    ) -> Result<Option<Client>> {
+        let request = self.subscribe(cursor.position, false);
+        let client = self.connect(archive, source, &request).await?;
+        let here = self.compare(archive, source, cursor).await?;
+        let head = self.state.borrow().progress.head();
+        let head = match head.filter(|head| head.history == cursor.history && *head != cursor) {
+            Some(head) => self.compare(archive, source, head).await?,
+            None => here,
+        };
+        match self.update(|state| state.progress.compared(cursor, here, head)) {
+            Likeness::Same => Ok(Some(client)),
+            Likeness::Different => {
+                let detail = "its log has other entries than the archive";
+                Err(source_error(
+                    source,
+                    &Failure::new(FailureKind::Diverged, detail),
+                ))
+            }
+            Likeness::Unknown => {
+                tracing::warn!(after = %cursor.position, "no log is left to compare with the source's, so the archive has a gap");
+                Ok(None)
+            }
+        }
+    }
+
+    /// Records in the store until when the archive is complete.
+    async fn upload_tip(&self) {
+        let Some((history, id)) = self.update(|state| state.progress.next_tip()) else {
+            return;
+        };
+        let stored = self.archive().await.put_tip(history, id).await;
+        if stored.is_ok() {
+            self.update(|state| state.progress.tip_uploaded(history, id));
+        }
+        self.set_failure(Task::Log, stored.err());
     }
 
     /// The archive, with the latest credentials.
@@ -97,7 +152,7 @@ impl Stream<'_> {
             };
             tokio::select! {
                 biased;
-                () = archiver.shutdown.cancelled() => return Ok(()),
+                () = archiver.shutdown.cancelled() => return self.drain().await,
                 () = archiver.wait_for(is_outdated) => return Ok(()),
                 () = sleep_until(self.upload_due), if !self.batch.is_empty() => self.upload().await,
                 packet = self.client.next() => {
@@ -108,6 +163,28 @@ impl Stream<'_> {
                 }
             }
         }
+    }
+
+    /// Receives what was committed before the shutdown, unless the source takes too long.
+    async fn drain(&mut self) -> Result<()> {
+        let (began, now_ms) = (Instant::now(), self.archiver.clock.now().unix_ms);
+        let limit = Duration::from_millis(ARCHIVE_LAST_HEARTBEAT_MS);
+        while self.batch.until_ms() < now_ms
+            && let Some(left) = limit.checked_sub(began.elapsed())
+            && let Ok(Ok(packet)) = timeout(left, self.client.next()).await
+            && self.receive(packet).await?
+        {}
+        Ok(())
+    }
+
+    /// Returns whether everything that was received is archived.
+    fn record_tip(&self) -> bool {
+        let (history, tip) = (self.batch.start().history, self.batch.tip());
+        tip.inspect(|tip| {
+            self.archiver
+                .update(|state| state.progress.caught_up(history, *tip))
+        })
+        .is_some()
     }
 
     fn failed(&self, failure: &Failure) -> standby_archive::Error {
@@ -123,6 +200,7 @@ impl Stream<'_> {
         let Packet::Reply(reply) = packet else {
             return Err(unexpected(&self.source));
         };
+        let now_ms = self.archiver.clock.now().unix_ms;
         match reply {
             Reply::Accepted { start: None, .. } | Reply::Released => {
                 self.upload().await;
@@ -137,7 +215,7 @@ impl Stream<'_> {
             // Until then, the source has not compared the logs.
             Reply::Heartbeat { .. } if self.accepted_at.is_none() => {}
             Reply::Heartbeat { echo, state } => self.heartbeat(echo, &state).await?,
-            Reply::Entries { entries, .. } => match self.batch.push(&entries) {
+            Reply::Entries { entries, .. } => match self.batch.push(&entries, now_ms) {
                 Ok(()) if self.batch.is_full() => self.upload().await,
                 Ok(()) => {}
                 Err(Break::NewHistory(epoch)) => {
@@ -167,24 +245,17 @@ impl Stream<'_> {
 
     async fn heartbeat(&mut self, echo: Micros, source: &SourceState) -> Result<()> {
         if let Some(age) = source.age {
+            let now_ms = self.archiver.clock.now().unix_ms;
             self.batch
-                .heartbeat(source.commit, echo.since(age).as_millis());
+                .heartbeat(source.commit, echo.since(age).as_millis(), now_ms);
         }
-        let (history, tip) = (self.batch.start().history, self.batch.tip());
-        self.archiver.update(|state| {
+        let follows_base = self.archiver.update(|state| {
             state.lag_bytes = source.lag_bytes;
-            if let Some(tip) = tip {
-                state.progress.caught_up(history, tip);
-            }
+            std::mem::take(&mut state.is_tip_due)
         });
-        if let Some(tip) = tip.filter(|_| self.tip_due <= Instant::now()) {
+        if self.record_tip() && (follows_base || self.tip_due <= Instant::now()) {
             self.tip_due = self.after_intervals(ARCHIVE_IDLE_INTERVALS);
-            let stored = self.archiver.archive().await.put_tip(history, tip).await;
-            if stored.is_ok() {
-                self.archiver
-                    .update(|state| state.progress.tip_uploaded(history, tip));
-            }
-            self.archiver.set_failure(Task::Log, stored.err());
+            self.archiver.upload_tip().await;
         }
         // A source that is cut off from the primary gets no new entries, and another one may.
         let limit = Duration::from_micros(DETACHED_AFTER.0);

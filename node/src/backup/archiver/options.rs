@@ -26,7 +26,7 @@ pub struct Options {
     #[arg(long, value_name = "ID", value_parser = cluster_id)]
     pub(super) cluster_id: Option<String>,
 
-    /// The cluster's client protocol.
+    /// The client protocol to try first. The archiver takes the one that its source serves.
     #[arg(long, value_enum, default_value_t = InterfaceName::Etcd)]
     pub(super) interface: InterfaceName,
 

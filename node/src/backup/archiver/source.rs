@@ -1,13 +1,18 @@
-//! Opens the archiver's connections to the feed.
+//! Opens the archiver's connections to the feed, and checks that a source has the archive's data.
 
-use standby_archive::{Archive, Error, Result};
+use std::time::Duration;
+
+use clap::ValueEnum as _;
+use standby_archive::{Archive, Cursor, Error, Likeness, Result, Stamp};
 use standby_control::archive::{ARCHIVE_CONFLICT, NEWER_FORMAT, SOURCE_UNREACHABLE};
 use standby_core::feed::{Failure, FailureKind, Reply, Request, Source, Subscribe};
-use standby_core::{ClusterId, Index, LogOutline, Position};
+use standby_core::{ClusterId, Index, LogOutline, Micros, Position};
 
 use super::{Archiver, NAME};
+use crate::config::InterfaceName;
 use crate::feed::Client;
 use crate::feed::wire::Packet;
+use crate::limits::ARCHIVE_COMPARE_MS;
 use crate::run::STANDALONE_CLUSTER;
 
 pub(super) fn source_error(source: &Source, failure: &Failure) -> Error {
@@ -50,18 +55,89 @@ impl Archiver {
         })
     }
 
-    async fn open(&self, source: &Source, request: &Request) -> Result<Client> {
-        let state = self.state.subscribe();
-        let archived = move || {
+    async fn open(
+        &self,
+        source: &Source,
+        interface: InterfaceName,
+        request: &Request,
+    ) -> Result<Client, Failure> {
+        let (state, clock) = (self.state.subscribe(), self.clock.clone());
+        let ping = move || {
             let cursor = state.borrow().progress.cursor();
-            cursor.map_or(Index(0), |cursor| cursor.position.index)
+            let archived = cursor.map_or(Index(0), |cursor| cursor.position.index);
+            (Micros::from_millis(clock.now().unix_ms), archived)
         };
-        let identity = (
-            self.options.site_dir.as_deref(),
-            self.options.interface.to_string(),
-        );
-        let client = Client::connect(source, identity, request, archived).await;
-        client.map_err(|failure| source_error(source, &failure))
+        let identity = (self.options.site_dir.as_deref(), interface.to_string());
+        Client::connect(source, identity, request, ping).await
+    }
+
+    /// A source's interface, and its answer to a probe. A node refuses every interface but its own.
+    async fn probe(&self, source: &Source) -> Result<(InterfaceName, Packet)> {
+        let request = self.subscribe(Position::START, true);
+        let known = self.state.borrow().interface;
+        let mut interface = known.unwrap_or(self.options.interface);
+        let mut others = InterfaceName::value_variants()
+            .iter()
+            .filter(move |it| **it != interface);
+        let reply = loop {
+            let reply = async { self.open(source, interface, &request).await?.next().await };
+            match (reply.await, others.next()) {
+                (Err(it), Some(next)) if it.kind == FailureKind::OtherInterface => {
+                    interface = *next
+                }
+                (reply, _) => break reply.map_err(|failure| source_error(source, &failure))?,
+            }
+        };
+        if known.is_none() {
+            self.update(|state| state.interface = Some(interface));
+            // Only now can the archive's record be checked or repaired.
+            self.list_now.notify_one();
+        }
+        Ok((interface, reply))
+    }
+
+    /// The interface that the first source to answer served.
+    pub(super) async fn interface(&self, source: &Source) -> Result<InterfaceName> {
+        let known = self.state.borrow().interface;
+        match known {
+            Some(interface) => Ok(interface),
+            None => Ok(self.probe(source).await?.0),
+        }
+    }
+
+    /// Compares the source's log with the archived one that ends at `end` (B3). Call it after
+    /// opening the connection that it vouches for, which a restart of the source would close.
+    pub(super) async fn compare(
+        &self,
+        archive: &Archive,
+        source: &Source,
+        end: Cursor,
+    ) -> Result<Likeness> {
+        let (known, trail) = {
+            let state = self.state.borrow();
+            (state.stamp, state.progress.trail(end))
+        };
+        let stamp = match known.filter(|(at, _)| *at == end && !trail.logs.is_empty()) {
+            Some((_, stamp)) => Some(stamp),
+            None => archive.stamp(end, trail).await?,
+        };
+        self.update(|state| state.stamp = stamp.map(|stamp| (end, stamp)));
+        let (interface, end) = (self.interface(source).await?, end.position);
+        // Without a stamp, the positions can still show a difference.
+        let request = self.subscribe(stamp.map_or(end, |it| it.after), stamp.is_none());
+        let compared =
+            async { read_stamp(self.open(source, interface, &request).await?, stamp, end).await };
+        let compared =
+            tokio::time::timeout(Duration::from_millis(ARCHIVE_COMPARE_MS), compared).await;
+        match compared.unwrap_or_else(|_| Err(Failure::unreachable("reading its log timed out"))) {
+            Err(failure) if failure.kind == FailureKind::Diverged => Ok(Likeness::Different),
+            Err(failure) if failure.kind == FailureKind::Behind => {
+                let detail =
+                    format!("it lags or was rolled back, because the archive ends at {end}");
+                Err(source_error(source, &Failure::new(failure.kind, detail)))
+            }
+            compared => compared.map_err(|failure| source_error(source, &failure)),
+        }
     }
 
     /// Sends `request` to a source whose data belongs in `archive` (B3).
@@ -79,7 +155,10 @@ impl Archiver {
             );
             return Err(Error::new(ARCHIVE_CONFLICT, message));
         }
-        self.open(source, request).await
+        let client = self
+            .open(source, self.interface(source).await?, request)
+            .await;
+        client.map_err(|failure| source_error(source, &failure))
     }
 
     /// The name of the archive's directory. All standalone nodes have the same cluster ID, so their
@@ -89,11 +168,7 @@ impl Archiver {
             return Ok(id.clone());
         }
         let source = source.ok_or_else(|| Error::new(SOURCE_UNREACHABLE, "no source is known"))?;
-        let mut client = self
-            .open(source, &self.subscribe(Position::START, true))
-            .await?;
-        let reply = client.next().await;
-        let view = match reply.map_err(|failure| source_error(source, &failure))? {
+        let view = match self.probe(source).await?.1 {
             Packet::Reply(Reply::Accepted { state, .. }) => state.view,
             _ => None,
         };
@@ -102,5 +177,41 @@ impl Archiver {
             "{STANDALONE_CLUSTER}-{}",
             view.ok_or_else(starting)?.primary.volume
         ))
+    }
+}
+
+/// Reads a source's log up to `end`, and compares its stamp with the archive's.
+async fn read_stamp(
+    mut client: Client,
+    archived: Option<Stamp>,
+    end: Position,
+) -> Result<Likeness, Failure> {
+    let mut at = archived.map_or(end, |stamp| stamp.after);
+    let mut stamp = Stamp::new(at);
+    loop {
+        let Packet::Reply(reply) = client.next().await? else {
+            continue;
+        };
+        match reply {
+            Reply::Accepted { start, .. } if start.and(archived).is_none() => {
+                return Ok(Likeness::Unknown);
+            }
+            Reply::Released => return Ok(Likeness::Unknown),
+            // It has sent all that it has.
+            Reply::Heartbeat { state, .. } if state.commit == at.index => {
+                return Err(Failure::new(FailureKind::Behind, ""));
+            }
+            Reply::Entries { entries, .. } => {
+                at = stamp.advance(at, &entries, end);
+                let is_at_end = at.index == end.index;
+                if Some(stamp) != archived || at.epoch > end.epoch || is_at_end && at != end {
+                    return Ok(Likeness::Different);
+                }
+                if is_at_end {
+                    return Ok(Likeness::Same);
+                }
+            }
+            _ => {}
+        }
     }
 }

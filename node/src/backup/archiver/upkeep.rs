@@ -3,9 +3,8 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use standby_archive::retention::{self, Policy};
-use standby_archive::{Archive, Result, Store};
-use standby_control::archive::ARCHIVE_DAMAGED;
+use standby_archive::retention::{self, Policy, Step};
+use standby_archive::{Archive, Audit, Progress, Result, Store};
 use standby_core::Backoff;
 use tokio::time::{Instant, timeout};
 
@@ -13,7 +12,6 @@ use super::{Archiver, Task};
 use crate::limits::{
     ARCHIVE_IDLE_INTERVALS, ARCHIVE_LIST_EVERY_MS, ARCHIVE_RETRY_MAX_MS, ARCHIVE_RETRY_MIN_MS,
 };
-use crate::replication::unix_ms;
 
 impl Archiver {
     pub(super) async fn keep_up(&self) -> Infallible {
@@ -22,27 +20,28 @@ impl Archiver {
         let list_every = Duration::from_millis(ARCHIVE_LIST_EVERY_MS.min(options.deletion_delay));
         let mut retries = Backoff::from_millis(ARCHIVE_RETRY_MIN_MS, ARCHIVE_RETRY_MAX_MS);
         let mut listed_at: Option<Instant> = None;
+        let mut audit = Audit::default();
         loop {
             // A listing takes a request per thousand objects, so most rounds go without.
-            let lists = listed_at.is_none_or(|at| at.elapsed() >= list_every);
-            let result = self.keep_up_once(lists).await;
-            if lists && result.is_ok() {
-                listed_at = Some(Instant::now());
-            }
+            listed_at.take_if(|at| at.elapsed() >= list_every);
+            let result = self.keep_up_once(&mut listed_at, &mut audit).await;
             self.set_failure(Task::Upkeep, result.err());
             if !self.state.borrow().progress.is_listed() {
                 self.pause(&mut retries).await;
-            } else if timeout(pause, self.base_added.notified()).await.is_ok() {
+            } else if timeout(pause, self.list_now.notified()).await.is_ok() {
                 listed_at = None;
             }
         }
     }
 
-    async fn keep_up_once(&self, lists: bool) -> Result<()> {
+    async fn keep_up_once(&self, listed_at: &mut Option<Instant>, audit: &mut Audit) -> Result<()> {
         let archive = self.reopen().await?;
-        if lists {
-            self.list(&archive).await?;
-            return self.clean(&archive).await;
+        if listed_at.is_none() || audit.is_outdated(&archive) {
+            *listed_at = None;
+            self.list(&archive, audit).await?;
+            self.clean(&archive, audit).await?;
+            *listed_at = Some(Instant::now());
+            return Ok(());
         }
         let newest = self.state.borrow().progress.ranges().last().copied();
         let history = newest.map(|range| range.history).unwrap_or_default();
@@ -69,21 +68,29 @@ impl Archiver {
         Ok(archive)
     }
 
-    async fn list(&self, archive: &Archive) -> Result<()> {
+    async fn list(&self, archive: &Archive, audit: &mut Audit) -> Result<()> {
         self.update(|state| state.progress.begin_listing());
-        let catalog = archive.catalog().await?;
-        match archive.cluster().await {
-            Ok(Some(it)) => archive.check_interface(&it, &self.options.interface.to_string())?,
-            Err(error) if error.reason != ARCHIVE_DAMAGED => return Err(error),
-            // No restore would find the objects.
-            _ if !catalog.histories.is_empty() => archive.create(&self.description()).await?,
-            _ => {}
+        let mut catalog = archive.catalog().await?;
+        audit.run(archive, &mut catalog).await?;
+        let interface = self.state.borrow().interface;
+        if let Some(interface) = interface.filter(|_| !catalog.histories.is_empty()) {
+            // Without the record, no restore would find the objects.
+            archive.create(&self.description(interface)).await?;
         }
-        self.update(|state| state.progress.listed(catalog));
+        let damage =
+            |progress: &Progress| progress.unrepaired().cloned().or_else(|| progress.damage());
+        let found = self.update(|state| {
+            let known = damage(&state.progress);
+            state.progress.listed(catalog);
+            damage(&state.progress).filter(|error| Some(error) != known.as_ref())
+        });
+        if let Some(error) = found {
+            tracing::error!(reason = error.reason, %error, "a backup cannot be restored");
+        }
         Ok(())
     }
 
-    async fn clean(&self, archive: &Archive) -> Result<()> {
+    async fn clean(&self, archive: &Archive, audit: &mut Audit) -> Result<()> {
         let policy = Policy {
             window_ms: self.options.retention,
             delay_ms: self.options.deletion_delay,
@@ -92,12 +99,13 @@ impl Archiver {
         let steps = {
             let state = self.state.borrow();
             let running = state.progress.running().map(|base| base.id);
-            retention::plan(state.progress.catalog(), policy, running, unix_ms())
+            retention::plan(state.progress.catalog(), policy, running, self.clock.now())
         };
-        if steps.is_empty() {
+        let only_tips = steps.iter().all(|step| matches!(step, Step::DeleteTip(..)));
+        archive.clean(steps).await?;
+        if only_tips {
             return Ok(());
         }
-        archive.clean(steps).await?;
-        self.list(archive).await
+        self.list(archive, audit).await
     }
 }

@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use standby_archive::target::Target;
 use standby_archive::{BaseId, Error, Result, StoreOptions};
 use standby_interface::cgroup_memory_limit;
 use standby_interface::units::parse_size;
@@ -28,7 +27,7 @@ pub struct Options {
     #[arg(long, default_value = "standalone")]
     pub(super) name: String,
 
-    /// The new cluster's ID. Omit it for a standalone node.
+    /// The new cluster's ID. Omit it for a standalone node. --source-cluster-id chooses the archive.
     #[arg(long, value_name = "ID")]
     pub(super) cluster_id: Option<String>,
 
@@ -41,14 +40,14 @@ pub struct Options {
     #[arg(long, value_name = "EPOCH")]
     pub(super) history: Option<u64>,
 
-    /// Start from this base backup, such as when a later one is damaged.
+    /// Start from this base backup. Default: the newest readable one before the target.
     #[arg(long, value_name = "NAME", value_parser = base)]
     pub(super) base: Option<BaseId>,
 
     /// Restore nothing that was written after this time, such as 2026-12-24T18:00:00Z. The last
     /// 100 ms before it may be left out too. Default: the end of the archive.
     #[arg(long, group = "target", value_parser = time)]
-    time: Option<u64>,
+    pub(super) time: Option<u64>,
 
     /// Restore up to and including this etcd revision.
     #[arg(long, group = "target")]
@@ -77,6 +76,10 @@ pub struct Options {
     /// The node's --zeo-blob-dir, if it is run with one.
     #[arg(long, value_name = "DIR")]
     zeo_blob_dir: Option<PathBuf>,
+
+    /// Refuse unencrypted objects, which can be forged without a key. Default: warn about them.
+    #[arg(long, requires = "encryption_dir", conflicts_with = "etcd_snapshot")]
+    pub(super) require_encryption: bool,
 
     /// Succeed without a change if the data directory already holds a database.
     #[arg(long)]
@@ -143,12 +146,8 @@ impl Options {
         Ok(())
     }
 
-    pub(super) fn target(&self) -> Target {
-        let mark = self.revision.or(self.tid).map(Target::Mark);
-        self.time
-            .map(Target::Time)
-            .or(mark)
-            .unwrap_or(Target::Latest)
+    pub(super) fn mark(&self) -> Option<u64> {
+        self.revision.or(self.tid)
     }
 
     pub(super) fn etcd(&self) -> EtcdOptions {

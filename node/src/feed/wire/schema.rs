@@ -39,6 +39,10 @@ pub(super) struct WireBaseInfo {
     pub mark: u64,
     #[prost(uint64, tag = "4")]
     pub unix_ms: u64,
+    #[prost(message, optional, tag = "5")]
+    pub stamp_after: Option<WirePosition>,
+    #[prost(uint64, optional, tag = "6")]
+    pub stamp_unix_ms: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -19,7 +19,7 @@ for_each_interface!(
     both_sides_of_a_forced_promotion_are_restorable,
 );
 
-fn signal(pid: i32, signal: Signal) {
+pub fn signal(pid: i32, signal: Signal) {
     let pid = Pid::from_raw(pid).expect("a process ID");
     kill_process(pid, signal).expect("send the signal");
 }

@@ -1,0 +1,137 @@
+//! Fills a state from an archive, from the newest base backup that can be read (B8).
+
+use standby_archive::limits::LISTED_MAX;
+use standby_archive::replay::{locate, replay_log, restore_base};
+use standby_archive::target::{self, Choice, Plan, Target};
+use standby_archive::{Archive, Catalog, Error, Result, Store, rfc3339};
+use standby_control::archive::TARGET_AMBIGUOUS;
+use standby_core::{Epoch, Index};
+use standby_interface::{Interface, StateMachine as _};
+use standby_store::volume::Volume;
+
+use super::{Filled, Options, empty_state};
+use crate::backup::state::describe_mark;
+use crate::backup::{open_source, warnings};
+use crate::replication::unix_ms;
+
+struct Restorer<'a, I: Interface> {
+    archive: Archive,
+    catalog: Catalog,
+    choice: Choice,
+    volume: &'a Volume,
+    flags: &'a I::Options,
+}
+
+pub(super) async fn fill<I: Interface>(
+    options: &Options,
+    volume: &Volume,
+    flags: &I::Options,
+) -> Result<(I::Machine, Filled)> {
+    let ids = (
+        options.source_cluster_id.as_deref(),
+        options.cluster_id.as_deref(),
+    );
+    let store = Store::open(&options.store)?;
+    let (archive, cluster) = open_source(store, ids, I::NAME, options.require_encryption).await?;
+    let mut restorer = Restorer::<I> {
+        catalog: archive.catalog().await?,
+        archive,
+        choice: Choice {
+            history: options.history.map(Epoch),
+            base: options.base,
+        },
+        volume,
+        flags,
+    };
+    let target = match options.time {
+        Some(time_ms) => restorer.resolve(time_ms).await?,
+        None => options.mark().map_or(Target::Latest, Target::Mark),
+    };
+    let (mut machine, plan) = restorer.start(target).await?;
+    let Restorer {
+        archive, catalog, ..
+    } = restorer;
+    replay_log(&archive, &plan, &mut machine).await?;
+    if let Target::Mark(mark) = target
+        && mark != machine.mark()
+    {
+        let [wanted, found] = [mark, machine.mark()].map(|mark| describe_mark(I::NAME, mark));
+        let what = if machine.mark() > mark {
+            format!("there is no {wanted}; the next one is {found}")
+        } else {
+            format!("the archive does not have {wanted}; the log before it ends at {found}")
+        };
+        return Err(target::out_of_range(&catalog, &what));
+    }
+    let id = archive.cluster_id();
+    let filled = Filled {
+        cluster_id: Some(id.to_owned()),
+        description: format!("the archive of the cluster {id}"),
+        warnings: warnings(&archive, &catalog),
+        jump: target::jump(&catalog, cluster.created_unix_ms, unix_ms()),
+    };
+    Ok((machine, filled))
+}
+
+impl<I: Interface> Restorer<'_, I> {
+    /// Restores the newest readable base backup from which the log leads to `target`.
+    async fn start(&mut self, target: Target) -> Result<(I::Machine, Plan)> {
+        let mut first_error = None;
+        loop {
+            let plan = target::plan(&self.catalog, self.choice, target);
+            let plan = plan.map_err(|error| first_error.take().unwrap_or(error))?;
+            let (_, mut machine) = empty_state::<I>(self.volume, self.flags)?;
+            match restore_base(&self.archive, plan.base, &mut machine).await {
+                Err(error) if error.is_unreadable() => {
+                    tracing::warn!(%error, "looking for an older base backup");
+                    first_error.get_or_insert_with(|| error.clone());
+                    self.catalog
+                        .history_mut(plan.base.history)
+                        .mark_damaged(plan.base, error);
+                }
+                result => return result.map(|()| (machine, plan)),
+            }
+        }
+    }
+
+    /// The target that a time stands for, if it is unambiguous (B7).
+    async fn resolve(&mut self, time_ms: u64) -> Result<Target> {
+        let located = locate(&self.archive, &self.catalog, self.choice, time_ms).await?;
+        self.choice.history = Some(located.history);
+        if located.is_certain {
+            return Ok(Target::Index(located.indexes[0]));
+        }
+        let message = format!(
+            "the time {} is ambiguous, because the clock of a node or of the archiver was wrong; \
+             restore to a revision or tid instead; the candidates in history {} are {}",
+            rfc3339(time_ms),
+            located.history.0,
+            self.describe(located.indexes).await?
+        );
+        Err(Error::new(TARGET_AMBIGUOUS, message))
+    }
+
+    /// Replays the log to each candidate, because only the state knows the mark of an index.
+    async fn describe(&mut self, mut indexes: Vec<Index>) -> Result<String> {
+        if indexes.len() > LISTED_MAX {
+            indexes.drain(LISTED_MAX - 1..indexes.len() - 1);
+        }
+        self.choice.base = None;
+        let (mut marks, mut state) = (Vec::new(), None::<(I::Machine, Plan)>);
+        for target in indexes.into_iter().map(Target::Index) {
+            let base = target::plan(&self.catalog, self.choice, target)?.base;
+            let (mut machine, mut plan) = match state.filter(|(_, plan)| plan.base == base) {
+                Some(state) => state,
+                None => self.start(target).await?,
+            };
+            plan.target = target;
+            plan.logs
+                .retain(|log| log.last.index > machine.applied().index);
+            replay_log(&self.archive, &plan, &mut machine).await?;
+            marks.push(describe_mark(I::NAME, machine.mark()));
+            state = Some((machine, plan));
+        }
+        marks.dedup();
+        Ok(marks.join(", "))
+    }
+}
