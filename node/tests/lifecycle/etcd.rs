@@ -1,0 +1,185 @@
+//! An etcd client, and a model of etcd's revisions.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use etcd_client::{Client, Compare, CompareOp, GetOptions, Txn, TxnOp};
+use rand::Rng as _;
+use rand::rngs::StdRng;
+use standby_testkit::Interface;
+
+use crate::database::{Contents, Database, FLOOD_MIB, Source};
+use crate::process::{node, run};
+
+/// Every write changes this key, which guards it against being applied twice.
+const GUARD: &str = "guard";
+
+#[derive(Clone, Debug, Default)]
+struct Key {
+    value: String,
+    created: i64,
+    modified: i64,
+    version: i64,
+}
+
+/// The keys at each revision, from 1.
+#[derive(Default)]
+pub struct Etcd(RefCell<Vec<BTreeMap<String, Key>>>);
+
+pub struct Write {
+    guard_version: i64,
+    /// `None` deletes the key.
+    changes: BTreeMap<String, Option<String>>,
+}
+
+async fn connect(address: &str) -> Result<Client> {
+    Ok(Client::connect([format!("http://{address}")], None).await?)
+}
+
+impl Database for Etcd {
+    const INTERFACE: Interface = Interface::Etcd;
+    const SCHEDULE_FLAG: &str = "--auto-compaction-retention=1h";
+    type Write = Write;
+
+    fn mark_flag(mark: u64) -> String {
+        format!("--revision={mark}")
+    }
+
+    fn reset(&self, _: &Path, _: u64) -> Result<Vec<(u64, Contents)>> {
+        self.0.replace(vec![BTreeMap::new()]);
+        Ok(vec![(1, Contents::new())])
+    }
+
+    fn draw(&self, rng: &mut StdRng) -> Result<Write> {
+        let value = rng.random::<u64>().to_string();
+        let mut changes = BTreeMap::from([(GUARD.to_owned(), Some(value.clone()))]);
+        for _ in 0..rng.random_range(1..4) {
+            let key = format!("key-{}", rng.random_range(0..100));
+            changes.insert(key, rng.random_bool(0.8).then(|| value.clone()));
+        }
+        let guard_version = i64::try_from(self.0.borrow().len())? - 1;
+        Ok(Write {
+            guard_version,
+            changes,
+        })
+    }
+
+    async fn send(address: &str, write: &Write) -> Result<u64> {
+        let changes = write
+            .changes
+            .clone()
+            .into_iter()
+            .map(|(key, value)| match value {
+                Some(value) => TxnOp::put(key, value, None),
+                None => TxnOp::delete(key, None),
+            });
+        let is_new = Compare::version(GUARD, CompareOp::Equal, write.guard_version);
+        let txn = Txn::new()
+            .when([is_new])
+            .and_then(changes.collect::<Vec<_>>());
+        let reply = connect(address).await?.txn(txn).await?;
+        Ok(reply.header().context("no header")?.revision().try_into()?)
+    }
+
+    fn apply(&self, write: Write, mark: u64) -> Result<Contents> {
+        let mut revisions = self.0.borrow_mut();
+        let revision = i64::try_from(revisions.len())? + 1;
+        ensure!(
+            mark.try_into() == Ok(revision),
+            "a write got revision {mark}, not {revision}"
+        );
+        let mut keys = revisions.last().cloned().unwrap_or_default();
+        for (name, value) in write.changes {
+            let old = keys.remove(&name);
+            let Some(value) = value else { continue };
+            let (created, version) = old.map_or((revision, 1), |it| (it.created, it.version + 1));
+            keys.insert(
+                name,
+                Key {
+                    value,
+                    created,
+                    modified: revision,
+                    version,
+                },
+            );
+        }
+        revisions.push(keys.clone());
+        Ok(keys.into_iter().map(describe).collect())
+    }
+
+    fn roll_back(&self, mark: u64) -> Result<()> {
+        self.0.borrow_mut().truncate(mark.try_into()?);
+        Ok(())
+    }
+
+    fn pack_mark(mark: u64, _: u64) -> u64 {
+        mark
+    }
+
+    async fn pack(address: &str, mark: u64) -> Result<()> {
+        connect(address)
+            .await?
+            .compact(mark.try_into()?, None)
+            .await?;
+        Ok(())
+    }
+
+    async fn flood(address: &str) -> Result<()> {
+        let never = Compare::version("absent", CompareOp::Equal, 1);
+        let put = TxnOp::put("absent", vec![0; 1 << 20], None);
+        let txn = Txn::new().when([never]).and_then([put]);
+        let mut client = connect(address).await?;
+        for _ in 0..FLOOD_MIB {
+            client.txn(txn.clone()).await?;
+        }
+        Ok(())
+    }
+
+    async fn export(address: &str, dir: &Path) -> Result<Source> {
+        let (mut stream, mut bytes) = (connect(address).await?.snapshot().await?, Vec::new());
+        while let Some(message) = stream.message().await? {
+            bytes.extend(message.blob());
+        }
+        std::fs::write(dir.join("snapshot"), bytes)?;
+        run(node(dir).args(["import", "-q", "snapshot", "--data-dir=data"])).await?;
+        Ok(Source::Volume(dir.join("data")))
+    }
+
+    async fn ping(address: &str) -> Result<()> {
+        connect(address).await?.get(GUARD, None).await?;
+        Ok(())
+    }
+
+    async fn read(&self, source: &Source, marks: &[Option<u64>]) -> Result<Vec<Contents>> {
+        let Source::Server(address) = source else {
+            bail!("cannot read {source:?}")
+        };
+        let (mut client, mut found) = (connect(address).await?, Vec::new());
+        for mark in marks {
+            let options = GetOptions::new().with_all_keys().with_serializable();
+            let options = options.with_revision(mark.unwrap_or(0).try_into()?);
+            let reply = client.get("", Some(options)).await?;
+            let keys = reply.kvs().iter().map(|it| {
+                let key = Key {
+                    value: it.value_str()?.to_owned(),
+                    created: it.create_revision(),
+                    modified: it.mod_revision(),
+                    version: it.version(),
+                };
+                Ok(describe((it.key_str()?.to_owned(), key)))
+            });
+            found.push(keys.collect::<Result<_>>()?);
+        }
+        Ok(found)
+    }
+}
+
+fn describe((name, key): (String, Key)) -> (String, String) {
+    let revisions = format!("revisions {} to {}", key.created, key.modified);
+    (
+        name,
+        format!("{}, version {}, {revisions}", key.value, key.version),
+    )
+}

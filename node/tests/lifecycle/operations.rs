@@ -1,0 +1,417 @@
+//! The operations that run in the background, each with the check of its result.
+
+use std::cell::RefCell;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::rc::Rc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use rand::Rng as _;
+use rand::rngs::StdRng;
+use standby_core::CLOCK_EVERY_MS;
+use standby_node::replication::unix_ms;
+use standby_testkit::free_port;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::process::{Child, Command};
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+use crate::database::{Database, Source};
+use crate::history::{Expected, Fault, History, State};
+use crate::process::{SMALL_SEGMENTS, in_time, node, pause, run, until};
+use crate::world::{DELETION_DELAY_MS, Setup};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    RestoreLatest,
+    RestoreTime,
+    RestoreMark,
+    Verify,
+    Export,
+    Pack,
+    Flood,
+}
+
+/// What the schedule shares with the operations.
+pub struct Shared<D> {
+    pub database: Rc<D>,
+    pub setup: Setup,
+    pub dir: PathBuf,
+    pub history: RefCell<History>,
+    /// The primary's client address.
+    pub address: RefCell<String>,
+    /// The archive's directory.
+    pub bucket: RefCell<PathBuf>,
+    /// Held while a write is in doubt.
+    pub writing: Mutex<()>,
+    /// Results to compare at the end, when the oracle knows the outcome of every write.
+    pub outputs: RefCell<Vec<Output>>,
+}
+
+/// The data that an operation gave.
+pub struct Output {
+    pub origin: String,
+    pub source: Source,
+    pub expected: Expected,
+    /// It must also hold the earlier states from this mark on.
+    pub kept_from: u64,
+}
+
+impl<D: Database> Shared<D> {
+    fn primary(&self) -> String {
+        self.address.borrow().clone()
+    }
+
+    pub fn store_flags(&self) -> [String; 2] {
+        [
+            format!("--url={}", self.bucket.borrow().display()),
+            format!("--encryption-dir={}/keys", self.dir.display()),
+        ]
+    }
+
+    /// Repeats `work` for as long as a fault explains its failure.
+    async fn retry<T>(&self, what: &str, mut work: impl AsyncFnMut() -> Result<T>) -> Result<T> {
+        loop {
+            let started_ms = unix_ms();
+            match in_time(work()).await {
+                Ok(done) => return Ok(done),
+                Err(error) => {
+                    let mut history = self.history.borrow_mut();
+                    let faults = history.faults_between(started_ms, unix_ms());
+                    history.explain(what, &error, &faults)?;
+                }
+            }
+            pause(100).await;
+        }
+    }
+
+    /// Imports the oracle's file if there is one, and then writes until it is dropped.
+    pub async fn write(&self, mut rng: StdRng) -> Result<()> {
+        if self.history.borrow().is_active(Fault::Import) {
+            let import = || self.retry("Import", async || self.import().await);
+            let kill_after = Duration::from_millis(rng.random_range(0..4_000));
+            if let Ok(result) = timeout(kill_after, import()).await {
+                result?;
+            } else {
+                self.history.borrow_mut().note("Import killed", "");
+                pause(rng.random_range(0..1_000)).await;
+                import().await?;
+            }
+            let mut history = self.history.borrow_mut();
+            let last = history.states.len() - 1;
+            (history.head, history.states[last].acknowledged_ms) = (last, unix_ms());
+            history.end(Fault::Import);
+            history.note("Import succeeded", format!("state {last}"));
+        }
+        loop {
+            pause(if rng.random_bool(0.05) { 500 } else { 50 }).await;
+            let _writing = self.writing.lock().await;
+            let (write, sent_ms) = (self.database.draw(&mut rng)?, unix_ms());
+            let mark = self
+                .retry("Write", async || D::send(&self.primary(), &write).await)
+                .await?;
+            let (acknowledged_ms, contents) = (unix_ms(), self.database.apply(write, mark)?);
+            let mut history = self.history.borrow_mut();
+            let (parent, head) = (Some(history.head), history.states.len());
+            history.states.push(State {
+                parent,
+                mark,
+                contents,
+                sent_ms,
+                acknowledged_ms,
+            });
+            history.head = head;
+            history.note("Write", format!("state {head}, {}", D::mark_flag(mark)));
+        }
+    }
+
+    /// Imports over a slow link, so that a small file overlaps many steps.
+    async fn import(&self) -> Result<()> {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let forward = async |mut client: TcpStream| {
+            let mut server = TcpStream::connect(self.primary()).await?;
+            server.set_nodelay(true)?;
+            client.set_nodelay(true)?;
+            let ((mut requests, mut back), (mut replies, mut on)) =
+                (client.split(), server.split());
+            let upload = async {
+                let mut bytes = [0; 256];
+                while let count @ 1.. = requests.read(&mut bytes).await? {
+                    on.write_all(&bytes[..count]).await?;
+                    pause(count as u64 / 6).await;
+                }
+                on.shutdown().await
+            };
+            let download = async {
+                let _ = tokio::io::copy(&mut replies, &mut back).await;
+                back.shutdown().await
+            };
+            tokio::join!(upload, download).0
+        };
+        let link = async {
+            loop {
+                // The import reports a broken connection.
+                let _ = forward(listener.accept().await?.0).await;
+            }
+        };
+        let (mut command, address) = (node(&self.dir), listener.local_addr()?.to_string());
+        tokio::select! {
+            result = run(command.args(["import", "-q", "Data.fs", "--server", &address])) => result,
+            result = link => result,
+        }
+    }
+
+    /// Runs an operation, aimed at the state `target` if it takes one. Returns whether it succeeded.
+    pub async fn attempt(
+        &self,
+        operation: Operation,
+        target: usize,
+        rng: &mut StdRng,
+    ) -> Result<bool> {
+        let dir = tempfile::TempDir::with_prefix_in("copy-", &self.dir)?.keep();
+        let (attempt, address) = (
+            Attempt::new(&self.history.borrow(), operation, target),
+            self.primary(),
+        );
+        let time = standby_archive::rfc3339(attempt.time_ms);
+        let result = in_time(async {
+            Ok(match operation {
+                Operation::RestoreLatest => Some(self.restore(&dir, None, rng).await?),
+                Operation::RestoreTime => Some(
+                    self.restore(&dir, Some(format!("--time={time}")), rng)
+                        .await?,
+                ),
+                Operation::RestoreMark => Some(
+                    self.restore(&dir, Some(D::mark_flag(attempt.mark)), rng)
+                        .await?,
+                ),
+                Operation::Verify => self.read_archive(&dir, &["verify"]).await.map(|()| None)?,
+                Operation::Export => Some(D::export(&address, &dir).await?),
+                Operation::Pack => self.pack(&attempt).await.map(|()| None)?,
+                Operation::Flood => D::flood(&address).await.map(|()| None)?,
+            })
+        });
+        let (result, mut history) = (result.await, self.history.borrow_mut());
+        let detail = format!("(state {target}, {time}, {})", dir.display());
+        match result {
+            Ok(source) => {
+                history.note(format!("{operation:?} succeeded"), &detail);
+                self.outputs
+                    .borrow_mut()
+                    .extend(source.map(|source| Output {
+                        origin: format!("{operation:?} {detail}"),
+                        source,
+                        expected: attempt.expected(&history),
+                        kept_from: history.kept_from,
+                    }));
+                Ok(true)
+            }
+            Err(error) => {
+                let faults = attempt.faults(&history, self.setup.retention_ms);
+                history
+                    .explain(&format!("{operation:?}"), &error, &faults)
+                    .context(detail)?;
+                Ok(false)
+            }
+        }
+    }
+
+    async fn pack(&self, attempt: &Attempt) -> Result<()> {
+        let mark = D::pack_mark(attempt.mark, attempt.time_ms.min(unix_ms()));
+        let kept_from = self.history.borrow().kept_from.max(mark);
+        self.history.borrow_mut().kept_from = kept_from;
+        D::pack(&self.primary(), mark).await
+    }
+
+    /// Sometimes kills the first run, and runs the command again on what that left.
+    async fn restore(
+        &self,
+        dir: &Path,
+        target: Option<String>,
+        rng: &mut StdRng,
+    ) -> Result<Source> {
+        let mut flags = vec!["restore", "--revisions=keep", "--if-empty"];
+        flags.extend(target.as_deref());
+        let kill_after = Duration::from_millis(rng.random_range(10..200));
+        if rng.random_bool(0.2) {
+            let mut first = self.archive_command(dir, &flags);
+            let mut first = first.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+            if timeout(kill_after, first.wait()).await.is_err() {
+                first.kill().await?;
+                self.history
+                    .borrow_mut()
+                    .note("Restore killed", dir.display());
+            }
+        }
+        self.read_archive(dir, &flags).await?;
+        Ok(Source::Volume(dir.join("data")))
+    }
+
+    fn archive_command(&self, dir: &Path, flags: &[&str]) -> Command {
+        let mut command = node(dir);
+        command.args(flags).args(self.store_flags());
+        command.args([
+            D::INTERFACE.flag(),
+            "--data-dir=data",
+            "--termination-log=outcome",
+        ]);
+        command
+    }
+
+    /// An error starts with its reason, in brackets.
+    async fn read_archive(&self, dir: &Path, flags: &[&str]) -> Result<()> {
+        run(&mut self.archive_command(dir, flags))
+            .await
+            .with_context(|| {
+                let outcome = fs::read(dir.join("outcome")).unwrap_or_default();
+                let outcome: serde_json::Value =
+                    serde_json::from_slice(&outcome).unwrap_or_default();
+                format!("[{}]", outcome["reason"].as_str().unwrap_or_default())
+            })
+    }
+
+    /// Compares an output's current contents, and a sample of its earlier ones, with the oracle.
+    pub async fn check(&self, output: Output) -> Result<()> {
+        let (source, _server) = match output.source {
+            Source::Volume(dir) => {
+                let (address, server) = Self::serve(&dir).await?;
+                (Source::Server(address), Some(server))
+            }
+            source => (source, None),
+        };
+        let found = in_time(self.database.read(&source, &[None])).await?;
+        let (states, marks): (Vec<_>, Vec<_>) = {
+            let history = self.history.borrow();
+            let earlier = history
+                .lineage(history.identify(&found[0], output.expected)?)
+                .skip(1);
+            let earlier = earlier.map(|at| (at, Some(history.states[at].mark)));
+            let kept: Vec<_> = earlier
+                .filter(|it| it.1 >= Some(output.kept_from))
+                .collect();
+            kept.iter()
+                .rev()
+                .step_by(kept.len() / 3 + 1)
+                .copied()
+                .unzip()
+        };
+        let found = in_time(self.database.read(&source, &marks)).await?;
+        let mut history = self.history.borrow_mut();
+        for (state, found) in states.into_iter().zip(found) {
+            history
+                .compare(state, &found)
+                .context("its history is wrong")?;
+        }
+        history.note("Compared", output.origin);
+        Ok(())
+    }
+
+    async fn serve(volume: &Path) -> Result<(String, Child)> {
+        let (address, mut command) = (format!("127.0.0.1:{}", free_port()?), node(volume));
+        command
+            .args([
+                "--standalone",
+                D::INTERFACE.flag(),
+                SMALL_SEGMENTS,
+                "--data-dir",
+            ])
+            .arg(volume);
+        command.args(["--client-listen", &address]);
+        let mut server = command
+            .stderr(File::create(volume.with_extension("log"))?)
+            .spawn()?;
+        until("a node on the copy", async || {
+            ensure!(server.try_wait()?.is_none(), "no node starts on it");
+            Ok(in_time(D::ping(&address)).await.ok())
+        })
+        .await?;
+        Ok((address, server))
+    }
+}
+
+/// What was known when an operation began.
+struct Attempt {
+    operation: Operation,
+    started_ms: u64,
+    head: usize,
+    archived: Option<(usize, usize)>,
+    target: usize,
+    mark: u64,
+    /// The earliest time to which a restore must include the target.
+    time_ms: u64,
+}
+
+impl Attempt {
+    fn new(history: &History, operation: Operation, target: usize) -> Self {
+        Self {
+            operation,
+            started_ms: unix_ms(),
+            head: history.head,
+            archived: history.archived,
+            target,
+            mark: history.states[target].mark,
+            time_ms: history.states[target].acknowledged_ms + CLOCK_EVERY_MS + 1,
+        }
+    }
+
+    /// What it may have given, now that it has succeeded.
+    fn expected(&self, history: &History) -> Expected {
+        let meanwhile = history.faults_between(self.started_ms, unix_ms());
+        let at_target = history.faults_between(history.states[self.target].sent_ms, self.time_ms);
+        let mut expected = Expected::default();
+        match self.operation {
+            // The loss of the newest objects can leave no trace.
+            Operation::RestoreLatest if !meanwhile.contains(&Fault::LostObject) => {
+                expected.from = self.archived.map_or(0, |(_, last)| last);
+            }
+            Operation::RestoreTime if !at_target.contains(&Fault::WrongClock) => {
+                (expected.from, expected.sent_by_ms) = (self.target, Some(self.time_ms));
+            }
+            Operation::RestoreMark => expected.mark = Some(self.mark),
+            Operation::Export if !meanwhile.contains(&Fault::Rollback) => expected.from = self.head,
+            _ => {}
+        }
+        expected
+    }
+
+    /// What it may name, now that it has failed.
+    fn faults(&self, history: &History, retention_ms: u64) -> Vec<Fault> {
+        let now_ms = unix_ms();
+        let mut faults = history.faults_between(self.started_ms, now_ms);
+        let is_archived = match self.operation {
+            Operation::Export | Operation::Pack | Operation::Flood => {
+                // A scheduled pack can run at any time.
+                faults.push(Fault::Pack);
+                return faults;
+            }
+            Operation::RestoreLatest | Operation::Verify => self.archived.is_some(),
+            Operation::RestoreTime | Operation::RestoreMark => {
+                self.archived.is_some_and(|(first, last)| {
+                    first < self.target
+                        && history.states[last].sent_ms > self.time_ms + CLOCK_EVERY_MS
+                        && history.states[self.target].sent_ms + retention_ms > now_ms
+                })
+            }
+        };
+        faults.retain(|fault| *fault == Fault::FullDisk);
+        // These leave their traces in the archive.
+        faults.extend(
+            history
+                .faults_between(0, now_ms)
+                .into_iter()
+                .filter(|fault| match fault {
+                    Fault::WrongClock => self.operation == Operation::RestoreTime,
+                    fault => [Fault::LostObject, Fault::LostKey].contains(fault),
+                }),
+        );
+        faults.extend((!is_archived).then_some(Fault::NotArchived));
+        let may_expire = history.states[0].sent_ms + retention_ms < now_ms;
+        faults.extend(
+            (may_expire && now_ms > self.started_ms + DELETION_DELAY_MS).then_some(Fault::Expired),
+        );
+        faults
+    }
+}

@@ -1,0 +1,385 @@
+//! Draws a seed's steps, heals its faults, and requires every operation to work again.
+
+use std::rc::Rc;
+
+use anyhow::{Context as _, Result, bail};
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom as _;
+use rand::{Rng as _, SeedableRng as _};
+use rustix::process::Signal;
+use standby_control::archive::ARCHIVE_CONFLICT;
+use standby_control::v1::{ArchiveReport, BaseBackup};
+use standby_core::CLOCK_EVERY_MS;
+use standby_node::replication::unix_ms;
+use standby_testkit::Interface;
+
+use crate::database::{Database, Source};
+use crate::history::{Expected, Fault};
+use crate::operations::{Operation, Output};
+use crate::process::{in_time, pause, until};
+use crate::world::{PROCESSES, World};
+
+const STEPS_PER_SEED: usize = 40;
+/// Maximum number of operations at once, besides the writer.
+const OPERATIONS_MAX: usize = 3;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    Run(Operation),
+    BaseBackup,
+    RotateKey,
+    Heal,
+    StepClock,
+    Failover,
+    Switchover,
+    KillAll,
+    KillFollower,
+    Resync,
+    StopArchiver,
+    FillDisk,
+    LoseObject,
+    LoseKey,
+    CopyVolumes,
+}
+
+/// Each step's weight, and the share of the seeds that use it. Seeds with few kinds of faults
+/// excuse few failures, and repeat each kind.
+const STEPS: &[(Step, u32, f64)] = &[
+    (Step::Run(Operation::RestoreLatest), 2, 1.0),
+    (Step::Run(Operation::RestoreTime), 4, 1.0),
+    (Step::Run(Operation::RestoreMark), 2, 1.0),
+    (Step::Run(Operation::Verify), 1, 1.0),
+    (Step::Run(Operation::Export), 2, 1.0),
+    (Step::Run(Operation::Pack), 5, 0.7),
+    (Step::Run(Operation::Flood), 1, 0.3),
+    (Step::BaseBackup, 3, 0.7),
+    (Step::RotateKey, 1, 0.7),
+    (Step::Heal, 7, 1.0),
+    (Step::StepClock, 3, 1.0),
+    (Step::Failover, 2, 0.5),
+    (Step::Switchover, 1, 0.4),
+    (Step::KillAll, 1, 0.3),
+    (Step::KillFollower, 1, 0.5),
+    (Step::Resync, 2, 0.5),
+    (Step::StopArchiver, 2, 0.5),
+    (Step::FillDisk, 1, 0.3),
+    (Step::LoseObject, 2, 0.3),
+    (Step::LoseKey, 1, 0.15),
+    (Step::CopyVolumes, 3, 0.3),
+];
+
+impl<D: Database> World<D> {
+    pub async fn run(&mut self, seed: u64) -> Result<()> {
+        let ran = self.take_steps(seed).await;
+        // Wrong data is the more serious finding, so a failure must not hide it.
+        match (self.compare_all().await, ran) {
+            (Err(compared), Err(ran)) => bail!("{ran:#}; and then: {compared:#}"),
+            (compared, ran) => compared.and(ran),
+        }
+    }
+
+    async fn take_steps(&mut self, seed: u64) -> Result<()> {
+        let (mut rng, setup) = (StdRng::seed_from_u64(seed), self.shared.setup);
+        self.reset_oracle(seed)?;
+        self.generate_key(true, &mut rng)?;
+        self.cluster.enable_backups().await?;
+        self.start_new_archive().await?;
+        let address = self.cluster.node(0).client_address();
+        until("the primary", async || {
+            Ok(in_time(D::ping(&address)).await.ok())
+        })
+        .await?;
+        let (shared, own) = (Rc::clone(&self.shared), StdRng::from_rng(&mut rng));
+        self.tasks
+            .spawn_local(async move { shared.write(own).await });
+        let mut steps = STEPS.to_vec();
+        steps.retain(|&(step, _, share)| {
+            rng.random_bool(share)
+                && match step {
+                    Step::StepClock => setup.steps_clocks,
+                    Step::Failover | Step::Switchover | Step::KillFollower | Step::Resync => {
+                        setup.nodes > 1
+                    }
+                    _ => true,
+                }
+        });
+        for _ in 0..STEPS_PER_SEED {
+            pause(rng.random_range(0..400)).await;
+            self.observe().await?;
+            let step = steps.choose_weighted(&mut rng, |it| it.1)?.0;
+            // With a generator of its own, a step's timing does not change the later steps.
+            let taken = self.take(step, StdRng::from_rng(&mut rng)).await;
+            taken.with_context(|| format!("{step:?}"))?;
+        }
+        self.require_success(&mut rng)
+            .await
+            .context("after healing")
+    }
+
+    async fn take(&mut self, step: Step, mut rng: StdRng) -> Result<()> {
+        if step == Step::CopyVolumes && self.history().is_active(Fault::Import) {
+            // The oracle must know which state is copied.
+            self.free_disk()?;
+            self.wait("the import", |world, _| {
+                !world.history().is_active(Fault::Import)
+            })
+            .await?;
+        }
+        self.history().note(format!("{step:?}"), "");
+        let (primary, standby) = (self.primary, self.after_primary(1));
+        let follower = self.after_primary(rng.random_range(1..self.shared.setup.nodes.max(2)));
+        match step {
+            Step::Run(operation) => self.spawn(operation, rng).await,
+            Step::BaseBackup => self.request_base().await,
+            Step::RotateKey => self.generate_key(true, &mut rng),
+            Step::Heal => self.heal().await,
+            Step::StepClock => self.step_clock(&mut rng).await,
+            Step::Failover => {
+                self.kill(primary)?;
+                self.recover(standby).await
+            }
+            Step::Switchover => {
+                self.free_disk()?;
+                self.history().begin(Fault::Outage);
+                self.cluster.step_down(primary).await?;
+                self.recover(standby).await
+            }
+            Step::KillAll => {
+                self.kill_all()?;
+                self.recover(primary).await
+            }
+            // A replica stays down, and falls behind.
+            Step::KillFollower if follower != standby => self.cluster.kill(follower),
+            Step::KillFollower | Step::Resync => {
+                self.kill(follower)?;
+                if step == Step::Resync {
+                    std::fs::remove_dir_all(self.cluster.node(follower).data_dir())?;
+                }
+                self.recover(primary).await
+            }
+            Step::StopArchiver => {
+                self.stop_archiver(if rng.random() {
+                    Signal::KILL
+                } else {
+                    Signal::TERM
+                })
+                .await
+            }
+            Step::FillDisk => self.fill_disk(rng.random_range(0..3) * (30 << 20)),
+            Step::LoseObject => self.lose_object(&mut rng),
+            Step::LoseKey => {
+                self.doubt_archive(Fault::LostKey);
+                self.generate_key(false, &mut rng)
+            }
+            Step::CopyVolumes => {
+                self.copy_volumes(self.copied.is_some() && rng.random_bool(0.8))
+                    .await
+            }
+        }
+    }
+
+    async fn spawn(&mut self, operation: Operation, mut rng: StdRng) -> Result<()> {
+        if self.tasks.len() > OPERATIONS_MAX {
+            // The operations may be waiting for space.
+            self.free_disk()?;
+            self.tasks.join_next().await.context("no task")???;
+        }
+        let shared = Rc::clone(&self.shared);
+        self.tasks.spawn_local(async move {
+            let target = {
+                let history = shared.history.borrow();
+                let known = history
+                    .lineage(history.head)
+                    .filter(|&at| history.states[at].acknowledged_ms < u64::MAX);
+                *known
+                    .take(60)
+                    .collect::<Vec<_>>()
+                    .choose(&mut rng)
+                    .context("no state")?
+            };
+            shared.attempt(operation, target, &mut rng).await.map(drop)
+        });
+        Ok(())
+    }
+
+    async fn request_base(&mut self) -> Result<()> {
+        let archiver = self.start_archiver().await?;
+        archiver
+            .configure(|it| it.base_after_unix_ms = unix_ms())
+            .await;
+        Ok(())
+    }
+
+    /// Steps clocks for a moment, or until the next healing.
+    async fn step_clock(&mut self, rng: &mut StdRng) -> Result<()> {
+        let choices = [
+            &PROCESSES[self.primary..=self.primary],
+            &["archiver"],
+            &PROCESSES,
+        ];
+        let names = choices.choose(rng).context("no processes")?;
+        let offset = ["+2h", "-2h", "+30d", "-30d"]
+            .choose(rng)
+            .context("no offsets")?;
+        self.history().begin(Fault::WrongClock);
+        self.history()
+            .note(format!("Clock {offset}"), names.join(" "));
+        self.set_clocks(names, offset)?;
+        if rng.random() {
+            pause(rng.random_range(100..600)).await;
+            self.heal().await?;
+        }
+        Ok(())
+    }
+
+    async fn heal(&mut self) -> Result<()> {
+        self.set_clocks(&PROCESSES, "+0")?;
+        if self.history().is_active(Fault::WrongClock) {
+            self.history().note("Clock +0", "");
+            self.history().end(Fault::WrongClock);
+        }
+        self.start_nodes().await?;
+        self.start_archiver().await.map(drop)
+    }
+
+    async fn wait(
+        &mut self,
+        what: &str,
+        wanted: impl Fn(&Self, &ArchiveReport) -> bool,
+    ) -> Result<ArchiveReport> {
+        let mut last = ArchiveReport::default();
+        let waited = until(what, async || {
+            last = self.observe().await?;
+            Ok(wanted(self, &last).then_some(()))
+        });
+        waited
+            .await
+            .with_context(|| format!("the archiver's failure is {:?}", last.failure_message))?;
+        Ok(last)
+    }
+
+    /// Waits until a write that is sent after `unix_ms` is archived, and returns its state.
+    async fn archived_after(&mut self, unix_ms: u64) -> Result<usize> {
+        let found = |world: &Self| {
+            let history = world.history();
+            history
+                .archived
+                .map(|it| it.1)
+                .filter(|&at| history.states[at].sent_ms > unix_ms)
+        };
+        self.wait("a new write in the archive", |world, _| {
+            found(world).is_some()
+        })
+        .await?;
+        found(self).context("no state")
+    }
+
+    async fn require_success(&mut self, rng: &mut StdRng) -> Result<()> {
+        self.history().note("Heal", "for good");
+        self.heal().await?;
+        self.wait("the operations", |world, _| world.tasks.len() == 1)
+            .await?;
+        if self.history().is_active(Fault::Rollback) {
+            // An upload from before the rollback may still have been in flight.
+            self.stop_archiver(Signal::KILL).await?;
+            self.start_archiver().await?;
+            let end = self
+                .wait("a listing", |_, it| it.listed)
+                .await?
+                .archived_index;
+            let report = self.wait("the archiver to continue or refuse", |_, it| {
+                it.failure_reason == ARCHIVE_CONFLICT || it.archived_index > end
+            });
+            if report.await?.failure_reason == ARCHIVE_CONFLICT {
+                self.shared
+                    .attempt(Operation::RestoreLatest, 0, rng)
+                    .await?;
+                self.start_new_archive().await?;
+            }
+            self.history().end(Fault::Rollback);
+        }
+        self.history().end(Fault::LostObject);
+        self.archived_after(unix_ms()).await?;
+        // The archiver must repair the archive without a request.
+        self.until_success(Operation::RestoreLatest, 0, rng).await?;
+        let old = self.observe().await?.bases;
+        if !self.shared.setup.schedules_bases {
+            self.request_base().await?;
+        }
+        let is_new = |it: &BaseBackup| old.iter().all(|old| old.name != it.name);
+        self.wait("a base backup", |_, it| it.bases.iter().any(is_new))
+            .await?;
+        let target = self.new_target().await?;
+        for (step, ..) in STEPS {
+            if let Step::Run(operation) = *step
+                && operation != Operation::Flood
+            {
+                self.until_success(operation, target, rng).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn new_target(&mut self) -> Result<usize> {
+        let target = self.archived_after(unix_ms()).await?;
+        let acknowledged_ms = self.history().states[target].acknowledged_ms;
+        self.archived_after(acknowledged_ms + 2 * CLOCK_EVERY_MS)
+            .await?;
+        Ok(target)
+    }
+
+    async fn until_success(
+        &mut self,
+        operation: Operation,
+        mut target: usize,
+        rng: &mut StdRng,
+    ) -> Result<()> {
+        until(&format!("{operation:?} to succeed"), async || {
+            if self.shared.attempt(operation, target, rng).await? {
+                return Ok(Some(()));
+            }
+            target = self.new_target().await?;
+            Ok(None)
+        })
+        .await
+    }
+
+    /// Stops the writer, and compares every node and every output with the oracle.
+    async fn compare_all(&mut self) -> Result<()> {
+        self.start_nodes().await?;
+        let shared = Rc::clone(&self.shared);
+        let _writing = in_time(async { Ok(shared.writing.lock().await) }).await?;
+        self.observe().await?;
+        self.stop_archiver(Signal::KILL).await?;
+        let commit = self.cluster.fresh_report(self.primary).await?.commit_index;
+        for (at, name) in PROCESSES.iter().enumerate().take(shared.setup.nodes) {
+            self.cluster
+                .wait(at, "all entries", |it| it.applied_index >= commit)
+                .await?;
+            let source = Source::Server(match D::INTERFACE {
+                Interface::Etcd => self.cluster.node(at).client_address(),
+                Interface::Zeo => self.cluster.node(at).read_only_address(),
+            });
+            let expected = Expected {
+                from: self.history().head,
+                ..Expected::default()
+            };
+            let (origin, kept_from) = ((*name).to_owned(), self.history().kept_from);
+            shared
+                .check(Output {
+                    origin,
+                    source,
+                    expected,
+                    kept_from,
+                })
+                .await
+                .context(*name)?;
+        }
+        self.kill_all()?;
+        for output in shared.outputs.take() {
+            let origin = output.origin.clone();
+            shared.check(output).await.context(origin)?;
+        }
+        Ok(())
+    }
+}
