@@ -124,3 +124,36 @@ async fn an_audit_finds_the_stretch_of_log_whose_key_was_replaced_until_it_retur
         );
     }
 }
+
+/// It has a write, a base backup, and another write. Never rewrite it.
+#[tokio::test]
+async fn stored_tips_and_stamps_keep_their_meaning() {
+    let url = fs::canonicalize(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../tests/archives/1-tips"
+    ));
+    let options = StoreOptions {
+        url: Some(url.unwrap().display().to_string()),
+        ..StoreOptions::default()
+    };
+    let archive = Archive::new(Store::open(&options).unwrap(), "standalone");
+    let catalog = archive.catalog().await.unwrap();
+    let (range, history) = (catalog.ranges()[0], &catalog.histories[&FIRST]);
+    let manifest = history.bases[&range.from].manifest;
+    assert_eq!((manifest.mark, manifest.sequence), (2, 1));
+    assert!(manifest.stamp.unwrap().unix_ms.unwrap() < manifest.archiver_unix_ms.unwrap());
+    assert_eq!(range.until_ms, history.tips.last().unwrap().unix_ms);
+    for (time_ms, index) in [
+        (range.from_ms, range.from.index),
+        (range.until_ms, range.end.index),
+    ] {
+        let located = crate::replay::locate(
+            &archive,
+            &catalog,
+            crate::target::Choice::default(),
+            time_ms,
+        );
+        let located = located.await.unwrap();
+        assert_eq!((located.indexes, located.is_certain), (vec![index], true));
+    }
+}
