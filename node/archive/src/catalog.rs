@@ -192,6 +192,8 @@ impl History {
         let bases = self
             .bases
             .values()
+            // A snapshot may lag behind its time. Version 0.1 wrote no tip after it to use instead.
+            .filter(|base| base.id.index == from || base.manifest.archiver_unix_ms.is_none())
             .map(|base| (base.id.index, base.unix_ms()));
         let tips = self
             .tips
@@ -222,10 +224,12 @@ impl History {
         let dated = dates.last().map_or(end.index, |date| date.index);
         let tip = self.tip_at(dated).filter(|tip| tip.sequence > 0);
         let until = times_at(dated).filter(|ms| tip.is_none_or(|tip| !is_future(*ms, tip.unix_ms)));
+        // A date is a lower bound, so one just before the base backup's does not contradict it.
+        let corrections = times_at(base.id.index).filter(|ms| is_future(base.unix_ms(), *ms));
         Range {
             history: base.history,
             from: base.id,
-            from_ms: times_at(base.id.index).min().unwrap_or(0),
+            from_ms: corrections.min().unwrap_or(base.unix_ms()),
             end,
             until_ms: until.max().unwrap_or(0),
         }
@@ -281,6 +285,14 @@ impl Catalog {
             }
         }
         ranges
+    }
+
+    /// Whether a clock went backwards within `range`, so that its times may be wrong.
+    pub(crate) fn goes_back(&self, range: &Range) -> bool {
+        let dates = self.histories[&range.history].dates(range.from.index, range.end.index);
+        dates
+            .windows(2)
+            .any(|it| is_future(it[0].unix_ms, it[1].unix_ms))
     }
 
     /// The size of the usable base backups and of the log.

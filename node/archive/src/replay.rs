@@ -116,7 +116,10 @@ pub async fn locate(
             });
         }
     }
-    let what = format!("the time {} is outside the archive", rfc3339(time_ms));
+    let mut what = format!("the time {} is outside the archive", rfc3339(time_ms));
+    if ranges.iter().any(|range| catalog.goes_back(range)) {
+        what += ", whose dates show that a clock was wrong; restore to a revision or tid instead";
+    }
     Err(target::out_of_range(catalog, &what))
 }
 

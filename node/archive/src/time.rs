@@ -57,7 +57,8 @@ impl<'a> Search<'a> {
         let history = catalog.histories.get(&range.history)?;
         let dates = history.dates(range.from.index, range.end.index);
         let (early, late) = bracket(&dates, |it| (it.unix_ms, it.unix_ms > time_ms));
-        let has_begun = dates.iter().any(|date| date.unix_ms <= time_ms);
+        let went_back = |it: &Date| it.unix_ms <= time_ms && is_future(range.from_ms, it.unix_ms);
+        let has_begun = range.from_ms <= time_ms || dates.iter().any(went_back);
         (has_begun && time_ms <= range.until_ms).then(|| Self {
             history,
             range,
@@ -109,8 +110,8 @@ impl<'a> Search<'a> {
         read: &impl AsyncFn(LogId) -> Result<Vec<Entry>>,
     ) -> Result<Vec<Reading>> {
         let (mut readings, mut seen) = (Vec::new(), origin.id.index);
+        let mut is_guess = false;
         if start == seen {
-            // The base backup also dates the entries up to the first clock entry.
             let unix_ms = origin.id.unix_ms.max(origin.unix_ms());
             let state = Reading {
                 after: seen,
@@ -120,7 +121,11 @@ impl<'a> Search<'a> {
                 is_doubtful: false,
             };
             readings.push(state);
-            if !state.is_late && self.is_late(unix_ms) {
+            // Its last clock entry dates the entries up to the next. Its own time is only an upper
+            // bound, because the snapshot may lag behind the log.
+            let stamp = origin.manifest.stamp.and_then(|it| it.unix_ms);
+            is_guess = !state.is_late && self.is_late(stamp.unwrap_or(unix_ms).min(unix_ms));
+            if is_guess {
                 readings.push(Reading {
                     is_late: true,
                     ..state
@@ -128,7 +133,7 @@ impl<'a> Search<'a> {
             }
         }
         for log in self.history.logs_after(start) {
-            let is_past = readings.last().is_some_and(|it| it.is_late);
+            let is_past = !is_guess && readings.last().is_some_and(|it| it.is_late);
             if is_past && self.until.is_some_and(|until| until.index <= seen) {
                 // It ends the last candidate, if the readings before it are in doubt.
                 readings.push(Reading {
@@ -142,6 +147,10 @@ impl<'a> Search<'a> {
             let entries = read(log).await?;
             let new = entries.iter().filter(|it| it.position.index > seen);
             for reading in new.filter_map(|entry| self.reading(log, entry)) {
+                // What precedes an early clock entry is early too.
+                if std::mem::take(&mut is_guess) && !reading.is_late && !reading.is_doubtful {
+                    readings.pop();
+                }
                 push(&mut readings, reading);
             }
             seen = log.last.index;

@@ -40,7 +40,7 @@ impl Fault {
                 "request timed out",
                 "primary",
             ],
-            Self::FullDisk => &["space", "is full", "request timed out"],
+            Self::FullDisk => &["space", "disk is too full", "request timed out"],
             Self::WrongClock => &["[targetambiguous]", "clock"],
             Self::LostObject => &[
                 "[archivedamaged]",

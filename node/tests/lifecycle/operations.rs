@@ -390,8 +390,17 @@ impl Attempt {
             Operation::RestoreLatest | Operation::Verify => self.archived.is_some(),
             Operation::RestoreTime | Operation::RestoreMark => {
                 self.archived.is_some_and(|(first, last)| {
+                    // With a wrong clock, the last write does not date the archive's end.
+                    let State {
+                        sent_ms,
+                        acknowledged_ms,
+                        ..
+                    } = history.states[last];
+                    let faults = history.faults_between(sent_ms, acknowledged_ms);
                     first < self.target
-                        && history.states[last].sent_ms > self.time_ms + CLOCK_EVERY_MS
+                        && (self.operation == Operation::RestoreMark
+                            || !faults.contains(&Fault::WrongClock))
+                        && sent_ms > self.time_ms + CLOCK_EVERY_MS
                         && history.states[self.target].sent_ms + retention_ms > now_ms
                 })
             }

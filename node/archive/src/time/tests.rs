@@ -12,7 +12,7 @@ use super::*;
 use crate::catalog::tests::{at, base};
 use crate::format::names::TipId;
 use crate::format::payload;
-use crate::{Batch, Cursor};
+use crate::{Batch, Cursor, Stamp};
 
 const HOURS: i64 = 7_200;
 
@@ -104,6 +104,41 @@ fn with_right_clocks_a_time_is_found_in_the_objects_around_it() {
 }
 
 #[test]
+fn a_tip_just_before_the_first_base_does_not_make_a_time_ambiguous() {
+    let archived = Archived::new(&[(0, 0, 0), (10, 0, 0)], 1);
+    assert!(archived.find(ms(0) - 1).is_empty());
+    assert_eq!(archived.find(archived.catalog.ranges()[0].from_ms), [0]);
+}
+
+#[test]
+fn a_base_that_lags_behind_the_log_hides_no_earlier_write() {
+    // The snapshot ends before the second write's clock entry, or between it and the write.
+    for (index, stamp) in [(2, None), (2, Some(10)), (3, Some(19))] {
+        let mut archived = Archived::new(&[(10, 0, 0), (19, 0, 0), (30, 0, 0)], 1);
+        let mut base = base(0, index);
+        base.id.unix_ms = ms(20);
+        base.manifest.stamp = stamp.map(|second| Stamp {
+            after: at(index / 3 * 2),
+            unix_ms: Some(ms(second)),
+        });
+        archived
+            .catalog
+            .history_mut(Epoch(0))
+            .bases
+            .insert(base.id, base);
+        assert_eq!(archived.find(ms(20) + 50), [2], "{index}");
+    }
+}
+
+#[test]
+fn a_base_does_not_prove_that_the_log_is_complete_until_its_time() {
+    let mut archived = Archived::new(&[(10, 0, 0)], 1);
+    archived.add_base(1, 22, 0);
+    assert_eq!(archived.find(ms(20)), [1]);
+    assert!(archived.find(ms(21)).is_empty());
+}
+
+#[test]
 fn a_step_of_one_clock_leaves_other_times_restorable() {
     for (source, archiver) in [(HOURS, 0), (-HOURS, 0), (0, HOURS), (0, -HOURS)] {
         let writes = [
@@ -115,6 +150,8 @@ fn a_step_of_one_clock_leaves_other_times_restorable() {
         ];
         let archived = Archived::new(&writes, 1);
         assert_eq!([15, 45].map(|it| archived.find(ms(it))), [[1], [4]]);
+        let catalog = &archived.catalog;
+        assert_eq!(catalog.goes_back(&catalog.ranges()[0]), archiver != 0);
     }
 }
 
