@@ -191,6 +191,12 @@ async fn completely_full_disk_causes_no_exit_and_recovers() {
     let reported = cluster.wait(0, "a full disk", |report| report.disk_full);
     reported.await.expect("the node reports a full disk");
     until(&mut first, "NOSPACE", |put| put.is_err()).await;
+    let refused = first
+        .defragment()
+        .await
+        .expect_err("nothing fits")
+        .to_string();
+    assert!(refused.contains("bytes of disk space"), "{refused}");
     let answer = first.get("key", None).await.expect("reads still work");
     assert_eq!(answer.kvs()[0].value(), b"value");
     assert!(cluster.is_running(0).expect("the process was started"));

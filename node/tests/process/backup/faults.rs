@@ -4,16 +4,20 @@ use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process};
 use standby_control::archive::VERIFIED;
+use standby_testkit::{ClusterSpec, Interface, LoopbackCluster, Tmpfs};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Command;
 
 use super::bucket::{Bucket, archived, eventually, first_base, start_on};
 use crate::snapshot::large_value;
-use crate::support::{assert_holds, binary, catch_up, client, contents, create_all, take_over};
+use crate::support::{
+    SMALL_SEGMENTS, assert_holds, binary, catch_up, client, contents, create_all, take_over,
+};
 use crate::workload::Workload;
 
 for_each_interface!(
     a_base_that_a_failover_interrupts_is_taken_again,
+    a_base_of_a_full_volume_leaves_the_node_running,
     two_archivers_at_once_do_no_harm,
     a_restore_finishes_although_retention_retires_its_base,
     both_sides_of_a_forced_promotion_are_restorable,
@@ -73,6 +77,50 @@ async fn a_base_that_a_failover_interrupts_is_taken_again<W: Workload>() {
         .assert(VERIFIED, "equals");
     let found = contents::<W>(&bucket.restore::<W>(&[], 1).await, 0).await;
     assert!(found == (0..25).map(|key| (key, large_value(key))).collect());
+}
+
+async fn a_base_of_a_full_volume_leaves_the_node_running<W: Workload>() {
+    let (bucket, disk) = (Bucket::new(), Tmpfs::mount(448));
+    let spec = ClusterSpec {
+        interface: W::INTERFACE,
+        nodes: 1,
+        parent: Some(disk.path()),
+        flags: &[SMALL_SEGMENTS],
+        ..ClusterSpec::default()
+    };
+    let mut cluster = LoopbackCluster::start_with(binary(), spec)
+        .await
+        .expect("start");
+    cluster.enable_backups().await.expect("push");
+    cluster
+        .wait(0, "level 2", |it| it.level == 2)
+        .await
+        .expect("stored");
+    let mut writer = client::<W>(&cluster, 0).await;
+    create_all(&mut writer, 0..5).await;
+    catch_up(&cluster, 0).await;
+    disk.fill(u64::MAX).expect("fill the disk");
+    cluster
+        .wait(0, "a full disk", |it| it.disk_full)
+        .await
+        .expect("reported");
+    let archiver = bucket.archiver(&cluster, &[]).await;
+    // A ZEO snapshot needs a checkpoint, which may not have been written before the disk filled.
+    let tried = archiver.wait("an attempt", |it| {
+        !it.bases.is_empty()
+            || W::INTERFACE == Interface::Zeo && it.failure_message.contains("no storage space")
+    });
+    tried.await.expect("a base backup or its cause");
+
+    disk.free().expect("free the disk");
+    cluster
+        .wait(0, "free space", |it| !it.disk_full)
+        .await
+        .expect("reported");
+    create_all(&mut writer, 5..10).await;
+    assert_holds::<W>(&cluster, 0, 10).await;
+    archiver.catch_up(&cluster).await.expect("archived");
+    assert_holds::<W>(&bucket.restore::<W>(&[], 1).await, 0, 10).await;
 }
 
 async fn two_archivers_at_once_do_no_harm<W: Workload>() {

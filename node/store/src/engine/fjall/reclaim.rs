@@ -114,6 +114,9 @@ impl Store {
     /// when a non-empty memtable is rotated, and only if no running read began before the last
     /// write.
     fn release_obsolete_files(&self) -> Result<(), EngineError> {
+        if !self.can_flush() {
+            return Ok(());
+        }
         self.remove_hot(UNUSED_KEY)?;
         sleep(Duration::from_millis(ENGINE_IDLE_POLL_MS));
         self.rotate_now()
