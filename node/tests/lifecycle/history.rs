@@ -50,7 +50,11 @@ impl Fault {
             Self::LostKey => &["[wrongkey]"],
             Self::Rollback => &["future revision"],
             Self::Import => &["an import"],
-            Self::Pack => &["packed during", "already packing", "has been compacted"],
+            Self::Pack => &[
+                "packed during",
+                "a pack is already running",
+                "has been compacted",
+            ],
             Self::NotArchived => &["[archivenotfound]", "[targetoutofrange]"],
             Self::Expired => &["is missing"],
         }

@@ -29,7 +29,8 @@ use tokio::task::LocalSet;
 use crate::database::Database;
 use crate::world::{Setup, World};
 
-const DEFAULT_SEEDS: &str = "1-3";
+/// Together they have one to three nodes and every kind of fault. Choose again if the steps change.
+const DEFAULT_SEEDS: &str = "8,18,32,60";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn etcd_equals_its_model_or_names_the_fault() -> Result<()> {

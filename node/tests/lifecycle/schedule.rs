@@ -165,7 +165,7 @@ impl<D: Database> World<D> {
                 })
                 .await
             }
-            Step::FillDisk => self.fill_disk(rng.random_range(0..3) * (30 << 20)),
+            Step::FillDisk => self.fill_disk(rng.random_range(0..3) * (30 << 20)).await,
             Step::LoseObject => self.lose_object(&mut rng),
             Step::LoseKey => {
                 self.doubt_archive(Fault::LostKey);
@@ -224,6 +224,7 @@ impl<D: Database> World<D> {
         self.history().begin(Fault::WrongClock);
         self.history()
             .note(format!("Clock {offset}"), names.join(" "));
+        self.stepped.extend(*names);
         self.set_clocks(names, offset)?;
         if rng.random() {
             pause(rng.random_range(100..600)).await;
@@ -310,7 +311,10 @@ impl<D: Database> World<D> {
         self.wait("a base backup", |_, it| it.bases.iter().any(is_new))
             .await?;
         let target = self.new_target().await?;
-        for (step, ..) in STEPS {
+        // The restore to a time comes last, because it may replace the archive.
+        let mut steps = STEPS.to_vec();
+        steps.sort_by_key(|it| it.0 == Step::Run(Operation::RestoreTime));
+        for (step, ..) in &steps {
             if let Step::Run(operation) = *step
                 && operation != Operation::Flood
             {
@@ -337,6 +341,12 @@ impl<D: Database> World<D> {
         until(&format!("{operation:?} to succeed"), async || {
             if self.shared.attempt(operation, target, rng).await? {
                 return Ok(Some(()));
+            }
+            // A time that both clocks passed twice stays ambiguous for as long as that log is kept.
+            let both = self.stepped.contains("archiver") && self.stepped.len() > 1;
+            if both && operation == Operation::RestoreTime {
+                self.stepped.clear();
+                self.start_new_archive().await?;
             }
             target = self.new_target().await?;
             Ok(None)

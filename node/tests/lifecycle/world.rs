@@ -1,6 +1,7 @@
 //! One seed's cluster, archiver, disk, keys and clocks, and the ways to break and repair them.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -13,6 +14,7 @@ use rand::{Rng as _, SeedableRng as _};
 use rustix::process::Signal;
 use standby_control::v1::ArchiveReport;
 use standby_core::View;
+use standby_node::limits::APPLY_MIN_FREE_BYTES;
 use standby_node::replication::unix_ms;
 use standby_testkit::{Archiver, ClusterSpec, Interface, LoopbackCluster, Tmpfs};
 use tempfile::TempDir;
@@ -63,6 +65,8 @@ pub struct World<D> {
     pub copied: Option<(View, usize)>,
     /// States that are not known to be archived, each with an index that includes it.
     unarchived: Vec<(usize, u64)>,
+    /// The processes whose clocks were ever stepped.
+    pub stepped: BTreeSet<&'static str>,
     keys: u32,
     /// Holds the volumes and the archive.
     disk: Tmpfs,
@@ -172,6 +176,7 @@ impl<D: Database> World<D> {
             primary: 0,
             copied: None,
             unarchived: Vec::new(),
+            stepped: BTreeSet::new(),
             keys: 0,
             disk,
             dir,
@@ -295,10 +300,27 @@ impl<D: Database> World<D> {
         self.recover(self.primary).await
     }
 
-    pub fn fill_disk(&self, leave_bytes: u64) -> Result<()> {
+    /// Takes the last of the space only after the nodes have noticed, because running out in the
+    /// middle of an engine's write ends a node by design.
+    pub async fn fill_disk(&self, leave_bytes: u64) -> Result<()> {
         self.history().begin(Fault::FullDisk);
-        let ballast = File::create(self.disk.path().join("ballast"))?;
-        let mut size = 0;
+        self.history()
+            .note(format!("{} MiB free", leave_bytes >> 20), "");
+        self.grow_ballast(leave_bytes.max(APPLY_MIN_FREE_BYTES / 2))?;
+        for at in (0..self.shared.setup.nodes).filter(|&at| self.cluster.node(at).pid().is_some()) {
+            self.cluster
+                .wait(at, "a full disk", |it| it.disk_full)
+                .await?;
+        }
+        self.grow_ballast(leave_bytes)
+    }
+
+    fn grow_ballast(&self, leave_bytes: u64) -> Result<()> {
+        let ballast = File::options()
+            .create(true)
+            .append(true)
+            .open(self.disk.path().join("ballast"))?;
+        let mut size = ballast.metadata()?.len();
         // In halves, because other processes take space meanwhile.
         loop {
             let space = rustix::fs::fstatvfs(&ballast)?;
@@ -369,6 +391,8 @@ impl<D: Database> World<D> {
         let bucket = TempDir::with_prefix_in("bucket-", self.disk.path())?.keep();
         self.history().note("New archive", bucket.display());
         self.shared.bucket.replace(bucket);
+        self.unarchived.clear();
+        self.history().archived = None;
         self.start_archiver().await.map(drop)
     }
 
