@@ -86,7 +86,11 @@ pub const ENGINE_BYPASS_FLUSH_DIVISOR: u64 = 4;
 /// Writes bypass the journal only with free disk space of the memtable size times this.
 pub const ENGINE_BYPASS_FREE_FACTOR: u64 = 64;
 
-/// An image or a full merge flushes the memtables only if that leaves this much disk space free.
+/// An image flushes the memtables only if that leaves this much disk space free. It can do without,
+/// so it takes no risk on a disk that is filling up.
+pub const ENGINE_IMAGE_FREE_BYTES: u64 = SEGMENT_BYTES;
+
+/// A full merge flushes the memtables only if that leaves this much disk space free.
 pub const ENGINE_FLUSH_FREE_BYTES: u64 = 8 << 20;
 
 /// Poll interval while a write waits for the flush of writes that bypassed the journal.

@@ -22,7 +22,7 @@ use crate::engine::{Batch, EngineError, Pair, PairIter, is_empty_range};
 use crate::limits::{
     ENGINE_BYPASS_AFTER_DIVISOR, ENGINE_BYPASS_FLUSH_DIVISOR, ENGINE_BYPASS_FREE_FACTOR,
     ENGINE_CHANGE_OVERHEAD_BYTES, ENGINE_FILES_MAX, ENGINE_FLUSH_FREE_BYTES, ENGINE_FLUSH_POLL_MS,
-    ENGINE_MERGE_MEMTABLE_FACTOR, ENGINE_SEALED_MAX,
+    ENGINE_IMAGE_FREE_BYTES, ENGINE_MERGE_MEMTABLE_FACTOR, ENGINE_SEALED_MAX,
 };
 
 const KEYSPACE: &str = "state";
@@ -306,20 +306,18 @@ impl Store {
 
     /// Whether the disk has space for a flush. One that fails makes every later write fail.
     pub fn can_flush(&self) -> bool {
-        self.fits(self.writer.lock().unflushed)
+        self.fits(self.writer.lock().unflushed + ENGINE_FLUSH_FREE_BYTES)
     }
 
     fn fits(&self, bytes: u64) -> bool {
-        !self
-            .disk()
-            .is_ok_and(|disk| disk.free_bytes < bytes + ENGINE_FLUSH_FREE_BYTES)
+        !self.disk().is_ok_and(|disk| disk.free_bytes < bytes)
     }
 
     /// Takes a snapshot and seals its data. Also returns the number of that rotation, or `None` if
     /// it failed or the disk is too full.
     pub fn snapshot_and_rotate(&self) -> (Snapshot, Option<u64>) {
         let mut writer = self.writer.lock();
-        if writer.unflushed > 0 && !self.fits(writer.unflushed) {
+        if writer.unflushed > 0 && !self.fits(writer.unflushed + ENGINE_IMAGE_FREE_BYTES) {
             return (self.database.snapshot(), None);
         }
         // This repeats some puts, and the flush may keep only the repetitions.
