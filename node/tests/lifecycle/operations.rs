@@ -12,7 +12,6 @@ use rand::Rng as _;
 use rand::rngs::StdRng;
 use standby_core::CLOCK_EVERY_MS;
 use standby_node::replication::unix_ms;
-use standby_testkit::free_port;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::{Child, Command};
@@ -310,7 +309,7 @@ impl<D: Database> Shared<D> {
     }
 
     async fn serve(volume: &Path) -> Result<(String, Child)> {
-        let (address, mut command) = (format!("127.0.0.1:{}", free_port()?), node(volume));
+        let (log, mut command) = (volume.with_extension("log"), node(volume));
         command
             .args([
                 "--standalone",
@@ -319,13 +318,22 @@ impl<D: Database> Shared<D> {
                 "--data-dir",
             ])
             .arg(volume);
-        command.args(["--client-listen", &address]);
-        let mut server = command
-            .stderr(File::create(volume.with_extension("log"))?)
-            .spawn()?;
-        until("a node on the copy", async || {
+        // On a port chosen beforehand, a node of a concurrent test could answer instead.
+        command.arg("--client-listen=127.0.0.1:0");
+        let mut server = command.stderr(File::create(&log)?).spawn()?;
+        let address = until("a node on the copy", async || {
             ensure!(server.try_wait()?.is_none(), "no node starts on it");
-            Ok(in_time(D::ping(&address)).await.ok())
+            let log = fs::read_to_string(&log)?;
+            let logged = log
+                .split_once(" address=")
+                .and_then(|it| it.1.split_once(' '));
+            let Some((address, _)) = logged else {
+                return Ok(None);
+            };
+            Ok(in_time(D::ping(address))
+                .await
+                .ok()
+                .map(|()| address.to_owned()))
         })
         .await?;
         Ok((address, server))
