@@ -10,9 +10,10 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{Api, ListParams};
 use kube::{Client, ResourceExt};
 
+use standby_api::names;
 use standby_api::reasons::ConditionReason;
 use standby_api::site::SiteRole;
-use standby_api::{FailoverStatus, NodeStatus, StandbyCluster, StandbyClusterStatus, names};
+use standby_api::v1alpha1::{FailoverStatus, NodeStatus, StandbyCluster, StandbyClusterStatus};
 
 use crate::cluster::Cluster;
 use crate::command::poll_until;
@@ -433,7 +434,13 @@ impl NodeLookup {
     /// The endpoint for reads of every pod that has an IP, by pod name.
     pub async fn targets_of_pods(&self) -> Result<BTreeMap<String, Target>> {
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), &self.namespace);
-        let of = format!("{}={}", names::LABEL_CLUSTER, self.name);
+        // Backup pods have no instance label.
+        let of = format!(
+            "{}={},{}",
+            names::LABEL_CLUSTER,
+            self.name,
+            names::LABEL_INSTANCE
+        );
         let list = pods.list(&ListParams::default().labels(&of)).await?;
         let mut found = BTreeMap::new();
         for pod in list.items {

@@ -1,4 +1,4 @@
-//! Builds the chart and images of the last release from git history, for the upgrade test.
+//! Builds the chart and images of a release from git history, for the upgrade tests.
 
 use std::path::{Path, PathBuf};
 
@@ -9,12 +9,14 @@ use crate::images;
 use crate::paths::{cache_directory, repository};
 use crate::progress::Progress;
 
-/// The released commit. It is also the tag of the release's images.
-pub const COMMIT: &str = "14e06c0";
+/// The commit of the first release, which serves only etcd. A commit is also its images' tag.
+pub const FIRST: &str = "14e06c0";
+/// The commit of the latest release.
+pub const LATEST: &str = "8fe2bd9";
 
 const BINARIES: [&str; 2] = ["standby-operator", "standby-node"];
 
-/// The artifacts of the last release.
+/// The artifacts of a release.
 pub struct Release {
     /// The directory of its Helm chart.
     pub chart: PathBuf,
@@ -23,8 +25,8 @@ pub struct Release {
 }
 
 /// Returns the release from the cache, building it first if necessary.
-pub async fn build(progress: &Progress) -> Result<Release> {
-    let directory = cache_directory().join("released").join(COMMIT);
+pub async fn build(commit: &str, progress: &Progress) -> Result<Release> {
+    let directory = cache_directory().join("released").join(commit);
     let workspace = Workspace {
         source: directory.join("source"),
         // Not this clone's directory, whose binaries later tests still use.
@@ -33,7 +35,7 @@ pub async fn build(progress: &Progress) -> Result<Release> {
     let archives = BINARIES.map(|name| directory.join(format!("{name}.tar")));
     // The archives are written last and atomically, so they mark a complete build.
     if !archives.iter().all(|archive| archive.exists()) {
-        check_out(&workspace.source).await?;
+        check_out(commit, &workspace.source).await?;
         cargo::compile_workspace(
             &workspace,
             Profile::Fast,
@@ -44,7 +46,7 @@ pub async fn build(progress: &Progress) -> Result<Release> {
         .await?;
         for (name, archive) in BINARIES.iter().zip(&archives) {
             let binary = workspace.binary(Profile::Fast, name);
-            images::pack(&binary, name, COMMIT, archive)?;
+            images::pack(&binary, name, commit, archive)?;
         }
         let target = &workspace.target;
         std::fs::remove_dir_all(target).map_err(Error::file("remove", target))?;
@@ -55,7 +57,7 @@ pub async fn build(progress: &Progress) -> Result<Release> {
     })
 }
 
-async fn check_out(destination: &Path) -> Result<()> {
+async fn check_out(commit: &str, destination: &Path) -> Result<()> {
     std::fs::create_dir_all(destination).map_err(Error::file("create", destination))?;
     let archive = destination.with_extension("tar");
     let (repository, output) = (repository(), archive.to_string_lossy());
@@ -65,11 +67,11 @@ async fn check_out(destination: &Path) -> Result<()> {
         "archive",
         "-o",
         &output,
-        COMMIT,
+        commit,
     ];
     run("git", &arguments).await.map_err(|error| {
         Error::Unexpected(format!(
-            "cannot read the released commit {COMMIT} (in a shallow clone, run `git fetch \
+            "cannot read the released commit {commit} (in a shallow clone, run `git fetch \
              --unshallow`): {error}"
         ))
     })?;

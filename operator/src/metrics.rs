@@ -13,7 +13,7 @@ use prometheus::{
     Encoder, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
     Registry, TextEncoder,
 };
-use standby_api::StandbyClusterStatus;
+use standby_api::v1alpha1::StandbyClusterStatus;
 
 use self::backups::BackupMetrics;
 use self::clusters::Clusters;

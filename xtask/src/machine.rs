@@ -21,10 +21,14 @@ const BUILD_PACKAGES: &[(&str, &str)] = &[
     ),
 ];
 
-/// Files needed by etcd's published tests, each with its Debian package.
-const CONFORMANCE_PACKAGES: &[(&str, &str)] = &[
+/// Files needed by the tests that run real processes, each with its Debian package.
+const PROCESS_TEST_PACKAGES: &[(&str, &str)] = &[
     ("bash", "bash"),
     ("curl", "curl"),
+    // Brings libfaketime, whose own path depends on the architecture.
+    ("faketime", "faketime"),
+    ("fusermount3", "fuse3"),
+    ("losetup", "mount"),
     ("ip", "iproute2"),
     ("unshare", "util-linux"),
 ];
@@ -83,7 +87,7 @@ pub fn prepare(needs: Needs) -> Result<()> {
     check_prerequisites(needs)?;
     let mut required = BUILD_PACKAGES.to_vec();
     if needs >= Needs::Go {
-        required.extend(CONFORMANCE_PACKAGES);
+        required.extend(PROCESS_TEST_PACKAGES);
     }
     if needs == Needs::Cluster {
         required.extend(CLUSTER_PACKAGES);

@@ -22,7 +22,7 @@ pub struct Options {
     /// Run the e2e test of every failure mode, not only the core ones.
     #[arg(long)]
     all_failures: bool,
-    /// Run everything: --all-failures, the upgrade from the last release, the long simulation and
+    /// Run everything: --all-failures, the upgrades from both releases, the long simulation and
     /// model tests, and the whole conformance suites.
     #[arg(long)]
     full: bool,

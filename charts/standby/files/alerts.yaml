@@ -203,6 +203,16 @@ groups:
             {{ $labels.cluster_node }} of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} is low on disk
             space.
           description: Less than 15 % of the volume is free.
+      - alert: StandbyNodeInodesRunningOut
+        expr: |
+          min by (cluster_namespace, cluster_name, cluster_node) (
+            standby_node_disk_free_inodes / (standby_node_disk_inodes > 0)) < 0.15
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.cluster_node }} of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} is low on inodes.
+          description: Less than 15 % of the volume's inodes are free. Without them, new blobs are refused.
       - alert: StandbyNodeSlowDisk
         expr: |
           histogram_quantile(0.99, sum by (cluster_namespace, cluster_name, cluster_node, le) (
@@ -235,6 +245,13 @@ groups:
         annotations:
           summary: Requests to {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} fail.
           description: More than 5 % of the etcd requests end with a server error.
+      - alert: StandbyImportUnfinished
+        expr: max by (cluster_namespace, cluster_name) (standby_zeo_import_in_progress) == 1
+        for: 24h
+        labels: {severity: warning}
+        annotations:
+          summary: An import into {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} has not finished.
+          description: The ZEO database may be incomplete, and no pack runs.
       - alert: StandbyPackFailing
         expr: sum by (cluster_namespace, cluster_name) (increase(standby_zeo_pack_failures_total[1h])) > 0
         labels: {severity: warning}

@@ -295,6 +295,34 @@ tests:
         expr: count by (cluster_name) (ALERTS{alertname="StandbyNodeDiskFillingUp", alertstate="firing"})
         exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
 
+  - name: few inodes, but not on a file system without a limit
+    interval: 1m
+    input_series:
+      - series: 'standby_node_disk_free_inodes{cluster_name="bad"}'
+        values: 10x20
+      - series: 'standby_node_disk_inodes{cluster_name="bad"}'
+        values: 100x20
+      - series: 'standby_node_disk_free_inodes{cluster_name="good"}'
+        values: 0x20
+      - series: 'standby_node_disk_inodes{cluster_name="good"}'
+        values: 0x20
+    promql_expr_test:
+      - eval_time: 16m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyNodeInodesRunningOut", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+
+  - name: an import that never finishes
+    interval: 4m
+    input_series:
+      - series: 'standby_zeo_import_in_progress{cluster_name="bad"}'
+        values: 1x380
+      - series: 'standby_zeo_import_in_progress{cluster_name="good"}'
+        values: 1x300 0x80
+    promql_expr_test:
+      - eval_time: 25h
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyImportUnfinished", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+
   - name: a slow disk, but not a real etcd's
     interval: 1m
     input_series:

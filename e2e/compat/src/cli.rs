@@ -1,6 +1,6 @@
 //! Subcommands, flags, environment variables and exit codes, from clap's derive attributes.
 
-use anyhow::{Context, Result};
+use anyhow::{Result, ensure};
 use heck::ToKebabCase;
 use syn::visit::Visit;
 use syn::{Attribute, Field, Fields, Meta};
@@ -8,18 +8,25 @@ use syn::{Attribute, Field, Fields, Meta};
 use crate::Item;
 use crate::source::{self, Source, has, split_type, value};
 
-/// The command line of the one `#[derive(Parser)]` struct in `source`.
+/// The command line of the `#[derive(Parser)]` types in `source`.
 pub fn items(program: &str, source: &Source) -> Result<Vec<Item>> {
-    let parser = source.items().find_map(|item| match item {
-        syn::Item::Struct(item) if has(&item.attrs, "derive", "Parser") => Some(item),
-        _ => None,
-    });
-    let parser = parser.with_context(|| format!("{program} has no clap parser"))?;
     let mut walker = Walker {
         source,
         items: Vec::new(),
     };
-    walker.fields(&format!("cli {program}"), &parser.fields);
+    let command = format!("cli {program}");
+    for item in source.items() {
+        match item {
+            syn::Item::Struct(item) if has(&item.attrs, "derive", "Parser") => {
+                walker.fields(&command, &item.fields);
+            }
+            syn::Item::Enum(item) if has(&item.attrs, "derive", "Parser") => {
+                walker.subcommands(&command, item);
+            }
+            _ => {}
+        }
+    }
+    ensure!(!walker.items.is_empty(), "{program} has no clap parser");
     Ok(walker.items)
 }
 
@@ -34,7 +41,7 @@ impl Walker<'_> {
         for field in fields {
             let nested = |kind| has(&field.attrs, "command", kind);
             if field.ident.is_none() || nested("flatten") || nested("subcommand") {
-                self.nested(command, &innermost(&field.ty));
+                self.nested(command, &field.ty);
             } else if has(&field.attrs, "arg", "long") {
                 let identifier = field.ident.as_ref().map(ToString::to_string);
                 let long = value(&field.attrs, "arg", "long")
@@ -50,22 +57,35 @@ impl Walker<'_> {
     }
 
     /// Follows a `#[derive(Args)]` struct or a `#[derive(Subcommand)]` enum.
-    fn nested(&mut self, command: &str, type_name: &str) {
-        for item in self.source.find_type(type_name) {
-            match item {
-                syn::Item::Struct(item) if has(&item.attrs, "derive", "Args") => {
-                    self.fields(command, &item.fields);
-                }
-                syn::Item::Enum(item) if has(&item.attrs, "derive", "Subcommand") => {
-                    for variant in &item.variants {
-                        for name in variant_spellings(variant, "command") {
-                            let subcommand = format!("{command} {name}");
-                            self.items.push(Item::new(&subcommand));
-                            self.fields(&subcommand, &variant.fields);
-                        }
-                    }
-                }
-                _ => {}
+    fn nested(&mut self, command: &str, ty: &syn::Type) {
+        let (name, path) = (innermost(ty), source::text(ty));
+        let is_it = |item: &&syn::Item| match item {
+            syn::Item::Struct(it) => it.ident == name && has(&it.attrs, "derive", "Args"),
+            syn::Item::Enum(it) => it.ident == name && has(&it.attrs, "derive", "Subcommand"),
+            _ => false,
+        };
+        let files = self.source.files.iter();
+        let found = files.filter_map(|file| Some((&file.module, file.items.iter().find(is_it)?)));
+        // Several types are named `Options`. Take the one in the named module, or else the outermost.
+        let closest = found.min_by_key(|(module, _)| {
+            let is_named = module
+                .iter()
+                .any(|part| path.contains(&format!("{part}::")));
+            (!is_named, module.len())
+        });
+        match closest {
+            Some((_, syn::Item::Struct(item))) => self.fields(command, &item.fields),
+            Some((_, syn::Item::Enum(item))) => self.subcommands(command, item),
+            _ => {}
+        }
+    }
+
+    fn subcommands(&mut self, command: &str, item: &syn::ItemEnum) {
+        for variant in &item.variants {
+            for name in variant_spellings(variant, "command") {
+                let subcommand = format!("{command} {name}");
+                self.items.push(Item::new(&subcommand));
+                self.fields(&subcommand, &variant.fields);
             }
         }
     }

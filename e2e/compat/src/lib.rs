@@ -1,7 +1,7 @@
 //! Lists the public surface of a checkout: everything that users' manifests, scripts, dashboards
-//! and programs can depend on. `tests/released.rs` compares it with the last release.
+//! and programs can depend on. `tests/released.rs` compares it with the releases.
 //!
-//! The surface is read from files rather than from built binaries, so that any commit can be
+//! The surface is read from files rather than from built binaries, so that a release can be
 //! listed without compiling it.
 
 mod cli;
@@ -15,13 +15,23 @@ mod source;
 use std::path::Path;
 
 use anyhow::Result;
-use standby_api::reasons::{ConditionReason, EventReason, Fault};
+use standby_api::v1alpha1::reasons::{
+    BackupReason, ConditionReason, EventReason, Fault, GroupReason, RelayReason, SiteReason,
+    StorageReason,
+};
 
 pub use item::{Item, Surface};
 use source::Source;
 
 /// The sources of the node process. Each interface declares its own flags and metrics.
-const NODE: [&str; 3] = ["node/src", "node/etcd/src", "node/zeo/src"];
+const NODE: [&str; 6] = [
+    "node/src",
+    "node/archive/src",
+    "node/etcd/src",
+    "node/relay/src",
+    "node/zeo/src",
+    "node/zeo/transfer/src",
+];
 
 /// Each other program with a command line, and the directory of its source.
 const PROGRAMS: &[(&str, &str)] = &[
@@ -29,9 +39,17 @@ const PROGRAMS: &[(&str, &str)] = &[
     ("plugin", "operator/kubectl/src"),
     ("xtask", "xtask/src"),
     // `cargo xtask` forwards its arguments to these three.
-    ("xtask", "e2e/src/bin/standby-e2e.rs"),
+    ("xtask", HARNESS),
     ("xtask sim", "operator/sim/src"),
     ("xtask model", "operator/model/src"),
+];
+
+const HARNESS: &str = "e2e/src/bin/standby-e2e.rs";
+
+/// Programs, and the libraries that declare some of their flags.
+const SHARED_FLAGS: [(&str, &str); 2] = [
+    ("operator/kubectl/src", "node/zeo/transfer/src"),
+    (HARNESS, "e2e/src"),
 ];
 
 /// The public surface of the checkout at `root`.
@@ -42,15 +60,19 @@ pub fn surface(root: &Path) -> Result<Surface> {
     items.extend(reasons());
     items.extend(rust_api::items(&read("operator/api/src")?));
     for (program, path) in PROGRAMS {
-        items.extend(cli::items(program, &read(path)?)?);
+        let mut source = read(path)?;
+        for (_, shared) in SHARED_FLAGS.iter().filter(|(user, _)| user == path) {
+            source.files.extend(read(shared)?.into_library_types());
+        }
+        items.extend(cli::items(program, &source)?);
     }
     let mut node = Source { files: Vec::new() };
-    // Older checkouts lack some interfaces.
-    for path in NODE.into_iter().filter(|path| root.join(path).exists()) {
+    for path in NODE {
         node.files.extend(read(path)?.files);
     }
     items.extend(cli::items("node", &node)?);
     items.extend(metrics::items(&node));
+    items.extend(json::derived("node", &node));
     items.extend(metrics::items(&read("operator/src")?));
     let plugin = read("operator/kubectl/src")?;
     items.extend(cli::exit_codes("plugin", &plugin));
@@ -85,12 +107,17 @@ pub fn strings(root: &Path) -> Result<Vec<Item>> {
 
 /// The reasons and faults of the `standby-api` that this crate is built with.
 fn reasons() -> impl Iterator<Item = Item> {
-    let conditions =
-        ConditionReason::ALL.map(|reason| Item::new(format!("reason condition {reason}")));
+    let conditions = (ConditionReason::ALL.iter().map(|it| it.as_str()))
+        .chain(BackupReason::ALL.iter().map(|it| it.as_str()))
+        .chain(GroupReason::ALL.iter().map(|it| it.as_str()))
+        .chain(RelayReason::ALL.iter().map(|it| it.as_str()))
+        .chain(StorageReason::ALL.iter().map(|it| it.as_str()))
+        .chain(SiteReason::ALL.iter().map(|it| it.as_str()))
+        .map(|reason| Item::new(format!("reason condition {reason}")));
     let faults = Fault::ALL.map(|fault| Item::new(format!("reason fault {fault}")));
-    let events = EventReason::ALL.map(|reason| {
+    let events = EventReason::ALL.iter().map(|reason| {
         let types = reason.types().iter().map(|kind| kind.as_str());
         Item::new(format!("reason event {reason}")).with_all(types)
     });
-    conditions.into_iter().chain(faults).chain(events)
+    conditions.chain(faults).chain(events)
 }

@@ -12,7 +12,23 @@ const PREFIXES: [&str; 3] = ["standby_", "etcd_", "grpc_"];
 pub fn items(source: &Source) -> Vec<Item> {
     let mut metrics = Metrics(Vec::new());
     source.items().for_each(|item| metrics.visit_item(item));
+    // Metrics that are defined in tables, or written as text, are known only by their names.
+    let names = source
+        .string_literals()
+        .into_iter()
+        .filter(|text| is_name(text));
+    metrics
+        .0
+        .extend(names.map(|name| Item::new(format!("metric {name}"))));
     metrics.0
+}
+
+fn is_name(text: &str) -> bool {
+    PREFIXES.iter().any(|prefix| text.starts_with(prefix))
+        && !text.ends_with('_')
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_lowercase() || byte == b'_')
 }
 
 struct Metrics(Vec<Item>);
@@ -31,9 +47,7 @@ fn metric(call: &syn::ExprCall) -> Option<Item> {
     let function = source::text(&call.func).to_lowercase();
     let kind = TYPES.into_iter().find(|kind| function.contains(kind))?;
     let literals = source::string_literals(call.args.first()?.to_token_stream());
-    let name = literals
-        .first()
-        .filter(|name| PREFIXES.iter().any(|prefix| name.starts_with(prefix)))?;
+    let name = literals.first().filter(|name| is_name(name))?;
     let labels = call
         .args
         .iter()

@@ -91,8 +91,12 @@ fn describe(prefix: &str, item: &syn::Item) -> Vec<Item> {
                     .map_or(index.to_string(), ToString::to_string);
                 named(&format!("{}.{name}", item.ident)).with(text(&field.ty))
             });
+            let has_literal = item.fields.iter().all(|field| is_public(&field.vis));
+            let size = exhaustive(&item.attrs, item.fields.len()).filter(|_| has_literal);
             fields
-                .chain([named(&item.ident).with_all(derives(&item.attrs))])
+                .chain([named(&item.ident)
+                    .with_all(derives(&item.attrs))
+                    .with_all(size)])
                 .collect()
         }
         syn::Item::Enum(item) if is_public(&item.vis) => {
@@ -100,13 +104,25 @@ fn describe(prefix: &str, item: &syn::Item) -> Vec<Item> {
                 named(&format!("{}::{}", item.ident, variant.ident))
                     .with_all(payload(&variant.fields))
             });
+            let size = exhaustive(&item.attrs, item.variants.len());
             variants
-                .chain([named(&item.ident).with_all(derives(&item.attrs))])
+                .chain([named(&item.ident)
+                    .with_all(derives(&item.attrs))
+                    .with_all(size)])
                 .collect()
         }
         syn::Item::Impl(block) => implementation(prefix, block),
         _ => Vec::new(),
     }
+}
+
+/// Literals and matches depend on the number of members, so a new one is a break, and so is adding
+/// `#[non_exhaustive]`.
+fn exhaustive(attributes: &[Attribute], members: usize) -> Option<String> {
+    let is_open = attributes
+        .iter()
+        .any(|it| it.path().is_ident("non_exhaustive"));
+    (!is_open).then(|| format!("exhaustive with {members}"))
 }
 
 fn implementation(prefix: &str, block: &syn::ItemImpl) -> Vec<Item> {
@@ -176,3 +192,6 @@ fn reexports(tree: &UseTree) -> Vec<String> {
         UseTree::Glob(_) => Vec::new(),
     }
 }
+
+#[cfg(test)]
+mod tests;

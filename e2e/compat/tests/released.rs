@@ -1,4 +1,4 @@
-//! Nothing in the last release's public surface may disappear or change type.
+//! Nothing in a release's public surface may disappear or change type.
 
 use std::path::Path;
 

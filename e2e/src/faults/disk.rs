@@ -269,11 +269,6 @@ pub async fn flip_bits(
     host.power_on().await
 }
 
-/// All files on a PVC's volume, sorted by path.
-pub fn files_on(cluster: &Cluster, pod: &Pod, pvc: &PersistentVolumeClaim) -> Result<Vec<PathBuf>> {
-    files_under(&mounted_path(host_of(cluster, pod)?, pvc)?)
-}
-
 fn files_under(volume: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     let mut pending = vec![volume.to_owned()];

@@ -30,8 +30,8 @@ pub use self::api_store::{StoreBackup, back_up_store};
 pub use self::clock::jump_clock;
 pub use self::delay::{Delay, delay_packets};
 pub use self::disk::{
-    VolumeFile, VolumeSnapshot, delete_volume, expand_volume, fail_disk, files_on, fill_disk,
-    flip_bits, freeze, remove_files, snapshot_volume, throttle, wipe_volume,
+    VolumeFile, VolumeSnapshot, delete_volume, expand_volume, fail_disk, fill_disk, flip_bits,
+    freeze, remove_files, snapshot_volume, throttle, wipe_volume,
 };
 pub use self::guard::FaultGuard;
 pub use self::locate::{container_processes, host_of};

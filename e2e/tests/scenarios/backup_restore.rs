@@ -1,7 +1,6 @@
 //! The manual's way out of a disaster: the primary fails during a base backup, data is destroyed by
 //! mistake, the namespace is deleted, and the cluster is restored to just before the mistake.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use etcd_client::DeleteOptions;
@@ -126,16 +125,9 @@ async fn destroy(target: &Target, numbers: &[u64]) -> Result<()> {
     Ok(())
 }
 
-/// The cluster's pods without those for backups, whose names end in no number.
-async fn nodes(db: &Database<'_>) -> Result<BTreeMap<String, Target>> {
-    let mut pods = db.targets_of_pods().await?;
-    pods.retain(|name, _| name.ends_with(|last: char| last.is_ascii_digit()));
-    Ok(pods)
-}
-
 /// Checks that every node has all of `records`, and not the record `absent`.
 async fn expect_state(db: &Database<'_>, records: &Records, absent: u64) -> Result<()> {
-    let nodes = nodes(db).await?;
+    let nodes = db.targets_of_pods().await?;
     ensure(nodes.len() == 3, || format!("nodes: {:?}", nodes.keys()))?;
     for (name, node) in nodes {
         records.expect_copy(&name, &node).await?;
@@ -158,7 +150,7 @@ async fn newer_data_survives_the_restored_volume(
         .await?;
     db.wait_for_replacement(&first).await?;
     db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
-    for (name, node) in nodes(db).await? {
+    for (name, node) in db.targets_of_pods().await? {
         records.expect_copy(&name, &node).await?;
     }
     let restore = db.pod("db-restore").await;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use standby_api::backup::{BackupStatus, CONDITION_BACKED_UP};
-use standby_api::reasons::BackupReason;
+use standby_api::v1alpha1::reasons::BackupReason;
 use standby_e2e::database::Database;
 use standby_e2e::error::{Error, Result};
 use standby_e2e::plugin::Plugin;

@@ -156,6 +156,7 @@ scenarios! {
     // Deletes the CRDs, which needs the previous test's clusters to be gone.
     dist: AllFailures.etcd_only().after_previous_cleanup().timeout(dist::TIMEOUT),
 
+    upgrade_with_backups: Full.both_interfaces().timeout(upgrade_from_release::TIMEOUT),
     upgrade_from_release: Full.etcd_only().timeout(upgrade_from_release::TIMEOUT),
 }
 

@@ -1,4 +1,4 @@
-//! Upgrades from the last release to this build under load, kills the primary in the middle of the
+//! Upgrades from the first release to this build under load, kills the primary in the middle of the
 //! rollout, and rolls back. No acknowledged write is lost.
 
 use std::time::Duration;
@@ -23,21 +23,35 @@ pub const TIMEOUT: Duration = Duration::from_mins(40);
 const ROLLOUT_TIMEOUT: Duration = Duration::from_mins(5);
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let cluster = &env.cluster;
-    let release = released::build(&Progress::new()).await?;
-    cluster.load(&release.images).await?;
-    operator::deploy(cluster, &release.chart, released::COMMIT, OPERATORS).await?;
+    install(env, released::FIRST).await?;
     let db = env.database("db").await?;
     let load: Box<dyn CheckedWorkload> =
         Box::new(CheckedLoad::start_without_forwarding(&db).await?);
     let mut fixture = Fixture::with_load(db, load).await?;
-    wait_until_all_run(&fixture.db, released::COMMIT).await?;
+    upgrade(&mut fixture, released::FIRST).await?;
+    roll_back(&fixture, released::FIRST).await?;
+    fixture.finish().await?;
+    operator::deploy(&env.cluster, &paths::chart(), images::TAG, OPERATORS).await
+}
 
-    operator::deploy(cluster, &paths::chart(), images::TAG, OPERATORS).await?;
-    kill_old_primary_once_standby_is_new(&mut fixture).await?;
+/// Replaces the operator with that of a release.
+pub async fn install(env: &TestEnv, commit: &str) -> Result<()> {
+    let release = released::build(commit, &Progress::new()).await?;
+    env.cluster.load(&release.images).await?;
+    operator::deploy(&env.cluster, &release.chart, commit, OPERATORS).await
+}
+
+/// Upgrades to this build, with a failover in the middle.
+pub async fn upgrade(fixture: &mut Fixture<'_>, from: &str) -> Result<()> {
+    wait_until_all_run(&fixture.db, from).await?;
+    operator::deploy(fixture.db.cluster, &paths::chart(), images::TAG, OPERATORS).await?;
+    kill_old_primary_once_standby_is_new(fixture, from).await?;
     wait_until_all_run(&fixture.db, images::TAG).await?;
-    fixture.reset_baseline().await?;
+    fixture.reset_baseline().await
+}
 
+/// Reverses [`upgrade`].
+pub async fn roll_back(fixture: &Fixture<'_>, to: &str) -> Result<()> {
     let rollback = [
         "rollback",
         RELEASE,
@@ -45,16 +59,13 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         OPERATOR_NAMESPACE,
         "--force-conflicts",
     ];
-    cluster.api.helm(&rollback).await?;
-    wait_until_all_run(&fixture.db, released::COMMIT).await?;
-    fixture.wait_for_writes("rollback").await?;
-    fixture.finish().await?;
-
-    operator::deploy(cluster, &paths::chart(), images::TAG, OPERATORS).await
+    fixture.db.cluster.api.helm(&rollback).await?;
+    wait_until_all_run(&fixture.db, to).await?;
+    fixture.wait_for_writes("rollback").await.map(drop)
 }
 
 /// Makes a node of this build take over from a node of the release.
-async fn kill_old_primary_once_standby_is_new(fixture: &mut Fixture<'_>) -> Result<()> {
+async fn kill_old_primary_once_standby_is_new(fixture: &mut Fixture<'_>, old: &str) -> Result<()> {
     let db = &fixture.db;
     poll_until(
         "a synchronous standby of this build",
@@ -67,7 +78,7 @@ async fn kill_old_primary_once_standby_is_new(fixture: &mut Fixture<'_>) -> Resu
     .await?;
     let epoch = db.status().await?.epoch.unwrap_or_default();
     let primary = db.primary().await?;
-    ensure(runs(&primary, released::COMMIT).is_ok(), || {
+    ensure(runs(&primary, old).is_ok(), || {
         "the rollout reached the primary before it could be killed".to_owned()
     })?;
 
@@ -90,22 +101,20 @@ async fn wait_until_all_run(db: &Database<'_>, tag: &str) -> Result<()> {
         format!("expected three nodes: {nodes:?}")
     })?;
     for node in nodes {
-        poll_until(
-            &format!("{} to run {tag}", node.name),
-            ROLLOUT_TIMEOUT,
-            async || {
-                runs(
-                    &db.pod(&node.name)
-                        .await
-                        .map_err(|error| error.to_string())?,
-                    tag,
-                )
-            },
-        )
-        .await?;
+        wait_until_runs(db, &node.name, tag).await?;
         db.wait_until_healthy(&node.name).await?;
     }
     db.wait_until_ready(ROLLOUT_TIMEOUT).await
+}
+
+/// Waits until a pod has the image with this tag.
+pub async fn wait_until_runs(db: &Database<'_>, pod: &str, tag: &str) -> Result<()> {
+    poll_until(
+        &format!("{pod} to run {tag}"),
+        ROLLOUT_TIMEOUT,
+        async || runs(&db.pod(pod).await.map_err(|error| error.to_string())?, tag),
+    )
+    .await
 }
 
 fn runs(pod: &Pod, tag: &str) -> std::result::Result<(), String> {

@@ -74,6 +74,9 @@ pub struct Backup {
 #[x_kube(
     validation = Rule::new("has(self.credentialsSecret) != has(self.workloadIdentity)").message(
         "exactly one of credentialsSecret and workloadIdentity must be set"
+    ),
+    validation = Rule::new("!has(self.requireEncryption) || !self.requireEncryption || has(self.encryptionSecret)").message(
+        "requireEncryption needs encryptionSecret"
     )
 )]
 #[non_exhaustive]
@@ -96,6 +99,10 @@ pub struct Store {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub region: Option<String>,
+    /// Where S3 requests name the bucket. Path, the default: in the URL's path. VirtualHosted: in the
+    /// host name, in front of the endpoint's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub addressing: Option<Addressing>,
     /// Checksum header of S3 uploads. None: no header. SHA256: required by buckets with Object Lock.
     #[serde(default)]
     pub checksum: Checksum,
@@ -114,6 +121,20 @@ pub struct Store {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::backup::secret_reference")]
     pub encryption_secret: Option<LocalObjectReference>,
+    /// Makes restores and verifications refuse objects that are not encrypted, instead of warning.
+    /// Needs encryptionSecret.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub require_encryption: bool,
+}
+
+/// Where S3 requests name the bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub enum Addressing {
+    /// In the path.
+    Path,
+    /// In the host name.
+    VirtualHosted,
 }
 
 /// Checksum header of S3 uploads.
@@ -173,6 +194,56 @@ pub struct VerifySchedule {
     #[serde(default = "time_zone_default")]
     #[schemars(length(min = 1, max = 64))]
     pub time_zone: String,
+    /// Storage class of the temporary volume. Defaults to spec.storage.storageClassName. A class with
+    /// reclaimPolicy Retain keeps one volume for every verification.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub storage_class_name: Option<String>,
+}
+
+impl Backup {
+    /// Backups to `store` with the default schedules and retention.
+    #[must_use]
+    pub fn new(store: Store) -> Self {
+        Self {
+            store,
+            base: BaseSchedule::default(),
+            archive_interval: archive_interval_default(),
+            retention: retention_default(),
+            verify: VerifySchedule::default(),
+            resources: Resources::default(),
+        }
+    }
+}
+
+impl Store {
+    /// A store that is accessed with the static credentials in the Secret `secret`.
+    #[must_use]
+    pub fn with_credentials(url: impl Into<String>, secret: impl Into<String>) -> Self {
+        Self {
+            credentials_secret: Some(LocalObjectReference {
+                name: secret.into(),
+            }),
+            ..Self::new(url)
+        }
+    }
+
+    /// A store whose `credentials_secret` or `workload_identity` is still to be set.
+    #[must_use]
+    pub fn new(url: impl Into<String>) -> Self {
+        Self {
+            url: url.into(),
+            endpoint: None,
+            region: None,
+            addressing: None,
+            checksum: Checksum::default(),
+            credentials_secret: None,
+            workload_identity: None,
+            ca_secret: None,
+            encryption_secret: None,
+            require_encryption: false,
+        }
+    }
 }
 
 impl Default for BaseSchedule {
@@ -190,6 +261,7 @@ impl Default for VerifySchedule {
             enabled: enabled_default(),
             schedule: verify_schedule_default(),
             time_zone: time_zone_default(),
+            storage_class_name: None,
         }
     }
 }

@@ -57,6 +57,24 @@ pub struct ReplicaGroup {
     pub recovery: Option<ZeoRecovery>,
 }
 
+impl ReplicaGroup {
+    /// A group of one node that never takes over.
+    #[must_use]
+    pub fn new(name: impl Into<String>) -> Self {
+        Self {
+            name: name.into(),
+            instances: instances_default(),
+            promotion: Promotion::default(),
+            placement: Placement::default(),
+            storage: GroupStorage::default(),
+            resources: None,
+            pod_template: None,
+            service: None,
+            recovery: None,
+        }
+    }
+}
+
 /// Whether the nodes of a group may take over.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Promotion {

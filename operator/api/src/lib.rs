@@ -1,6 +1,8 @@
 //! Standby's custom resources: `StandbyCluster`, written by users, and `StandbyView`, written only
 //! by the operator.
 //!
+//! Import them from [`v1alpha1`]. The other paths keep the types of 0.1.0 as they were released.
+//!
 //! The crate contains the types, their schemas and their CEL validation rules, and no Kubernetes
 //! client. [`crds()`] generates the manifests in `crds/`, and [`reference`](mod@reference) the API
 //! reference.
@@ -16,14 +18,17 @@ pub mod names;
 pub mod orders;
 pub mod placement;
 pub mod profile;
+#[macro_use]
 pub mod reasons;
 mod reference;
 mod schemas;
 pub mod site;
 pub mod status;
+pub mod v1alpha1;
 pub mod view;
 pub mod zeo;
 
+#[allow(deprecated, reason = "released paths")]
 pub use cluster::{
     Client, ClientCaSecret, Deletion, Detection, Durability, EtcdAuth, EtcdOptions, Failover,
     FailoverLimit, FailoverMode, ImagePullPolicy, Interface, Maintenance, MaintenanceWindow,
@@ -34,6 +39,7 @@ pub use cluster::{
 pub use crds::crds;
 pub use group::{GroupNodeStatus, GroupStatus, GroupStorage, Promotion, ReplicaGroup};
 pub use placement::{Placement, Spread, SpreadPolicy};
+#[allow(deprecated, reason = "released paths")]
 pub use status::{
     DataLoss, FailoverStatus, FailoverSteps, NextStep, NodeRole, NodeStatus, OptionStatus,
     OrderOutcome, OrderStatus, StandbyClusterStatus,

@@ -123,6 +123,10 @@ pub const CONDITION_GROUPS_IN_SYNC: &str = "GroupsInSync";
 /// Condition: every selected host runs a ready relay. It does not affect `Ready`, and is absent
 /// without `spec.relay`.
 pub const CONDITION_RELAY_READY: &str = "RelayReady";
+/// Condition: a ZEO import has begun and not finished. Absent otherwise, and not part of `Ready`.
+pub const CONDITION_IMPORTING: &str = "Importing";
+/// Condition: the database works, but needs attention. Absent otherwise, and not part of `Ready`.
+pub const CONDITION_STORAGE_WARNING: &str = "StorageWarning";
 /// Condition: the Service `NAME-ha` or `NAME-nodes` cannot be written. It does not affect `Ready`,
 /// and is absent otherwise.
 pub const CONDITION_SERVICE_REFUSED: &str = "ServiceRefused";

@@ -5,7 +5,9 @@ mod zeo;
 
 use serde::Serialize;
 
-use crate::cluster::{Client, Interface, StandbyCluster};
+#[allow(deprecated, reason = "a released signature")]
+use crate::cluster::StandbyCluster;
+use crate::v1alpha1::{self, Client, Interface};
 
 /// The properties of one interface.
 #[derive(Debug)]
@@ -29,7 +31,7 @@ pub struct Profile {
     pub quota_advice: Option<&'static str>,
     plaintext_scheme: &'static str,
     tls_scheme: &'static str,
-    snippets: fn(&StandbyCluster) -> Vec<Snippet>,
+    snippets: fn(&v1alpha1::StandbyCluster) -> Vec<Snippet>,
 }
 
 const ETCD: Profile = Profile {
@@ -105,7 +107,15 @@ impl Profile {
 
     /// Configuration for the clients of `cluster`. Empty if an address is all they need.
     #[must_use]
-    pub fn snippets(&self, cluster: &StandbyCluster) -> Vec<Snippet> {
+    pub fn client_snippets(&self, cluster: &v1alpha1::StandbyCluster) -> Vec<Snippet> {
         (self.snippets)(cluster)
+    }
+
+    /// [`Self::client_snippets`] for the frozen type.
+    #[must_use]
+    #[deprecated(since = "0.2.0", note = "use `client_snippets`")]
+    #[allow(deprecated, reason = "a released signature")]
+    pub fn snippets(&self, cluster: &StandbyCluster) -> Vec<Snippet> {
+        self.client_snippets(&cluster.into())
     }
 }

@@ -83,6 +83,10 @@ pub struct ZeoPack {
     /// databases hold references into this one.
     #[serde(default = "garbage_collection_default")]
     pub garbage_collection: bool,
+    /// Lets a pack go on when a referenced object is missing, instead of failing. It then deletes
+    /// everything that was reachable only through that object.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_dangling_references: bool,
 }
 
 impl Default for ZeoOptions {
@@ -103,6 +107,7 @@ impl Default for ZeoPack {
             schedule: None,
             keep_days: keep_days_default(),
             garbage_collection: garbage_collection_default(),
+            allow_dangling_references: false,
         }
     }
 }

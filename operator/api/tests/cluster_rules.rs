@@ -43,9 +43,9 @@ fn only_storage_size_is_required() {
     );
     let schema = schema_of("StandbyCluster");
     let defaulted = apply_defaults(&schema, &cluster(&json!({ "storage": { "size": "1Gi" } })));
-    let parsed: standby_api::StandbyClusterSpec =
+    let parsed: standby_api::v1alpha1::StandbyClusterSpec =
         serde_json::from_value(defaulted["spec"].clone()).expect("the defaulted spec parses");
-    let ours: standby_api::StandbyClusterSpec =
+    let ours: standby_api::v1alpha1::StandbyClusterSpec =
         serde_json::from_value(json!({ "storage": { "size": "1Gi" } }))
             .expect("the minimal spec parses");
     assert_eq!(
@@ -318,7 +318,7 @@ fn every_sample_manifest_is_accepted_and_has_no_unknown_field() {
         let text = std::fs::read_to_string(&path).expect("read the sample");
         let sample: Value = serde_yaml::from_str(&text).expect("the sample is YAML");
         assert_eq!(validate(None, &sample), "", "{}", path.display());
-        let spec: standby_api::StandbyClusterSpec =
+        let spec: standby_api::v1alpha1::StandbyClusterSpec =
             serde_json::from_value(sample["spec"].clone()).expect("the spec parses");
         assert_known(&sample["spec"], &json!(spec));
     }

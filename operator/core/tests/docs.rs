@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use standby_api::reasons::EventReason;
+use standby_api::v1alpha1::reasons::EventReason;
 
 use crate::support::{manual_sections, read_files};
 
@@ -61,8 +61,8 @@ fn every_event_reason_is_documented() {
     let text = manual_sections(&["Events"]);
     let documented = reasons(&text);
     let missing: Vec<_> = EventReason::ALL
-        .map(EventReason::as_str)
-        .into_iter()
+        .iter()
+        .map(|reason| reason.as_str())
         .filter(|reason| !documented.contains(reason))
         .collect();
     assert!(

@@ -3,9 +3,11 @@
 mod outage;
 mod refusals;
 mod resync;
+mod storage;
 
 use jiff::Timestamp;
-use standby_api::{DataLoss, OrderOutcome, StandbyClusterStatus, names};
+use standby_api::names;
+use standby_api::v1alpha1::{DataLoss, OrderOutcome, StandbyClusterStatus};
 use standby_core::Micros;
 use standby_core::detect::Loss;
 use standby_operator_core::model::{Moment, Observation, Recorded, Stream};

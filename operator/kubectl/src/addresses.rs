@@ -2,7 +2,8 @@
 
 use kube::ResourceExt;
 use serde::Serialize;
-use standby_api::{StandbyCluster, addresses};
+use standby_api::addresses;
+use standby_api::v1alpha1::StandbyCluster;
 
 /// What `status` shows of a cluster's addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
-use standby_zeo_transfer::{ExportOptions, ImportOptions};
+use standby_zeo_transfer::{CheckOptions, ExportOptions, ImportOptions, PackOptions};
 
 pub use self::backup::{Backup, Backups, Restore};
 pub use self::site::{Demote, PromoteSite, Rejoin, SiteManifest};
@@ -19,7 +19,7 @@ use crate::transfer::TransferArgs;
 pub const EXIT_CODES: &str = "\
 Exit codes:
   0  success, or nothing to do
-  1  API server, network or file error
+  1  API server, network or file error, or a failed check or pack
   2  invalid usage
   3  cluster or node not found, or ambiguous
   4  refused by the plugin or the operator, or the request became void
@@ -128,6 +128,15 @@ pub enum Verb {
     Import(TransferArgs<ImportOptions>),
     /// Copy a ZEO cluster's database into a new local Data.fs and blob directory.
     Export(TransferArgs<ExportOptions>),
+    /// Abandon an unfinished import, so that packs run again. They may delete what was imported.
+    EndImport {
+        /// The cluster.
+        cluster: String,
+    },
+    /// Check that every reachable object and blob of a ZEO cluster can be loaded.
+    Check(TransferArgs<CheckOptions>),
+    /// Remove old revisions and unreachable objects from a ZEO cluster.
+    Pack(TransferArgs<PackOptions>),
     /// Print a shell completion script.
     Completion {
         /// The shell.

@@ -14,7 +14,7 @@ use serde_json::Value;
 use standby_api::backup::{BackupStatus, CONDITION_BACKED_UP};
 use standby_api::orders::{self, short};
 use standby_api::profile::Snippet;
-use standby_api::{
+use standby_api::v1alpha1::{
     Durability, FailoverMode, Interface, NextStep, NodeRole, OptionStatus, OrderOutcome,
     StandbyCluster, StandbyClusterStatus,
 };
@@ -173,7 +173,7 @@ impl StatusDocument {
             current: status.observed_generation == cluster.metadata.generation,
             operators,
             addresses: Addresses::of(cluster),
-            clients: cluster.spec.interface.profile().snippets(cluster),
+            clients: cluster.spec.interface.profile().client_snippets(cluster),
             status,
         }
     }

@@ -8,9 +8,10 @@ use kube::ResourceExt;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use standby_api::backup::CONDITION_RESTORED;
-use standby_api::reasons::{BackupReason, ConditionReason};
-use standby_api::{
-    Interface, OrderOutcome, StandbyCluster, StandbyClusterSpec, StandbyClusterStatus, names,
+use standby_api::names;
+use standby_api::v1alpha1::reasons::{BackupReason, ConditionReason};
+use standby_api::v1alpha1::{
+    Interface, OrderOutcome, StandbyCluster, StandbyClusterSpec, StandbyClusterStatus,
 };
 use tokio::time::{Instant, sleep};
 

@@ -5,8 +5,9 @@ use std::io::Write;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt};
 use serde_json::{Map, Value, json};
+use standby_api::names;
 use standby_api::site::{self, ENDPOINTS_MAX};
-use standby_api::{StandbyCluster, names};
+use standby_api::v1alpha1::StandbyCluster;
 
 use crate::cli::{Format, SiteManifest};
 use crate::client::{ApiCall, ApiClient, with_timeout};

@@ -1,6 +1,7 @@
-//! The `import` and `export` verbs, which speak ZEO to the primary through a port forward.
+//! `import`, `export` and the other verbs that speak ZEO to the primary through a port forward.
 
 mod forward;
+pub(crate) mod maintenance;
 
 use std::path::Path;
 
@@ -9,7 +10,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt};
 use serde::Serialize;
 use standby_api::cluster::Client as ClientTls;
-use standby_api::{Interface, StandbyCluster};
+use standby_api::v1alpha1::{Interface, StandbyCluster};
 use standby_zeo_transfer::client::Tls;
 use standby_zeo_transfer::{
     Client, ClientOptions, Export, ExportOptions, Import, ImportOptions, Summary, TransferError,
@@ -25,12 +26,12 @@ use crate::error::{Error, Result};
 use crate::limits;
 use crate::render::Render;
 
-/// Arguments of `import` and `export`.
+/// Arguments of a verb that speaks ZEO.
 #[derive(Debug, clap::Args)]
 pub struct TransferArgs<O: clap::Args> {
     /// The cluster.
     pub cluster: String,
-    /// The local files.
+    /// The verb's own arguments.
     #[command(flatten)]
     pub options: O,
 }
@@ -153,11 +154,11 @@ impl Target {
         })
     }
 
-    async fn session(
+    async fn session<T>(
         &self,
         api: &ApiClient,
-        work: impl AsyncFnOnce(&mut Client) -> std::result::Result<Summary, TransferError>,
-    ) -> Result<Summary> {
+        work: impl AsyncFnOnce(&mut Client) -> std::result::Result<T, TransferError>,
+    ) -> Result<T> {
         let namespace = self.cluster.namespace().unwrap_or_default();
         let forward = api
             .kubectl

@@ -5,7 +5,7 @@ use std::io::Write;
 use jiff::Timestamp;
 use kube::ResourceExt;
 use serde::Serialize;
-use standby_api::{OrderOutcome, StandbyCluster};
+use standby_api::v1alpha1::{OrderOutcome, StandbyCluster};
 
 use crate::cli::{
     ApplyFlags, Format, NodeSelection, Promote, PromoteSite, Recover, Report, Selection, Status,
@@ -18,6 +18,7 @@ use crate::error::{Error, Result};
 use crate::output::{Output, ProgressLine};
 use crate::render::Render;
 use crate::request::{self, Approval, Change, DataLossApproval, Request};
+use crate::transfer::maintenance;
 use crate::{restore, site_manifest, transfer};
 
 /// Exit code for a request that the operator refused or that became void.
@@ -66,6 +67,18 @@ async fn dispatch<W: Write>(client: &ApiClient, verb: Verb, output: &mut Output<
             .map(|()| 0),
         Verb::Export(args) => output
             .document(&transfer::export(client, &args).await?)
+            .map(|()| 0),
+        Verb::EndImport { cluster } => output
+            .document(&maintenance::end_import(client, &cluster).await?)
+            .map(|()| 0),
+        Verb::Check(args) => {
+            let document = maintenance::check(client, &args).await?;
+            output
+                .document(&document)
+                .map(|()| u8::from(!document.result.ok))
+        }
+        Verb::Pack(args) => output
+            .document(&maintenance::pack(client, &args).await?)
             .map(|()| 0),
         Verb::SiteManifest(args) => site_manifest::print(client, &args, output)
             .await
@@ -171,6 +184,9 @@ async fn parse_request(
         | Verb::Report(_)
         | Verb::Import(_)
         | Verb::Export(_)
+        | Verb::EndImport { .. }
+        | Verb::Check(_)
+        | Verb::Pack(_)
         | Verb::Completion { .. } => {
             unreachable!("verbs that submit no request are handled by the caller")
         }

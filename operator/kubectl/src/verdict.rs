@@ -2,8 +2,9 @@
 //! plugin cannot disagree with the operator.
 
 use serde::Serialize;
+use standby_api::names;
 use standby_api::reasons::{ConditionReason, Phase};
-use standby_api::{StandbyCluster, StandbyClusterStatus, names};
+use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus};
 
 use crate::cluster::{condition, is_paused, reason, replica_status, true_condition};
 

@@ -5,7 +5,7 @@ use standby_control::{ConvertError, v1};
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 use standby_operator_core::model::{
     Capabilities, FeedFailure, FeedReport, FeedState, LinkState, NodeReport, NodeRole, Peer,
-    PrimaryLink, SiteSubscriber, Subscription, Superseded, WriteStall,
+    PrimaryLink, SiteSubscriber, StorageReport, Subscription, Superseded, WriteStall,
 };
 
 /// A malformed report.
@@ -63,6 +63,7 @@ pub fn report(report: v1::Report, pod_uid: &str, at: Micros) -> Result<NodeRepor
         disk_full: report.disk_full,
         quota_reached: report.quota_reached,
         memory_full: report.memory_full.then_some(report.memory_limit_bytes),
+        storage: storage(report.inodes_low, report.zeo.unwrap_or_default()),
         received_bytes: report.received_bytes,
         applying: Micros::from_millis(report.applying_ms),
         syncing: Micros::from_millis(report.syncing_ms),
@@ -78,6 +79,15 @@ pub fn report(report: v1::Report, pod_uid: &str, at: Micros) -> Result<NodeRepor
         refused_command: Some(report.refused).filter(|why| !why.is_empty()),
         feed: feed(report.feed.unwrap_or_default(), report.committed_bytes),
     })
+}
+
+fn storage(inodes_low: bool, zeo: v1::ZeoReport) -> StorageReport {
+    StorageReport {
+        inodes_low,
+        importing: zeo.importing,
+        pack_failure: Some(zeo.pack_failure).filter(|why| !why.is_empty()),
+        tid_ahead_seconds: zeo.tid_ahead_seconds,
+    }
 }
 
 fn feed(feed: v1::FeedReport, committed_bytes: u64) -> FeedReport {

@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::{Namespace, Node, ServiceAccount};
 use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
 use kube::{Client, ResourceExt};
 use serde_json::json;
-use standby_api::StandbyCluster;
+use standby_api::v1alpha1::StandbyCluster;
 use tokio::process::{Child, Command};
 use tokio::time::Duration;
 

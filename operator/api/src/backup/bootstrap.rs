@@ -116,3 +116,52 @@ pub enum Revisions {
     /// It continues unchanged.
     Keep,
 }
+
+impl Bootstrap {
+    /// Starts from a backup.
+    #[must_use]
+    pub fn from_restore(restore: Restore) -> Self {
+        Self {
+            restore: Some(restore),
+            etcd_snapshot: None,
+        }
+    }
+
+    /// Starts from a snapshot of etcd.
+    #[must_use]
+    pub fn from_etcd_snapshot(snapshot: EtcdSnapshot) -> Self {
+        Self {
+            restore: None,
+            etcd_snapshot: Some(snapshot),
+        }
+    }
+}
+
+impl Restore {
+    /// Restores everything that `store` has under the new cluster's namespace and name.
+    #[must_use]
+    pub fn new(store: Store) -> Self {
+        Self {
+            store,
+            namespace: None,
+            name: None,
+            cluster_id: None,
+            history: None,
+            target: None,
+            revisions: Revisions::default(),
+        }
+    }
+}
+
+impl EtcdSnapshot {
+    /// The file at `path` below the URL of `store`.
+    #[must_use]
+    pub fn new(store: Store, path: impl Into<String>) -> Self {
+        Self {
+            store,
+            path: path.into(),
+            skip_hash_check: false,
+            revisions: Revisions::default(),
+        }
+    }
+}

@@ -87,6 +87,27 @@ pub struct PasswordSecret {
     pub key: String,
 }
 
+impl EtcdAuth {
+    /// Authentication with the root password in this Secret.
+    #[must_use]
+    pub fn new(root_password_secret: PasswordSecret) -> Self {
+        Self {
+            root_password_secret,
+        }
+    }
+}
+
+impl PasswordSecret {
+    /// The key `password` of the Secret `name`.
+    #[must_use]
+    pub fn new(name: impl Into<String>) -> Self {
+        Self {
+            name: name.into(),
+            key: password_key_default(),
+        }
+    }
+}
+
 fn password_key_default() -> String {
     "password".into()
 }

@@ -4,33 +4,6 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Failover policy and failure detection.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Failover {
-    /// Automatic: the operator promotes the synchronous standby. Manual: the operator reports the
-    /// failure and waits for the standby.dev/promote annotation.
-    #[serde(default)]
-    pub mode: FailoverMode,
-    /// Failure detection thresholds.
-    #[serde(default)]
-    pub detection: Detection,
-    /// How long a host may be unreachable before its pod is recreated on another host, in
-    /// milliseconds. The pod keeps its volume if that is usable there. It gets an empty volume only
-    /// if the host's Node object is gone and other nodes are in sync.
-    #[serde(default = "replace_after_ms_default")]
-    #[schemars(range(min = 1_000, max = 86_400_000))]
-    pub replace_after_ms: i64,
-    /// Preferred location of the primary. Ranks the in-sync candidates; a primary running elsewhere
-    /// is switched back during a maintenance window.
-    #[serde(default)]
-    pub preference: Preference,
-    /// Rate limit for failovers based on suspicion. A primary whose container or pod is known to be
-    /// gone is always failed over.
-    #[serde(default)]
-    pub limit: FailoverLimit,
-}
-
 /// Who decides to fail over.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum FailoverMode {
@@ -142,18 +115,6 @@ pub struct MaintenanceWindow {
     pub duration_minutes: i32,
 }
 
-impl Default for Failover {
-    fn default() -> Self {
-        Self {
-            mode: FailoverMode::default(),
-            detection: Detection::default(),
-            replace_after_ms: replace_after_ms_default(),
-            preference: Preference::default(),
-            limit: FailoverLimit::default(),
-        }
-    }
-}
-
 impl Default for FailoverLimit {
     fn default() -> Self {
         Self {
@@ -173,10 +134,6 @@ impl Default for Detection {
             stuck_writes_ms: stuck_writes_ms_default(),
         }
     }
-}
-
-fn replace_after_ms_default() -> i64 {
-    60_000
 }
 
 fn failover_count_default() -> i32 {

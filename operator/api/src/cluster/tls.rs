@@ -67,6 +67,25 @@ pub struct ClientCaSecret {
     pub key: String,
 }
 
+impl ServerSecret {
+    /// The Secret `name`.
+    #[must_use]
+    pub fn new(name: impl Into<String>) -> Self {
+        Self { name: name.into() }
+    }
+}
+
+impl ClientCaSecret {
+    /// The key `ca.crt` of the Secret `name`.
+    #[must_use]
+    pub fn new(name: impl Into<String>) -> Self {
+        Self {
+            name: name.into(),
+            key: ca_key_default(),
+        }
+    }
+}
+
 /// TLS mode for clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Client {

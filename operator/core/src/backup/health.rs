@@ -1,7 +1,7 @@
 //! The condition `BackedUp`.
 
 use standby_api::backup::{BackupStatus, CONDITION_BACKED_UP};
-use standby_api::reasons::{BackupReason as Reason, EventReason};
+use standby_api::v1alpha1::reasons::{BackupReason as Reason, EventReason};
 use standby_core::Micros;
 
 use super::limits::{LAG_TOLERATED_MS, TROUBLE_TOLERATED_MS};
@@ -80,7 +80,13 @@ fn evaluate(inputs: Inputs<'_>, archive: &Archive, backup: &BackupStatus) -> Sta
         return State::fails(Reason::VerificationFailed, &failed.message);
     }
     let message = format!("writes are archived to {}", archive.store.url);
-    State::holds(Reason::Archiving, message)
+    match &report.damage {
+        Some(damage) => State::holds(
+            Reason::Archiving,
+            format!("{message}, but older backups are damaged: {damage}"),
+        ),
+        None => State::holds(Reason::Archiving, message),
+    }
 }
 
 fn unavailable(inputs: Inputs<'_>) -> State {

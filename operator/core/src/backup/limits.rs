@@ -19,3 +19,5 @@ pub const VERIFY_RUN_MAX_HOURS: i64 = 24;
 pub const VERIFY_RETRY_HOURS: i64 = 1;
 /// A restore no longer counts as failing once a new attempt has run for this long.
 pub const RESTORE_RECOVERED_MINUTES: i64 = 5;
+/// A due time that is further ahead of the operator's clock comes from a wrong clock.
+pub const CLOCK_SKEW_MAX_MINUTES: i64 = 5;

@@ -13,9 +13,9 @@ mod restore;
 mod verify;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
-use standby_api::StandbyClusterStatus;
 use standby_api::backup::BackupStatus;
-use standby_api::reasons::{BackupReason, EventReason, Phase};
+use standby_api::v1alpha1::StandbyClusterStatus;
+use standby_api::v1alpha1::reasons::{BackupReason, EventReason, Phase};
 use standby_core::Micros;
 
 pub use self::archiver::ArchiverConfig;
@@ -79,6 +79,8 @@ pub(crate) struct BackupSupervisor {
     lag: LagMeter,
     /// Since when the archiver has had a problem that often passes by itself.
     troubled_since: Option<Micros>,
+    /// The damage that the archiver last reported.
+    damage: Option<String>,
 }
 
 /// One pass: its inputs, and the plan and the status under construction.
@@ -152,6 +154,13 @@ impl BackupSupervisor {
         pass.supervise_archiver(archive, requests.base_due(), &mut backup);
         pass.supervise_verification(archive, requests.verification_due(), &mut backup);
         pass.report_health(archive, &backup, &mut self.troubled_since);
+        // A replacing base backup can be complete before `BackedUp` ever shows the damage.
+        if let Some(report) = inputs.report().filter(|it| it.damage != self.damage) {
+            self.damage.clone_from(&report.damage);
+            if let Some(damage) = &report.damage {
+                pass.emit(EventReason::ArchiveDamaged, truncate_text(damage));
+            }
+        }
         pass.status.backup = Some(backup);
         if inputs.plan.phase != Phase::Hibernated {
             pass.plan.requeue_after = Some(Micros::from_millis(limits::POLL_MS));

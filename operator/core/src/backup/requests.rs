@@ -32,9 +32,17 @@ type Verdict = (OrderOutcome, String);
 
 impl Requests {
     pub(super) fn pending(inputs: Inputs<'_>) -> Self {
+        let covered = inputs.catalog().map(|catalog| catalog.base_covers);
+        let last = inputs
+            .previous_backup()
+            .and_then(|it| it.verification.as_ref());
+        let running = inputs
+            .pod(Task::Verify)
+            .and_then(|pod| pod.subject.as_ref()?.parse().ok());
+        let verified = last.map(|last| last.due.0).max(running);
         Self {
-            base: Request::pending(inputs, short(ANNOTATION_BACKUP)),
-            verification: Request::pending(inputs, short(ANNOTATION_VERIFY_BACKUP)),
+            base: Request::pending(inputs, short(ANNOTATION_BACKUP), covered),
+            verification: Request::pending(inputs, short(ANNOTATION_VERIFY_BACKUP), verified),
         }
     }
 
@@ -48,7 +56,13 @@ impl Requests {
 }
 
 impl Request {
-    fn pending(inputs: Inputs<'_>, name: &'static str) -> Option<Self> {
+    /// A new request is due after `satisfied`, so that earlier work cannot answer it, whatever the
+    /// clocks say.
+    fn pending(
+        inputs: Inputs<'_>,
+        name: &'static str,
+        satisfied: Option<Timestamp>,
+    ) -> Option<Self> {
         let mut given = inputs.observation.cluster.requests.given.iter();
         let value = &given
             .find(|it| it.name == name && it.error.is_none())?
@@ -58,7 +72,10 @@ impl Request {
             Some(row) if row.outcome == OrderOutcome::Accepted => row.time.0,
             Some(_) => return None,
             // The API server stores whole seconds. Rounding down would accept an older backup.
-            None => Timestamp::from_second(inputs.moment.wall.as_second() + 1).ok()?,
+            None => {
+                let after = inputs.moment.wall.max(satisfied.unwrap_or_default());
+                Timestamp::from_second(after.as_second() + 1).ok()?
+            }
         };
         let value = value.clone();
         Some(Self { name, value, due })

@@ -3,7 +3,7 @@
 use jiff::SignedDuration;
 use standby_api::backup::{Bootstrap, CONDITION_RESTORED};
 use standby_api::names;
-use standby_api::reasons::{BackupReason as Reason, EventReason, Phase};
+use standby_api::v1alpha1::reasons::{BackupReason as Reason, EventReason, Phase};
 
 use super::limits::RESTORE_RECOVERED_MINUTES;
 use super::{Inputs, Pass, State};

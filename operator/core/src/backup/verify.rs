@@ -3,9 +3,11 @@
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use standby_api::backup::{BackupStatus, Verification};
-use standby_api::reasons::EventReason;
+use standby_api::v1alpha1::reasons::EventReason;
 
-use super::limits::{VERIFY_RETRY_HOURS, VERIFY_RUN_MAX_HOURS, VERIFY_START_MAX_MINUTES};
+use super::limits::{
+    CLOCK_SKEW_MAX_MINUTES, VERIFY_RETRY_HOURS, VERIFY_RUN_MAX_HOURS, VERIFY_START_MAX_MINUTES,
+};
 use super::{Inputs, Pass};
 use crate::model::TaskPod;
 use crate::resources::backup::{self, Task};
@@ -24,10 +26,11 @@ impl Pass<'_> {
             status.verification_due_since = None;
             return self.delete(Task::Verify, "backups are suspended");
         }
-        if let Some(pod) = inputs.pod(Task::Verify) {
-            self.collect_result(pod, status);
-        }
         let wall = inputs.moment.wall;
+        match inputs.pod(Task::Verify) {
+            Some(pod) => self.collect_result(pod, status),
+            None => discount_future_result(status, wall),
+        }
         let scheduled = archive.verify.as_ref().and_then(|it| it.last_due(wall));
         let due = due_time(scheduled, requested, status.verification.as_ref(), wall);
         let due = due.filter(|_| !status.bases.is_empty());
@@ -81,6 +84,16 @@ impl Pass<'_> {
     }
 }
 
+/// A result that is dated in the future would suspend the schedule until then. Either its clock or
+/// this one is wrong, so it satisfies no due time.
+fn discount_future_result(status: &mut BackupStatus, wall: Timestamp) {
+    let skew = SignedDuration::from_mins(CLOCK_SKEW_MAX_MINUTES);
+    let is_future = |time: &Time| time.0.duration_since(wall) > skew;
+    if let Some(last) = status.verification.as_mut().filter(|it| is_future(&it.due)) {
+        last.due = Time(Timestamp::UNIX_EPOCH);
+    }
+}
+
 /// The time for which a verification is due, if one is.
 fn due_time(
     scheduled: Option<Timestamp>,
@@ -91,7 +104,7 @@ fn due_time(
     let due = scheduled.max(requested)?;
     let Some(last) = last else { return Some(due) };
     let retry_after = SignedDuration::from_hours(VERIFY_RETRY_HOURS);
-    let retries = !last.succeeded && wall.duration_since(last.time.0) >= retry_after;
+    let retries = !last.succeeded && wall.duration_since(last.time.0).abs() >= retry_after;
     (due > last.due.0 || retries).then(|| due.max(last.due.0))
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use serde::Deserialize;
-use standby_api::StandbyClusterStatus;
+use standby_api::v1alpha1::StandbyClusterStatus;
 use standby_core::{Index, Micros};
 
 use crate::resources::backup::Task;
@@ -123,6 +123,8 @@ pub struct ArchiveReport {
     pub failure: Option<(String, String)>,
     /// Entries were not archived, and no later base backup is complete yet.
     pub gap: bool,
+    /// What is lost or unreadable within the retention, even if a later base backup is intact.
+    pub damage: Option<String>,
 }
 
 /// What an archive holds.
@@ -179,6 +181,7 @@ impl ArchiveReport {
                 report.running_base_bytes.is_some(),
                 report.failure.as_ref().map(|(reason, _)| reason),
                 report.gap,
+                report.damage.is_some(),
             )
         }
         summary(self) != summary(previous)

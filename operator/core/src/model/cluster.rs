@@ -1,7 +1,7 @@
 //! The parts of a `StandbyCluster` that the planner needs.
 
 use standby_api::profile::Profile;
-use standby_api::{Deletion, Durability, FailoverMode, Interface, StandbyCluster};
+use standby_api::v1alpha1::{Deletion, Durability, FailoverMode, Interface, StandbyCluster};
 use standby_core::detect::Thresholds;
 use standby_core::{ClusterId, Micros};
 

@@ -29,4 +29,6 @@ pub use observation::{Colocation, NodeFacts, Observation, Recorded, Stream, role
 pub use phase::{PhaseExt, phase_exits};
 pub use precondition::{Precondition, Recovery, SitePromotion, check_record};
 pub use relay::{RelayFacts, RelayHosts};
-pub use report::{Capabilities, LinkState, NodeReport, NodeRole, Peer, PrimaryLink, WriteStall};
+pub use report::{
+    Capabilities, LinkState, NodeReport, NodeRole, Peer, PrimaryLink, StorageReport, WriteStall,
+};

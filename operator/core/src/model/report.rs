@@ -165,6 +165,8 @@ pub struct NodeReport {
     /// The node's memory limit in bytes, if the state fills its share of it. The node then rejects
     /// writes, and also sets `quota_reached`.
     pub memory_full: Option<u64>,
+    /// What needs attention in the node's database.
+    pub storage: StorageReport,
     /// The bytes that this run has received from primaries. Zero if the node does not report it.
     pub received_bytes: u64,
     /// The version of the node binary.
@@ -184,6 +186,19 @@ pub struct NodeReport {
     pub refused_command: Option<String>,
     /// The node's part in the feed.
     pub feed: FeedReport,
+}
+
+/// What needs attention in a node's database. Only the status depends on it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StorageReport {
+    /// The volume has too few inodes left for more blobs.
+    pub inodes_low: bool,
+    /// A ZEO import has begun and not finished.
+    pub importing: bool,
+    /// Why this process's last pack failed, if it did.
+    pub pack_failure: Option<String>,
+    /// How far the last transaction ID is ahead of the node's clock. Zero within normal clock skew.
+    pub tid_ahead_seconds: u64,
 }
 
 impl NodeReport {
@@ -260,6 +275,7 @@ impl NodeReport {
         report.applied = report.applied.min(Index(1));
         report.disk_free_bytes = 0;
         report.received_bytes = 0;
+        report.storage.tid_ahead_seconds = report.storage.tid_ahead_seconds.min(1);
         report.feed.clear_progress();
         report.link = report.link.map(|link| PrimaryLink {
             state: link.state,

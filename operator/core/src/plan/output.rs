@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use standby_api::reasons::{EventReason, Phase};
+use standby_api::v1alpha1::reasons::{EventReason, Phase};
 use standby_core::{Micros, View};
 
 use super::groups::GroupPlan;

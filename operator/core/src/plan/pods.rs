@@ -1,7 +1,7 @@
 //! Plans the creation and deletion of pods and PVCs. A PVC that may hold the only copy of an
 //! acknowledged write is never deleted.
 
-use standby_api::reasons::{EventReason, Phase};
+use standby_api::v1alpha1::reasons::{EventReason, Phase};
 
 use super::planner::Planner;
 use crate::health::compatibility::has_other_interface;

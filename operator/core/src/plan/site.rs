@@ -3,7 +3,7 @@
 
 mod requests;
 
-use standby_api::reasons::{EventReason, Phase};
+use standby_api::v1alpha1::reasons::{EventReason, Phase};
 use standby_core::{Micros, View};
 
 pub(super) use self::requests::verdict;

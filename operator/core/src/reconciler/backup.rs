@@ -1,6 +1,6 @@
 //! Adds backups and restores to a pass, after its last plan.
 
-use standby_api::StandbyClusterStatus;
+use standby_api::v1alpha1::StandbyClusterStatus;
 
 use super::{Reconciler, Round};
 use crate::backup::{BackupPlan, Inputs};

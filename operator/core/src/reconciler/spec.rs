@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use standby_api::StandbyCluster;
+use standby_api::v1alpha1::StandbyCluster;
 use standby_core::ClusterId;
 
 use crate::model::{Action, Observation};

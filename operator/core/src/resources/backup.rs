@@ -134,12 +134,15 @@ pub fn archiver(
 pub fn verification(cluster: &ValidatedCluster, archive: &Archive, due: Timestamp) -> TaskObjects {
     let mut command = Command::new("verify", cluster, &archive.store, &directory(cluster));
     command.flag("source-cluster-id", &cluster.id);
+    command.switch("require-encryption", archive.store.require_encryption);
     let claim = pvc::volume_claim(cluster, &first_node(cluster));
+    let mut claim = claim.spec.unwrap_or_default();
+    claim.storage_class_name = archive.verify_class.clone().or(claim.storage_class_name);
     command.data(Volume {
         ephemeral: Some(EphemeralVolumeSource {
             volume_claim_template: Some(PersistentVolumeClaimTemplate {
                 metadata: None,
-                spec: claim.spec.unwrap_or_default(),
+                spec: claim,
             }),
         }),
         ..Volume::default()
@@ -196,6 +199,7 @@ fn restore_command(cluster: &ValidatedCluster, restore: &Restore) -> Command {
     let directory = format!("/{namespace}/{name}");
     let mut command = Command::new("restore", cluster, &restore.store, &directory);
     command.optional("source-cluster-id", restore.cluster_id.as_ref());
+    command.switch("require-encryption", restore.store.require_encryption);
     command.optional("history", restore.history);
     let target = restore.target.clone().unwrap_or_default();
     command.optional("time", target.time);

@@ -6,7 +6,7 @@ use croner::Cron;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{SignedDuration, Timestamp};
 use standby_api::backup::{Backup, Bootstrap, Restore, Store};
-use standby_api::{Interface, Resources, StandbyClusterSpec};
+use standby_api::v1alpha1::{Interface, Resources, StandbyClusterSpec};
 
 use super::invalid::Invalid;
 use super::policy::parse_schedule;
@@ -37,6 +37,8 @@ pub struct Archive {
     pub base: Schedule,
     /// When backups are verified, unless that is disabled.
     pub verify: Option<Schedule>,
+    /// The storage class of a verification's volume, if it is not that of the nodes.
+    pub verify_class: Option<String>,
     /// How often new writes are uploaded.
     pub interval: SignedDuration,
     /// How far back a restore can go.
@@ -112,6 +114,7 @@ impl Checker<'_> {
             store: backup.store.clone(),
             base: base?,
             verify: verify.filter(|_| backup.verify.enabled),
+            verify_class: backup.verify.storage_class_name.clone(),
             interval: interval?,
             retention: retention?,
             resources: backup.resources.clone(),
@@ -183,6 +186,15 @@ impl Checker<'_> {
             let problem = "needs exactly one of credentialsSecret and workloadIdentity";
             self.reject(field, problem);
         }
+        if store.require_encryption && store.encryption_secret.is_none() {
+            self.reject(
+                &format!("{field}.requireEncryption"),
+                "needs encryptionSecret",
+            );
+        }
+        if store.addressing.is_some() && !store.url.starts_with("s3://") {
+            self.reject(&format!("{field}.addressing"), "needs an s3:// URL");
+        }
     }
 
     fn bootstrap(&mut self, bootstrap: &Bootstrap, interface: Interface) {
@@ -191,6 +203,10 @@ impl Checker<'_> {
             (None, Some(snapshot)) => {
                 self.needs("spec.bootstrap.etcdSnapshot", Interface::Etcd, interface);
                 self.store("spec.bootstrap.etcdSnapshot.store", &snapshot.store);
+                if snapshot.store.require_encryption {
+                    let field = "spec.bootstrap.etcdSnapshot.store.requireEncryption";
+                    self.reject(field, "cannot be met: snapshots of etcd are not encrypted");
+                }
                 let (field, path) = ("spec.bootstrap.etcdSnapshot.path", &snapshot.path);
                 let expected = "a relative path, such as snapshots/etcd.db";
                 self.require(is_path(path), field, expected, path);

@@ -7,7 +7,7 @@ mod zeo;
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use standby_api::{EtcdOptions, Interface, PasswordSecret, StandbyClusterSpec};
+use standby_api::v1alpha1::{EtcdOptions, Interface, PasswordSecret, StandbyClusterSpec};
 
 use super::invalid::Invalid;
 

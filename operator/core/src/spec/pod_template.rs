@@ -42,7 +42,10 @@ const OWNED_POD_FIELDS: [(&str, Option<&str>); 14] = [
 const OPEN_CONTAINER_FIELDS: [&str; 4] = ["name", "env", "securityContext", "volumeMounts"];
 /// The node's settings that an overlay may change. The others have a field in the spec, or
 /// determine the node's identity and role.
-const OPEN_VARIABLES: [&str; 9] = [
+const OPEN_VARIABLES: [&str; 12] = [
+    "STANDBY_AUTH_TOKEN",
+    "STANDBY_AUTH_TOKEN_TTL",
+    "STANDBY_BCRYPT_COST",
     "STANDBY_CIPHER_SUITES",
     "STANDBY_CLIENT_CRL_FILE",
     "STANDBY_LOG_LEVEL",

@@ -1,6 +1,6 @@
 //! Validates the type and metadata of the Services.
 
-use standby_api::{Interface, ServiceTemplate, StandbyClusterSpec};
+use standby_api::v1alpha1::{Interface, ServiceTemplate, StandbyClusterSpec};
 
 use super::invalid::{Invalid, check_reserved};
 use super::sites::is_cidr;

@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use standby_api::{Deletion, Durability, Promotion, StandbyCluster, names};
+use standby_api::names;
+use standby_api::v1alpha1::{Deletion, Durability, Promotion, StandbyCluster};
 use standby_core::{ClusterId, Micros};
 
 use super::backup::{self, Backups};
@@ -71,7 +72,7 @@ pub fn validate_for_failover(
     let existing = usize::try_from(existing).unwrap_or_default();
     let max_instances = usize::try_from(names::INSTANCES_MAX).unwrap_or_default();
     checked.instances = checked.instances.min(max_instances).max(existing).max(1);
-    let default = standby_api::Failover::default();
+    let default = standby_api::v1alpha1::Failover::default();
     let is_invalid = |prefix: &str| {
         validator.0.iter().any(|invalid| match invalid {
             Invalid::Range { field, .. } => field.starts_with(prefix),
@@ -291,7 +292,7 @@ impl Validator {
 
     fn policy(
         &mut self,
-        failover: &standby_api::Failover,
+        failover: &standby_api::v1alpha1::Failover,
         maintenance: &standby_api::Maintenance,
     ) -> Policy {
         let limit = &failover.limit;

@@ -174,7 +174,12 @@ pub(super) fn out_of_space(observation: &Observation) -> Option<(Reason, String)
     let name = &primary.node.name;
     let profile = observation.cluster.profile();
     let (reason, problem, advice) = if primary.disk_full {
-        let problem = format!("the disk of {name} is full");
+        let state = if primary.storage.inodes_low {
+            "is out of inodes"
+        } else {
+            "is full"
+        };
+        let problem = format!("the disk of {name} {state}");
         (Reason::DiskFull, problem, profile.disk_full_advice)
     } else if let Some(limit) = primary.memory_full {
         let mib = limit >> 20;

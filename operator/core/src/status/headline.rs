@@ -5,7 +5,7 @@ use standby_api::reasons::Phase;
 use super::conditions::out_of_space;
 use super::fields::truncate;
 use super::inputs::Inputs;
-use super::{refusals, site};
+use super::{refusals, site, storage};
 use crate::health::compatibility::mismatches;
 use crate::model::PhaseExt;
 use crate::plan::RolloutStep;
@@ -29,7 +29,7 @@ pub(super) fn headline(inputs: Inputs<'_>, unhealthy: &[&str]) -> String {
         }
         Phase::Healthy => match (&progress, unhealthy) {
             (Some(progress), _) => progress,
-            (None, []) => "Cluster in healthy state",
+            (None, []) => &settled(inputs),
             (None, [name]) if plan.resyncs.contains_key(*name) => {
                 &format!("{name} {}", plan.resyncs[*name])
             }
@@ -72,6 +72,15 @@ pub(super) fn headline(inputs: Inputs<'_>, unhealthy: &[&str]) -> String {
         Phase::Superseded => "Superseded: another site was promoted by force",
     };
     truncate(summary, HEADLINE_LENGTH_MAX)
+}
+
+/// The summary of a cluster whose nodes are all healthy and up to date.
+fn settled(inputs: Inputs<'_>) -> String {
+    match storage::warnings(inputs.observation).first() {
+        Some((reason, _)) => format!("The database needs attention: {reason}"),
+        None if storage::is_importing(inputs) => "Import in progress".to_owned(),
+        None => "Cluster in healthy state".to_owned(),
+    }
 }
 
 /// The progress of a rolling update. `None` if there is none, or if it is not waiting for a

@@ -17,8 +17,10 @@ mod refusals;
 mod requests;
 mod routes;
 mod site;
+mod storage;
 
-use standby_api::{StandbyClusterStatus, names};
+use standby_api::names;
+use standby_api::v1alpha1::StandbyClusterStatus;
 
 pub(crate) use self::failovers::row as failover_row;
 use self::fields::{saturating_i32, saturating_i64, truncate_text};
@@ -78,33 +80,31 @@ pub fn status(
     conditions.extend(groups::condition(inputs));
     conditions.extend(conditions::site_condition(inputs));
     conditions.extend(routes::conditions(inputs));
-    StandbyClusterStatus {
-        conditions,
-        observed_generation: Some(cluster.generation),
-        phase: Some(headline::headline(inputs, &unhealthy)),
-        why: Some(truncate_text(&plan.why)),
-        next: requests::next_steps(plan),
-        options: requests::options(plan),
-        orders: requests::rows(inputs),
-        data_loss: observation.losses.clone(),
-        // The epoch of a lost view is kept, because a first view is created only if there never was
-        // one (V10).
-        epoch: view
-            .map(|view| saturating_i64(view.epoch.0))
-            .or_else(|| previous?.epoch.filter(|_| !cluster.sites.is_replica())),
-        primary: view.map(|view| view.primary.name.clone()),
-        synchronous_standby: (!synchronous.is_empty()).then(|| synchronous.join(",")),
-        synchronous,
-        replicas: saturating_i32(pods),
-        ready_replicas: saturating_i32(healthy),
-        nodes_ready: Some(format!("{healthy}/{wanted}")),
-        selector: Some(format!("{}={}", names::LABEL_CLUSTER, cluster.name)),
-        nodes,
-        replica_groups: groups::rows(inputs),
-        site: site::status(inputs),
-        // The `backup` module adds these.
-        backup: None,
-        restored_from: None,
-        failovers: failovers::rows(inputs),
-    }
+    conditions.extend(storage::conditions(inputs));
+    let mut status = StandbyClusterStatus::default();
+    status.conditions = conditions;
+    status.observed_generation = Some(cluster.generation);
+    status.phase = Some(headline::headline(inputs, &unhealthy));
+    status.why = Some(truncate_text(&plan.why));
+    status.next = requests::next_steps(plan);
+    status.options = requests::options(plan);
+    status.orders = requests::rows(inputs);
+    status.data_loss = observation.losses.clone();
+    // The epoch of a lost view is kept, because a first view is created only if there never was
+    // one (V10).
+    status.epoch = view
+        .map(|view| saturating_i64(view.epoch.0))
+        .or_else(|| previous?.epoch.filter(|_| !cluster.sites.is_replica()));
+    status.primary = view.map(|view| view.primary.name.clone());
+    status.synchronous_standby = (!synchronous.is_empty()).then(|| synchronous.join(","));
+    status.synchronous = synchronous;
+    status.replicas = saturating_i32(pods);
+    status.ready_replicas = saturating_i32(healthy);
+    status.nodes_ready = Some(format!("{healthy}/{wanted}"));
+    status.selector = Some(format!("{}={}", names::LABEL_CLUSTER, cluster.name));
+    status.nodes = nodes;
+    status.replica_groups = groups::rows(inputs);
+    status.site = site::status(inputs);
+    status.failovers = failovers::rows(inputs);
+    status
 }

@@ -1,7 +1,7 @@
 //! The per-node rows in `status.nodes`.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use standby_api::NodeStatus;
+use standby_api::v1alpha1::NodeStatus;
 
 use super::fields::{saturating_i64, truncate_text};
 use super::inputs::Inputs;
@@ -40,30 +40,26 @@ fn row(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> NodeStatus {
         .filter(|row| row.healthy == healthy)
         .and_then(|row| row.since.clone());
     let (report, pod) = (facts.report.as_ref(), facts.pod.as_ref());
-    NodeStatus {
-        name: name.to_owned(),
-        volume: report.map(|report| report.node.volume.0.clone()),
-        role: role_in(observation.view(), name),
-        host: pod.and_then(|pod| pod.host.clone()),
-        zone: pod.and_then(|pod| pod.zone.clone()),
-        applied_index: report.map(|report| saturating_i64(report.applied.0)),
-        // An unreachable node's commit index is kept, so that the next operator knows what may be
-        // lost.
-        commit_index: report
-            .map(|report| saturating_i64(report.commit.0))
-            .or_else(|| previous?.commit_index),
-        lag: report
-            .zip(observation.live_primary())
-            .map(|(report, primary)| {
-                saturating_i64(primary.commit.0.saturating_sub(report.applied.0))
-            }),
-        healthy,
-        reason: truncate_text(&reason),
-        since: unchanged_since.or(Some(Time(inputs.moment.wall))),
-        promotable: verdict.is_some_and(|verdict| verdict.promotable),
-        promotable_reason: truncate_text(verdict.map_or("not evaluated", |verdict| &verdict.why)),
-        has_holes: observation.has_holes(name),
-    }
+    let mut row = NodeStatus::new(name, role_in(observation.view(), name));
+    row.volume = report.map(|report| report.node.volume.0.clone());
+    row.host = pod.and_then(|pod| pod.host.clone());
+    row.zone = pod.and_then(|pod| pod.zone.clone());
+    row.applied_index = report.map(|report| saturating_i64(report.applied.0));
+    // An unreachable node's commit index is kept, so that the next operator knows what may be
+    // lost.
+    row.commit_index = report
+        .map(|report| saturating_i64(report.commit.0))
+        .or_else(|| previous?.commit_index);
+    row.lag = report
+        .zip(observation.live_primary())
+        .map(|(report, primary)| saturating_i64(primary.commit.0.saturating_sub(report.applied.0)));
+    row.healthy = healthy;
+    row.reason = truncate_text(&reason);
+    row.since = unchanged_since.or(Some(Time(inputs.moment.wall)));
+    row.promotable = verdict.is_some_and(|verdict| verdict.promotable);
+    row.promotable_reason = truncate_text(verdict.map_or("not evaluated", |verdict| &verdict.why));
+    row.has_holes = observation.has_holes(name);
+    row
 }
 
 /// Describes what a healthy node is doing (`Ok`), or what is wrong with it (`Err`).
@@ -92,6 +88,9 @@ fn check_health(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> Result<&'s
     }
     if let Some(why) = &report.refused_command {
         return Err(format!("it refused a command: {why}"));
+    }
+    if report.disk_full && report.storage.inodes_low {
+        return Err("its disk is out of inodes".to_owned());
     }
     if report.disk_full {
         return Err(format!(

@@ -1,7 +1,7 @@
 //! The conditions `ServiceRefused` and `RelayReady`.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use standby_api::reasons::{ConditionReason, RelayReason};
+use standby_api::v1alpha1::reasons::{ConditionReason, RelayReason};
 use standby_api::{addresses, names};
 
 use super::conditions::build_condition;

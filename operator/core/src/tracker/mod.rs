@@ -14,7 +14,7 @@ mod timers;
 use std::collections::BTreeMap;
 
 use standby_api::reasons::{Fault, Phase};
-use standby_api::{FailoverStatus, StandbyClusterStatus};
+use standby_api::v1alpha1::{FailoverStatus, StandbyClusterStatus};
 use standby_core::{Epoch, Index, Micros, NodeId, View};
 
 pub(crate) use self::blocked_rollout::BlockedRollout;

@@ -3,8 +3,8 @@
 use serde_json::json;
 use standby_api::backup::ANNOTATION_BACKUP;
 use standby_api::names::ANNOTATION_PAUSED;
-use standby_api::reasons::EventReason;
-use standby_api::{OrderOutcome, StandbyClusterStatus};
+use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::v1alpha1::{OrderOutcome, StandbyClusterStatus};
 use standby_core::Index;
 use standby_operator_core::backup::TaskAction;
 use standby_operator_core::model::ArchivedRange;
@@ -56,10 +56,11 @@ fn working_archiver_is_fed_by_the_primary_and_its_progress_causes_no_status_writ
         (report.last.index, report.durable, report.commit) = (Index(20), Index(20), Index(20));
     }
     world.pass_after(5);
-    let own_part = |status: &StandbyClusterStatus| StandbyClusterStatus {
-        backup: status.backup.clone(),
-        conditions: status.conditions.clone(),
-        ..StandbyClusterStatus::default()
+    let own_part = |status: &StandbyClusterStatus| {
+        let mut part = StandbyClusterStatus::default();
+        part.backup.clone_from(&status.backup);
+        part.conditions.clone_from(&status.conditions);
+        part
     };
     assert_ne!(before.backup, world.status.backup);
     let (before, after) = (own_part(&before), own_part(&world.status));
@@ -195,4 +196,16 @@ fn hibernated_cluster_runs_no_archiver_and_still_lists_its_backups() {
     assert!(!world.has_pod(Task::Archive));
     world.assert_condition("BackedUp", "Unknown Suspended");
     assert_eq!(world.status.backup.unwrap().bases.len(), 1);
+}
+
+#[test]
+fn damage_is_reported_once_although_a_new_base_backup_has_replaced_it() {
+    let mut world = World::archiving(false);
+    world.report.as_mut().unwrap().damage = Some("part 3 is missing".into());
+    world.pass();
+    assert_eq!(world.events(), [EventReason::ArchiveDamaged]);
+    world.pass_after(5);
+    assert_eq!(world.events(), []);
+    world.assert_condition("BackedUp", "True Archiving");
+    assert!(world.condition("BackedUp").ends_with("part 3 is missing"));
 }

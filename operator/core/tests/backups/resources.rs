@@ -42,6 +42,20 @@ fn mistakes_name_their_field() {
         (at("s3://bucket/../other"), "spec.backup.store.url must be"),
         (at("s3://key:password@bucket"), "url must not contain @"),
         (backup("store", json!({"url": "s3://b"})), "exactly one of"),
+        (
+            backup(
+                "store",
+                json!({"url": "s3://b", "workloadIdentity": {}, "requireEncryption": true}),
+            ),
+            "requireEncryption needs encryptionSecret",
+        ),
+        (
+            backup(
+                "store",
+                json!({"url": "gs://b", "workloadIdentity": {}, "addressing": "Path"}),
+            ),
+            "addressing needs an s3:// URL",
+        ),
         (backup("archiveInterval", json!("0s")), "between 1s and 1h"),
         (backup("retention", json!("7d")), "such as 720h"),
         (
@@ -159,4 +173,27 @@ fn kubelet_does_not_expand_variables_in_a_path() {
     let arguments = arguments(&objects);
     assert!(arguments.contains("--url=s3://backups/standby --"));
     assert!(arguments.contains("--etcd-snapshot=$$(HOME).db --quota-backend-bytes=half-disk"));
+}
+
+#[test]
+fn store_options_and_the_verification_class_reach_their_pods() {
+    let mut store = store();
+    store["addressing"] = json!("VirtualHosted");
+    store["encryptionSecret"] = json!({"name": "keys"});
+    store["requireEncryption"] = json!(true);
+    let verify = json!({"storageClassName": "scratch"});
+    let cluster = validated(json!({"backup": {"store": store, "verify": verify}}));
+    let archive = cluster.backups.archive.as_ref().unwrap();
+    let verification = backup::verification(&cluster, archive, time(START));
+    let pod = json!(verification.pod).to_string();
+    assert!(pod.contains(r#""storageClassName":"scratch""#), "{pod}");
+    for (objects, reads) in [
+        (archiver(&store), false),
+        (verification, true),
+        (restore(&json!({"restore": {"store": store}})), true),
+    ] {
+        let arguments = arguments(&objects);
+        assert!(arguments.contains("--addressing=virtual-hosted"));
+        assert_eq!(arguments.contains("--require-encryption"), reads);
+    }
 }

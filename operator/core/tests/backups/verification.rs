@@ -1,9 +1,10 @@
 //! When verifications run, and what becomes of their results.
 
+use jiff::SignedDuration;
 use serde_json::json;
 use standby_api::OrderOutcome;
 use standby_api::backup::ANNOTATION_VERIFY_BACKUP;
-use standby_api::reasons::EventReason;
+use standby_api::v1alpha1::reasons::EventReason;
 use standby_operator_core::resources::backup::Task;
 
 use super::World;
@@ -102,4 +103,34 @@ fn verification_of_one_store_does_not_count_for_another() {
     world.pass();
     assert!(world.has_pod(Task::Verify));
     assert_eq!(world.status.backup.unwrap().last_verified, None);
+}
+
+#[test]
+fn verification_under_a_clock_that_is_ahead_does_not_stop_the_schedule() {
+    let year = SignedDuration::from_hours(365 * 24);
+    let mut world = World::archiving(true);
+    for step in [year, -year] {
+        finish(&mut world, 0, "equal");
+        world.pass();
+        world.moment.wall += step;
+        world.pass();
+    }
+    finish(&mut world, 0, "equal");
+    world.pass();
+    world.pass_after(DAY_SECONDS);
+    assert!(!world.has_pod(Task::Verify));
+    world.pass_after(4 * DAY_SECONDS);
+    assert!(world.has_pod(Task::Verify), "it is Sunday");
+}
+
+#[test]
+fn requests_under_a_clock_that_is_behind_are_not_answered_by_earlier_work() {
+    let mut world = World::archiving(true);
+    finish(&mut world, 0, "equal");
+    world.moment.wall -= SignedDuration::from_hours(30 * 24);
+    world.annotate(ANNOTATION_VERIFY_BACKUP, "a");
+    world.annotate(standby_api::backup::ANNOTATION_BACKUP, "a");
+    world.pass();
+    let outcomes = Vec::from_iter(world.status.orders.iter().map(|row| row.outcome));
+    assert_eq!(outcomes, [OrderOutcome::Accepted; 2]);
 }

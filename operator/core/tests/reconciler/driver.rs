@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use standby_api::{StandbyCluster, StandbyView, StandbyViewSpec};
+use standby_api::v1alpha1::{StandbyCluster, StandbyView, StandbyViewSpec};
 use standby_core::{Micros, View};
 use standby_operator_core::model::{Moment, Observation, PlannedAction};
 use standby_operator_core::reconciler::{

@@ -1,7 +1,7 @@
 //! The read-write slice of each address family, and refusals to write it.
 
 use jiff::Timestamp;
-use standby_api::reasons::EventReason;
+use standby_api::v1alpha1::reasons::EventReason;
 use standby_operator_core::model::{Event, Moment};
 use standby_operator_core::reconciler::{ApiFailure, Effect, FailureKind, Input};
 use standby_operator_core::resources::endpoint_slice::Family;

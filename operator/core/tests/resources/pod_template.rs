@@ -21,7 +21,12 @@ fn the_overlay_adds_to_the_pod_and_keeps_the_rest() {
     let sidecar = json!({ "name": "agent", "image": "agent:1" });
     let volume = json!({ "name": "crl", "configMap": { "name": "crl" } });
     let mount = json!({ "name": "crl", "mountPath": "/etc/crl" });
-    let env = json!([{ "name": "STANDBY_LOG_LEVEL", "value": "debug" }]);
+    let env = json!([
+        { "name": "STANDBY_LOG_LEVEL", "value": "debug" },
+        { "name": "STANDBY_AUTH_TOKEN", "value": "simple" },
+        { "name": "STANDBY_AUTH_TOKEN_TTL", "value": "600" },
+        { "name": "STANDBY_BCRYPT_COST", "value": "12" },
+    ]);
     let overlay = template(&json!({
         "serviceAccountName": "db",
         "runtimeClassName": "kata",

@@ -83,6 +83,7 @@ fn pods_restart_only_for_a_setting_that_changes_their_flags() {
         json!({ "transactionTimeout": "30s" }),
         json!({ "recovery": "Fast" }),
         json!({ "pack": { "garbageCollection": false } }),
+        json!({ "pack": { "allowDanglingReferences": true } }),
         json!({ "pack": { "schedule": "@weekly" } }),
         json!({ "pack": { "schedule": "0 3 29 2 *" } }),
         json!({ "pack": { "schedule": "@weekly", "keepDays": 1 } }),

@@ -90,7 +90,7 @@ fn snippets_configure_real_clients_and_certificates_pass_strict_verification() {
     let mut all_expected = Vec::new();
     for tls in ["Mutual", "ServerOnly", "Disabled"] {
         let cluster = resource("db", &spec(tls));
-        let snippets = cluster.spec.interface.profile().snippets(&cluster);
+        let snippets = cluster.spec.interface.profile().client_snippets(&cluster);
         assert_eq!(snippets.len(), 4);
         let names_secret = snippets[0]
             .note

@@ -5,9 +5,12 @@ use std::fmt::Write as _;
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use standby_api::reasons::EventReason::{GroupOutOfSync, PodCreated, PodDeleted, PvcCreated};
+use standby_api::check_change;
 use standby_api::site::SiteStatus;
-use standby_api::{OrderOutcome, StandbyCluster, StandbyView, check_change};
+use standby_api::v1alpha1::reasons::EventReason::{
+    GroupOutOfSync, PodCreated, PodDeleted, PvcCreated,
+};
+use standby_api::v1alpha1::{OrderOutcome, StandbyCluster, StandbyView};
 use standby_core::Micros;
 use standby_operator_core::model::{Action, Moment, PlannedAction, cluster_facts};
 use standby_operator_core::reconciler::{

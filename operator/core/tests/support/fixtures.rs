@@ -9,7 +9,7 @@ use standby_core::detect::{Loss, Thresholds};
 use standby_operator_core::model::{
     Action, Capabilities, ClusterFacts, Container, DesiredResources, FeedReport, HostFacts,
     LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts, PrimaryLink, PvcFacts,
-    Recorded, Stream,
+    Recorded, StorageReport, Stream,
 };
 use standby_operator_core::plan::{Plan, plan};
 use standby_operator_core::spec::policy::Policy;
@@ -114,6 +114,7 @@ pub fn report(serial: u32, view: Option<&View>) -> NodeReport {
         disk_full: false,
         quota_reached: false,
         memory_full: None,
+        storage: StorageReport::default(),
         received_bytes: 0,
         capabilities: Capabilities::default(),
         level: 0,

@@ -19,7 +19,8 @@ use kube::{Client, ResourceExt};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use standby_api::backup::COMPONENT_BACKUP;
-use standby_api::{StandbyCluster, names};
+use standby_api::names;
+use standby_api::v1alpha1::StandbyCluster;
 
 use crate::cluster::full_name;
 use crate::document::OperatorDocument;

@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use serde_json::{Value, json};
-use standby_api::{StandbyCluster, names};
+use standby_api::names;
+use standby_api::v1alpha1::StandbyCluster;
 
 use super::{ApiCall, ApiClient};
 use crate::document::{

@@ -1,10 +1,11 @@
 //! Renders `status`: one cluster in full, or one line per cluster.
 
 use jiff::Timestamp;
+use standby_api::names;
 use standby_api::profile::Snippet;
 use standby_api::site::SiteRole;
-use standby_api::{
-    DataLoss, FailoverStatus, NodeStatus, OptionStatus, OrderStatus, StandbyClusterStatus, names,
+use standby_api::v1alpha1::{
+    DataLoss, FailoverStatus, NodeStatus, OptionStatus, OrderStatus, StandbyClusterStatus,
 };
 
 use super::table::{NONE, one_line, or_none, pairs, table, yes_no};

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 
 use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
-use standby_api::{DataLoss, StandbyCluster};
+use standby_api::v1alpha1::{DataLoss, StandbyCluster};
 use standby_core::detect::Loss;
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 use standby_operator_core::model::{
     Capabilities, Container, FeedReport, HostFacts, LinkState, Moment, NodeFacts, NodeReport,
-    NodeRole, Observation, Peer, PodFacts, PrimaryLink, PvcFacts, Recorded, Stream, cluster_facts,
-    role_in,
+    NodeRole, Observation, Peer, PodFacts, PrimaryLink, PvcFacts, Recorded, StorageReport, Stream,
+    cluster_facts, role_in,
 };
 use standby_operator_core::plan::plan;
 use standby_operator_core::spec::validate::{Settings, validate};
@@ -238,6 +238,7 @@ impl Operator {
             disk_full: false,
             quota_reached: false,
             memory_full: None,
+            storage: StorageReport::default(),
             received_bytes: 0,
             capabilities: Capabilities::default(),
             level: 0,

@@ -13,7 +13,7 @@ use standby_model::views::cluster_id;
 use standby_operator_core::model::{
     Action, Capabilities, ClusterFacts, Container, DesiredResources, FeedReport, HostFacts,
     LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts, Precondition,
-    PrimaryLink, PvcFacts, Recorded, Stream, WriteStall, check_record,
+    PrimaryLink, PvcFacts, Recorded, StorageReport, Stream, WriteStall, check_record,
 };
 use standby_operator_core::plan::{Plan, plan};
 use standby_operator_core::spec::policy::Policy;
@@ -125,6 +125,7 @@ fn report(world: &World, at: usize, status: Status) -> NodeReport {
         disk_full: false,
         quota_reached: false,
         memory_full: None,
+        storage: StorageReport::default(),
         received_bytes: 0,
         capabilities: Capabilities::default(),
         level: 0,

@@ -7,7 +7,7 @@ mod watch;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use standby_api::{DataLoss, GroupStatus, ReplicaGroup, StandbyCluster, StandbyViewSpec};
+use standby_api::v1alpha1::{DataLoss, GroupStatus, ReplicaGroup, StandbyCluster, StandbyViewSpec};
 use standby_core::{Epoch, View};
 use standby_operator_core::model::Container;
 

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use standby_api::reasons::Phase;
-use standby_api::{GroupStatus, StandbyCluster, StandbyClusterStatus, StandbyView};
+use standby_api::v1alpha1::{GroupStatus, StandbyCluster, StandbyClusterStatus, StandbyView};
 use standby_core::Micros;
 use standby_operator_core::model::{
     ClusterFacts, Moment, NodeReport, PlannedAction, check_record, cluster_facts,
@@ -135,9 +135,10 @@ impl Actor {
             name_conflict: &|_| None,
         };
         let mut with_status = (*resource).clone();
-        with_status.status = (!groups.is_empty()).then(|| StandbyClusterStatus {
-            replica_groups: groups.to_vec(),
-            ..StandbyClusterStatus::default()
+        with_status.status = (!groups.is_empty()).then(|| {
+            let mut status = StandbyClusterStatus::default();
+            status.replica_groups = groups.to_vec();
+            status
         });
         self.reconciler
             .load_spec(&with_status, None, &context, moment);

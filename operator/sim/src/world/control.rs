@@ -11,7 +11,7 @@ use standby_core::{ClusterId, Micros, View};
 use standby_interface::StateMachine;
 use standby_operator_core::model::{
     Capabilities, FEATURE_FEED, FeedReport, LinkState, NodeReport, NodeRole, Peer, PrimaryLink,
-    Subscription, WriteStall,
+    StorageReport, Subscription, WriteStall,
 };
 
 use super::{Command, Event, NodeEvent, Packet, ProcRef, Push, World};
@@ -196,6 +196,7 @@ impl<W: Workload> World<W> {
             disk_full: full,
             quota_reached: false,
             memory_full: None,
+            storage: StorageReport::default(),
             received_bytes: 0,
             capabilities: Capabilities {
                 features: features.map(|name| (*name).to_owned()).collect(),

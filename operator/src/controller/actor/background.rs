@@ -6,8 +6,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use standby_api::StandbyClusterStatus;
-use standby_api::reasons::{EventReason, Phase};
+use standby_api::v1alpha1::StandbyClusterStatus;
+use standby_api::v1alpha1::reasons::{EventReason, Phase};
 use standby_core::Micros;
 use standby_operator_core::model::{Event, HostFacts, NodeFacts, Observation, PlannedAction};
 use standby_operator_core::plan::Plan;

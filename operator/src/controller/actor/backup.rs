@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use standby_api::{StandbyCluster, StandbyClusterStatus};
+use kube::ResourceExt;
+use standby_api::names;
+use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus};
 use standby_control::{CONTROL_PORT, FEED_PORT, v1};
 use standby_core::Micros;
 use standby_operator_core::backup::{ArchiverConfig, BackupPlan, TaskAction};
@@ -37,6 +39,7 @@ pub(super) struct BackupWork {
 pub(super) struct BackupsDone {
     actions: Vec<TaskAction>,
     failed: bool,
+    warning: Option<Event>,
     /// The Event for each pod that was rejected.
     rejections: BTreeMap<Task, Event>,
 }
@@ -103,10 +106,14 @@ impl Actor {
             return;
         }
         let (context, cluster) = (self.context.clone(), self.cluster());
+        let class = self.verification_class();
         self.spawn(async move {
             let mut done = BackupsDone::default();
             for action in actions {
                 let Err(error) = apply::backup::execute(&context, &cluster, &action).await else {
+                    if let (TaskAction::Create(Task::Verify, _), Some(class)) = (&action, &class) {
+                        done.warning = apply::backup::retention_warning(&context, class).await;
+                    }
                     done.actions.push(action);
                     continue;
                 };
@@ -122,7 +129,23 @@ impl Actor {
         });
     }
 
+    /// The storage class of a verification's volume. The nodes' PVCs also name a default class.
+    fn verification_class(&self) -> Option<String> {
+        let cluster = self.cluster();
+        let own = cluster.backups.archive.as_ref()?.verify_class.clone();
+        own.or_else(|| {
+            let pvcs = self.context.caches.pvcs(&self.key);
+            let home = pvcs
+                .iter()
+                .find(|pvc| !pvc.labels().contains_key(names::LABEL_GROUP))?;
+            observe::class_of(home).map(ToOwned::to_owned)
+        })
+    }
+
     pub(super) fn on_backups_done(&mut self, done: BackupsDone) {
+        if let Some(event) = &done.warning {
+            self.emit(event);
+        }
         for event in done.rejections.values() {
             self.emit_once(event);
         }

@@ -2,7 +2,7 @@
 
 use http::Method;
 use serde_json::{Value, json};
-use standby_api::{StandbyCluster, StandbyViewSpec};
+use standby_api::v1alpha1::{StandbyCluster, StandbyViewSpec};
 use standby_core::{ClusterId, Epoch, NodeId, View};
 use tokio::task::JoinHandle;
 

@@ -12,7 +12,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
 use kube::ResourceExt;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams, Preconditions};
 use serde_json::json;
-use standby_api::{StandbyCluster, names};
+use standby_api::names;
+use standby_api::v1alpha1::StandbyCluster;
 use standby_operator_core::model::Recorded;
 use standby_operator_core::model::{Action, PlannedAction};
 use standby_operator_core::reconciler::ViewRecord;
@@ -434,8 +435,15 @@ pub async fn volume_affinity(
 
 /// Whether a storage class allows volume expansion. False if the class does not exist.
 pub async fn expandable(context: &Context, class: &str) -> Result<bool, ApiError> {
-    let classes: Api<StorageClass> = Api::all(context.client.clone());
-    let what = format!("read StorageClass {class}");
-    let found = call_api(BACKGROUND, what, classes.get_opt(class)).await?;
+    let found = storage_class(context, class).await?;
     Ok(found.is_some_and(|class| class.allow_volume_expansion == Some(true)))
+}
+
+pub(super) async fn storage_class(
+    context: &Context,
+    name: &str,
+) -> Result<Option<StorageClass>, ApiError> {
+    let classes: Api<StorageClass> = Api::all(context.client.clone());
+    let what = format!("read StorageClass {name}");
+    call_api(BACKGROUND, what, classes.get_opt(name)).await
 }

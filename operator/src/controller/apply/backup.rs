@@ -3,13 +3,15 @@
 use k8s_openapi::api::core::v1::{Pod, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::api::{Api, DeleteParams};
+use standby_api::v1alpha1::reasons::EventReason;
 use standby_operator_core::backup::TaskAction;
+use standby_operator_core::model::Event;
 use standby_operator_core::resources::backup::{self, Task, TaskObjects};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
 use super::StepError;
-use super::actions::{create, exactly, ignore_gone};
+use super::actions::{create, exactly, ignore_gone, storage_class};
 use super::groups::{Object, apply_own, delete_own};
 use crate::context::Context;
 use crate::k8s::call::{BACKGROUND, call_api};
@@ -63,6 +65,20 @@ async fn start(
         delete_own::<NetworkPolicy>(context, cluster, &name).await?;
     }
     create(context, cluster, &name, &objects.pod).await
+}
+
+/// The warning for a verification whose volume, of this storage class, will outlive it. A class that
+/// cannot be read gives none, and is read again for the next verification.
+pub async fn retention_warning(context: &Context, class: &str) -> Option<Event> {
+    let policy = storage_class(context, class).await.ok()??.reclaim_policy?;
+    (policy == "Retain").then(|| {
+        let message = format!(
+            "StorageClass {class} retains volumes, so every verification leaves a Released \
+             PersistentVolume with a copy of the data; delete those, and set \
+             spec.backup.verify.storageClassName to a class with reclaimPolicy Delete"
+        );
+        Event::new(EventReason::VerificationVolumeRetained, message)
+    })
 }
 
 /// Deletes what only a deleted pod needed, so that no account keeps access to the store.

@@ -2,7 +2,8 @@
 
 use kube::api::{Api, Patch, PatchParams};
 use serde_json::json;
-use standby_api::{StandbyCluster, StandbyClusterStatus, names};
+use standby_api::names;
+use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus};
 
 use crate::context::{Context, Key};
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, call_api};

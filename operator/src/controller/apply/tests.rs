@@ -492,6 +492,18 @@ async fn user_created_budget_is_not_removed() {
 }
 
 #[tokio::test]
+async fn only_a_retaining_class_warns_about_verifications() {
+    for (policy, warns) in [("Retain", true), ("Delete", false)] {
+        let (context, mut server) = context();
+        let run = async move { super::backup::retention_warning(&context, "fast").await };
+        let run = tokio::spawn(run);
+        let class = json!({"metadata": {}, "provisioner": "p", "reclaimPolicy": policy});
+        serve(&mut server, 200, class).await;
+        assert_eq!(run.await.expect("task finishes").is_some(), warns);
+    }
+}
+
+#[tokio::test]
 async fn missing_storage_class_is_not_expandable() {
     let (context, mut server) = context();
     let run = tokio::spawn(async move {

@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::{NodeSelector, Taint, Toleration};
 
 use std::sync::Arc;
 
-use standby_api::StandbyCluster;
+use standby_api::v1alpha1::StandbyCluster;
 use standby_operator_core::spec::validate::{Settings, ValidatedCluster, validate};
 
 use super::*;

@@ -14,7 +14,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::core::DeserializeGuard;
 use kube::{Resource, ResourceExt};
 use serde::de::DeserializeOwned;
-use standby_api::{StandbyCluster, StandbyView, names};
+use standby_api::names;
+use standby_api::v1alpha1::{StandbyCluster, StandbyView};
 use standby_operator_core::resources::endpoint_slice::{self, Family};
 use standby_operator_core::resources::service::Access;
 

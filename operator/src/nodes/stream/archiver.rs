@@ -186,6 +186,7 @@ fn convert(report: v1::ArchiveReport, at: Micros) -> ArchiveReport {
         running_base_bytes: report.running_base.map(|base| base.bytes),
         failure: has_failed.then_some((report.failure_reason, report.failure_message)),
         gap: report.gap,
+        damage: Some(report.damage).filter(|text| !text.is_empty()),
     }
 }
 

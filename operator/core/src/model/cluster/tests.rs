@@ -1,5 +1,5 @@
 use serde_json::json;
-use standby_api::{StandbyClusterSpec, StandbyClusterStatus};
+use standby_api::v1alpha1::{StandbyClusterSpec, StandbyClusterStatus};
 
 use super::*;
 use crate::spec::validate::{Settings, validate};
@@ -43,10 +43,7 @@ fn had_view_is_false_only_for_a_status_without_an_epoch() {
     let cluster = validated(&object).expect("a valid spec");
     assert!(cluster_facts(&cluster, &object).had_view);
     for epoch in [None, Some(1)] {
-        object.status = Some(StandbyClusterStatus {
-            epoch,
-            ..StandbyClusterStatus::default()
-        });
+        object.status.insert(StandbyClusterStatus::default()).epoch = epoch;
         assert_eq!(cluster_facts(&cluster, &object).had_view, epoch.is_some());
     }
 }

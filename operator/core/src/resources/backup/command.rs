@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use k8s_openapi::api::core::v1::{SecretVolumeSource, Volume, VolumeMount};
-use standby_api::backup::{Checksum, Store};
+use standby_api::backup::{Addressing, Checksum, Store};
 
 use crate::resources::limits;
 use crate::spec::validate::ValidatedCluster;
@@ -33,6 +33,8 @@ impl Command {
         command.flag("url", format!("{root}{directory}"));
         command.optional("endpoint", store.endpoint.as_ref());
         command.optional("region", store.region.as_ref());
+        let is_virtual = store.addressing == Some(Addressing::VirtualHosted);
+        command.optional("addressing", is_virtual.then_some("virtual-hosted"));
         let checksum = (store.checksum == Checksum::Sha256).then_some("sha256");
         command.optional("checksum", checksum);
         command.switch("workload-identity", store.workload_identity.is_some());

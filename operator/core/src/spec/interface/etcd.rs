@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::json;
-use standby_api::{EtcdOptions, StandbyClusterSpec};
+use standby_api::v1alpha1::{EtcdOptions, StandbyClusterSpec};
 
 use super::InterfaceOptions;
 use crate::spec::invalid::{Invalid, check_range};

@@ -54,6 +54,10 @@ fn flags(given: &ZeoOptions, errors: &mut Vec<Invalid>) -> Vec<String> {
     ] {
         flags.extend(flag.map_err(|error| errors.push(error)));
     }
+    // Only if set, because older images do not know the flag.
+    if given.pack.allow_dangling_references {
+        flags.push("--zeo-pack-allow-dangling-references=true".to_owned());
+    }
     flags.extend(schedule_flags(&given.pack, errors));
     flags
 }

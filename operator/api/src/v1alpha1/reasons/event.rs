@@ -12,7 +12,7 @@ string_enum! {
 
 string_enum! {
     /// The `reason` of an Event.
-    EventReason {
+    extensible EventReason {
         /// The first primary was chosen.
         FirstView = "FirstView",
         /// A node became the synchronous standby.
@@ -111,10 +111,14 @@ string_enum! {
         BackupFailing = "BackupFailing",
         /// The archive has a new period that cannot be restored.
         ArchiveGap = "ArchiveGap",
+        /// An object of the archive is lost or unreadable.
+        ArchiveDamaged = "ArchiveDamaged",
         /// A verification succeeded.
         BackupVerified = "BackupVerified",
         /// A verification failed.
         VerificationFailed = "VerificationFailed",
+        /// The storage class keeps the temporary volume of every verification.
+        VerificationVolumeRetained = "VerificationVolumeRetained",
         /// The data that `spec.bootstrap` names is on the first node's volume.
         Restored = "Restored",
         /// A restore failed, or `spec.bootstrap` was ignored.
@@ -181,7 +185,9 @@ impl EventReason {
             | Self::FormatLevelBlocked
             | Self::BackupFailing
             | Self::ArchiveGap
+            | Self::ArchiveDamaged
             | Self::VerificationFailed
+            | Self::VerificationVolumeRetained
             | Self::RestoreFailed
             | Self::Invalid => &[Warning],
         }

@@ -3,7 +3,7 @@
 string_enum! {
     /// The state of backups or of a restore. Those from `InvalidConfiguration` on are causes that
     /// `standby-node` reports, and appear in both conditions.
-    BackupReason {
+    extensible BackupReason {
         /// `BackedUp`: committed writes reach the archive in time.
         Archiving = "Archiving",
         /// `BackedUp`, with status `Unknown`: the cluster is hibernated or a replica cluster.
@@ -50,6 +50,8 @@ string_enum! {
         WrongKey = "WrongKey",
         /// The restore target is outside the archive.
         TargetOutOfRange = "TargetOutOfRange",
+        /// A clock step makes the restore time match several states.
+        TargetAmbiguous = "TargetAmbiguous",
         /// The file is not a usable etcd snapshot.
         InvalidSnapshot = "InvalidSnapshot",
         /// No node feeds the archiver.

@@ -1,0 +1,360 @@
+//! The `StandbyCluster` resource and its spec.
+//!
+//! The API server applies the defaults, which are part of the API, and enforces as CEL every rule
+//! that needs only the object and its previous version. The operator checks the rest.
+//!
+//! Validation messages quote the rejected value only if it is a string: CEL cannot bound the length
+//! of a formatted number, so such a message would exceed the cost limit.
+
+#![allow(
+    clippy::doc_markdown,
+    reason = "kubectl explain shows these comments as plain text"
+)]
+#![allow(
+    clippy::duplicated_attributes,
+    reason = "printer columns of the same type are not duplicates"
+)]
+
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use kube::{CustomResource, KubeSchema};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::status::StandbyClusterStatus;
+use crate::backup::{Backup, Bootstrap};
+use crate::cluster::{
+    Deletion, Detection, Durability, EtcdOptions, FailoverLimit, FailoverMode, ImagePullPolicy,
+    Interface, Maintenance, NetworkPolicyOptions, PodMetadata, Preference, Reads, Relay, Resources,
+    ServiceOptions, Tls,
+};
+use crate::group::ReplicaGroup;
+use crate::placement::Placement;
+use crate::site::{Feed, ReplicaOf};
+use crate::zeo::ZeoOptions;
+
+/// A replicated storage cluster: one primary, a synchronous standby that has every acknowledged
+/// write, and asynchronous read replicas.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, CustomResource, KubeSchema)]
+#[kube(
+    group = "standby.dev",
+    version = "v1alpha1",
+    kind = "StandbyCluster",
+    plural = "standbyclusters",
+    shortname = "sbc",
+    category = "standby",
+    namespaced,
+    status = "StandbyClusterStatus",
+    derive = "PartialEq",
+    doc = "A replicated storage cluster: one primary, a synchronous standby that has every acknowledged write, and asynchronous read replicas.",
+    scale(
+        spec_replicas_path = ".spec.instances",
+        status_replicas_path = ".status.replicas",
+        label_selector_path = ".status.selector"
+    ),
+    printcolumn(
+        name = "Ready",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Ready\")].status",
+        description = "Whether every node is healthy and the cluster is available and safe"
+    ),
+    printcolumn(
+        name = "Status",
+        type_ = "string",
+        json_path = ".status.phase",
+        description = "One-line summary of the cluster's state"
+    ),
+    printcolumn(
+        name = "Primary",
+        type_ = "string",
+        json_path = ".status.primary",
+        description = "The node that accepts writes"
+    ),
+    printcolumn(
+        name = "Sync-Standby",
+        type_ = "string",
+        json_path = ".status.synchronousStandby",
+        description = "The synchronous standbys"
+    ),
+    printcolumn(
+        name = "Replicas",
+        type_ = "string",
+        json_path = ".status.nodesReady",
+        description = "Ready nodes out of desired nodes"
+    ),
+    printcolumn(
+        name = "Safe",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Safe\")].status",
+        description = "Whether a failover now would lose no acknowledged write"
+    ),
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    validation = Rule::new("self.metadata.name.size() <= 40").message(Message::Expression(
+        "'metadata.name must have at most 40 characters, was \"' + self.metadata.name + '\": pod \
+         and Service names are derived from it'".into()
+    )),
+    validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')").message(Message::Expression(
+        "'metadata.name must start with a letter and contain only a-z, 0-9 and -, was \"' + \
+         self.metadata.name + '\": Services are named after it'".into()
+    ))
+)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(
+    validation = Rule::new("self.instances != 1 || self.durability == 'Available'").field_path(".instances").message(
+        "instances: 1 needs durability: Available, was Strict: a single copy has no synchronous standby, so it could never acknowledge a write"
+    ),
+    validation = Rule::new("!has(self.etcd) || !has(self.etcd.quotaBackendBytes) || !isQuantity(self.storage.size) || !quantity(self.storage.size).isInteger() || quantity(self.storage.size).asInteger() > self.etcd.quotaBackendBytes").field_path(".etcd.quotaBackendBytes").message(Message::Expression(
+        "'etcd.quotaBackendBytes must be less than storage.size (' + self.storage.size + ')'".into()
+    )),
+    validation = Rule::new("!has(self.etcd) || !has(self.etcd.quota) || !isQuantity(self.etcd.quota) || !isQuantity(self.storage.size) || quantity(self.etcd.quota).compareTo(quantity(self.storage.size)) < 0").field_path(".etcd.quota").message(Message::Expression(
+        "'etcd.quota must be less than storage.size (' + self.storage.size + ')'".into()
+    )),
+    validation = Rule::new("self.interface == 'Etcd' || !has(self.etcd) || !(has(self.etcd.quota) || has(self.etcd.quotaBackendBytes) || has(self.etcd.autoCompactionRetention) || has(self.etcd.autoCompactionRetentionMs) || has(self.etcd.autoCompactionRevisions) || has(self.etcd.maxRequestSize) || has(self.etcd.maxTxnOps) || has(self.etcd.auth))").field_path(".etcd").message(
+        "the fields of etcd need interface: Etcd"
+    ),
+    validation = Rule::new("self.interface == 'Zeo' || !has(self.zeo)").field_path(".zeo").message(
+        "zeo needs interface: Zeo"
+    ),
+    validation = Rule::new("self.interface == 'Zeo' || !has(self.replicaGroups) || self.replicaGroups.all(g, !has(g.recovery))").field_path(".replicaGroups").message(
+        "recovery needs interface: Zeo"
+    ),
+    validation = Rule::new("has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap) || self.bootstrap == oldSelf.bootstrap)").field_path(".bootstrap").message(
+        "bootstrap is immutable: create a new cluster"
+    ),
+    validation = Rule::new("!has(self.replicaGroups) || self.instances + self.replicaGroups.map(g, g.promotion == 'Candidate' ? g.instances : 0).sum() <= 9").field_path(".replicaGroups").message(
+        "at most 9 nodes may take over: instances plus the instances of all Candidate groups"
+    ),
+    validation = Rule::new("!has(self.replicaGroups) || self.instances + self.replicaGroups.map(g, g.instances).sum() <= 30").field_path(".replicaGroups").message(
+        "a cluster has at most 30 nodes: instances plus the instances of all groups"
+    )
+)]
+#[non_exhaustive]
+pub struct StandbyClusterSpec {
+    /// The client protocol. Etcd: etcd v3. Zeo: ZEO 5, for ZODB applications. Immutable.
+    #[serde(default)]
+    #[x_kube(validation = Rule::new("self == oldSelf").message("interface is immutable: create a new cluster"))]
+    pub interface: Interface,
+    /// Number of nodes. Each holds a full copy: one primary, one synchronous standby, and the rest
+    /// are read replicas. 1 requires durability Available.
+    #[serde(default = "instances_default")]
+    #[schemars(range(min = 1, max = 9))]
+    pub instances: i32,
+    /// What happens to writes when there is no synchronous standby. Strict: they wait until another
+    /// node is in sync. Available: the primary may acknowledge them alone.
+    #[serde(default)]
+    pub durability: Durability,
+    /// How the primary verifies its role before a linearizable read. Leased: a confirmation from
+    /// the synchronous standby is valid for 0.3 s. Confirmed: every read takes a round trip; use it
+    /// on virtual machines whose monotonic clock stops while they are paused.
+    #[serde(default)]
+    pub reads: Reads,
+    /// Failover policy and failure detection.
+    #[serde(default)]
+    pub failover: Failover,
+    /// When planned disruptions may happen.
+    #[serde(default)]
+    pub maintenance: Maintenance,
+    /// Stops all pods and keeps the volumes and the recorded view.
+    #[serde(default)]
+    pub hibernated: bool,
+    /// The persistent volume of each node.
+    pub storage: Storage,
+    /// Compute resources of each node. If empty, pods get the operator's default requests.
+    #[serde(default)]
+    pub resources: Resources,
+    /// TLS settings. Traffic between nodes, and from the operator, always uses mutual TLS.
+    #[serde(default)]
+    pub tls: Tls,
+    /// Pod scheduling constraints.
+    #[serde(default)]
+    pub placement: Placement,
+    /// Additional nodes with their own placement, usually in other locations.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
+    #[schemars(length(max = 6))]
+    pub replica_groups: Vec<ReplicaGroup>,
+    /// Lets replica clusters in other Kubernetes clusters copy this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub feed: Option<Feed>,
+    /// The site to copy. A cluster that is created with it is a read-only replica cluster. Adding or
+    /// removing it later neither demotes nor promotes the cluster; a home site follows this site
+    /// once it is demoted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica_of: Option<ReplicaOf>,
+    /// The cluster's Services.
+    #[serde(default)]
+    pub services: ServiceOptions,
+    /// Runs a relay on every host, behind the Service NAME-relay. It moves the clients of its host
+    /// to a new primary, whatever their settings. Set it to {} for the defaults.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub relay: Option<Relay>,
+    /// Continuous backup to object storage. Raises the format level to 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<Box<Backup>>,
+
+    /// Starts the cluster from a backup or from a snapshot of etcd instead of empty. Immutable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bootstrap: Option<Box<Bootstrap>>,
+
+    /// The NetworkPolicy for the cluster's pods.
+    #[serde(default)]
+    pub network_policy: NetworkPolicyOptions,
+    /// Container image of the nodes. Defaults to the node image configured in the operator.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 512))]
+    pub image: Option<String>,
+    /// Image pull policy. Defaults to the Kubernetes default for the image's tag.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image_pull_policy: Option<ImagePullPolicy>,
+    /// Names of Secrets with credentials for pulling the image.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 8), inner(length(min = 1, max = 253)))]
+    pub image_pull_secrets: Vec<String>,
+    /// Extra labels and annotations for the pods. Keys under standby.dev and app.kubernetes.io are
+    /// reserved.
+    #[serde(default)]
+    pub pod_metadata: PodMetadata,
+    /// An overlay for the pods, in the form {spec: POD SPEC}. Lists are merged as in a strategic
+    /// merge patch, and the node's container is named node. The operator refuses unknown fields and
+    /// those that it owns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "crate::schemas::embedded_object")]
+    pub pod_template: Option<Value>,
+    /// Settings of the etcd interface.
+    #[serde(default)]
+    pub etcd: EtcdOptions,
+    /// Settings of the ZEO interface.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zeo: Option<ZeoOptions>,
+}
+
+impl StandbyClusterSpec {
+    /// A placeholder for a spec that cannot be parsed: all defaults, except that volumes are
+    /// retained. Do not build resources from it.
+    #[must_use]
+    pub fn for_unread() -> Self {
+        let mut storage = Storage::new(Quantity("1Gi".into()));
+        storage.deletion_policy = Deletion::Retain;
+        Self::new(storage)
+    }
+
+    /// A spec with this storage and the API's defaults.
+    #[must_use]
+    pub fn new(storage: Storage) -> Self {
+        Self {
+            interface: Interface::default(),
+            instances: instances_default(),
+            durability: Durability::default(),
+            reads: Reads::default(),
+            failover: Failover::default(),
+            maintenance: Maintenance::default(),
+            hibernated: false,
+            storage,
+            resources: Resources::default(),
+            tls: Tls::default(),
+            placement: Placement::default(),
+            replica_groups: Vec::new(),
+            feed: None,
+            replica_of: None,
+            backup: None,
+            bootstrap: None,
+            services: ServiceOptions::default(),
+            relay: None,
+            network_policy: NetworkPolicyOptions::default(),
+            image: None,
+            image_pull_policy: None,
+            image_pull_secrets: Vec::new(),
+            pod_metadata: PodMetadata::default(),
+            pod_template: None,
+            etcd: EtcdOptions::default(),
+            zeo: None,
+        }
+    }
+}
+
+/// The persistent volume of each node.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(
+    validation = Rule::new("has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)").field_path(".storageClassName").message(
+        "storageClassName is immutable: volumes cannot move between storage classes; create a \
+         new cluster"
+    )
+)]
+#[non_exhaustive]
+pub struct Storage {
+    /// Size of each volume, such as 10Gi; at least 1Gi. Volumes are expanded if the storage class
+    /// allows it, and never shrunk.
+    #[schemars(schema_with = "crate::schemas::quantity_text")]
+    #[x_kube(validation = Rule::new("isQuantity(self) && quantity(self).compareTo(quantity('1Gi')) >= 0").message(Message::Expression(
+        "'size must be a quantity of at least 1Gi, such as 10Gi, was \"' + self + '\"'".into()
+    )))]
+    pub size: Quantity,
+    /// Storage class of the volumes. Defaults to the default StorageClass. Immutable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub storage_class_name: Option<String>,
+    /// What happens to the PVCs when the cluster is deleted. Delete: they are deleted too. Retain:
+    /// they are kept, and a new cluster with the same name adopts them.
+    #[serde(default)]
+    pub deletion_policy: Deletion,
+}
+
+impl Storage {
+    /// Volumes of this size in the default storage class.
+    #[must_use]
+    pub fn new(size: Quantity) -> Self {
+        Self {
+            size,
+            storage_class_name: None,
+            deletion_policy: Deletion::default(),
+        }
+    }
+}
+
+/// Failover policy and failure detection.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Failover {
+    /// Automatic: the operator promotes the synchronous standby. Manual: the operator reports the
+    /// failure and waits for the standby.dev/promote annotation.
+    #[serde(default)]
+    pub mode: FailoverMode,
+    /// Failure detection thresholds.
+    #[serde(default)]
+    pub detection: Detection,
+    /// How long a host may be unreachable before its pod is recreated on another host, in
+    /// milliseconds. The pod keeps its volume if that is usable there. It gets an empty volume only
+    /// if the host's Node object is gone and other nodes are in sync.
+    #[serde(default = "replace_after_ms_default")]
+    #[schemars(range(min = 1_000, max = 86_400_000))]
+    pub replace_after_ms: i64,
+    /// Preferred location of the primary. Ranks the in-sync candidates; a primary running elsewhere
+    /// is switched back during a maintenance window.
+    #[serde(default)]
+    pub preference: Preference,
+    /// Rate limit for failovers based on suspicion. A primary whose container or pod is known to be
+    /// gone is always failed over.
+    #[serde(default)]
+    pub limit: FailoverLimit,
+}
+
+impl Default for Failover {
+    fn default() -> Self {
+        Self {
+            mode: FailoverMode::default(),
+            detection: Detection::default(),
+            replace_after_ms: replace_after_ms_default(),
+            preference: Preference::default(),
+            limit: FailoverLimit::default(),
+        }
+    }
+}
+
+fn instances_default() -> i32 {
+    3
+}
+
+fn replace_after_ms_default() -> i64 {
+    60_000
+}

@@ -1,0 +1,15 @@
+//! The reasons of the conditions `Importing` and `StorageWarning`.
+
+string_enum! {
+    /// What a node reports about its database, although it works.
+    extensible StorageReason {
+        /// `Importing`: an import has begun and not finished, so no pack runs.
+        ImportInProgress = "ImportInProgress",
+        /// `StorageWarning`: a volume has too few inodes left for more blobs.
+        InodesLow = "InodesLow",
+        /// `StorageWarning`: the primary's last pack failed.
+        PackFailed = "PackFailed",
+        /// `StorageWarning`: the last transaction ID is ahead of the primary's clock.
+        TransactionsInFuture = "TransactionsInFuture",
+    }
+}

@@ -1,0 +1,194 @@
+//! The status of a `StandbyCluster`.
+//!
+//! The operator bases its decisions on the `StandbyView` and on node reports, not on the status. A
+//! new leader reads back only what may exist nowhere else: `dataLoss`, which is pushed with every
+//! view and survives the loss of the view object; `failovers`, which feeds the failover rate limit;
+//! `replicaGroups`, which has the last known state of unreachable groups; and `site.role`, which
+//! keeps a replica cluster from becoming writable by an edit of its spec.
+//! It also continues from `backup`, `restoredFrom` and the backup requests in `orders`.
+
+#![allow(
+    clippy::doc_markdown,
+    reason = "kubectl explain shows these comments as plain text"
+)]
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use kube::KubeSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::backup::BackupStatus;
+use crate::group::GroupStatus;
+use crate::site::SiteStatus;
+use crate::status::{DataLoss, FailoverStatus, NextStep, NodeRole, OptionStatus, OrderStatus};
+
+/// The observed state of the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct StandbyClusterStatus {
+    /// The conditions Ready, Available, Safe, Reconciling, Stalled, GroupsInSync, Replicating,
+    /// SitesConnected, BackedUp, Restored, RelayReady, ServiceRefused, Importing and StorageWarning.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
+    #[schemars(length(max = 16))]
+    pub conditions: Vec<Condition>,
+    /// The metadata.generation that this status describes; -1 until the operator has written one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
+    /// Human-readable summary of the state. Programs should read the conditions instead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256))]
+    pub phase: Option<String>,
+    /// One-sentence explanation of the phase.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    pub why: Option<String>,
+    /// The operator's next steps, in order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16))]
+    pub next: Vec<NextStep>,
+    /// Actions available to the administrator, with their costs. Empty unless manual intervention
+    /// is needed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16))]
+    pub options: Vec<OptionStatus>,
+    /// Outcomes of the last ten requests made by annotation, newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 10))]
+    pub orders: Vec<OrderStatus>,
+    /// Every approved loss of acknowledged writes. Entries are never removed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["epoch".into()]))]
+    #[schemars(length(max = 32))]
+    pub data_loss: Vec<DataLoss>,
+    /// Epoch of the recorded view.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<i64>,
+    /// The pod that accepts writes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 63))]
+    pub primary: Option<String>,
+    /// The pods that are synchronous standbys.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[x_kube(merge_strategy = ListMerge::Set)]
+    #[schemars(length(max = 10), inner(length(max = 63)))]
+    pub synchronous: Vec<String>,
+    /// The synchronous standbys as one string, for kubectl get.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    pub synchronous_standby: Option<String>,
+    /// Number of pods.
+    #[serde(default)]
+    pub replicas: i32,
+    /// Number of healthy pods that are the primary or replicate from it.
+    #[serde(default)]
+    pub ready_replicas: i32,
+    /// Ready and desired nodes as one string, such as 3/3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 16))]
+    pub nodes_ready: Option<String>,
+    /// Label selector for the cluster's pods, used by the scale subresource.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256))]
+    pub selector: Option<String>,
+    /// The state of each node that may take over.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
+    #[schemars(length(max = 32))]
+    pub nodes: Vec<NodeStatus>,
+    /// The state of each replica group.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
+    #[schemars(length(max = 16))]
+    pub replica_groups: Vec<GroupStatus>,
+    /// The cluster's part in replication between sites. Unset without feed and replicaOf.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site: Option<SiteStatus>,
+    /// The state of the backups. Unset without spec.backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupStatus>,
+
+    /// ID of the cluster whose backup this one was restored from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub restored_from: Option<String>,
+
+    /// The last ten failovers and switchovers, newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["epoch".into()]))]
+    #[schemars(length(max = 10))]
+    pub failovers: Vec<FailoverStatus>,
+}
+
+/// The state of one node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct NodeStatus {
+    /// Name of the pod.
+    #[schemars(length(max = 63))]
+    pub name: String,
+    /// ID of the node's volume, once known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub volume: Option<String>,
+    /// The node's role in the recorded view.
+    pub role: NodeRole,
+    /// The Kubernetes Node that the pod runs on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    pub host: Option<String>,
+    /// The zone of the host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 63))]
+    pub zone: Option<String>,
+    /// Index of the last log entry applied, and so visible to reads.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub applied_index: Option<i64>,
+    /// Index of the last log entry that the node knows to be committed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit_index: Option<i64>,
+    /// Replication lag: number of entries behind the primary's commit index.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lag: Option<i64>,
+    /// Whether the node is reachable and working, and is not resyncing.
+    pub healthy: bool,
+    /// Why the node is or is not healthy.
+    #[schemars(length(max = 1024))]
+    pub reason: String,
+    /// When the node's health last changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<Time>,
+    /// Whether the node could be promoted now without data loss.
+    pub promotable: bool,
+    /// Why the node could or could not be promoted.
+    #[schemars(length(max = 1024))]
+    pub promotable_reason: String,
+    /// Whether the node lacks old revisions that a fast recovery skipped. It has all current data,
+    /// but nodes with a full history are preferred as standby and primary.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_holes: bool,
+}
+
+impl NodeStatus {
+    /// A node that is neither healthy nor promotable, and of which nothing else is known.
+    #[must_use]
+    pub fn new(name: impl Into<String>, role: NodeRole) -> Self {
+        Self {
+            name: name.into(),
+            volume: None,
+            role,
+            host: None,
+            zone: None,
+            applied_index: None,
+            commit_index: None,
+            lag: None,
+            healthy: false,
+            reason: String::new(),
+            since: None,
+            promotable: false,
+            promotable_reason: String::new(),
+            has_holes: false,
+        }
+    }
+}
