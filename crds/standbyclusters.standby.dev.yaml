@@ -113,6 +113,12 @@ spec:
                   store:
                     description: Where backups are stored.
                     properties:
+                      addressing:
+                        description: Where S3 requests name the bucket.
+                        enum:
+                        - Path
+                        - VirtualHosted
+                        type: string
                       caSecret:
                         description: Secret whose key ca.crt holds further CAs to trust for the endpoint.
                         properties:
@@ -166,6 +172,9 @@ spec:
                         maxLength: 64
                         minLength: 1
                         type: string
+                      requireEncryption:
+                        description: Makes restores and verifications refuse objects that are not encrypted, instead of warning. Needs encryptionSecret.
+                        type: boolean
                       url:
                         description: 'The bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.'
                         maxLength: 512
@@ -198,6 +207,8 @@ spec:
                     x-kubernetes-validations:
                     - message: exactly one of credentialsSecret and workloadIdentity must be set
                       rule: has(self.credentialsSecret) != has(self.workloadIdentity)
+                    - message: requireEncryption needs encryptionSecret
+                      rule: '!has(self.requireEncryption) || !self.requireEncryption || has(self.encryptionSecret)'
                   verify:
                     default:
                       enabled: true
@@ -213,6 +224,11 @@ spec:
                         default: 0 4 * * 0
                         description: A five-field cron expression, or a macro such as @weekly.
                         maxLength: 128
+                        minLength: 1
+                        type: string
+                      storageClassName:
+                        description: Storage class of the temporary volume. Defaults to spec.storage.storageClassName. A class with reclaimPolicy Retain keeps one volume for every verification.
+                        maxLength: 253
                         minLength: 1
                         type: string
                       timeZone:
@@ -250,6 +266,12 @@ spec:
                       store:
                         description: Where the file is stored.
                         properties:
+                          addressing:
+                            description: Where S3 requests name the bucket.
+                            enum:
+                            - Path
+                            - VirtualHosted
+                            type: string
                           caSecret:
                             description: Secret whose key ca.crt holds further CAs to trust for the endpoint.
                             properties:
@@ -303,6 +325,9 @@ spec:
                             maxLength: 64
                             minLength: 1
                             type: string
+                          requireEncryption:
+                            description: Makes restores and verifications refuse objects that are not encrypted, instead of warning. Needs encryptionSecret.
+                            type: boolean
                           url:
                             description: 'The bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.'
                             maxLength: 512
@@ -335,6 +360,8 @@ spec:
                         x-kubernetes-validations:
                         - message: exactly one of credentialsSecret and workloadIdentity must be set
                           rule: has(self.credentialsSecret) != has(self.workloadIdentity)
+                        - message: requireEncryption needs encryptionSecret
+                          rule: '!has(self.requireEncryption) || !self.requireEncryption || has(self.encryptionSecret)'
                     required:
                     - path
                     - store
@@ -372,6 +399,12 @@ spec:
                       store:
                         description: The source cluster's spec.backup.store.
                         properties:
+                          addressing:
+                            description: Where S3 requests name the bucket.
+                            enum:
+                            - Path
+                            - VirtualHosted
+                            type: string
                           caSecret:
                             description: Secret whose key ca.crt holds further CAs to trust for the endpoint.
                             properties:
@@ -425,6 +458,9 @@ spec:
                             maxLength: 64
                             minLength: 1
                             type: string
+                          requireEncryption:
+                            description: Makes restores and verifications refuse objects that are not encrypted, instead of warning. Needs encryptionSecret.
+                            type: boolean
                           url:
                             description: 'The bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.'
                             maxLength: 512
@@ -457,6 +493,8 @@ spec:
                         x-kubernetes-validations:
                         - message: exactly one of credentialsSecret and workloadIdentity must be set
                           rule: has(self.credentialsSecret) != has(self.workloadIdentity)
+                        - message: requireEncryption needs encryptionSecret
+                          rule: '!has(self.requireEncryption) || !self.requireEncryption || has(self.encryptionSecret)'
                       target:
                         description: Where to stop. Defaults to the end of the archive.
                         properties:
@@ -1612,6 +1650,9 @@ spec:
                       keepDays: 7
                     description: Packing, which removes old revisions and unreachable objects.
                     properties:
+                      allowDanglingReferences:
+                        description: Lets a pack go on when a referenced object is missing, instead of failing. It then deletes everything that was reachable only through that object.
+                        type: boolean
                       garbageCollection:
                         default: true
                         description: Whether a pack, scheduled or not, removes unreachable objects. Turn it off if other databases hold references into this one.
@@ -1824,7 +1865,7 @@ spec:
               conditions:
                 description: |-
                   The conditions Ready, Available, Safe, Reconciling, Stalled, GroupsInSync, Replicating,
-                  SitesConnected, BackedUp, Restored, RelayReady and ServiceRefused.
+                  SitesConnected, BackedUp, Restored, RelayReady, ServiceRefused, Importing and StorageWarning.
                 items:
                   properties:
                     lastTransitionTime:
