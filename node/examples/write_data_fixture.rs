@@ -10,11 +10,13 @@ mod support;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use etcd_client::{
-    Client, Compare, CompareOp, DeleteOptions, LeaseGrantOptions, PutOptions, Txn, TxnOp,
+    Client, Compare, CompareOp, ConnectOptions, DeleteOptions, LeaseGrantOptions, Permission,
+    PutOptions, Txn, TxnOp,
 };
-use support::{Node, contents};
+use standby_testkit::Interface;
+use support::{Build, Node, PASSWORD, output};
 
 /// The longest TTL that etcd allows, so that no lease ever expires in a test.
 const LEASE_TTL_SECONDS: i64 = 9_000_000_000;
@@ -26,34 +28,65 @@ async fn main() -> Result<()> {
         .next()
         .zip(arguments.next())
         .context("usage: BINARY DIR")?;
+    for (name, interface) in [("etcd", Interface::Etcd), ("zeo", Interface::Zeo)] {
+        let binary = &binary;
+        write_fixture(Build { binary, interface }, &fixture.join(name)).await?;
+    }
+    Ok(())
+}
+
+/// The history ends up in the engine and in a base backup, and the tail only in the logs.
+async fn write_fixture(build: Build<'_>, fixture: &Path) -> Result<()> {
     let scratch = tempfile::tempdir()?;
-    let data_dir = scratch.path().join("data");
+    let (data_dir, backups) = (scratch.path().join("data"), scratch.path().join("backups"));
     let (engine, checkpoint) = (data_dir.join("engine"), scratch.path().join("checkpoint"));
+    for directory in ["bucket", "keys"] {
+        std::fs::create_dir_all(backups.join(directory))?;
+    }
+    std::fs::write(backups.join("keys/fixture"), "0123456789abcdef".repeat(4))?;
 
-    let mut node = Node::start(&binary, &data_dir)?;
-    write_history(&mut node.client().await?).await?;
-    run(Command::new("kill").arg(node.process.id().to_string()))?;
-    ensure!(
-        node.process.wait()?.success(),
-        "the node did not shut down cleanly"
-    );
-    run(Command::new("cp").arg("-a").args([&engine, &checkpoint]))?;
+    let node = Node::start(build, &data_dir)?;
+    match build.interface {
+        Interface::Etcd => write_history(&mut node.client().await?).await?,
+        Interface::Zeo => drop(node.run_zeo_client("write_history")?),
+    }
+    build.archive(&node, &backups).await?;
+    node.process.stop()?;
+    output(Command::new("cp").arg("-a").args([&engine, &checkpoint]))?;
 
-    let node = Node::start(&binary, &data_dir)?;
-    let mut client = node.client().await?;
-    write_tail(&mut client).await?;
-    let expected = contents(&mut client).await?;
+    let node = Node::start(build, &data_dir)?;
+    match build.interface {
+        Interface::Etcd => {
+            node.client().await?.auth_enable().await?;
+            let login = ConnectOptions::new().with_user("root", PASSWORD);
+            let mut root = Client::connect([&node.address], Some(login)).await?;
+            write_tail(&mut root).await?;
+            root.auth_disable().await?;
+        }
+        Interface::Zeo => drop(node.run_zeo_client("write_tail")?),
+    }
+    build.archive(&node, &backups).await?;
+    let expected = node.contents().await?;
     drop(node);
     // As after a power loss: the engine is back at its checkpoint, and only the log has the tail.
     std::fs::remove_dir_all(&engine)?;
     std::fs::rename(&checkpoint, &engine)?;
 
-    std::fs::create_dir_all(&fixture)?;
+    std::fs::create_dir_all(fixture)?;
     std::fs::write(fixture.join("contents.txt"), expected)?;
+    pack(&backups, &fixture.join("backups.tar.gz"))?;
     pack(&data_dir, &fixture.join("data.tar.gz"))
 }
 
 async fn write_history(client: &mut Client) -> Result<()> {
+    for name in ["root", "reader"] {
+        client.user_add(name, PASSWORD, None).await?;
+        client.role_add(name).await?;
+        client.user_grant_role(name, name).await?;
+    }
+    client
+        .role_grant_permission("reader", Permission::read("history"))
+        .await?;
     client.put("flushed", "old", None).await?;
     client.put("flushed", "new", None).await?;
     put_with_lease(client, "leased/kept", 1).await?;
@@ -109,14 +142,12 @@ async fn put_with_lease(client: &mut Client, key: &str, id: i64) -> Result<()> {
 }
 
 fn pack(data_dir: &Path, archive: &Path) -> Result<()> {
-    run(Command::new("tar")
-        .args(["--sparse", "--sort=name", "--owner=0", "--group=0", "-czf"])
-        .arg(std::path::absolute(archive)?)
-        .arg(".")
-        .current_dir(data_dir))
-}
-
-fn run(command: &mut Command) -> Result<()> {
-    ensure!(command.status()?.success(), "{command:?} failed");
-    Ok(())
+    output(
+        Command::new("tar")
+            .args(["--sparse", "--sort=name", "--owner=0", "--group=0", "-czf"])
+            .arg(std::path::absolute(archive)?)
+            .arg(".")
+            .current_dir(data_dir),
+    )
+    .map(drop)
 }

@@ -1,4 +1,4 @@
-//! Every build must open the data directories that released builds wrote, and read them whole.
+//! Every build must read the data directories and archives that released builds wrote, whole.
 //!
 //! The fixtures come from the `write_data_fixture` example and are never regenerated.
 
@@ -7,33 +7,120 @@ mod support;
 use std::path::Path;
 use std::process::Command;
 
-use support::{Node, contents};
+use anyhow::Result;
+use etcd_client::{Client, ConnectOptions};
+use standby_testkit::Interface;
+use support::{Build, Node, PASSWORD, output};
+use tempfile::TempDir;
+
+struct Fixture {
+    name: &'static str,
+    interface: Interface,
+}
+
+impl Fixture {
+    fn build(&self) -> Build<'static> {
+        Build {
+            binary: Path::new(env!("CARGO_BIN_EXE_standby-node")),
+            interface: self.interface,
+        }
+    }
+
+    fn path(&self, file: &str) -> String {
+        format!(
+            "{}/tests/released_data/{}/{file}",
+            env!("CARGO_MANIFEST_DIR"),
+            self.name
+        )
+    }
+
+    fn contents(&self) -> Result<String> {
+        Ok(std::fs::read_to_string(self.path("contents.txt"))?)
+    }
+
+    fn unpack(&self, file: &str) -> Result<TempDir> {
+        let directory = tempfile::tempdir()?;
+        output(
+            Command::new("tar")
+                .args(["-xzf", &self.path(file)])
+                .current_dir(&directory),
+        )?;
+        Ok(directory)
+    }
+
+    /// Opens the volume, writes to it, and restarts.
+    async fn check_volume(&self) -> Result<(TempDir, Node)> {
+        let volume = self.unpack("data.tar.gz")?;
+        let node = Node::start(self.build(), volume.path())?;
+        assert_eq!(node.contents().await?, self.contents()?);
+        // Rebuilding the state from the log would give the same contents and hide an unreadable engine.
+        assert!(!volume.path().join("engine.damaged").exists());
+
+        match self.interface {
+            Interface::Etcd => drop(
+                node.client()
+                    .await?
+                    .put("written", "by this build", None)
+                    .await?,
+            ),
+            Interface::Zeo => drop(node.run_zeo_client("write_more")?),
+        }
+        let after_write = node.contents().await?;
+        assert!(after_write.contains("by this build"));
+        drop(node.process);
+        let node = Node::start(self.build(), volume.path())?;
+        assert_eq!(node.contents().await?, after_write);
+        Ok((volume, node))
+    }
+
+    /// Restores the archive, continues it from `node`, and verifies it.
+    async fn check_archive(&self, node: &Node) -> Result<()> {
+        let (build, backups) = (self.build(), self.unpack("backups.tar.gz")?);
+        assert_eq!(
+            build.restored_contents(backups.path()).await?,
+            self.contents()?
+        );
+        build.archive(node, backups.path()).await?;
+        let mut verify = build.on_archive("verify", backups.path());
+        output(verify.arg("--data-dir").arg(backups.path().join("scratch"))).map(drop)
+    }
+}
 
 #[tokio::test]
-async fn the_data_directory_of_14e06c0_opens_whole_and_accepts_writes() {
-    let binary = Path::new(env!("CARGO_BIN_EXE_standby-node"));
-    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released_data/14e06c0");
-    let directory = tempfile::tempdir().unwrap();
-    let data_dir = directory.path();
-    let unpacked = Command::new("tar")
-        .arg("-xzf")
-        .arg(fixture.join("data.tar.gz"))
-        .current_dir(data_dir)
-        .status();
-    assert!(unpacked.unwrap().success());
+async fn the_data_directory_of_14e06c0_opens_whole_and_accepts_writes() -> Result<()> {
+    let fixture = Fixture {
+        name: "14e06c0",
+        interface: Interface::Etcd,
+    };
+    let (_volume, _node) = fixture.check_volume().await?;
+    Ok(())
+}
 
-    let node = Node::start(binary, data_dir).unwrap();
-    let mut client = node.client().await.unwrap();
-    let expected = std::fs::read_to_string(fixture.join("contents.txt")).unwrap();
-    assert_eq!(contents(&mut client).await.unwrap(), expected);
-    // Rebuilding the state from the log would give the same contents and hide an unreadable engine.
-    assert!(!data_dir.join("engine.damaged").exists());
+#[tokio::test]
+async fn the_etcd_volume_and_archive_of_8fe2bd9_are_whole_with_their_users() -> Result<()> {
+    let fixture = Fixture {
+        name: "8fe2bd9/etcd",
+        interface: Interface::Etcd,
+    };
+    let (_volume, node) = fixture.check_volume().await?;
+    fixture.check_archive(&node).await?;
+    node.client().await?.auth_enable().await?;
+    for (password, is_right) in [(PASSWORD, true), ("wrong", false)] {
+        let login = ConnectOptions::new().with_user("root", password);
+        assert_eq!(
+            Client::connect([&node.address], Some(login)).await.is_ok(),
+            is_right
+        );
+    }
+    Ok(())
+}
 
-    client.put("written", "by this build", None).await.unwrap();
-    let after_write = contents(&mut client).await.unwrap();
-    assert!(after_write.contains("event Put written=by this build"));
-    drop(node);
-    let node = Node::start(binary, data_dir).unwrap();
-    let mut client = node.client().await.unwrap();
-    assert_eq!(contents(&mut client).await.unwrap(), after_write);
+#[tokio::test]
+async fn the_zeo_volume_and_archive_of_8fe2bd9_are_whole() -> Result<()> {
+    let fixture = Fixture {
+        name: "8fe2bd9/zeo",
+        interface: Interface::Zeo,
+    };
+    let (_volume, node) = fixture.check_volume().await?;
+    fixture.check_archive(&node).await
 }

@@ -2,42 +2,135 @@
 //! example, so that the fixture's expected contents come from the release that wrote it.
 
 use std::fmt::Write as _;
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use etcd_client::{Client, GetOptions, KeyValue, LeaseTimeToLiveOptions, WatchOptions};
+use standby_testkit::{Interface, free_port};
+use standby_venv::Venv;
 use tokio::time::{sleep, timeout};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A standalone node, killed with SIGKILL when dropped.
+/// The password of the etcd user `root`, where a fixture has one.
+pub const PASSWORD: &str = "fixture";
+
+/// A process that is killed with SIGKILL when dropped.
+pub struct Process(Child);
+
+impl Process {
+    /// Shuts the process down cleanly.
+    pub fn stop(mut self) -> Result<()> {
+        output(Command::new("kill").arg(self.0.id().to_string()))?;
+        ensure!(self.0.wait()?.success(), "no clean shutdown");
+        Ok(())
+    }
+}
+
+/// Runs a command that must succeed.
+pub fn output(command: &mut Command) -> Result<String> {
+    let output = command.output()?;
+    ensure!(output.status.success(), "{command:?}: {output:?}");
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+/// A build, and the interface that it serves.
+#[derive(Clone, Copy)]
+pub struct Build<'a> {
+    pub binary: &'a Path,
+    pub interface: Interface,
+}
+
+impl Build<'_> {
+    /// A command on the archive in `backups/bucket`, whose keys are in `backups/keys`.
+    pub fn on_archive(self, verb: &str, backups: &Path) -> Command {
+        let mut command = Command::new(self.binary);
+        command.args([verb, self.interface.flag(), "--log-level=warn"]);
+        command.arg("--url").arg(backups.join("bucket"));
+        command.arg("--encryption-dir").arg(backups.join("keys"));
+        command
+    }
+
+    /// Restores the archive, and lists the result.
+    pub async fn restored_contents(self, backups: &Path) -> Result<String> {
+        let directory = tempfile::tempdir()?;
+        let mut restore = self.on_archive("restore", backups);
+        output(
+            restore
+                .args(["--revisions=keep", "--data-dir"])
+                .arg(directory.path()),
+        )?;
+        Node::start(self, directory.path())?.contents().await
+    }
+
+    /// Archives `node` until a restore gives its contents.
+    pub async fn archive(self, node: &Node, backups: &Path) -> Result<()> {
+        let expected = node.contents().await?;
+        let mut command = self.on_archive("archive", backups);
+        let archiver = Process(
+            command
+                .args(["--interval=50ms", "--source", &node.feed])
+                .spawn()?,
+        );
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            match self.restored_contents(backups).await {
+                Ok(restored) if restored == expected => return archiver.stop(),
+                other => ensure!(
+                    Instant::now() < deadline,
+                    "restored {other:?} for {expected:?}"
+                ),
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// A standalone node with a feed, and so at format level 2 or above.
 pub struct Node {
-    pub process: Child,
-    address: String,
+    pub process: Process,
+    interface: Interface,
+    pub address: String,
+    feed: String,
 }
 
 impl Node {
-    pub fn start(binary: &Path, data_dir: &Path) -> Result<Self> {
-        let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
+    pub fn start(Build { binary, interface }: Build<'_>, data_dir: &Path) -> Result<Self> {
+        let [address, feed] = [free_port()?, free_port()?].map(|port| format!("127.0.0.1:{port}"));
         let process = Command::new(binary)
-            .args([
-                "--standalone",
-                "--client-listen",
-                &address,
-                "--log-level=warn",
-            ])
-            .args([
-                "--log-segment-bytes=4194304",
-                "--auto-compaction-retention-ms=0",
-            ])
-            .arg("--data-dir")
+            .args(["--standalone", interface.flag(), "--log-level=warn"])
+            .args(["--client-listen", &address, "--feed-listen", &feed])
+            .args((interface == Interface::Etcd).then_some("--auto-compaction-retention-ms=0"))
+            .args(["--log-segment-bytes=4194304", "--data-dir"])
             .arg(data_dir)
             .spawn()?;
-        Ok(Self { process, address })
+        Ok(Self {
+            process: Process(process),
+            interface,
+            address,
+            feed,
+        })
+    }
+
+    /// Lists everything that the node stores, with its history.
+    pub async fn contents(&self) -> Result<String> {
+        match self.interface {
+            Interface::Etcd => timeout(TIMEOUT, list(&mut self.client().await?)).await?,
+            Interface::Zeo => self.run_zeo_client("contents"),
+        }
+    }
+
+    /// Runs a function of `zeo_client.py`.
+    pub fn run_zeo_client(&self, function: &str) -> Result<String> {
+        let script = include_str!("zeo_client.py");
+        output(
+            Venv::zeo()?
+                .python()
+                .args(["-c", script, &self.address, function]),
+        )
     }
 
     /// Waits until the node serves linearizable reads.
@@ -58,21 +151,15 @@ impl Node {
     }
 }
 
-impl Drop for Node {
+impl Drop for Process {
     fn drop(&mut self) {
         // Both fail only if the process has already exited.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        let _ = self.0.kill();
+        let _ = self.0.wait();
     }
 }
 
-/// Lists the keys at every revision, the retained events and the leases.
-pub async fn contents(client: &mut Client) -> Result<String> {
-    timeout(TIMEOUT, list(client))
-        .await
-        .context("listing the contents timed out")?
-}
-
+/// Lists the keys at every revision, the retained events, the leases and the users.
 async fn list(client: &mut Client) -> Result<String> {
     let mut text = String::new();
     let response = client.get("probe", None).await?;
@@ -125,6 +212,19 @@ async fn list(client: &mut Client) -> Result<String> {
             .collect();
         keys.sort();
         writeln!(text, "lease {id} ttl={} keys={keys:?}", lease.granted_ttl())?;
+    }
+    Ok(text + &list_users(client).await?)
+}
+
+async fn list_users(client: &mut Client) -> Result<String> {
+    let mut text = String::new();
+    for user in client.user_list().await?.users() {
+        for role in client.user_get(user).await?.roles() {
+            for grant in client.role_get(role).await?.permissions() {
+                let (key, access) = (grant.key().escape_ascii(), grant.get_type());
+                writeln!(text, "user {user} role={role} key={key} access={access}")?;
+            }
+        }
     }
     Ok(text)
 }
