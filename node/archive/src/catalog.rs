@@ -221,9 +221,10 @@ impl History {
                 .map(|it| it.unix_ms)
         };
         // The last statement counts, not the highest. A numbered tip follows all others of its index.
-        let dated = dates.last().map_or(end.index, |date| date.index);
-        let tip = self.tip_at(dated).filter(|tip| tip.sequence > 0);
-        let until = times_at(dated).filter(|ms| tip.is_none_or(|tip| !is_future(*ms, tip.unix_ms)));
+        let last_dated = dates.last().map_or(end.index, |date| date.index);
+        let tip = self.tip_at(last_dated).filter(|tip| tip.sequence > 0);
+        let until =
+            times_at(last_dated).filter(|ms| tip.is_none_or(|tip| !is_future(*ms, tip.unix_ms)));
         // A date is a lower bound, so one just before the base backup's does not contradict it.
         let corrections = times_at(base.id.index).filter(|ms| is_future(base.unix_ms(), *ms));
         Range {

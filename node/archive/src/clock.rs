@@ -9,6 +9,7 @@ pub(crate) fn is_future(unix_ms: u64, now_ms: u64) -> bool {
 
 /// A stretch in which the wall clock kept pace with the monotonic one.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_field_names, reason = "field names include their unit")]
 struct Run {
     /// The wall clock minus the monotonic one.
     offset_ms: i64,

@@ -31,6 +31,7 @@ impl Session {
         let memory = &self.shared.memory;
         let memory_full = memory.full.load(Ordering::Relaxed);
         let inodes = *self.shared.inodes.lock();
+        let refusal = status.refusal.as_ref();
         v1::Report {
             answers,
             node: Some((&self.node).into()),
@@ -58,11 +59,7 @@ impl Session {
                 local_disk: stall.local_disk,
                 nodes: stall.nodes.iter().map(Into::into).collect(),
             }),
-            doubt: status
-                .refusal
-                .as_ref()
-                .map(ToString::to_string)
-                .unwrap_or_default(),
+            doubt: refusal.map(ToString::to_string).unwrap_or_default(),
             disk_total_bytes: number(&self.shared.disk_total),
             disk_free_bytes: number(&self.shared.disk_free),
             disk_full: self.shared.disk_full.load(Ordering::Relaxed),
@@ -73,10 +70,7 @@ impl Session {
             version: env!("CARGO_PKG_VERSION").into(),
             view_stored_ago_ms: status.view_stored_for.as_millis(),
             serving_ago_ms: status.serving_for.as_millis(),
-            doubts_view: status
-                .refusal
-                .as_ref()
-                .is_some_and(RefusalReason::is_about_view),
+            doubts_view: refusal.is_some_and(RefusalReason::is_about_view),
             wants_switchover_to: self.wants_switchover_to(status),
             quota_reached: memory_full || self.shared.quota_reached.load(Ordering::Relaxed),
             memory_full,

@@ -34,12 +34,12 @@ const DEFAULT_SEEDS: &str = "8,18,32,60";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn etcd_equals_its_model_or_names_the_fault() -> Result<()> {
-    run_seeds(etcd::Etcd::default()).await
+    Box::pin(run_seeds(etcd::Etcd::default())).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn zeo_equals_a_file_storage_or_names_the_fault() -> Result<()> {
-    run_seeds(zeo::Zeo::start()?).await
+    Box::pin(run_seeds(zeo::Zeo::start()?)).await
 }
 
 fn seeds() -> Result<impl Iterator<Item = u64>> {

@@ -29,7 +29,7 @@ enum Step {
     BaseBackup,
     RotateKey,
     Heal,
-    StepClock,
+    SetClock,
     Failover,
     Switchover,
     KillAll,
@@ -55,7 +55,7 @@ const STEPS: &[(Step, u32, f64)] = &[
     (Step::BaseBackup, 3, 0.7),
     (Step::RotateKey, 1, 0.7),
     (Step::Heal, 7, 1.0),
-    (Step::StepClock, 3, 1.0),
+    (Step::SetClock, 3, 1.0),
     (Step::Failover, 2, 0.5),
     (Step::Switchover, 1, 0.4),
     (Step::KillAll, 1, 0.3),
@@ -96,7 +96,7 @@ impl<D: Database> World<D> {
         steps.retain(|&(step, _, share)| {
             rng.random_bool(share)
                 && match step {
-                    Step::StepClock => setup.steps_clocks,
+                    Step::SetClock => setup.steps_clocks,
                     Step::Failover | Step::Switchover | Step::KillFollower | Step::Resync => {
                         setup.nodes > 1
                     }
@@ -133,7 +133,7 @@ impl<D: Database> World<D> {
             Step::BaseBackup => self.request_base().await,
             Step::RotateKey => self.generate_key(true, &mut rng),
             Step::Heal => self.heal().await,
-            Step::StepClock => self.step_clock(&mut rng).await,
+            Step::SetClock => self.step_clock(&mut rng).await,
             Step::Failover => {
                 self.kill(primary)?;
                 self.recover(standby).await
@@ -249,11 +249,11 @@ impl<D: Database> World<D> {
         wanted: impl Fn(&Self, &ArchiveReport) -> bool,
     ) -> Result<ArchiveReport> {
         let mut last = ArchiveReport::default();
-        let waited = until(what, async || {
+        let polling = until(what, async || {
             last = self.observe().await?;
             Ok(wanted(self, &last).then_some(()))
         });
-        waited
+        polling
             .await
             .with_context(|| format!("the archiver's failure is {:?}", last.failure_message))?;
         Ok(last)

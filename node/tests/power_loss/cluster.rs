@@ -166,7 +166,7 @@ impl Cluster {
     pub fn cut(&mut self, at: usize) -> Result<()> {
         self.nodes.kill(at)?;
         let mut disk = self.mounts[at].disk();
-        println!("node-{at} loses power at {:?}", disk.failed_at);
+        eprintln!("node-{at} loses power at {:?}", disk.failed_at);
         disk.power_cycle(&mut self.random);
         Ok(())
     }

@@ -39,14 +39,14 @@ async fn run(
 ) -> Result<()> {
     let mut cluster = Cluster::start(interface, seed, ignored_syncs).await?;
     for &phase in phases {
-        println!("{interface:?}, seed {seed}: {phase:?}");
+        eprintln!("{interface:?}, seed {seed}: {phase:?}");
         land_cut(&mut cluster, phase).await.with_context(|| {
             let [first, second] = [0, 1].map(|at| cluster.nodes.node(at).log_tail());
             format!("seed {seed}, {phase:?}\nnode-0:\n{first}\nnode-1:\n{second}")
         })?;
     }
     let logs = [0, 1].map(|at| cluster.nodes.node(at).log()).concat();
-    println!(
+    eprintln!(
         "{interface:?}, seed {seed}: {} values checked, {} torn logs, {} torn journals",
         cluster.checked_values,
         logs.matches("torn tail of the log").count(),

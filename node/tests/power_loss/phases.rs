@@ -79,7 +79,7 @@ impl Cluster {
             Phase::Bypass => landed = self.fail_in_bypass().await?,
             Phase::ManyBlobs => {
                 self.write_until_failure(&SMALL, |it, _| it == SyncFileSystem, 40)
-                    .await?
+                    .await?;
             }
             Phase::Pack => landed = self.fail_in_pack().await?,
             Phase::Recovery => {

@@ -97,8 +97,9 @@ async fn a_clock_step_neither_hastens_nor_stops_compaction_and_lease_expiry() {
             short.put("other", "", None).await.expect("put");
             let now = Timestamp::now() + SignedDuration::from_hours(offset_hours);
             let date = now.strftime("%F").to_string();
-            let log = fs::read_to_string(dir.path().join("1s.log")).expect("read");
-            log.lines()
+            let output = fs::read_to_string(dir.path().join("1s.log")).expect("read");
+            output
+                .lines()
                 .any(|it| it.contains(&date) && it.contains("compacted history"))
         })
         .await;

@@ -182,7 +182,7 @@ impl Stream<'_> {
         let (history, tip) = (self.batch.start().history, self.batch.tip());
         tip.inspect(|tip| {
             self.archiver
-                .update(|state| state.progress.caught_up(history, *tip))
+                .update(|state| state.progress.caught_up(history, *tip));
         })
         .is_some()
     }

@@ -83,7 +83,7 @@ impl Archiver {
             let reply = async { self.open(source, interface, &request).await?.next().await };
             match (reply.await, others.next()) {
                 (Err(it), Some(next)) if it.kind == FailureKind::OtherInterface => {
-                    interface = *next
+                    interface = *next;
                 }
                 (reply, _) => break reply.map_err(|failure| source_error(source, &failure))?,
             }

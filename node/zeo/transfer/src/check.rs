@@ -55,7 +55,7 @@ pub async fn check(
     while !walk.is_done() {
         let mut blobs = Vec::new();
         walk.step(client, |link, found| {
-            blobs.extend(report.add_object(link, found))
+            blobs.extend(report.add_object(link, found));
         })
         .await?;
         let states = remote.blobs(client, blobs.clone(), true).await?;

@@ -89,7 +89,7 @@ pub fn status(
     status.next = requests::next_steps(plan);
     status.options = requests::options(plan);
     status.orders = requests::rows(inputs);
-    status.data_loss = observation.losses.clone();
+    status.data_loss.clone_from(&observation.losses);
     // The epoch of a lost view is kept, because a first view is created only if there never was
     // one (V10).
     status.epoch = view

@@ -131,6 +131,6 @@ fn requests_under_a_clock_that_is_behind_are_not_answered_by_earlier_work() {
     world.annotate(ANNOTATION_VERIFY_BACKUP, "a");
     world.annotate(standby_api::backup::ANNOTATION_BACKUP, "a");
     world.pass();
-    let outcomes = Vec::from_iter(world.status.orders.iter().map(|row| row.outcome));
+    let outcomes: Vec<_> = world.status.orders.iter().map(|row| row.outcome).collect();
     assert_eq!(outcomes, [OrderOutcome::Accepted; 2]);
 }

@@ -89,13 +89,13 @@ impl Manifest {
                         }
                     }
                     (Found::Damaged(cause), _) => {
-                        differences.add(format!("{link} is unreadable: {cause}"))
+                        differences.add(format!("{link} is unreadable: {cause}"));
                     }
                     (Found::Missing, None) if reachable => {
-                        dangling.add(format!("{link} is missing"))
+                        dangling.add(format!("{link} is missing"));
                     }
                     (Found::Missing, Some(_)) if reachable || !may_be_packed => {
-                        differences.add(format!("{link} is missing"))
+                        differences.add(format!("{link} is missing"));
                     }
                     (Found::Missing, _) => {}
                 };

@@ -55,7 +55,7 @@ pub(super) async fn skip_present(
             while let Some(item) = history.next(client).await? {
                 match item {
                     Item::Transaction(found) => {
-                        (same_metadata, packed) = (same(&found, &transaction), found.packed)
+                        (same_metadata, packed) = (same(&found, &transaction), found.packed);
                     }
                     Item::Record(found) => {
                         _ = stored.insert(found.oid, hasher.hash_one(&found.data));
