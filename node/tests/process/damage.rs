@@ -67,7 +67,8 @@ pub async fn used_cluster<W: Workload>() -> LoopbackCluster {
 async fn node_with_a_damaged_log_discards_its_volume_and_resyncs<W: Workload>() {
     let mut cluster = used_cluster::<W>().await;
     let before = cluster.id(2).await.expect("the node reports its ID");
-    cluster.kill(2).expect("the node is running");
+    // A kill before the first checkpoint would leave an empty state, which is not quarantined.
+    shut_down(&mut cluster, 2);
     damage_log(cluster.node(2).data_dir());
 
     let exit = cluster.run_until_exit(2).await.expect("the node exits");
