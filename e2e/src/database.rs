@@ -21,7 +21,7 @@ use crate::error::{Error, Result};
 use crate::interface::Interface;
 use crate::kubernetes::{is_ready, pod_address};
 use crate::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT, POD_REPLACED_TIMEOUT};
-use crate::workload::{Target, Tls};
+use standby_workload::{Target, Tls};
 
 /// The container name in a node's pod.
 pub const NODE_CONTAINER: &str = "node";

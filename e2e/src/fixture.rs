@@ -9,8 +9,6 @@ use kube::ResourceExt;
 use standby_api::reasons::Fault;
 use standby_api::v1alpha1::StandbyClusterStatus;
 
-use crate::checked_load::CheckedLoad;
-use crate::checked_workload::{CheckedWorkload, Outcome};
 use crate::cluster::Cluster;
 use crate::command::poll_until;
 use crate::database::Database;
@@ -18,8 +16,10 @@ use crate::error::{Result, ensure};
 use crate::faults::{self, FaultGuard};
 use crate::interface::Interface;
 use crate::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT, POLL_INTERVAL};
-use crate::workload::{Target, now_us};
-use crate::zeo::{BankLoad, ServerSync};
+use crate::load::checked::{CheckedWorkload, Outcome};
+use crate::load::etcd::CheckedLoad;
+use crate::load::zeo::{BankLoad, ServerSync};
+use standby_workload::{Target, now_us};
 
 /// The number of acknowledged writes that shows that the cluster accepts writes.
 const WRITES: usize = 100;

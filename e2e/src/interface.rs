@@ -27,7 +27,7 @@ impl Interface {
         }
     }
 
-    /// The endpoint of a [`crate::workload::Target`].
+    /// The endpoint of a [`standby_workload::Target`].
     pub fn url(self, host: &str, port: u16) -> String {
         match self {
             Self::Etcd => format!("https://{host}:{port}"),

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-/// Timeout of one call to a system tool (ip, mount, nft, kubectl).
-pub const COMMAND_TIMEOUT: Duration = Duration::from_mins(1);
-/// Timeout of a package installation or build. Cold builds on two busy cores are slow.
-pub const BUILD_TIMEOUT: Duration = Duration::from_hours(3);
+pub use standby_e2e_base::limits::*;
+pub use standby_workload::limits::*;
+
 /// Timeout for the API server to pass `/readyz` after it starts.
 pub const API_READY_TIMEOUT: Duration = Duration::from_secs(90);
 /// Timeout for a server with millions of keys to answer after it starts.
@@ -24,31 +23,8 @@ pub const PLUGIN_TIMEOUT: Duration = Duration::from_mins(10);
 pub const CLUSTER_READY_TIMEOUT: Duration = Duration::from_mins(2);
 /// Timeout for a pod to be replaced, including the one-minute grace period of a lost host.
 pub const POD_REPLACED_TIMEOUT: Duration = Duration::from_mins(3);
-/// Timeout of a failover.
-pub const FAILOVER_TIMEOUT: Duration = Duration::from_mins(1);
-/// Timeout for reading back all written data.
-pub const CHECK_TIMEOUT: Duration = Duration::from_mins(1);
 /// Timeout of one API request. The client has no read timeout by default.
 pub const API_CALL_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The interval between two polls of an awaited condition.
-pub const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// Timeout of one put, after which the writer reconnects.
-pub const PUT_TIMEOUT: Duration = Duration::from_millis(500);
-/// Timeout of one put, including the connection, for writers on a slow network.
-pub const LONG_PUT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout of a writer's connection attempt. Short, because a pending connect to a dead host is
-/// never redirected to the new endpoint.
-pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(250);
-/// A writer's delay after a failed attempt.
-pub const RECONNECT_PAUSE: Duration = Duration::from_millis(5);
-/// The interval of a watch connection's keep-alive pings.
-pub const WATCH_KEEP_ALIVE: Duration = Duration::from_millis(500);
-/// Timeout of one keep-alive ping.
-pub const WATCH_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_millis(500);
-/// The page size for reading back all keys.
-pub const READ_PAGE_KEYS: i64 = 2_000;
 
 /// The request deadline of etcd's Go client, in milliseconds: the shortest that the manual advises.
 pub const DEFAULT_CLIENT_DEADLINE_MS: u64 = 2_000;
@@ -56,8 +32,6 @@ pub const DEFAULT_CLIENT_DEADLINE_MS: u64 = 2_000;
 /// leader's host. Its connections are not visible from outside.
 pub const OPERATOR_WARM_UP: Duration = Duration::from_secs(1);
 
-/// The number of log lines shown after a failure.
-pub const LOG_TAIL_LINES: usize = 60;
 /// The default timeout of one e2e test.
 pub const TEST_TIMEOUT: Duration = Duration::from_mins(5);
 /// Timeout of one published etcd or Kubernetes test. The longest allows itself 200 s.
@@ -87,8 +61,6 @@ pub const PINNED_TIMEOUT: Duration = Duration::from_secs(20);
 pub const PINNED_PAUSE: Duration = Duration::from_millis(50);
 /// The interval between lookups of the nodes' addresses.
 pub const LOOKUP_INTERVAL: Duration = Duration::from_millis(500);
-/// Timeout for a watch to catch up with the last write.
-pub const WATCH_SETTLE: Duration = Duration::from_secs(15);
 /// How long porcupine searches for a linearization before the checker falls back to revision order.
 pub const CHECKER_SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of one run of the history checker.

@@ -7,6 +7,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::api::{Api, ListParams, Patch, PatchParams};
 use serde_json::{Value, json};
+pub use standby_dist::{OPERATOR_NAMESPACE, RELEASE};
 
 use crate::cargo::Profile;
 use crate::cluster::Cluster;
@@ -19,10 +20,6 @@ use crate::limits::NODE_READY_TIMEOUT;
 use crate::paths;
 use crate::progress::Progress;
 
-/// The namespace of the operator.
-pub const OPERATOR_NAMESPACE: &str = "standby-system";
-/// The name of the Helm release.
-pub const RELEASE: &str = "standby";
 /// The container name in an operator's pod.
 pub const OPERATOR_CONTAINER: &str = "operator";
 

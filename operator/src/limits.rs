@@ -1,9 +1,7 @@
 //! Timeouts and bounds of the operator's I/O. Names end in their unit. Those that the simulator
 //! shares are in [`standby_operator_core::reconciler::limits`].
 
-use std::time::Duration;
-
-use standby_core::Micros;
+pub use standby_operator_nodes::clock::{duration, ms};
 
 /// Delay after which a slow failover or takeover call is sent a second time, concurrently.
 pub const API_HEDGE_DELAY_MS: u64 = 700;
@@ -53,14 +51,8 @@ pub const WATCH_READ_TIMEOUT_MS: u64 = 40_000;
 /// just been created. After that the operator continues without the namespace.
 pub const NAMESPACE_FORBIDDEN_MS: u64 = 3_000;
 
-/// Timeout for the TLS handshake with a node.
-pub const NODE_HANDSHAKE_MS: u64 = 1_000;
 /// Interval between pings to an archiver.
 pub const ARCHIVER_PING_MS: u64 = 2_000;
-/// The session with an archiver is closed after this long without a report.
-pub const ARCHIVER_SESSION_TIMEOUT_MS: u64 = 10_000;
-/// Delay before reconnecting to an archiver.
-pub const ARCHIVER_RETRY_MS: u64 = 1_000;
 
 /// Time added to the reapply interval per cluster, once the total exceeds the default. A dozen requests for
 /// each of a thousand clusters would otherwise be a constant load.
@@ -105,16 +97,5 @@ pub const WORKERS_MAX: usize = 4;
 /// How long shutdown waits for tasks to stop.
 pub const SHUTDOWN_MS: u64 = 3_000;
 
-/// Converts a span of the core's clock to a `Duration`.
-#[must_use]
-pub const fn duration(span: Micros) -> Duration {
-    Duration::from_micros(span.0)
-}
-
-/// Converts milliseconds to a `Duration`.
-#[must_use]
-pub const fn ms(millis: u64) -> Duration {
-    Duration::from_millis(millis)
-}
 /// HTTP connections that the kernel queues until they are accepted.
 pub const HTTP_BACKLOG: i32 = 128;

@@ -1,6 +1,5 @@
 //! The operator binary: parses flags, sets up logging, and runs leader election and the controller.
 
-mod clock;
 mod context;
 mod controller;
 mod flags;
@@ -9,7 +8,6 @@ mod k8s;
 mod leader;
 mod limits;
 mod metrics;
-mod nodes;
 #[cfg(test)]
 mod test_support;
 
@@ -19,6 +17,7 @@ use anyhow::{Context as _, bail};
 use clap::Parser;
 use kube::runtime::events::Reporter;
 use kube::{Api, Client, Config};
+use standby_operator_nodes::{self as nodes, clock};
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Semaphore;

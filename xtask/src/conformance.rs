@@ -7,7 +7,7 @@ use clap::Subcommand;
 use standby_venv::Venv;
 
 use crate::machine::{self, Needs};
-use crate::{Forwarded, cargo, harness};
+use crate::{Forwarded, cargo};
 
 /// With any of these arguments, the runner needs no build of the node.
 const WITHOUT_BUILD: [&str; 5] = ["--node", "--stock", "--list", "--help", "-h"];
@@ -33,7 +33,7 @@ fn etcd(rest: &Forwarded) -> Result<()> {
         machine::prepare(Needs::Go)?;
         arguments.push(format!("--node={}", build_node()?.display()));
     }
-    harness("conformance-etcd", &arguments, Needs::Go)
+    crate::forward(crate::HARNESS, "conformance-etcd", &arguments, Needs::Go)
 }
 
 fn zeo(rest: &Forwarded) -> Result<()> {

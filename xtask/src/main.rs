@@ -15,6 +15,10 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
 
+const HARNESS: &str = "standby-e2e";
+const BENCH: &str = "standby-bench";
+const DIST: &str = "standby-dist";
+
 /// From this many simulated hours on, the slower build of the `long` profile pays for itself.
 const LONG_SIMULATION_HOURS: f64 = 500.0;
 
@@ -83,14 +87,14 @@ fn main() -> ExitCode {
 fn run(task: Task) -> Result<()> {
     use machine::Needs::{Build, Cluster, Go};
     match task {
-        Task::Up(rest) => harness("up", &rest.arguments, Cluster),
-        Task::Down(rest) => harness("down", &rest.arguments, Cluster),
-        Task::Demo(rest) => harness("demo", &rest.arguments, Cluster),
-        Task::Images(rest) => harness("images", &rest.arguments, Build),
-        Task::Dist(rest) => harness("dist", &rest.arguments, Go),
-        Task::Bench(rest) => harness("bench", &rest.arguments, Cluster),
-        Task::Soak(rest) => harness("soak", &rest.arguments, Cluster),
-        Task::Crds(rest) => harness("crds", &rest.arguments, Build),
+        Task::Up(rest) => forward(HARNESS, "up", &rest.arguments, Cluster),
+        Task::Down(rest) => forward(HARNESS, "down", &rest.arguments, Cluster),
+        Task::Demo(rest) => forward(BENCH, "demo", &rest.arguments, Cluster),
+        Task::Images(rest) => forward(HARNESS, "images", &rest.arguments, Build),
+        Task::Dist(rest) => forward(DIST, "dist", &rest.arguments, Go),
+        Task::Bench(rest) => forward(BENCH, "bench", &rest.arguments, Cluster),
+        Task::Soak(rest) => forward(BENCH, "soak", &rest.arguments, Cluster),
+        Task::Crds(rest) => forward(DIST, "crds", &rest.arguments, Build),
         Task::Plugin { to } => plugin::build(to.as_deref()),
         Task::Model(rest) => run_package("standby-model", "dev", &rest.arguments),
         Task::Sim(rest) => {
@@ -106,24 +110,16 @@ fn run(task: Task) -> Result<()> {
     }
 }
 
-/// Builds the harness and forwards the command to it.
-fn harness(task: &str, arguments: &[String], needs: machine::Needs) -> Result<()> {
+/// Builds a package and forwards the command to it.
+fn forward(package: &str, task: &str, arguments: &[String], needs: machine::Needs) -> Result<()> {
     let help = arguments
         .iter()
         .any(|argument| argument == "--help" || argument == "-h");
     machine::prepare(if help { machine::Needs::Build } else { needs })?;
-    if !cargo::built_binary("standby-e2e")?.exists() {
-        eprintln!("building the harness; the first time takes a few minutes ...");
+    if !cargo::built_binary(package)?.exists() {
+        eprintln!("building {package}; the first time takes a few minutes ...");
     }
-    // All binaries: the harness starts the load generator from its own directory.
-    let package = ["--quiet", "--package", "standby-e2e"];
-    cargo::run(cargo::command("build").args(package).arg("--bins"))?;
-    cargo::run(
-        cargo::command("run")
-            .args(package)
-            .args(["--bin", "standby-e2e", "--", task])
-            .args(arguments),
-    )
+    run_package(package, "dev", &[&[task.to_owned()], arguments].concat())
 }
 
 fn run_package(package: &str, profile: &str, arguments: &[String]) -> Result<()> {

@@ -77,14 +77,7 @@ pub fn run(options: &Options) -> Result<()> {
 }
 
 fn formatting() -> Result<()> {
-    cargo::run(cargo::command("fmt").args(["--all", "--check"]))?;
-    // `cargo fmt` does not follow the modules that the `scenarios!` macro declares.
-    let scenarios = std::fs::read_dir(cargo::root().join("e2e/tests/scenarios"))?;
-    let mut files = scenarios
-        .map(|entry| Ok(entry?.path()))
-        .collect::<Result<Vec<_>>>()?;
-    files.retain(|path| path.extension().is_some_and(|extension| extension == "rs"));
-    cargo::run(Command::new("rustfmt").arg("--check").args(files))
+    cargo::run(cargo::command("fmt").args(["--all", "--check"]))
 }
 
 fn clippy() -> Result<()> {

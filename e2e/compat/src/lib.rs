@@ -38,18 +38,18 @@ const PROGRAMS: &[(&str, &str)] = &[
     ("operator", "operator/src"),
     ("plugin", "operator/kubectl/src"),
     ("xtask", "xtask/src"),
-    // `cargo xtask` forwards its arguments to these three.
-    ("xtask", HARNESS),
+    // `cargo xtask` forwards its arguments to these.
+    ("xtask", "e2e/src"),
+    ("xtask", "e2e/bench/src"),
+    ("xtask", "e2e/dist/src"),
     ("xtask sim", "operator/sim/src"),
     ("xtask model", "operator/model/src"),
 ];
 
-const HARNESS: &str = "e2e/src/bin/standby-e2e.rs";
-
 /// Programs, and the libraries that declare some of their flags.
 const SHARED_FLAGS: [(&str, &str); 2] = [
     ("operator/kubectl/src", "node/zeo/transfer/src"),
-    (HARNESS, "e2e/src"),
+    ("e2e/bench/src", "e2e/src/interface.rs"),
 ];
 
 /// The public surface of the checkout at `root`.
@@ -77,8 +77,14 @@ pub fn surface(root: &Path) -> Result<Surface> {
     let plugin = read("operator/kubectl/src")?;
     items.extend(cli::exit_codes("plugin", &plugin));
     items.extend(json::derived("plugin", &plugin));
-    items.extend(json::derived("xtask", &read("e2e/src")?));
-    items.extend(json::derived("xtask", &read("node/store/examples")?));
+    for path in [
+        "e2e/src",
+        "e2e/bench/src",
+        "e2e/workload/src",
+        "node/store/examples",
+    ] {
+        items.extend(json::derived("xtask", &read(path)?));
+    }
     items.extend(json::literal("xtask sim", &read("operator/sim/src")?));
     items.extend(json::literal("xtask model", &read("operator/model/src")?));
     Ok(items.into_iter().collect())

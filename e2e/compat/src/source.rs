@@ -50,8 +50,6 @@ impl Source {
 
     /// The structs and enums outside the crate's own binaries.
     pub fn into_library_types(mut self) -> Vec<File> {
-        self.files
-            .retain(|file| file.module.first().is_none_or(|it| it != "bin"));
         for file in &mut self.files {
             file.items
                 .retain(|it| matches!(it, syn::Item::Struct(_) | syn::Item::Enum(_)));

@@ -13,10 +13,10 @@ use serde::Serialize;
 
 use self::runner::{Outcome, Runner};
 use self::selection::{Plan, Selection, Test};
-use crate::bench::{existing_file, parse_output_path, save};
 use crate::error::{Result, ensure};
 use crate::go_binaries;
 use crate::progress::Progress;
+use standby_e2e_base::output::{existing_file, parse_output_path, save};
 
 /// Progress is reported each time this many tests have run.
 const REPORT_EVERY: usize = 25;

@@ -25,9 +25,9 @@ use standby_e2e::images;
 use standby_e2e::interface::Interface;
 use standby_e2e::kubernetes::TestNamespace;
 use standby_e2e::limits::TEST_TIMEOUT;
+use standby_e2e::load::zeo::{BankLoad, ServerSync};
 use standby_e2e::operator::{self, OPERATOR_NAMESPACE};
 use standby_e2e::progress::Progress;
-use standby_e2e::zeo::{BankLoad, ServerSync};
 use tokio::runtime::Runtime;
 
 const TIER_VARIABLE: &str = "STANDBY_E2E_TIER";

@@ -58,7 +58,8 @@ impl Actor {
         });
         if self.backups.stream.as_ref().map(ArchiverStream::target) != target.as_ref() {
             let shared = StreamConfig {
-                key: self.key.clone(),
+                namespace: self.key.namespace.clone(),
+                cluster: self.key.name.clone(),
                 clock: self.context.clock,
                 wake: self.wake.clone(),
                 tls: self.tls.subscribe(),

@@ -115,7 +115,7 @@ impl Actor {
             tokio::select! {
                 () = self.wake.notified() => {}
                 Some(done) = self.done.recv() => self.on_done(done),
-                () = streams::sleep_until_due(&requeue, &self.streams, self.context.clock) => {}
+                () = crate::nodes::stream::sleep_until_due(&requeue, &self.streams, self.context.clock) => {}
                 () = stop.cancelled() => break,
             }
             while let Ok(done) = self.done.try_recv() {

@@ -44,7 +44,7 @@ impl Actor {
             let clock = self.context.clock;
             tokio::select! {
                 () = self.wake.notified() => {}
-                () = streams::sleep_until_due(&monitoring.requeue, &self.streams, clock) => {}
+                () = crate::nodes::stream::sleep_until_due(&monitoring.requeue, &self.streams, clock) => {}
                 () = stop.cancelled() => break false,
             }
         };

@@ -6,13 +6,11 @@ use std::sync::Arc;
 use standby_api::addresses;
 use standby_control::{CONTROL_PORT, FEED_PORT, PEER_PORT, v1};
 use standby_operator_core::model::NodeFacts;
-use standby_operator_core::reconciler::{FeedConfig, NodeCommands, Requeue, Source};
+use standby_operator_core::reconciler::{FeedConfig, NodeCommands, Source};
 use standby_operator_core::resources::service::{self, Access};
 use standby_operator_core::spec::validate::ValidatedCluster;
 
 use super::Actor;
-use crate::clock::Clock;
-use crate::limits::ms;
 use crate::nodes::stream::{NodeStream, StreamConfig, Target};
 
 impl Actor {
@@ -37,7 +35,8 @@ impl Actor {
                 continue;
             };
             let config = StreamConfig {
-                key: self.key.clone(),
+                namespace: self.key.namespace.clone(),
+                cluster: self.key.name.clone(),
                 clock: self.context.clock,
                 wake: self.wake.clone(),
                 tls: self.tls.subscribe(),
@@ -126,24 +125,6 @@ fn feed_config(config: &FeedConfig) -> v1::FeedConfig {
         announce_to: config.announce_to.iter().map(remote).collect(),
         committed_epoch: config.committed.map_or(0, |last| last.epoch.0),
         committed_index: config.committed.map_or(0, |last| last.index.0),
-    }
-}
-
-/// Sleeps until the requeue time, or until a stream that was alive is lost.
-pub(super) async fn sleep_until_due(
-    requeue: &Requeue,
-    streams: &BTreeMap<String, NodeStream>,
-    clock: Clock,
-) {
-    let deadline = clock.now().plus(requeue.after);
-    loop {
-        let now = clock.now();
-        let alive = requeue.alive.iter().filter_map(|name| streams.get(name));
-        let lost_at = alive.map(|stream| stream.lost_at(now, &requeue.thresholds));
-        let Some(sleep) = Requeue::sleep_time(deadline, lost_at, now) else {
-            return;
-        };
-        tokio::time::sleep(ms(sleep.as_millis())).await;
     }
 }
 

@@ -1,0 +1,9 @@
+//! What the harness, the demos, the benchmarks and the packaging share: errors, running programs,
+//! progress output and paths.
+
+pub mod command;
+pub mod error;
+pub mod limits;
+pub mod output;
+pub mod paths;
+pub mod progress;

@@ -1,0 +1,228 @@
+//! The command line of the benchmarks, the soak test and the demo. `cargo xtask` runs it.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::{Parser, Subcommand};
+use standby_bench::{self as bench, demo, soak};
+use standby_e2e::interface::Interface;
+use standby_e2e_base::error::exit_code;
+use standby_e2e_base::output::parse_output_path;
+
+/// A local Kubernetes for trying, testing and measuring Standby.
+#[derive(Parser)]
+#[command(name = "cargo xtask", bin_name = "cargo xtask")]
+struct Arguments {
+    /// The number of the local Kubernetes. Clusters with different numbers are independent.
+    #[arg(long, global = true, default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=99))]
+    number: u8,
+    #[command(subcommand)]
+    task: Task,
+}
+
+#[derive(Subcommand)]
+enum Task {
+    /// Install Standby, write to it, kill the primary and then its host, and verify that no write
+    /// was lost.
+    Demo {
+        /// The protocol to serve, and the kind of client to run.
+        #[arg(long, value_enum, default_value_t = Interface::Etcd)]
+        interface: Interface,
+        /// Write the results to this file as JSON.
+        #[arg(long, value_name = "FILE", value_parser = parse_output_path)]
+        json: Option<PathBuf>,
+        /// Reuse a running local Kubernetes instead of creating a new one.
+        #[arg(long)]
+        keep: bool,
+        /// How many times to inject both faults.
+        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+        rounds: u32,
+    },
+    /// Run a benchmark.
+    Bench {
+        #[command(subcommand)]
+        what: Bench,
+        /// Write the results to this file as JSON.
+        #[arg(long, global = true, value_name = "FILE", value_parser = parse_output_path)]
+        json: Option<PathBuf>,
+    },
+    /// Inject random faults and check every client history.
+    Soak {
+        /// The duration in minutes.
+        #[arg(long, default_value_t = 60)]
+        minutes: u64,
+        /// The seed for the choice of faults.
+        #[arg(long, default_value_t = 1)]
+        seed: u64,
+        /// Write the results to this file as JSON.
+        #[arg(long, value_name = "FILE", value_parser = parse_output_path)]
+        json: Option<PathBuf>,
+    },
+}
+
+#[derive(Subcommand)]
+enum Bench {
+    /// Measure the write gap and each step of repeated failovers on the local Kubernetes, with tuned
+    /// and default clients, and compare them with etcd's.
+    Failover {
+        /// How many times to inject each fault.
+        #[arg(long, default_value_t = 20)]
+        kills: usize,
+        /// Measure only these cases (comma-separated).
+        #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+        only: Vec<String>,
+        #[command(flatten)]
+        options: bench::failover::Options,
+    },
+    /// Compare Standby with a three-member etcd, using etcd's load generator.
+    Etcd {
+        /// Run only these workloads (comma-separated).
+        #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+        only: Vec<String>,
+        /// The number of rounds. The median is reported.
+        #[arg(long, default_value_t = bench::etcd::ROUNDS)]
+        rounds: usize,
+        /// The keys of restart, memory and paginate, the watchers of lagging-watchers, or the
+        /// revisions of replay.
+        #[arg(long, value_parser = clap::value_parser!(u32).range(bench::etcd::SIZE_MIN..))]
+        size: Option<u32>,
+        /// Run this standby-node instead of compiling a release build.
+        #[arg(long, value_name = "FILE")]
+        node: Option<PathBuf>,
+    },
+    /// Compare Standby with stock runzeo, and measure starts, large transactions, pack, resync and
+    /// failover of a ZEO cluster.
+    Zeo(bench::zeo::Options),
+    /// Measure what a remote replica group costs the writers at home, and how far it lags.
+    Groups(bench::groups::Options),
+    /// Measure what archiving costs the writers, how fast a restore is, the archiver's memory, and
+    /// the recovery point.
+    Backup(bench::backup::Options),
+    /// Compare the commit log with plain synced appends.
+    Log,
+    /// Measure the memory and CPU usage of an idle cluster, and the image sizes.
+    Footprint,
+    /// Measure failure detection times, and check that a slow primary is not failed over.
+    Detection {
+        /// How many times to inject each fault.
+        #[arg(long, default_value_t = 10)]
+        runs: usize,
+        /// The total duration of the runs with jitter, pauses and CPU starvation, in minutes.
+        #[arg(long, default_value_t = 60)]
+        minutes: u64,
+        /// Write a chart to this file as SVG.
+        #[arg(long, value_name = "FILE", value_parser = parse_output_path)]
+        figure: Option<PathBuf>,
+    },
+    /// Measure one operator's memory, CPU and API requests with many simulated clusters, both idle
+    /// and during concurrent failovers.
+    Operator {
+        /// The number of three-node clusters.
+        #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=1_300))]
+        clusters: u16,
+        /// The number of clusters that lose their primary at once.
+        #[arg(long, default_value_t = 50)]
+        failovers: u16,
+        /// The duration of the idle measurement in seconds. It should cover the operator's longest
+        /// periodic task.
+        #[arg(long, visible_alias = "rest", default_value_t = 330)]
+        idle: u64,
+        /// `heartbeatIntervalMs` of every cluster. With the default, the operator and the nodes of
+        /// 1,000 clusters exchange 24,000 messages per second.
+        #[arg(long, default_value_t = 250, value_parser = clap::value_parser!(u32).range(20..=2_500))]
+        heartbeat_ms: u32,
+    },
+}
+
+#[tokio::main]
+async fn main() -> ExitCode {
+    exit_code(Box::pin(run(Arguments::parse())).await)
+}
+
+async fn run(arguments: Arguments) -> Result<()> {
+    let number = arguments.number;
+    match arguments.task {
+        Task::Demo {
+            interface,
+            json,
+            keep,
+            rounds,
+        } => {
+            demo::run(&demo::Options {
+                number,
+                interface,
+                json,
+                keep,
+                rounds,
+            })
+            .await?;
+        }
+        Task::Bench { what, json } => measure(number, what, json.as_deref()).await?,
+        Task::Soak {
+            minutes,
+            seed,
+            json,
+        } => {
+            soak::run(&soak::Options {
+                number,
+                minutes,
+                seed,
+                json,
+            })
+            .await?;
+        }
+    }
+    Ok(())
+}
+
+async fn measure(number: u8, what: Bench, json: Option<&Path>) -> Result<()> {
+    match what {
+        Bench::Failover {
+            kills,
+            only,
+            options,
+        } => bench::failover::run(number, kills, &only, &options, json).await?,
+        Bench::Etcd {
+            only,
+            rounds,
+            size,
+            node,
+        } => bench::etcd::run(&only, (rounds, size), node, json).await?,
+        Bench::Zeo(options) => bench::zeo::run(&options, number, json).await?,
+        Bench::Backup(options) => bench::backup::run(&options, json).await?,
+        Bench::Groups(options) => bench::groups::run(&options, json).await?,
+        Bench::Log => bench::log::run(json).await?,
+        Bench::Detection {
+            runs,
+            minutes,
+            figure,
+        } => {
+            let options = bench::detection::Options {
+                number,
+                runs,
+                minutes,
+                json: json.map(Into::into),
+                figure,
+            };
+            bench::detection::run(&options).await?;
+        }
+        Bench::Footprint => bench::footprint::run(number, json).await?,
+        Bench::Operator {
+            clusters,
+            failovers,
+            idle,
+            heartbeat_ms,
+        } => {
+            let options = bench::operator::Options {
+                clusters: usize::from(clusters),
+                failovers: usize::from(failovers.min(clusters)),
+                idle: Duration::from_secs(idle),
+                heartbeat_ms,
+            };
+            bench::operator::run(&options, json).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,225 @@
+//! Builds container images without a container engine: one static binary in one layer, as an OCI
+//! archive.
+
+use std::fs::File;
+use std::io::{BufWriter, Read, Write};
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+
+use crate::cargo::{self, Profile};
+use crate::go_binaries::{Programs, hex};
+use standby_e2e_base::error::{Error, Result};
+use standby_e2e_base::paths::cache_directory;
+use standby_e2e_base::progress::Progress;
+
+/// The tag of the images that are built from this clone.
+pub const TAG: &str = "dev";
+
+const LAYER_TYPE: &str = "application/vnd.oci.image.layer.v1.tar";
+const CONFIG_TYPE: &str = "application/vnd.oci.image.config.v1+json";
+const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
+/// Numeric, because `runAsNonRoot` rejects a user name.
+const NON_ROOT: &str = "65532:65532";
+
+/// The packages that are compiled together, so that they share one build of their dependencies.
+pub(crate) const PACKAGES: &[&str] = &[
+    "standby-operator",
+    "standby-node",
+    "standby-workload",
+    "standby-kubectl",
+];
+
+/// An image that consists of one binary.
+struct Image<'a> {
+    /// The full name, including the tag.
+    name: &'a str,
+    /// The binary on this machine.
+    binary: &'a Path,
+    /// The binary's path in the image, relative to the root.
+    path: &'a str,
+    /// User and group.
+    user: &'a str,
+}
+
+/// Builds the operator, node and load generator images and returns their archives. The kubectl
+/// plugin is compiled too, but goes into no image.
+pub async fn build(profile: Profile, progress: &Progress) -> Result<Vec<PathBuf>> {
+    let binaries = ["standby-operator", "standby-node", "standby-workload"];
+    let with_plugin = [&binaries[..], &["kubectl-standby"]].concat();
+    cargo::compile(profile, PACKAGES, &with_plugin, progress).await?;
+    let directory = cache_directory().join("images");
+    std::fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
+    binaries
+        .iter()
+        .map(|name| {
+            // Named by content: two clones may build at once, and each must load its own image.
+            let binary = profile.binary(name);
+            let archive = directory.join(format!("{name}-{}.tar", digest_of_file(&binary)?));
+            if !archive.exists() {
+                pack(&binary, name, TAG, &archive)?;
+            }
+            Ok(archive)
+        })
+        .collect()
+}
+
+/// Packs one of the project's binaries as the image `NAME:TAG`.
+pub(crate) fn pack(binary: &Path, name: &str, tag: &str, archive: &Path) -> Result<()> {
+    let reference = format!("docker.io/library/{name}:{tag}");
+    pack_as(binary, name, &reference, archive)
+}
+
+/// Like [`pack`], with a full `reference` that includes the registry and the tag.
+pub(crate) fn pack_as(binary: &Path, name: &str, reference: &str, archive: &Path) -> Result<()> {
+    let image = Image {
+        name: reference,
+        binary,
+        path: name,
+        user: NON_ROOT,
+    };
+    write(&image, archive)
+}
+
+/// Builds the sandbox (pause) image.
+pub fn pause(programs: &Programs, directory: &Path) -> Result<PathBuf> {
+    let binary = programs.path("pause");
+    let name = "docker.io/local/pause:1";
+    let archive = directory.join("pause.tar");
+    write(
+        &Image {
+            name,
+            binary: &binary,
+            path: "pause",
+            user: NON_ROOT,
+        },
+        &archive,
+    )?;
+    Ok(archive)
+}
+
+/// Builds the cluster DNS image. It binds port 53, so it runs as root.
+pub fn dns(programs: &Programs, directory: &Path) -> Result<PathBuf> {
+    let binary = programs.path("coredns");
+    let name = "docker.io/local/coredns:1";
+    let archive = directory.join("coredns.tar");
+    write(
+        &Image {
+            name,
+            binary: &binary,
+            path: "coredns",
+            user: "0:0",
+        },
+        &archive,
+    )?;
+    Ok(archive)
+}
+
+/// Writes an image as an archive in the OCI layout.
+fn write(image: &Image<'_>, archive: &Path) -> Result<()> {
+    let layer = layer(image)?;
+    let layer_digest = hex(&Sha256::digest(&layer));
+    let config = json!({
+        "architecture": architecture(image.binary)?,
+        "os": "linux",
+        "config": {
+            "User": image.user,
+            "Entrypoint": [format!("/{}", image.path)],
+            "Env": ["PATH=/"],
+            "WorkingDir": "/",
+        },
+        "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{layer_digest}")]},
+    });
+    let config = config.to_string().into_bytes();
+    let manifest = json!({
+        "schemaVersion": 2,
+        "mediaType": MANIFEST_TYPE,
+        "config": described(CONFIG_TYPE, &config),
+        "layers": [described(LAYER_TYPE, &layer)],
+    });
+    let manifest = manifest.to_string().into_bytes();
+    let mut entry = described(MANIFEST_TYPE, &manifest);
+    entry["annotations"] = json!({
+        "io.containerd.image.name": image.name,
+        "org.opencontainers.image.ref.name": image.name.rsplit(':').next(),
+    });
+    let index = json!({"schemaVersion": 2, "manifests": [entry]});
+
+    let unfinished = archive.with_extension(format!("{}.new", std::process::id()));
+    let file = File::create(&unfinished).map_err(Error::file("create", &unfinished))?;
+    let mut files = tar::Builder::new(BufWriter::new(file));
+    let mut add = |name: &str, bytes: &[u8]| {
+        append(&mut files, name, bytes, 0o644).map_err(Error::file("write", &unfinished))
+    };
+    add("oci-layout", br#"{"imageLayoutVersion":"1.0.0"}"#)?;
+    add("index.json", index.to_string().as_bytes())?;
+    for blob in [&manifest, &config, &layer] {
+        add(
+            &format!("blobs/sha256/{}", hex(&Sha256::digest(blob))),
+            blob,
+        )?;
+    }
+    files
+        .into_inner()
+        .and_then(|mut writer| writer.flush())
+        .map_err(Error::file("write", &unfinished))?;
+    std::fs::rename(&unfinished, archive).map_err(Error::file("rename", archive))
+}
+
+/// The architecture of an ELF binary, as OCI spells it.
+pub(crate) fn architecture(binary: &Path) -> Result<&'static str> {
+    let mut header = Vec::new();
+    File::open(binary)
+        .and_then(|file| file.take(20).read_to_end(&mut header))
+        .map_err(Error::file("read", binary))?;
+    // `e_machine` is at offset 18.
+    match header.get(18..).filter(|_| header.starts_with(b"\x7fELF")) {
+        Some([62, 0]) => Ok("amd64"),
+        Some([183, 0]) => Ok("arm64"),
+        _ => Err(Error::Unexpected(format!(
+            "{} is not an x86_64 or aarch64 ELF binary",
+            binary.display()
+        ))),
+    }
+}
+
+/// The image's only layer, which holds just the binary.
+fn layer(image: &Image<'_>) -> Result<Vec<u8>> {
+    let binary = std::fs::read(image.binary).map_err(Error::file("read", image.binary))?;
+    let mut files = tar::Builder::new(Vec::with_capacity(binary.len() + 4096));
+    append(&mut files, image.path, &binary, 0o755)
+        .and_then(|()| files.into_inner())
+        .map_err(Error::file("pack", image.binary))
+}
+
+/// Adds a file to a tar archive.
+pub(crate) fn append<W: Write>(
+    files: &mut tar::Builder<W>,
+    name: &str,
+    bytes: &[u8],
+    mode: u32,
+) -> std::io::Result<()> {
+    let mut header = tar::Header::new_gnu();
+    header.set_size(bytes.len() as u64);
+    header.set_mode(mode);
+    // Fixed metadata makes the image reproducible.
+    header.set_mtime(0);
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_cksum();
+    files.append_data(&mut header, name, bytes)
+}
+
+fn described(media_type: &str, bytes: &[u8]) -> Value {
+    json!({
+        "mediaType": media_type,
+        "digest": format!("sha256:{}", hex(&Sha256::digest(bytes))),
+        "size": bytes.len(),
+    })
+}
+
+fn digest_of_file(path: &Path) -> Result<String> {
+    let bytes = std::fs::read(path).map_err(Error::file("read", path))?;
+    Ok(hex(&Sha256::digest(bytes))[..16].to_owned())
+}

@@ -1,0 +1,13 @@
+//! Builds and packages Standby, and provides the other projects' programs that the tests run.
+
+mod binaries;
+pub mod cargo;
+pub mod go_binaries;
+pub mod images;
+pub mod release;
+pub mod released;
+
+/// The namespace of the operator.
+pub const OPERATOR_NAMESPACE: &str = "standby-system";
+/// The name of the Helm release.
+pub const RELEASE: &str = "standby";

@@ -1,0 +1,82 @@
+//! The command line of the packaging. `cargo xtask` runs it.
+
+use std::process::ExitCode;
+
+use anyhow::{Context, Result, ensure};
+use clap::{Parser, Subcommand};
+use standby_dist::{go_binaries, release};
+use standby_e2e_base::error::exit_code;
+use standby_e2e_base::paths;
+use standby_e2e_base::progress::Progress;
+
+/// Packages and installs Standby.
+#[derive(Parser)]
+#[command(name = "cargo xtask", bin_name = "cargo xtask")]
+struct Arguments {
+    /// Has no effect here, but scripts pass it to every command.
+    #[arg(long, global = true, hide = true, default_value_t = 0)]
+    number: u8,
+    #[command(subcommand)]
+    task: Task,
+}
+
+#[derive(Subcommand)]
+enum Task {
+    /// Write the files of a release: the chart, install.yaml, the images and the plugin.
+    Dist(release::Options),
+    /// Generate the custom resource definitions and the API reference from the Rust types.
+    Crds {
+        /// Do not write; fail if the files are out of date.
+        #[arg(long)]
+        check: bool,
+    },
+    /// Build Helm unless it is cached, and print its path.
+    #[command(hide = true)]
+    HelmPath,
+}
+
+#[tokio::main]
+async fn main() -> ExitCode {
+    exit_code(Box::pin(run(Arguments::parse())).await)
+}
+
+async fn run(arguments: Arguments) -> Result<()> {
+    let progress = Progress::new();
+    match arguments.task {
+        Task::Crds { check } => crds(check)?,
+        Task::HelmPath => print_helm_path(&progress)?,
+        Task::Dist(options) => {
+            for file in release::run(&options, &progress).await? {
+                progress.println(&file.display().to_string());
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Writes the files that are generated from the CRD types, or checks that they are up to date.
+fn crds(check: bool) -> Result<()> {
+    for (file, text) in standby_api::crds::generated_files() {
+        let path = paths::repository().join(file);
+        if check {
+            let found = std::fs::read_to_string(&path).unwrap_or_default();
+            ensure!(
+                found == text,
+                "{} is stale: run `cargo xtask crds`",
+                path.display()
+            );
+        } else {
+            std::fs::write(&path, &text).with_context(|| path.display().to_string())?;
+        }
+    }
+    Ok(())
+}
+
+#[expect(clippy::print_stdout, reason = "xtask reads the path")]
+fn print_helm_path(progress: &Progress) -> Result<()> {
+    println!(
+        "{}",
+        go_binaries::build_some(&["helm"], progress)?.text("helm")
+    );
+    Ok(())
+}

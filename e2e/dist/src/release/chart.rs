@@ -1,0 +1,82 @@
+//! The chart package, whose defaults name the release's images, and `install.yaml`.
+
+use std::path::{Path, PathBuf};
+
+use tokio::process::Command;
+
+use super::{Options, VERSION, write_file};
+use crate::binaries::{NODE, OPERATOR};
+use crate::{OPERATOR_NAMESPACE, RELEASE};
+use standby_e2e_base::error::{Error, Result, ensure};
+use standby_e2e_base::limits::COMMAND_TIMEOUT;
+use standby_e2e_base::{command, paths};
+
+/// Any version that the chart accepts. No template depends on it.
+const KUBERNETES_VERSION: &str = "--kube-version=1.37.1";
+
+/// Writes the package and `install.yaml`.
+pub(super) async fn write(options: &Options, helm: &Path) -> Result<Vec<PathBuf>> {
+    let scratch = tempfile::tempdir().map_err(Error::file("create", std::env::temp_dir()))?;
+    let run = async |arguments: &[&str]| {
+        let mut command = Command::new(helm);
+        // Neither read nor modify the user's own Helm configuration.
+        let homes = ["HELM_CACHE_HOME", "HELM_CONFIG_HOME", "HELM_DATA_HOME"];
+        command
+            .args(arguments)
+            .envs(homes.map(|name| (name, scratch.path())));
+        command::output(command, COMMAND_TIMEOUT).await
+    };
+    let copy = scratch.path().join("standby");
+    command::run("cp", &[Path::new("-R"), &paths::chart(), &copy]).await?;
+    let values = copy.join("values.yaml");
+    let text = std::fs::read_to_string(&values).map_err(Error::file("read", &values))?;
+    write_file(values, release_values(&text, options)?)?;
+
+    let version = format!("--version={VERSION}");
+    let app_version = format!("--app-version={VERSION}");
+    let destination = format!("--destination={}", options.out.display());
+    let copy = copy.to_string_lossy();
+    run(&["package", &copy, &version, &app_version, &destination]).await?;
+
+    let package = options.out.join(format!("standby-{VERSION}.tgz"));
+    let absolute = std::path::absolute(&package).map_err(Error::file("find", &package))?;
+    let namespace = format!("--namespace={OPERATOR_NAMESPACE}");
+    let chart = absolute.to_string_lossy();
+    let objects = run(&["template", RELEASE, &chart, &namespace, KUBERNETES_VERSION]).await?;
+    let manifest = write_file(options.out.join("install.yaml"), install_manifest(&objects))?;
+    Ok(vec![package, manifest])
+}
+
+/// Sets the release's defaults in `values.yaml`. It edits lines in order to keep the comments.
+pub(super) fn release_values(values: &str, options: &Options) -> Result<String> {
+    let mut changes = vec![
+        ("repository", OPERATOR, options.image(OPERATOR)),
+        ("repository", NODE, options.image(NODE)),
+    ];
+    if let Some(repository) = &options.repository {
+        let url = format!("{repository}/blob/v{VERSION}/docs/runbook.md");
+        changes.push(("runbookUrl", "docs/runbook.md", url));
+    }
+    let mut values = values.to_owned();
+    for (key, old, new) in changes {
+        let line = format!(" {key}: {old}\n");
+        ensure(values.matches(&line).count() == 1, || {
+            format!("the chart's values.yaml must have one line {line:?}")
+        })?;
+        values = values.replace(&line, &format!(" {key}: {new}\n"));
+    }
+    Ok(values)
+}
+
+fn install_manifest(objects: &str) -> String {
+    let managed_by = "app.kubernetes.io/managed-by: ";
+    let objects = objects.replace(
+        &format!("{managed_by}Helm"),
+        &format!("{managed_by}kubectl"),
+    );
+    format!(
+        "# Standby {VERSION}. Install or upgrade it with `kubectl apply -f install.yaml`.\n\
+         # `kubectl delete -f install.yaml` also deletes the CRDs, and so every cluster's data.\n\
+         apiVersion: v1\nkind: Namespace\nmetadata:\n  name: {OPERATOR_NAMESPACE}\n{objects}"
+    )
+}

@@ -1,0 +1,125 @@
+//! What an application's pod has, for a program on the test machine: a client certificate, and the
+//! DNS names of a cluster.
+
+use std::fmt::Write;
+use std::path::Path;
+
+use k8s_openapi::api::core::v1::Service;
+use kube::ResourceExt;
+use kube::api::ListParams;
+use tempfile::TempDir;
+use tokio::process::Command;
+
+use crate::database::Database;
+use crate::error::{Error, Result};
+use crate::kubernetes::pod_address;
+use standby_workload::Tls;
+
+/// An address at which an application reaches an etcd cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Address {
+    /// The Service `NAME-ha`.
+    HighAvailability,
+    /// The Service `NAME-relay`, which leads to the relay on the client's host.
+    Relay,
+    /// The Service `NAME-rw`.
+    ReadWrite,
+    /// The list of all nodes, by their stable names.
+    Nodes,
+}
+
+impl Address {
+    /// The client URLs, as the manual gives them.
+    pub async fn endpoints(self, db: &Database<'_>) -> Result<Vec<String>> {
+        let service = |kind| vec![format!("https://{}-{kind}:2379", db.name)];
+        Ok(match self {
+            Self::HighAvailability => service("ha"),
+            Self::Relay => service("relay"),
+            Self::ReadWrite => service("rw"),
+            Self::Nodes => {
+                let nodes = db.status().await?.nodes.into_iter();
+                nodes
+                    .map(|node| format!("https://{}.{}-nodes:2384", node.name, db.name))
+                    .collect()
+            }
+        })
+    }
+}
+
+/// A temporary directory with a client certificate and a hosts file.
+pub struct Application {
+    directory: TempDir,
+    network_namespace: Option<String>,
+}
+
+impl Application {
+    /// An application of `db`, which knows the Services and nodes by their current addresses.
+    pub async fn new(db: &Database<'_>) -> Result<Self> {
+        let tls = db.target().await?.tls;
+        let tls = tls.ok_or_else(|| Error::Unexpected(format!("{} has no TLS", db.name)))?;
+        let services = db.cluster.api.objects::<Service>(&db.namespace);
+        let mut names = Vec::new();
+        for service in services.list(&ListParams::default()).await? {
+            let name = service.name_any();
+            let address = service.spec.and_then(|spec| spec.cluster_ip);
+            names.extend(address.filter(|it| it != "None").map(|it| (name, it)));
+        }
+        for node in db.status().await?.nodes {
+            let address = pod_address(&db.pod(&node.name).await?)?.to_owned();
+            names.push((format!("{}.{}-nodes", node.name, db.name), address));
+        }
+        Self::with_names(&tls, &names)
+    }
+
+    /// An application that resolves each name to the IP address paired with it.
+    pub fn with_names(tls: &Tls, names: &[(String, String)]) -> Result<Self> {
+        let mut hosts = "127.0.0.1 localhost\n".to_owned();
+        for (name, address) in names {
+            // Writing to a `String` cannot fail.
+            let _ = writeln!(hosts, "{address} {name}");
+        }
+        let directory = TempDir::new().map_err(Error::file("create", std::env::temp_dir()))?;
+        for (name, text) in [
+            ("ca.crt", &tls.authority),
+            ("tls.crt", &tls.certificate),
+            ("tls.key", &tls.key),
+            ("hosts", &hosts),
+        ] {
+            let path = directory.path().join(name);
+            std::fs::write(&path, text).map_err(Error::file("write", &path))?;
+        }
+        Ok(Self {
+            directory,
+            network_namespace: None,
+        })
+    }
+
+    /// Moves the application to a host, given by its Node name, so that it uses that host's
+    /// kube-proxy and relay.
+    #[must_use]
+    pub fn on_host(mut self, node: &str) -> Self {
+        self.network_namespace = Some(format!("--net=/run/netns/{node}"));
+        self
+    }
+
+    /// The directory with the certificates. The test may add its own files.
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
+    }
+
+    /// Runs `program` in a mount namespace with the application's `/etc/hosts`.
+    pub fn command(&self, program: &Path) -> Command {
+        let script = r#"mount --bind "$0" /etc/hosts && exec "$@""#;
+        let mut command = Command::new("unshare");
+        command
+            .args(["--mount", "sh", "-c", script])
+            .arg(self.directory().join("hosts"))
+            .args(self.network_namespace.iter().flat_map(|it| ["nsenter", it]))
+            .arg(program)
+            .kill_on_drop(true);
+        for proxy in ["HTTPS_PROXY", "https_proxy"] {
+            command.env_remove(proxy);
+        }
+        command
+    }
+}

@@ -1,0 +1,6 @@
+//! Backup and restore.
+
+pub mod backup_bad_input;
+pub mod backup_etcd_snapshot;
+pub mod backup_restore;
+pub mod backup_tool;

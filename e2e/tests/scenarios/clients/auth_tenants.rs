@@ -1,0 +1,249 @@
+//! A cluster with `spec.etcd.auth` never serves anonymous clients. Two tenants with certificates, set
+//! up with Kamaji's calls, and one with a password stay confined to their prefixes through a killed
+//! primary. The root password can be rotated, and appears in no object or log.
+
+use std::fmt::Debug;
+
+use etcd_client::{Client, ConnectOptions, DeleteOptions, GetOptions, Permission, UserAddOptions};
+use kube::ResourceExt;
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use serde_json::{Value, json};
+use standby_e2e::command::poll_until;
+use standby_e2e::database::{Database, NODE_CONTAINER, manifest};
+use standby_e2e::error::{Error, Result, ensure};
+use standby_e2e::faults;
+use standby_e2e::limits::{
+    CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT, LONG_PUT_TIMEOUT, POD_REPLACED_TIMEOUT,
+};
+use standby_workload::Target;
+
+use crate::runner::TestEnv;
+
+const OPTIONS: &str = "  tls: {clientCASecret: {name: tenant-ca}}
+  etcd: {auth: {rootPasswordSecret: {name: root}}}
+";
+const PASSWORDS: [&str; 2] = ["first-Xq7-root-pw", "second-Xq7-root-pw"];
+const DENIED: &str = "etcdserver: permission denied";
+const FAILED: &str = "etcdserver: authentication failed";
+
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let ca = Authority::new().map_err(unexpected)?;
+    store_secret(env, "tenant-ca", json!({"ca.crt": ca.certificate})).await?;
+    store_secret(env, "root", json!({"password": PASSWORDS[0]})).await?;
+    let db = Database::submit(&env.cluster, &env.namespace, &(manifest("db") + OPTIONS)).await?;
+    expect_auth_from_the_start(&db).await?;
+    db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
+
+    let service = db.target().await?;
+    let mut admin = connect(&ca.certify(&service, "root")?, None).await?;
+    let mut tenants = Vec::new();
+    for name in ["a", "b"] {
+        add_tenant(&mut admin, name, None).await?;
+        tenants.push((name, connect(&ca.certify(&service, name)?, None).await?));
+    }
+    add_tenant(&mut admin, "c", Some("of c")).await?;
+    // This client does not renew its token.
+    tenants.push(("c", connect(&service, Some(("c", "of c"))).await?));
+    for (name, client) in &tenants {
+        expect_confined(client, name, "before").await?;
+    }
+
+    let epoch = db.status().await?.epoch.unwrap_or(0);
+    let primary = db.primary().await?;
+    faults::kill_container(&env.cluster, &primary, NODE_CONTAINER)?;
+    db.wait_for_failover_after(epoch).await?;
+    for (name, client) in &tenants {
+        expect_confined(client, name, "after").await?;
+    }
+    db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
+    expect_confined_on_every_node(&db).await?;
+
+    let mut admin = connect(&ca.certify(&service, "root")?, None).await?;
+    remove_tenant(&mut admin, "a").await?;
+    expect_error(tenants[0].1.get("/a/before", None).await, DENIED)?;
+    rotate_root_password(env, &db).await
+}
+
+fn unexpected(error: impl Debug) -> Error {
+    Error::Unexpected(format!("{error:?}"))
+}
+
+fn expect_error<T>(result: std::result::Result<T, impl Debug>, text: &str) -> Result<()> {
+    let seen = result.map_or_else(|error| format!("{error:?}"), |_| "success".to_owned());
+    ensure(seen.contains(text), || format!("not {text:?}: {seen}"))
+}
+
+struct Authority {
+    certificate: String,
+    issuer: Issuer<'static, KeyPair>,
+}
+
+impl Authority {
+    fn new() -> std::result::Result<Self, rcgen::Error> {
+        let (mut params, key) = (named("tenants"), KeyPair::generate()?);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        Ok(Self {
+            certificate: params.self_signed(&key)?.pem(),
+            issuer: Issuer::new(params, key),
+        })
+    }
+
+    /// `target`, with a client certificate for the user `name`.
+    fn certify(&self, target: &Target, name: &str) -> Result<Target> {
+        let key = KeyPair::generate().map_err(unexpected)?;
+        let certificate = named(name).signed_by(&key, &self.issuer);
+        let mut target = target.clone();
+        let tls = target.tls.as_mut().ok_or_else(|| unexpected("no TLS"))?;
+        tls.certificate = certificate.map_err(unexpected)?.pem();
+        tls.key = key.serialize_pem();
+        Ok(target)
+    }
+}
+
+fn named(name: &str) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params
+}
+
+async fn store_secret(env: &TestEnv, name: &str, data: Value) -> Result<()> {
+    let metadata = json!({"name": name, "namespace": env.namespace});
+    let mut secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata});
+    secret["stringData"] = data;
+    let api = &env.cluster.api;
+    api.apply_text(&secret.to_string()).await.map(drop)
+}
+
+async fn try_connect(target: &Target, user: Option<(&str, &str)>) -> Result<Client> {
+    let mut options = ConnectOptions::new().with_timeout(LONG_PUT_TIMEOUT);
+    if let Some((name, password)) = user {
+        options = options.with_user(name, password);
+    }
+    let mut client = target.client(options).await?;
+    client.status().await?;
+    Ok(client)
+}
+
+async fn connect(target: &Target, user: Option<(&str, &str)>) -> Result<Client> {
+    poll_until("a connection", POD_REPLACED_TIMEOUT, async || {
+        let connected = try_connect(target, user).await;
+        connected.map_err(|error| format!("{error:?}"))
+    })
+    .await
+}
+
+/// Sends requests with the cluster's own client certificate, which names no user, to every pod from
+/// its start until all of them enforce auth.
+async fn expect_auth_from_the_start(db: &Database<'_>) -> Result<()> {
+    poll_until(
+        "all nodes to enforce auth",
+        POD_REPLACED_TIMEOUT,
+        async || {
+            let mut answers = Vec::new();
+            for (pod, target) in db.targets_of_pods().await.unwrap_or_default() {
+                let client = target.quick_client().await;
+                let mut client = client.map_err(|error| error.to_string())?;
+                let read = GetOptions::new().with_serializable();
+                match (
+                    client.put("k", "", None).await,
+                    client.get("k", Some(read)).await,
+                ) {
+                    (Err(_), Err(error)) => answers.push(error.to_string()),
+                    served => return Ok(Err(unexpected((pod, served)))),
+                }
+            }
+            let denied = answers.iter().filter(|it| it.contains(DENIED)).count();
+            (denied == 3).then_some(Ok(())).ok_or(answers.join("; "))
+        },
+    )
+    .await?
+}
+
+/// The calls of Kamaji's etcd driver, in its order.
+async fn add_tenant(admin: &mut Client, name: &str, password: Option<&str>) -> Result<()> {
+    expect_error(admin.user_get(name).await, "user name not found")?;
+    let options = password
+        .is_none()
+        .then(|| UserAddOptions::new().with_no_pwd());
+    admin
+        .user_add(name, password.unwrap_or(""), options)
+        .await?;
+    expect_error(admin.role_get(name).await, "role name not found")?;
+    admin.role_add(name).await?;
+    let prefix = Permission::read_write(format!("/{name}/")).with_prefix();
+    admin.role_grant_permission(name, prefix).await?;
+    admin.user_grant_role(name, name).await?;
+    Ok(())
+}
+
+async fn remove_tenant(admin: &mut Client, name: &str) -> Result<()> {
+    admin.role_delete(name).await?;
+    let prefix = DeleteOptions::new().with_prefix();
+    let deleted = admin.delete(format!("/{name}/"), Some(prefix)).await?;
+    ensure(deleted.deleted() == 2, || format!("{deleted:?}"))?;
+    admin.user_delete(name).await?;
+    Ok(())
+}
+
+async fn expect_confined(client: &Client, name: &str, key: &str) -> Result<()> {
+    poll_until(
+        &format!("a write by {name}"),
+        FAILOVER_TIMEOUT,
+        async || {
+            let mut client = client.clone();
+            let written = client.put(format!("/{name}/{key}"), "", None).await;
+            written.map(drop).map_err(|error| format!("{error:?}"))
+        },
+    )
+    .await?;
+    let mut client = client.clone();
+    let found = client.get(format!("/{name}/before"), None).await?;
+    ensure(found.count() == 1, || format!("{name} lost its key"))?;
+    let other = if name == "a" {
+        "/b/before"
+    } else {
+        "/a/before"
+    };
+    expect_error(client.get(other, None).await, DENIED)?;
+    expect_error(client.put(other, "", None).await, DENIED)?;
+    let all = GetOptions::new().with_all_keys();
+    expect_error(client.get("", Some(all)).await, DENIED)?;
+    expect_error(client.compact(1, None).await, DENIED)?;
+    expect_error(client.user_grant_role(name, "root").await, DENIED)
+}
+
+async fn expect_confined_on_every_node(db: &Database<'_>) -> Result<()> {
+    let read = || Some(GetOptions::new().with_serializable());
+    for target in db.targets_of_pods().await?.values() {
+        let mut client = connect(target, Some(("c", "of c"))).await?;
+        client.get("/c/before", read()).await?;
+        expect_error(client.get("/a/before", read()).await, DENIED)?;
+    }
+    Ok(())
+}
+
+async fn rotate_root_password(env: &TestEnv, db: &Database<'_>) -> Result<()> {
+    let (service, primary) = (db.target().await?, db.primary().await?);
+    connect(&service, Some(("root", PASSWORDS[0]))).await?;
+    store_secret(env, "root", json!({"password": PASSWORDS[1]})).await?;
+    // Changing a pod makes the kubelet update its volumes at once.
+    let touch = format!("kubectl annotate pod {} test=rotated", primary.name_any());
+    env.cluster.api.shell(&env.namespace, &touch).await?;
+    connect(&service, Some(("root", PASSWORDS[1]))).await?;
+    expect_error(
+        try_connect(&service, Some(("root", PASSWORDS[0]))).await,
+        FAILED,
+    )?;
+    let now = db.primary().await?;
+    ensure(now.uid() == primary.uid(), || "a pod was replaced".into())?;
+
+    let dump = "kubectl get pods,events,standbyclusters,standbyviews -o json; \
+                for pod in $(kubectl get pods -o name); do kubectl logs $pod; done";
+    let dump = env.cluster.api.shell(&env.namespace, dump).await?;
+    ensure(dump.contains("authentication is enabled"), || {
+        "no node logged the rotation".to_owned()
+    })?;
+    ensure(!PASSWORDS.iter().any(|it| dump.contains(it)), || {
+        "the root password is in an object or a log".to_owned()
+    })
+}

@@ -1,0 +1,14 @@
+//! How clients reach a cluster, and who may.
+
+pub mod auth_tenants;
+pub mod certificates_renewed;
+pub mod clients_partitioned;
+pub mod dual_stack;
+pub mod ha_failover;
+pub mod ha_service;
+pub mod host_relay;
+pub mod hosted_api_server;
+pub mod patroni;
+pub mod relay_sidecar;
+pub mod user_certificates;
+pub mod writes_from_everywhere;

@@ -1,0 +1,6 @@
+//! What several tests share.
+
+pub mod backups;
+pub mod forced_promotion;
+pub mod groups;
+pub mod sites;

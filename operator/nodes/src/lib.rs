@@ -1,0 +1,8 @@
+//! The operator's control connections to the storage nodes. The local demo uses them too.
+
+pub mod clock;
+mod convert;
+pub mod heartbeat_thread;
+mod limits;
+pub mod stream;
+pub mod tls;
