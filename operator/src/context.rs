@@ -13,18 +13,10 @@ use tokio::sync::{Notify, Semaphore};
 use crate::clock::Clock;
 use crate::http::Readiness;
 use crate::k8s::cache::Caches;
+use crate::key::Key;
 use crate::leader::isolation::Reachability;
 use crate::leader::leadership::Leadership;
 use crate::metrics::Metrics;
-
-/// Namespace and name of a `StandbyCluster`.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Key {
-    /// The namespace.
-    pub namespace: String,
-    /// The name.
-    pub name: String,
-}
 
 /// Wake-up signals for the cluster actors. Repeated wake-ups coalesce, so nothing queues up.
 #[derive(Debug, Default)]

@@ -5,6 +5,7 @@ mod controller;
 mod flags;
 mod http;
 mod k8s;
+mod key;
 mod leader;
 mod limits;
 mod metrics;

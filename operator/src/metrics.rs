@@ -18,8 +18,8 @@ use standby_api::v1alpha1::StandbyClusterStatus;
 use self::backups::BackupMetrics;
 use self::clusters::Clusters;
 use self::groups::GroupMetrics;
-use crate::context::Key;
 use crate::k8s::priority_limiter::Priority;
+use crate::key::Key;
 
 /// Histogram buckets for failover steps, in seconds.
 const STEP_BUCKETS_SECONDS: [f64; 14] = [

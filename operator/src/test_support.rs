@@ -22,10 +22,11 @@ use tower::BoxError;
 use tower_test::mock::{Handle, SendResponse, pair};
 
 use crate::clock::Clock;
-use crate::context::{Context, Key, Wakers};
+use crate::context::{Context, Wakers};
 use crate::http::Readiness;
 use crate::k8s::cache::Caches;
 use crate::k8s::cache::view_watermark::ViewWatermarks;
+use crate::key::Key;
 use crate::leader::leadership::{Leadership, Role};
 use crate::metrics::Metrics;
 

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use crate::address::NodeAddress;
 use crate::limits::{
-    DNS_STALE, HANDOVER_GRACE, HANDOVER_SILENCE, HOST_CHECK_AFTER, NODES_MAX, SILENCE,
+    DNS_STALE, HOST_CHECK_AFTER, NODES_MAX, SILENCE, SWITCHOVER_GRACE, SWITCHOVER_SILENCE,
 };
 use crate::report::Report;
 
@@ -192,8 +192,8 @@ impl Cluster {
         };
         let claims_role = node.report.as_ref().is_some_and(|report| report.primary);
         let is_replaced = node.succeeded_at.is_some_and(|since| {
-            now - node.reported_at >= HANDOVER_SILENCE
-                || (claims_role && now - since >= HANDOVER_GRACE)
+            now - node.reported_at >= SWITCHOVER_SILENCE
+                || (claims_role && now - since >= SWITCHOVER_GRACE)
         });
         if is_replaced {
             Some(Reset::Replaced)

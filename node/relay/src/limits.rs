@@ -40,10 +40,10 @@ pub const HOST_CHECK_TIMEOUT: Duration = Duration::from_millis(700);
 /// Silence of both a node and its host after which its connections are reset.
 pub const SILENCE: Duration = Duration::from_secs(1);
 /// Silence after which a node that has a successor is no longer expected to hand over its clients.
-pub const HANDOVER_SILENCE: Duration = Duration::from_millis(800);
+pub const SWITCHOVER_SILENCE: Duration = Duration::from_millis(800);
 /// How long a node may claim the primary role after a successor has. In a switchover, the reports
 /// of the two can overtake each other.
-pub const HANDOVER_GRACE: Duration = Duration::from_millis(500);
+pub const SWITCHOVER_GRACE: Duration = Duration::from_millis(500);
 
 /// Interval between DNS lookups.
 pub const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);

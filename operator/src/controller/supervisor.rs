@@ -11,10 +11,11 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{error, warn};
 
-use crate::context::{Context, Key};
+use crate::context::Context;
 use crate::controller::actor::Actor;
 use crate::controller::apply::finalizers;
 use crate::k8s::cache::Change;
+use crate::key::Key;
 use crate::leader::leadership::Role;
 use crate::limits::ms;
 

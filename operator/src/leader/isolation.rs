@@ -14,7 +14,7 @@ use standby_core::detect::Loss;
 use standby_operator_core::model::{HostFacts, NodeFacts, Observation, PodFacts, Stream};
 use tokio::time::{Instant, sleep};
 
-use crate::context::Key;
+use crate::key::Key;
 use crate::limits::{
     ISOLATION_DOUBLINGS_MAX, ISOLATION_OTHER_HOSTS_MIN, ISOLATION_POLL_MS, ISOLATION_TIMEOUT_MS, ms,
 };

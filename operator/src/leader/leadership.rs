@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, HashMap};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use crate::context::Key;
+use crate::key::Key;
 
 /// This replica's role. It is the leader at most once per term, and until the term ends.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use prometheus::{GaugeVec, Opts, Registry};
 use standby_api::backup::BackupStatus;
 
-use crate::context::Key;
+use crate::key::Key;
 
 /// The name and help text of a metric, and its value if that is known.
 type Definition = (&'static str, &'static str, fn(&BackupStatus) -> Option<f64>);

@@ -14,7 +14,7 @@ use standby_api::reasons::Fault;
 use standby_api::v1alpha1::{FailoverStatus, NodeRole, StandbyClusterStatus};
 use standby_operator_core::resources::secret::KEY_CERTIFICATE;
 
-use crate::context::Key;
+use crate::key::Key;
 
 /// The latest values of all tracked clusters. Cheap to clone.
 #[derive(Clone)]

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use prometheus::{GaugeVec, Opts, Registry};
 use standby_api::GroupStatus;
 
-use crate::context::Key;
+use crate::key::Key;
 
 /// The name and help text of a metric, and its value for a group if that is known.
 type Definition = (&'static str, &'static str, fn(&GroupStatus) -> Option<f64>);

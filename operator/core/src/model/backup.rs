@@ -14,8 +14,8 @@ use crate::resources::backup::Task;
 pub struct BootstrapFacts {
     /// The status shows that the cluster has had a view.
     pub had_view: bool,
-    /// The UID of the PVC that a restore has filled.
-    pub filled_pvc: Option<String>,
+    /// The UID of the PVC that a restore has completed.
+    pub restored_pvc: Option<String>,
 }
 
 /// The backup pods of a cluster, and what they report.
@@ -32,9 +32,9 @@ pub struct BackupFacts {
 }
 
 impl BackupFacts {
-    /// The UID of the PVC that a restore has filled.
+    /// The UID of the PVC that a restore has completed.
     #[must_use]
-    pub fn filled_pvc(&self) -> Option<String> {
+    pub fn restored_pvc(&self) -> Option<String> {
         let pod = self.pods.get(&Task::Restore)?;
         pod.exit.as_ref().filter(|exit| exit.succeeded)?;
         pod.subject.clone()

@@ -1,5 +1,7 @@
 //! The parts of a `StandbyCluster` that the planner needs.
 
+use std::fmt;
+
 use standby_api::profile::Profile;
 use standby_api::v1alpha1::{Deletion, Durability, FailoverMode, Interface, StandbyCluster};
 use standby_core::detect::Thresholds;
@@ -31,7 +33,7 @@ pub struct ClusterFacts {
     /// The names of the pods that should exist and may take over: the cluster's own in ordinal
     /// order, then those of `Candidate` groups.
     pub wanted: Vec<String>,
-    /// The replica groups. A replica cluster's own nodes are a group with an empty name.
+    /// The replica groups. A replica cluster's own nodes are the group [`GroupName::Own`].
     pub groups: Vec<GroupFacts>,
     /// The cluster's part in replication between sites.
     pub sites: Sites,
@@ -68,11 +70,42 @@ pub struct ClusterFacts {
     pub desired: DesiredResources,
 }
 
+/// Identifies nodes that are planned together.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum GroupName {
+    /// The cluster's own nodes. They form a group only in a replica cluster.
+    #[default]
+    Own,
+    /// A current or former entry of `spec.replicaGroups`.
+    Named(String),
+}
+
+impl GroupName {
+    /// The name in `spec.replicaGroups`.
+    #[must_use]
+    pub fn in_spec(&self) -> Option<&str> {
+        match self {
+            Self::Own => None,
+            Self::Named(name) => Some(name),
+        }
+    }
+}
+
+/// What messages call the group.
+impl fmt::Display for GroupName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Own => f.write_str("the replica cluster"),
+            Self::Named(name) => write!(f, "group {name}"),
+        }
+    }
+}
+
 /// The desired state of a replica group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupFacts {
     /// The group's name.
-    pub name: String,
+    pub name: GroupName,
     /// Its nodes never take over (V12).
     pub never_promoted: bool,
     /// The names of the pods that should exist, in ordinal order.
@@ -100,10 +133,12 @@ impl ClusterFacts {
         self.desired.interface.profile()
     }
 
-    /// The group that the pod name `node` implies. Empty for the cluster's own nodes.
+    /// The group that the pod name `node` implies.
     #[must_use]
-    pub fn group_name_of<'a>(&self, node: &'a str) -> &'a str {
-        member_of(&self.name, node).map_or("", |(group, _)| group)
+    pub fn group_name_of(&self, node: &str) -> GroupName {
+        member_of(&self.name, node).map_or(GroupName::Own, |(group, _)| {
+            GroupName::Named(group.to_owned())
+        })
     }
 
     /// What the pod and PVC of `node` should match.
@@ -139,7 +174,7 @@ pub fn cluster_facts(cluster: &ValidatedCluster, object: &StandbyCluster) -> Clu
         is_archived: cluster.backups.archive.is_some(),
         bootstrap: cluster.backups.bootstrap.as_ref().map(|_| BootstrapFacts {
             had_view: (object.status.as_ref()).is_some_and(|status| status.epoch.is_some()),
-            filled_pvc: None,
+            restored_pvc: None,
         }),
         relay: cluster.relay.as_ref().map(|_| RelayFacts::default()),
         deleting: object.metadata.deletion_timestamp.is_some(),
@@ -167,7 +202,7 @@ pub fn cluster_facts(cluster: &ValidatedCluster, object: &StandbyCluster) -> Clu
 
 fn group_facts(group: &ValidatedCluster) -> GroupFacts {
     GroupFacts {
-        name: group.group.clone().unwrap_or_default(),
+        name: group.group.clone().map_or(GroupName::Own, GroupName::Named),
         never_promoted: group.never_promoted,
         members: pod_names(group),
         desired: desired(group),

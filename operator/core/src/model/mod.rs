@@ -18,7 +18,7 @@ pub use action::{Action, Deferred, PlannedAction};
 pub use backup::{
     ArchiveReport, ArchivedBase, ArchivedRange, BackupFacts, BootstrapFacts, Catalog, Exit, TaskPod,
 };
-pub use cluster::{ClusterFacts, DesiredResources, GroupFacts, cluster_facts};
+pub use cluster::{ClusterFacts, DesiredResources, GroupFacts, GroupName, cluster_facts};
 pub use event::Event;
 pub use feed::{
     FEATURE_FEED, FeedFailure, FeedReport, FeedState, SiteSubscriber, Subscription, Superseded,

@@ -14,7 +14,7 @@ use standby_core::Micros;
 
 use super::planner::Planner;
 use crate::limits;
-use crate::model::{Action, FEATURE_FEED, GroupFacts, NodeFacts, Observation};
+use crate::model::{Action, FEATURE_FEED, GroupFacts, GroupName, NodeFacts, Observation};
 use crate::rules::Context;
 use crate::rules::groups::{self, Member};
 
@@ -22,7 +22,7 @@ use crate::rules::groups::{self, Member};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupPlan {
     /// The group's name.
-    pub name: String,
+    pub name: GroupName,
     /// Its nodes never take over.
     pub never_promoted: bool,
     /// The number of nodes in the spec. Zero while the group is being removed.
@@ -38,14 +38,6 @@ pub struct GroupPlan {
 }
 
 impl GroupPlan {
-    /// What messages call the group.
-    fn title(&self) -> String {
-        match self.name.as_str() {
-            "" => "the replica cluster".to_owned(),
-            name => format!("group {name}"),
-        }
-    }
-
     /// A plan whose state is that of the worst member.
     fn new(group: &GroupFacts, members: Vec<Member>) -> Self {
         let worst = members.iter().rev().max_by_key(|member| member.state);
@@ -140,7 +132,7 @@ impl Planner<'_> {
         let is_lasting = is_cut_off && group.members.iter().any(is_behind);
         let is_running = !self.ctx.observation.cluster.hibernated;
         if is_running && (is_lasting || group.state == GroupReason::Diverged) {
-            let message = format!("{}: {}", group.title(), group.why);
+            let message = format!("{}: {}", group.name, group.why);
             self.plan.emit(EventReason::GroupOutOfSync, message);
         }
     }
@@ -151,18 +143,18 @@ fn removed_groups(observation: &Observation) -> Vec<GroupFacts> {
     let cluster = &observation.cluster;
     let is_left = |facts: &NodeFacts| facts.pod.is_some() || !cluster.retain_volumes;
     let replicas = observation.replicas.iter();
-    let names: BTreeSet<&str> = replicas
+    let names: BTreeSet<GroupName> = replicas
         .filter(|(_, facts)| is_left(facts))
         .map(|(name, _)| cluster.group_name_of(name))
         .collect();
-    let is_in_spec = |name: &str| {
+    let is_in_spec = |name: &GroupName| {
         let mut groups = cluster.groups.iter();
-        groups.any(|group| group.never_promoted && group.name == name)
+        groups.any(|group| group.never_promoted && group.name == *name)
     };
     let removed = names.into_iter().filter(|name| !is_in_spec(name));
     removed
         .map(|name| GroupFacts {
-            name: name.to_owned(),
+            name,
             never_promoted: true,
             members: Vec::new(),
             desired: cluster.desired.clone(),

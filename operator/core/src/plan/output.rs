@@ -10,7 +10,7 @@ use super::groups::GroupPlan;
 use super::options::ManualOption;
 use super::requests::RequestVerdict;
 use crate::limits;
-use crate::model::{Action, Deferred, Event, PlannedAction, Precondition};
+use crate::model::{Action, Deferred, Event, GroupName, PlannedAction, Precondition};
 use crate::rules::candidates::CandidateVerdict;
 use crate::rules::rollout::RolloutStep;
 
@@ -124,7 +124,7 @@ impl Plan {
     #[must_use]
     pub fn own_group(&self) -> Option<&GroupPlan> {
         let mut groups = self.groups.iter();
-        groups.find(|group| group.name.is_empty() && group.instances > 0)
+        groups.find(|group| group.name == GroupName::Own && group.instances > 0)
     }
 
     /// The view to record, if any.
@@ -167,7 +167,7 @@ impl fmt::Display for Plan {
             writeln!(f, "? {} {node}: {}", option.action, option.cost)?;
         }
         for group in &self.groups {
-            writeln!(f, "group {}: {}: {}", group.name, group.state, group.why)?;
+            writeln!(f, "{}: {}: {}", group.name, group.state, group.why)?;
         }
         for verdict in &self.candidates {
             let mark = if verdict.promotable { "+" } else { "-" };

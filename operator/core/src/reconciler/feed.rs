@@ -7,7 +7,7 @@ use standby_api::site::FeedSite;
 use standby_core::Position;
 
 use super::round::Round;
-use crate::model::{FEATURE_FEED, NodeFacts, Observation, role_in};
+use crate::model::{FEATURE_FEED, GroupName, NodeFacts, Observation, role_in};
 use crate::resources::backup;
 use crate::rules::site::own_nodes;
 
@@ -54,7 +54,7 @@ pub(super) fn configs(round: &Round) -> BTreeMap<String, FeedConfig> {
     }
     let home = home_sources(observation);
     for group in plan.groups.iter().filter(|it| it.never_promoted) {
-        let home = if group.name.is_empty() {
+        let home = if group.name == GroupName::Own {
             &[][..]
         } else {
             &home
@@ -94,7 +94,7 @@ pub(super) fn is_needed(Round { observation, plan }: &Round) -> bool {
 fn for_site(observation: &Observation, name: &str, never_promoted: bool) -> FeedConfig {
     let sites = &observation.cluster.sites;
     // Only the cluster's own pods mount the Secret for the other site.
-    let is_own = observation.cluster.group_name_of(name).is_empty();
+    let is_own = observation.cluster.group_name_of(name) == GroupName::Own;
     let endpoints = |are_used: bool| {
         let replica_of = sites.replica_of.as_ref().filter(|_| is_own && are_used);
         replica_of

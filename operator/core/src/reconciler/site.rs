@@ -96,7 +96,7 @@ pub fn feed_targets(observation: &Observation) -> Vec<Target> {
 /// How bad a source is. Earlier fields weigh more.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
-    /// The operator does not hear it. Its own trouble must not empty the Service.
+    /// The operator does not reach it. Its own trouble must not empty the Service.
     unreachable: bool,
     /// It receives no new entries.
     cut_off: bool,
@@ -106,7 +106,7 @@ struct Rank {
 }
 
 /// The rank of a node without a live report, or `None` if Kubernetes does not call it ready.
-fn rank_unheard(facts: &NodeFacts) -> Option<Rank> {
+fn rank_unreachable(facts: &NodeFacts) -> Option<Rank> {
     facts.active_pod().filter(|pod| pod.ready).map(|_| Rank {
         unreachable: true,
         ..Rank::default()
@@ -118,7 +118,7 @@ fn rank_at_home(observation: &Observation, name: &str, facts: &NodeFacts) -> Opt
         .active_pod()
         .filter(|_| !observation.is_fenced(name))?;
     let Some(report) = facts.live() else {
-        return rank_unheard(facts);
+        return rank_unreachable(facts);
     };
     let role = role_in(observation.view(), name);
     let is_linked = report.link.is_some_and(|link| link.state == LinkState::Up);
@@ -145,7 +145,7 @@ fn rank_in_replica(observation: &Observation, name: &str, facts: &NodeFacts) -> 
         .filter(|_| !observation.is_fenced(name) && !is_diverged(facts))?;
     let closure = observation.cluster.sites.closure();
     let Some((report, feed)) = facts.live().zip(facts.subscription()) else {
-        return rank_unheard(facts).filter(|_| closure.is_none());
+        return rank_unreachable(facts).filter(|_| closure.is_none());
     };
     // The next home would wait forever at a node that lacks the end of the closed log.
     let has_end = closure.is_none_or(|closure| report.last >= closure.last);

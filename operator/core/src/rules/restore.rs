@@ -14,7 +14,7 @@ pub(crate) fn awaiting_data(ctx: Context<'_>) -> Option<&str> {
     let is_filled = facts.is_some_and(|facts| {
         let pvc = facts.pvc.as_ref().filter(|pvc| pvc.is_usable());
         pvc.is_some_and(|pvc| {
-            bootstrap.filled_pvc.as_ref() == Some(&pvc.uid) || facts.live().is_some_and(has_data)
+            bootstrap.restored_pvc.as_ref() == Some(&pvc.uid) || facts.live().is_some_and(has_data)
         })
     });
     (!is_filled).then_some(name)

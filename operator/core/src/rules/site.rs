@@ -16,8 +16,8 @@ use super::groups::is_diverged;
 use crate::health::eligibility::{Obstacle, could_lead};
 use crate::limits;
 use crate::model::{
-    FeedState, NodeFacts, NodeReport, Observation, SitePromotion, SiteSubscriber, Stream,
-    Superseded,
+    FeedState, GroupName, NodeFacts, NodeReport, Observation, SitePromotion, SiteSubscriber,
+    Stream, Superseded,
 };
 use crate::resources::view::loss_summary;
 use crate::spec::requests::SiteApproval;
@@ -43,7 +43,7 @@ pub(crate) type Promotion = (View, SitePromotion);
 /// The nodes of a replica cluster, without those of its replica groups.
 pub(crate) fn own_nodes(observation: &Observation) -> impl Iterator<Item = (&String, &NodeFacts)> {
     let nodes = observation.replicas.iter();
-    nodes.filter(|(name, _)| observation.cluster.group_name_of(name).is_empty())
+    nodes.filter(|(name, _)| observation.cluster.group_name_of(name) == GroupName::Own)
 }
 
 fn own_reports(observation: &Observation) -> impl Iterator<Item = &NodeReport> {
@@ -248,7 +248,7 @@ fn promotable(observation: &Observation) -> impl Iterator<Item = &NodeReport> {
         Obstacle::NotMemberOf(&observation.cluster.id),
     ];
     let mut groups = observation.cluster.groups.iter();
-    let own = groups.find(|group| group.name.is_empty());
+    let own = groups.find(|group| group.name == GroupName::Own);
     let members = own.into_iter().flat_map(|group| &group.members);
     let mut reports: Vec<&NodeReport> = members
         .filter_map(|name| observation.replicas.get(name))

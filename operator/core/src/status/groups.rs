@@ -7,6 +7,7 @@ use standby_api::{GroupNodeStatus, GroupStatus, Promotion, names};
 use super::conditions::build_condition;
 use super::fields::{saturating_i32, saturating_i64, truncate_text};
 use super::inputs::Inputs;
+use crate::model::GroupName;
 use crate::plan::{GroupPlan, Member};
 use crate::tracker::Writer;
 
@@ -14,7 +15,7 @@ use crate::tracker::Writer;
 fn listed(inputs: Inputs<'_>) -> Vec<&GroupPlan> {
     let mut groups: Vec<&GroupPlan> = Vec::new();
     for group in &inputs.plan.groups {
-        if !group.name.is_empty() && groups.iter().all(|other| other.name != group.name) {
+        if group.name != GroupName::Own && groups.iter().all(|other| other.name != group.name) {
             groups.push(group);
         }
     }
@@ -34,7 +35,7 @@ pub(super) fn row(inputs: Inputs<'_>, group: &GroupPlan) -> GroupStatus {
     // With an empty Service, the lag of the stopped nodes is still worth knowing.
     let counted = || nodes.iter().filter(|node| node.serving || serving == 0);
     GroupStatus {
-        name: group.name.clone(),
+        name: group.name.in_spec().unwrap_or_default().to_owned(),
         promotion: if group.never_promoted {
             Promotion::Never
         } else {
@@ -87,7 +88,7 @@ pub(super) fn condition(inputs: Inputs<'_>) -> Option<Condition> {
     let problems: Vec<String> = groups
         .iter()
         .filter(|group| group.state != GroupReason::InSync)
-        .map(|group| format!("group {}: {}", group.name, group.why))
+        .map(|group| format!("{}: {}", group.name, group.why))
         .collect();
     let (status, message) = if problems.is_empty() {
         ("True", "every group is caught up".to_owned())

@@ -123,7 +123,7 @@ impl World {
         (cluster.requests, cluster.bootstrap) = (desired.requests, desired.bootstrap);
         cluster.desired.level = desired.desired.level;
         if let Some(bootstrap) = &mut cluster.bootstrap {
-            bootstrap.filled_pvc = self.facts.filled_pvc();
+            bootstrap.restored_pvc = self.facts.restored_pvc();
         }
         self.facts.stored.clone_from(&self.resource.status);
         if let Some(report) = self.report.clone() {

@@ -15,7 +15,7 @@ fn restored() -> Observation {
     let mut observation = observed(None);
     observation.cluster.bootstrap = Some(BootstrapFacts {
         had_view: false,
-        filled_pvc: Some("pvc-1".into()),
+        restored_pvc: Some("pvc-1".into()),
     });
     observation.report_of(1).last = Position::new(Epoch(0), Index(10));
     observation.report_of(2).last = Position::START;
@@ -30,7 +30,7 @@ fn bootstrap(observation: &mut Observation) -> &mut BootstrapFacts {
 /// Only the PVC of `db-1` exists, and it is not filled.
 fn restoring() -> Observation {
     let mut observation = restored();
-    bootstrap(&mut observation).filled_pvc = None;
+    bootstrap(&mut observation).restored_pvc = None;
     let first = NodeFacts {
         pvc: observation.node_of(1).pvc.clone(),
         pvc_created_for_cluster: true,
@@ -50,9 +50,9 @@ fn changes(plan: &Plan) -> Vec<String> {
 fn first_node_starts_alone_and_only_on_a_filled_volume() {
     let mut observation = restoring();
     assert_eq!(changes(&planned(&observation)), [""; 0]);
-    bootstrap(&mut observation).filled_pvc = Some("an earlier PVC".into());
+    bootstrap(&mut observation).restored_pvc = Some("an earlier PVC".into());
     assert_eq!(changes(&planned(&observation)), [""; 0]);
-    bootstrap(&mut observation).filled_pvc = Some("pvc-1".into());
+    bootstrap(&mut observation).restored_pvc = Some("pvc-1".into());
     assert_eq!(changes(&planned(&observation)), ["create pod db-1"]);
 
     observation.nodes.clear();
@@ -66,8 +66,8 @@ fn first_node_starts_alone_and_only_on_a_filled_volume() {
 fn first_view_names_the_restored_node() {
     let mut observation = restored();
     // The node's report is proof enough, if the pod that restored it was deleted.
-    for filled_pvc in [Some("pvc-1".into()), None] {
-        bootstrap(&mut observation).filled_pvc = filled_pvc;
+    for restored_pvc in [Some("pvc-1".into()), None] {
+        bootstrap(&mut observation).restored_pvc = restored_pvc;
         let plan = planned(&observation);
         let (view, _) = plan.view_to_record().expect("a view");
         assert_eq!(view.primary, id(1));

@@ -3,8 +3,8 @@
 use standby_core::detect::Loss;
 use standby_core::{Micros, NodeId};
 use standby_operator_core::model::{
-    FeedState, GroupFacts, HostFacts, NodeFacts, NodeReport, NodeRole, Observation, PodFacts,
-    Stream, Subscription,
+    FeedState, GroupFacts, GroupName, HostFacts, NodeFacts, NodeReport, NodeRole, Observation,
+    PodFacts, Stream, Subscription,
 };
 
 use super::fixtures::{ObservationExt, healthy_view, observed, pod, pvc, report};
@@ -17,7 +17,7 @@ pub const SILENT: Stream = Stream::Lost(Loss::Silent {
 
 pub fn group_facts(observation: &Observation, instances: u32) -> GroupFacts {
     GroupFacts {
-        name: "eu".into(),
+        name: GroupName::Named("eu".into()),
         never_promoted: true,
         members: (1..=instances).map(|n| format!("db-eu-{n}")).collect(),
         desired: observation.cluster.desired.clone(),

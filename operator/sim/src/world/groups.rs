@@ -61,7 +61,7 @@ impl<W: Workload> World<W> {
     pub fn group_plan(&self, group: usize) -> Option<&GroupPlan> {
         let actor = self.operators[self.leading_operator()?].actor.as_ref()?;
         let mut planned = actor.round()?.plan.groups.iter();
-        planned.find(|it| it.name == self.profile.groups[group].name)
+        planned.find(|it| it.name.in_spec() == Some(self.profile.groups[group].name))
     }
 
     /// Whether `proc` holds writes that a forced promotion has lost. Only a node that never takes

@@ -78,7 +78,7 @@ impl Actor {
         work.facts.pods = pods;
         work.facts.report = work.stream.as_ref().and_then(ArchiverStream::report);
         if let Some(bootstrap) = &mut facts.bootstrap {
-            bootstrap.filled_pvc = work.facts.filled_pvc();
+            bootstrap.restored_pvc = work.facts.restored_pvc();
         }
     }
 

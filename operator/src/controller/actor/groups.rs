@@ -135,7 +135,10 @@ impl Actor {
         let caches = &self.context.caches;
         let write = |group: &ValidatedCluster| {
             let name = group.group.clone()?;
-            let planned = plan.groups.iter().find(|planned| planned.name == name)?;
+            let planned = plan
+                .groups
+                .iter()
+                .find(|planned| planned.name.in_spec() == Some(&name))?;
             let members = planned.members.iter().filter(|member| member.serving);
             let serving: Vec<_> = members
                 .flat_map(|member| endpoint_targets(observation, &member.name))
@@ -181,7 +184,8 @@ impl Actor {
         }
         let has_pod = |group: &str| {
             round.observation.all_nodes().any(|(name, facts)| {
-                facts.pod.is_some() && round.observation.cluster.group_name_of(name) == group
+                facts.pod.is_some()
+                    && round.observation.cluster.group_name_of(name).in_spec() == Some(group)
             })
         };
         let existing = self.context.caches.groups_with_service(&self.key);

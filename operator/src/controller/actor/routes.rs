@@ -221,7 +221,7 @@ async fn run(context: &Context, batch: Batch) -> RouteDone {
     } = &batch;
     let write_slices = async || {
         let slices = desired.slices.as_ref()?;
-        let written = endpoints::read(context, slices).await;
+        let written = endpoints::write_slices(context, slices).await;
         Some(written.map(|()| digests(slices)).map_err(StepError::from))
     };
     let (mut objects, mut slices) = (None, None);

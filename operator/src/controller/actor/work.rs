@@ -10,10 +10,11 @@ use standby_operator_core::tracker::{Impact, Writer};
 use super::events::intervention_event;
 use super::refusals::Outcomes;
 use super::telemetry;
-use crate::context::{Context, Key};
+use crate::context::Context;
 use crate::controller::apply::endpoints::{self, Digest, Slices};
-use crate::controller::apply::{StepError, actions, adopt, pki, status};
+use crate::controller::apply::{StepError, actions, adopt, pki, status, storage};
 use crate::controller::observe::{Orphan, Volumes};
+use crate::key::Key;
 use crate::nodes::tls::OperatorTls;
 
 /// The outcome of a batch of work.
@@ -180,7 +181,7 @@ async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
     }
     reload_identity(context, key, work, done).await;
     if let Some(slices) = &work.slices {
-        let written = endpoints::read(context, &slices.changed).await;
+        let written = endpoints::write_slices(context, &slices.changed).await;
         let step = ("slices", Writer::ReadSlices, Impact::Clients);
         let written = done.check_write(context, step, written);
         done.slices = written.map(|()| slices.all.clone());
@@ -199,13 +200,13 @@ async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
 /// Reads the volumes and storage classes that the planner needs to know.
 async fn look_up(context: &Context, work: &Work, done: &mut WorkDone) {
     for volume in &work.volumes {
-        let affinity = actions::volume_affinity(context, volume).await;
+        let affinity = storage::volume_affinity(context, volume).await;
         if let Some(affinity) = done.check(context, "volumes", affinity) {
             done.volumes.set_affinity(volume.clone(), affinity);
         }
     }
     for class in &work.classes {
-        let grows = actions::expandable(context, class).await;
+        let grows = storage::expandable(context, class).await;
         if let Some(grows) = done.check(context, "classes", grows) {
             done.volumes.expandable.insert(class.clone(), grows);
         }

@@ -4,13 +4,12 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{NodeSelector, PersistentVolume, PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
 use kube::ResourceExt;
-use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams, Preconditions};
+use kube::api::{Api, DeleteParams, Patch, PatchParams, Preconditions};
 use serde_json::json;
 use standby_api::names;
 use standby_api::v1alpha1::StandbyCluster;
@@ -23,10 +22,12 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use standby_operator_core::tracker::Impact;
 use tracing::{info, warn};
 
+use super::objects::{Object, create, exactly, ignore_gone};
 use super::pki::ApplyOutcome;
 use super::{StepError, feed, finalizers, pki, pods, user_secrets, view};
-use crate::context::{Context, Key};
+use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, MANAGER_ROLE, apply, call_api};
+use crate::key::Key;
 
 /// Applies the objects derived from the spec alone. A rejected object does not block the others.
 /// Fails only if the finalizer cannot be added, since nothing may be created before that.
@@ -82,13 +83,7 @@ pub async fn budget(
 
 /// Deletes the object named after the cluster if the operator manages it. A user may have created
 /// their own instead.
-async fn remove<K>(context: &Context, cluster: &ValidatedCluster) -> Result<(), ApiError>
-where
-    K: kube::Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()>
-        + serde::de::DeserializeOwned
-        + Clone
-        + std::fmt::Debug,
-{
+async fn remove<K: Object>(context: &Context, cluster: &ValidatedCluster) -> Result<(), ApiError> {
     let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let what = |verb| format!("{verb} {} {}", K::kind(&()), cluster.name);
     let found = call_api(BACKGROUND, what("get"), api.get_metadata_opt(&cluster.name)).await?;
@@ -227,44 +222,6 @@ async fn create_pvc(
     create(context, cluster, node, &pvc).await
 }
 
-/// Uses create instead of apply, because an existing object may belong to another owner and would
-/// then be deleted with the cluster. The caches hold only labeled objects, so mistaking a foreign
-/// pod for the node's would mean waiting for it forever.
-pub(super) async fn create<K>(
-    context: &Context,
-    cluster: &ValidatedCluster,
-    node: &str,
-    object: &K,
-) -> Result<(), StepError>
-where
-    K: kube::Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()>
-        + serde::Serialize
-        + serde::de::DeserializeOwned
-        + Clone
-        + std::fmt::Debug,
-{
-    let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let params = PostParams {
-        field_manager: Some(MANAGER.into()),
-        ..PostParams::default()
-    };
-    let what = format!("create {} {node}", K::kind(&()));
-    match call_api(BACKGROUND, what, api.create(&params, object)).await {
-        Err(error) if error.is_conflict() => {}
-        other => return Ok(other.map(|_| ())?),
-    }
-    let what = format!("read {} {node}", K::kind(&()));
-    let existing = call_api(BACKGROUND, what, api.get_metadata_opt(node)).await?;
-    // If the object is ours or was just deleted, the cache was merely stale.
-    let ours =
-        existing.is_none_or(|it| it.labels().get(names::LABEL_CLUSTER) == Some(&cluster.name));
-    ours.then_some(()).ok_or_else(|| StepError::NameTaken {
-        kind: K::kind(&()).into_owned(),
-        node: node.to_owned(),
-        cluster: cluster.name.clone(),
-    })
-}
-
 /// Sets or clears a PVC's owner reference, which decides whether it is deleted with the cluster.
 /// Changes nothing else, because an adopted PVC may differ from the spec.
 async fn set_pvc_owner(
@@ -389,21 +346,6 @@ async fn delete_pvc(
     )?)
 }
 
-pub(super) fn exactly(uid: &str) -> Preconditions {
-    Preconditions {
-        uid: Some(uid.to_owned()),
-        resource_version: None,
-    }
-}
-
-/// Treats a missing or replaced object as success.
-pub(super) fn ignore_gone<T>(result: Result<T, ApiError>) -> Result<(), ApiError> {
-    match result {
-        Err(error) if error.is_not_found() || error.is_conflict() => Ok(()),
-        other => other.map(|_| ()),
-    }
-}
-
 async fn label_pod(
     context: &Context,
     cluster: &ValidatedCluster,
@@ -419,31 +361,4 @@ async fn label_pod(
     };
     let call = pods.patch_metadata(node, &params, &label);
     ignore_gone(call_api(BACKGROUND, format!("label pod {node}"), call).await)
-}
-
-/// A volume's required node affinity. `None` if it has none, or if the volume is gone, which its
-/// PVC reports as `Lost`.
-pub async fn volume_affinity(
-    context: &Context,
-    volume: &str,
-) -> Result<Option<NodeSelector>, ApiError> {
-    let volumes: Api<PersistentVolume> = Api::all(context.client.clone());
-    let what = format!("read PersistentVolume {volume}");
-    let found = call_api(BACKGROUND, what, volumes.get_opt(volume)).await?;
-    Ok(found.and_then(|volume| volume.spec?.node_affinity?.required))
-}
-
-/// Whether a storage class allows volume expansion. False if the class does not exist.
-pub async fn expandable(context: &Context, class: &str) -> Result<bool, ApiError> {
-    let found = storage_class(context, class).await?;
-    Ok(found.is_some_and(|class| class.allow_volume_expansion == Some(true)))
-}
-
-pub(super) async fn storage_class(
-    context: &Context,
-    name: &str,
-) -> Result<Option<StorageClass>, ApiError> {
-    let classes: Api<StorageClass> = Api::all(context.client.clone());
-    let what = format!("read StorageClass {name}");
-    call_api(BACKGROUND, what, classes.get_opt(name)).await
 }

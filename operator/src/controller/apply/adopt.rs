@@ -11,14 +11,10 @@ use standby_operator_core::resources::{backup, meta, secret};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
-use super::actions::ignore_gone;
-use super::groups::Object;
+use super::objects::{Object, ignore_gone};
 use crate::context::Context;
 use crate::controller::observe::Orphan;
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, call_api};
-
-impl Object for Pod {}
-impl Object for StandbyView {}
 
 /// Adopts a pod or the view.
 pub async fn orphan(

@@ -11,12 +11,10 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
 use super::StepError;
-use super::actions::{create, exactly, ignore_gone, storage_class};
-use super::groups::{Object, apply_own, delete_own};
+use super::objects::{apply_own, create, delete_own, exactly, ignore_gone};
+use super::storage::storage_class;
 use crate::context::Context;
 use crate::k8s::call::{BACKGROUND, call_api};
-
-impl Object for ServiceAccount {}
 
 /// Executes one action. It is safe to repeat.
 pub async fn execute(

@@ -96,8 +96,8 @@ impl Slices {
     }
 }
 
-/// Writes the slices of the read Services.
-pub async fn read(context: &Context, slices: &[EndpointSlice]) -> Result<(), ApiError> {
+/// Writes slices in the background.
+pub async fn write_slices(context: &Context, slices: &[EndpointSlice]) -> Result<(), ApiError> {
     for slice in slices {
         apply(&context.client, slice, BACKGROUND).await?;
     }

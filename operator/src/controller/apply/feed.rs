@@ -8,7 +8,7 @@ use standby_operator_core::resources::feed;
 use standby_operator_core::spec::validate::ValidatedCluster;
 
 use super::StepError;
-use super::groups::{apply_own, delete_own};
+use super::objects::{apply_own, delete_own};
 use crate::context::Context;
 
 /// Applies the Service, or deletes it once the spec has no feed. A cluster that never had one

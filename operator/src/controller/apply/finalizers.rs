@@ -11,8 +11,9 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
 use super::StepError;
-use crate::context::{Context, Key};
+use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, call_api};
+use crate::key::Key;
 
 /// Field manager for finalizers.
 pub const MANAGER_FINALIZER: &str = "standby-operator-finalizer";

@@ -4,8 +4,6 @@ use k8s_openapi::api::core::v1::{Secret, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::ResourceExt;
-use kube::api::{Api, DeleteParams};
 use standby_api::names;
 use standby_operator_core::resources::endpoint_slice::{self, Family};
 use standby_operator_core::resources::group::GroupObjects;
@@ -15,25 +13,9 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
 use super::StepError;
-use super::actions::{exactly, ignore_gone};
+use super::objects::{Object, apply_own, delete_own};
 use crate::context::Context;
-use crate::k8s::call::{ApiError, BACKGROUND, apply, call_api};
-
-/// A kind whose objects live in the cluster's namespace.
-pub(super) trait Object:
-    kube::Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()>
-    + serde::Serialize
-    + serde::de::DeserializeOwned
-    + Clone
-    + std::fmt::Debug
-{
-}
-
-impl Object for Service {}
-impl Object for EndpointSlice {}
-impl Object for PodDisruptionBudget {}
-impl Object for NetworkPolicy {}
-impl Object for Secret {}
+use crate::k8s::call::{BACKGROUND, apply};
 
 /// Writes the objects that differ from `written`, or all of them if that is `None`. Nothing is
 /// written if the Service has another owner, whose clients would be routed to the group.
@@ -93,49 +75,6 @@ async fn set<K: Object>(
         Some(object) => apply_own(context, group, object).await,
         None => Ok(delete_own::<K>(context, group, &group.prefix()).await?),
     }
-}
-
-/// The UID of an existing object, and whether it is labeled as the cluster's.
-pub(super) async fn find<K: Object>(
-    context: &Context,
-    cluster: &ValidatedCluster,
-    name: &str,
-) -> Result<Option<(String, bool)>, ApiError> {
-    let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let what = format!("read {} {name}", K::kind(&()));
-    let found = call_api(BACKGROUND, what, api.get_metadata_opt(name)).await?;
-    Ok(found.map(|found| {
-        let is_ours = found.labels().get(names::LABEL_CLUSTER) == Some(&cluster.name);
-        (found.uid().unwrap_or_default(), is_ours)
-    }))
-}
-
-pub(super) async fn apply_own<K: Object>(
-    context: &Context,
-    group: &ValidatedCluster,
-    object: &K,
-) -> Result<(), StepError> {
-    let name = object.name_any();
-    if let Some((_, false)) = find::<K>(context, group, &name).await? {
-        let kind = K::kind(&()).into_owned();
-        return Err(StepError::GroupNameTaken { kind, name });
-    }
-    apply(&context.client, object, BACKGROUND).await?;
-    Ok(())
-}
-
-pub(super) async fn delete_own<K: Object>(
-    context: &Context,
-    cluster: &ValidatedCluster,
-    name: &str,
-) -> Result<(), ApiError> {
-    let Some((uid, true)) = find::<K>(context, cluster, name).await? else {
-        return Ok(());
-    };
-    let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let params = DeleteParams::default().preconditions(exactly(&uid));
-    let what = format!("delete {} {name}", K::kind(&()));
-    ignore_gone(call_api(BACKGROUND, what, api.delete(name, &params)).await)
 }
 
 #[cfg(test)]

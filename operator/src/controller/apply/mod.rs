@@ -9,10 +9,12 @@ pub mod endpoints;
 pub mod feed;
 pub mod finalizers;
 pub mod groups;
+mod objects;
 pub mod pki;
 mod pods;
 pub mod routes;
 pub mod status;
+pub mod storage;
 mod user_secrets;
 pub mod view;
 

@@ -17,8 +17,9 @@ use standby_operator_core::tracker::Impact;
 use tracing::info;
 
 use super::{StepError, adopt};
-use crate::context::{Context, Key};
+use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, TAKEOVER, apply, call_api};
+use crate::key::Key;
 use crate::nodes::tls::OperatorTls;
 
 /// The outcome of applying several objects. A rejection may persist, so it does not block the other

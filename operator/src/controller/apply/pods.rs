@@ -11,10 +11,12 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::warn;
 
 use super::StepError;
-use super::actions::{self, ignore_gone, volume_affinity};
-use crate::context::{Context, Key};
+use super::objects::{self, ignore_gone};
+use super::storage::volume_affinity;
+use crate::context::Context;
 use crate::controller::observe::Volumes;
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, call_api};
+use crate::key::Key;
 
 /// The status codes with which admission plugins, policies and webhooks refuse an object.
 const REFUSAL_CODES: [u16; 3] = [400, 403, 422];
@@ -82,14 +84,14 @@ async fn create_any(
 ) -> Result<(), StepError> {
     let (last, others) = pods.split_last().expect("there is always one variant");
     for pod in others {
-        match actions::create(context, cluster, node, pod).await {
+        match objects::create(context, cluster, node, pod).await {
             Err(error) if is_refusal(&error) => {
                 warn!(node, %error, "trying again without the volume's node affinity");
             }
             other => return other,
         }
     }
-    actions::create(context, cluster, node, last).await
+    objects::create(context, cluster, node, last).await
 }
 
 fn is_refusal(error: &StepError) -> bool {

@@ -11,12 +11,9 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
 use super::StepError;
-use super::actions::{exactly, ignore_gone};
-use super::groups::{Object, delete_own, find};
+use super::objects::{Object, delete_own, exactly, find, ignore_gone};
 use crate::context::Context;
 use crate::k8s::call::{BACKGROUND, apply, call_api};
-
-impl Object for DaemonSet {}
 
 /// Applies a Service, unless one with its name belongs to another owner.
 pub async fn service(

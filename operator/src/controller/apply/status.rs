@@ -5,8 +5,9 @@ use serde_json::json;
 use standby_api::names;
 use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus};
 
-use crate::context::{Context, Key};
+use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, call_api};
+use crate::key::Key;
 
 /// Applies the whole status, which removes fields that are no longer set.
 pub async fn write(

@@ -11,7 +11,7 @@ use standby_operator_core::resources::endpoint_slice::Family;
 use standby_operator_core::resources::pki::{Authority, Subject, extra_names};
 use standby_operator_core::resources::secret;
 
-use super::{StepError, actions, endpoints, pki, view};
+use super::{StepError, actions, endpoints, pki, storage, view};
 use crate::context::Context;
 use crate::k8s::call;
 use crate::test_support::{Server, cluster, context, failure, key, serve, serve_echo};
@@ -507,8 +507,8 @@ async fn only_a_retaining_class_warns_about_verifications() {
 async fn missing_storage_class_is_not_expandable() {
     let (context, mut server) = context();
     let run = tokio::spawn(async move {
-        let grows = actions::expandable(&context, "fast").await;
-        (grows, actions::expandable(&context, "gone").await)
+        let grows = storage::expandable(&context, "fast").await;
+        (grows, storage::expandable(&context, "gone").await)
     });
     let class = json!({"metadata": {"name": "fast"}, "provisioner": "p",
         "allowVolumeExpansion": true});

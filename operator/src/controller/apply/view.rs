@@ -4,8 +4,9 @@ use kube::api::{Api, PostParams};
 use standby_api::StandbyView;
 use standby_operator_core::reconciler::ViewWrite;
 
-use crate::context::{Context, Key};
+use crate::context::Context;
 use crate::k8s::call::{ApiError, CallPolicy, FAILOVER, MANAGER, call_api, call_hedged};
+use crate::key::Key;
 
 /// Reads the view object, if it exists.
 pub async fn read(

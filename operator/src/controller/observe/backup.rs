@@ -9,8 +9,9 @@ use standby_operator_core::model::{Exit, TaskPod};
 use standby_operator_core::resources::backup::{ANNOTATION_SUBJECT, CONTAINER, Task};
 
 use super::owner;
-use crate::context::{Context, Key};
+use crate::context::Context;
 use crate::k8s::host::host_ready;
+use crate::key::Key;
 
 /// The backup pods of the cluster whose resource has this `uid`.
 #[must_use]

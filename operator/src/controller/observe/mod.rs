@@ -23,8 +23,9 @@ use standby_operator_core::resources::{meta, pod::CONTAINER};
 use standby_operator_core::spec::groups::member_of;
 use standby_operator_core::spec::validate::bytes;
 
-use crate::context::{Context, Key};
+use crate::context::Context;
 use crate::k8s::host::{cordons, host_ready};
+use crate::key::Key;
 
 pub use backup::task_pods;
 pub use hosts::mark_movable;

@@ -4,7 +4,8 @@
 use standby_api::names;
 use standby_operator_core::resources::meta;
 
-use crate::context::{Context, Key};
+use crate::context::Context;
+use crate::key::Key;
 
 /// The cluster other than `key` that has the names starting with `prefix`, if any.
 #[must_use]

@@ -5,7 +5,8 @@ use kube::{Resource, ResourceExt};
 use standby_operator_core::spec::validate::ValidatedCluster;
 
 use super::{is_node_name, owner};
-use crate::context::{Context, Key};
+use crate::context::Context;
+use crate::key::Key;
 
 /// An object that the cluster should own.
 #[derive(Clone, Debug, PartialEq, Eq)]

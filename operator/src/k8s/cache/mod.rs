@@ -31,10 +31,10 @@ use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use crate::context::Key;
 use crate::http::Readiness;
 use crate::k8s::cache::view_watermark::ViewWatermarks;
 use crate::k8s::host::{cordoned, host_ready};
+use crate::key::Key;
 use crate::limits::CHANGES_QUEUED_MAX;
 
 use synced::SyncTracker;

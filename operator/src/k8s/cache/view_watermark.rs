@@ -14,7 +14,7 @@ use standby_api::StandbyViewSpec;
 use standby_core::View;
 use tracing::warn;
 
-use crate::context::Key;
+use crate::key::Key;
 
 /// The highest view seen per cluster. Clones share state.
 #[derive(Clone, Debug, Default)]

@@ -23,7 +23,7 @@ use tracing::warn;
 use super::prune::Prune;
 use super::synced::SyncTracker;
 use super::{Change, Scoped, scheduling_hash};
-use crate::context::Key;
+use crate::key::Key;
 use crate::limits::{API_LIST_MS, WATCH_SECONDS, ms};
 
 /// A watch that relists after every failure, including a list that times out.

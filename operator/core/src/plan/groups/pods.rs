@@ -6,7 +6,9 @@ use standby_core::Micros;
 
 use super::GroupPlan;
 use crate::limits;
-use crate::model::{Action, HostFacts, NodeFacts, NodeRole, Observation, PodFacts, PvcFacts};
+use crate::model::{
+    Action, GroupName, HostFacts, NodeFacts, NodeRole, Observation, PodFacts, PvcFacts,
+};
 use crate::plan::planner::Planner;
 use crate::rules::groups::is_diverged;
 
@@ -203,7 +205,7 @@ impl Planner<'_> {
     fn remove_member(&mut self, name: &str, facts: &NodeFacts, whole: &Observation) {
         let why = if whole.wanted(name) {
             "it is to be a node that may take over"
-        } else if whole.cluster.group_name_of(name).is_empty() {
+        } else if whole.cluster.group_name_of(name) == GroupName::Own {
             "it is above spec.instances"
         } else {
             "it is not in spec.replicaGroups"

@@ -53,7 +53,7 @@ impl Planner<'_> {
         if queue.is_empty() || self.plan.deletes_a_pod() {
             return;
         }
-        let what = format!("replace {} pods of {}", queue.len(), group.title());
+        let what = format!("replace {} pods of {}", queue.len(), group.name);
         if let MayMove::NotBefore(_) = observation.cluster.policy.may_move(observation.wall) {
             queue.retain(|(_, due)| due.is_dead() || !due.waits_for_window());
         }
@@ -89,9 +89,7 @@ impl Planner<'_> {
         {
             let message = format!(
                 "the rolling update of {} has stopped: {}: {}",
-                group.title(),
-                blocker.name,
-                blocker.why
+                group.name, blocker.name, blocker.why
             );
             self.plan.emit(EventReason::RolloutStopped, message);
         }

@@ -4,7 +4,7 @@ use standby_api::names;
 use standby_api::v1alpha1::reasons::{EventReason, GroupReason};
 use standby_core::Micros;
 use standby_operator_core::model::{
-    Container, FeedFailure, GroupFacts, HostFacts, Observation, Stream,
+    Container, FeedFailure, GroupFacts, GroupName, HostFacts, Observation, Stream,
 };
 use standby_operator_core::plan::Outcome;
 use standby_operator_core::spec::policy::Window;
@@ -182,7 +182,7 @@ fn node_of_a_candidate_group_is_an_ordinary_follower_with_its_own_settings() {
     desired.built_from = "near".into();
     observation.cluster.wanted[2] = "db-near-1".into();
     observation.cluster.groups = vec![GroupFacts {
-        name: "near".into(),
+        name: GroupName::Named("near".into()),
         never_promoted: false,
         members: vec!["db-near-1".into()],
         desired,
