@@ -57,10 +57,6 @@ pub const ARCHIVER_PING_MS: u64 = 2_000;
 /// Time added to the reapply interval per cluster, once the total exceeds the default. A dozen requests for
 /// each of a thousand clusters would otherwise be a constant load.
 pub const REAPPLY_PER_CLUSTER_MS: u64 = 2_000;
-/// The backoff for rejected objects and modified Services is capped at the reapply interval divided by this.
-pub const REAPPLY_BACKOFF_DIVISOR: u64 = 10;
-/// Minimum time between applies while another writer keeps modifying a Service, to avoid a hot loop.
-pub const REAPPLY_DRIFT_MIN_MS: u64 = 5_000;
 /// Interval between writes of a status in which only log indexes have changed.
 pub const STATUS_INTERVAL_MS: u64 = 10_000;
 /// The same while a node resyncs. Each write also logs the progress.

@@ -38,6 +38,10 @@ pub const VIEW_POLL_NODES_AHEAD_MS: u64 = 500;
 
 /// Default interval at which objects are applied again although nothing changed.
 pub const REAPPLY_INTERVAL_MS: u64 = 600_000;
+/// The backoff for rejected objects and modified Services is capped at the reapply interval divided by this.
+pub const REAPPLY_BACKOFF_DIVISOR: u64 = 10;
+/// Minimum time between applies while another writer keeps modifying a Service, to avoid a hot loop.
+pub const REAPPLY_DRIFT_MIN_MS: u64 = 5_000;
 /// How long the caches may lag behind an executed action. The action is not repeated within this time.
 pub const CACHE_LAG_MS: u64 = 1_000;
 /// Requeue interval while background work is deferred in favor of a failover.

@@ -10,8 +10,7 @@
 
 mod api_call;
 mod api_timeout;
-mod background;
-mod backup;
+pub mod background;
 mod endpoint;
 mod events;
 mod feed;
@@ -53,6 +52,7 @@ pub use self::site::{feed_targets, read_targets};
 pub use self::spec::{ActiveSpec, SpecContext};
 pub use self::view_freshness::ViewHints;
 
+use self::background::Lanes;
 use self::endpoint::EndpointPublisher;
 use self::events::EventFilter;
 use self::pass::Stage;
@@ -92,6 +92,7 @@ pub struct Reconciler {
 
     endpoints: BTreeMap<Family, EndpointPublisher>,
     background: BackgroundWork,
+    lanes: Lanes,
     backups: BackupSupervisor,
     events: EventFilter,
     /// The old primary's last epoch in the failover that was reported last, so that each is
@@ -119,6 +120,7 @@ impl Default for Reconciler {
             backoff: Backoff::from_millis(limits::RETRY_MIN_MS, limits::FAILOVER_RETRY_MAX_MS),
             endpoints: BTreeMap::new(),
             background: BackgroundWork::default(),
+            lanes: Lanes::default(),
             backups: BackupSupervisor::default(),
             events: EventFilter::default(),
             reported_failover: None,
@@ -253,7 +255,7 @@ impl Reconciler {
         &mut self.tracker.refusals
     }
 
-    /// The state of background work. The driver reports to it when a batch starts and finishes.
+    /// The cluster's own lane of background work. The driver reports to it when a batch starts and finishes.
     pub fn background(&mut self) -> &mut BackgroundWork {
         &mut self.background
     }

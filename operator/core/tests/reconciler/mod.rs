@@ -4,6 +4,7 @@ mod background;
 mod driver;
 mod failover;
 mod groups;
+mod lanes;
 mod level;
 mod refused;
 mod slices;

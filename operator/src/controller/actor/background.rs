@@ -1,4 +1,4 @@
-//! Assembles batches of background work: the plan's actions, the objects derived from the spec, certificates,
+//! Assembles the cluster's own batches: the plan's actions, the objects derived from the spec, certificates,
 //! read slices and the status.
 
 use std::collections::BTreeSet;
@@ -7,22 +7,21 @@ use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use standby_api::v1alpha1::StandbyClusterStatus;
-use standby_api::v1alpha1::reasons::{EventReason, Phase};
+use standby_api::v1alpha1::reasons::EventReason;
 use standby_core::Micros;
 use standby_operator_core::model::{Event, HostFacts, NodeFacts, Observation, PlannedAction};
 use standby_operator_core::plan::Plan;
+use standby_operator_core::reconciler::background::{ApplySchedule, Digest, Slices};
 use standby_operator_core::reconciler::limits::REAPPLY_INTERVAL_MS;
 use standby_operator_core::reconciler::{Round, address_families};
 use standby_operator_core::resources::service::{self, Access};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use standby_operator_core::status::differs;
-use standby_operator_core::tracker::Writer;
 use tracing::info;
 
-use super::apply_schedule::ApplySchedule;
 use super::work::{self, Budget, Work, WorkDone};
 use super::{Actor, Done};
-use crate::controller::apply::endpoints::{self, Digest, Slices};
+use crate::controller::apply::endpoints;
 use crate::controller::observe::{self, Orphan, class_of};
 use crate::limits::{
     ADOPT_RETRY_MS, REAPPLY_PER_CLUSTER_MS, SANDBOX_LOOKUP_AFTER_MS, STATUS_INTERVAL_MS,
@@ -77,13 +76,11 @@ impl Actor {
         round: &Round,
         actions: Vec<PlannedAction>,
     ) -> Option<Micros> {
-        let is_replica = |node: &str| round.observation.is_never_promoted(node);
-        let (for_groups, actions) = actions
-            .into_iter()
-            .partition(|planned| planned.action.node().is_some_and(is_replica));
-        // kube-proxy applies only the first of several Service changes at once, so `-ha` goes first.
-        let routes = self.schedule_routes(round);
-        let work = self.collect_work(round, actions);
+        let schedule = self.start_batches(round, actions);
+        let (metrics, status) = (&self.context.metrics, schedule.status);
+        metrics.backups.record(&self.key, status.backup.as_ref());
+        metrics.groups.record(&self.key, &status.replica_groups);
+        let work = self.collect_work(round, schedule.actions, status);
         let now = self.context.clock.now();
         if !work.is_empty() && self.reconciler.background().try_start(now) {
             if work.status.is_some() {
@@ -94,15 +91,8 @@ impl Actor {
             let (context, key) = (self.context.clone(), self.key.clone());
             self.spawn(async move { Done::Work(Box::new(work::run(&context, &key, work).await)) });
         }
-        let groups = self.schedule_groups(round, for_groups);
-        self.written
-            .objects
-            .wait(now)
-            .into_iter()
-            .chain(groups)
-            .chain(routes)
-            .chain(self.backups.requeue_after)
-            .min()
+        let deferred = self.written.objects.wait(now);
+        deferred.into_iter().chain(schedule.deferred).min()
     }
 
     pub(super) fn on_work_done(&mut self, done: WorkDone) {
@@ -156,25 +146,19 @@ impl Actor {
         Micros::from_millis(base_ms / 1_000 * permille)
     }
 
-    fn collect_work(&mut self, round: &Round, actions: Vec<PlannedAction>) -> Work {
+    fn collect_work(
+        &mut self,
+        round: &Round,
+        actions: Vec<PlannedAction>,
+        status: StandbyClusterStatus,
+    ) -> Work {
         let Round { observation, plan } = round;
-        let (cluster, moment) = (self.cluster(), self.context.clock.moment());
-        let (now, interval) = (moment.now, self.reapply_interval());
-        if actions.is_empty() {
-            self.reconciler.refusals().clear(Writer::Actions);
-        }
-        let facts = &self.backups.facts;
-        let (status, backups) = self
-            .reconciler
-            .update_status_and_backups(round, facts, moment);
-        self.execute_backups(backups, &status);
-        let groups = &self.context.metrics.groups;
-        groups.record(&self.key, &status.replica_groups);
+        let (cluster, now) = (self.cluster(), self.context.clock.now());
+        let interval = self.reapply_interval();
         let objects_due = self.objects_are_due(&cluster, interval, now);
 
-        // Nothing is built from an invalid spec, so it counts as a pause.
-        let paused = plan.withheld.is_some() || self.reconciler.spec().is_partial();
-        let may_apply = !paused && plan.phase != Phase::Deleting;
+        let paused = self.reconciler.is_paused(round);
+        let may_apply = self.reconciler.may_apply(round);
         let written = &self.written;
         let renewals_due = written
             .renewed_at

@@ -1,47 +1,31 @@
-//! Background work for backups, and the session with the archiver. It runs in batches of its own,
-//! so that a rejected backup pod never holds back the cluster's.
-
-use std::collections::BTreeMap;
+//! Observes the backup pods, keeps the session with the archiver, and performs their batches.
 
 use kube::ResourceExt;
 use standby_api::names;
-use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus};
+use standby_api::v1alpha1::StandbyCluster;
 use standby_control::{CONTROL_PORT, FEED_PORT, v1};
 use standby_core::Micros;
-use standby_operator_core::backup::{ArchiverConfig, BackupPlan, TaskAction};
-use standby_operator_core::model::{BackupFacts, ClusterFacts, Event};
-use standby_operator_core::reconciler::BackgroundWork;
-use standby_operator_core::reconciler::limits::CACHE_LAG_MS;
+use standby_operator_core::backup::{ArchiverConfig, TaskAction};
+use standby_operator_core::model::{BackupFacts, ClusterFacts};
+use standby_operator_core::reconciler::background::BackupsDone;
 use standby_operator_core::resources::backup::Task;
 use standby_operator_core::resources::pki::SAN_ARCHIVER;
+use standby_operator_core::spec::validate::ValidatedCluster;
 
-use super::events::intervention_event;
+use super::Actor;
+use super::refusals::write_result;
 use super::streams::host_port;
-use super::{Actor, Done, telemetry};
+use crate::context::Context;
 use crate::controller::{apply, observe};
+use crate::key::Key;
 use crate::limits::ARCHIVER_PING_MS;
 use crate::nodes::stream::{ArchiverStream, StreamConfig, Target};
 
-/// The state of the backup pods and of their background work.
+/// The backup pods as the current pass observed them, and the session with the archiver.
 #[derive(Default)]
-pub(super) struct BackupWork {
+pub(super) struct BackupPods {
     pub(super) facts: BackupFacts,
     stream: Option<ArchiverStream>,
-    batches: BackgroundWork,
-    /// The last executed actions, and when. Plans repeat them until the caches catch up.
-    executed: Option<(Vec<TaskAction>, Micros)>,
-    /// Time until the last plan must be made again.
-    pub(super) requeue_after: Option<Micros>,
-}
-
-/// The outcome of a batch.
-#[derive(Default)]
-pub(super) struct BackupsDone {
-    actions: Vec<TaskAction>,
-    failed: bool,
-    warning: Option<Event>,
-    /// The Event for each pod that was rejected.
-    rejections: BTreeMap<Task, Event>,
 }
 
 impl Actor {
@@ -82,80 +66,41 @@ impl Actor {
         }
     }
 
-    /// Carries out `plan`, and records the metrics of `status`.
-    pub(super) fn execute_backups(&mut self, plan: BackupPlan, status: &StandbyClusterStatus) {
-        let metrics = &self.context.metrics.backups;
-        metrics.record(&self.key, status.backup.as_ref());
-        for event in &plan.events {
-            self.emit(event);
+    pub(super) fn configure_archiver(&self, config: &ArchiverConfig) {
+        if let Some(stream) = &self.backups.stream {
+            stream.configure(encode(config));
         }
-        let (work, now) = (&mut self.backups, self.context.clock.now());
-        if let Some((stream, config)) = work.stream.as_ref().zip(plan.config) {
-            stream.configure(encode(&config));
-        }
-        let cache_lag = Micros::from_millis(CACHE_LAG_MS);
-        work.executed.take_if(|(_, at)| now.since(*at) > cache_lag);
-        let mut actions = plan.actions;
-        if let Some((executed, _)) = &work.executed {
-            actions.retain(|action| !executed.contains(action));
-        }
-        let starts = !actions.is_empty() && work.batches.try_start(now);
-        let repeat = work.executed.as_ref().map(|_| cache_lag);
-        let delays = [plan.requeue_after, work.batches.retry_in(now), repeat];
-        work.requeue_after = delays.into_iter().flatten().min();
-        if !starts {
-            return;
-        }
-        let (context, cluster) = (self.context.clone(), self.cluster());
-        let class = self.verification_class();
-        self.spawn(async move {
-            let mut done = BackupsDone::default();
-            for action in actions {
-                let Err(error) = apply::backup::execute(&context, &cluster, &action).await else {
-                    if let (TaskAction::Create(Task::Verify, _), Some(class)) = (&action, &class) {
-                        done.warning = apply::backup::retention_warning(&context, class).await;
-                    }
-                    done.actions.push(action);
-                    continue;
-                };
-                telemetry::step_failed(&context.metrics, "backup", &error);
-                done.failed = true;
-                if let (TaskAction::Create(task, _), Some(event)) =
-                    (action, intervention_event(&error))
-                {
-                    done.rejections.insert(task, event);
-                }
-            }
-            Done::Backups(Box::new(done))
-        });
     }
+}
 
-    /// The storage class of a verification's volume. The nodes' PVCs also name a default class.
-    fn verification_class(&self) -> Option<String> {
-        let cluster = self.cluster();
-        let own = cluster.backups.archive.as_ref()?.verify_class.clone();
-        own.or_else(|| {
-            let pvcs = self.context.caches.pvcs(&self.key);
-            let home = pvcs
-                .iter()
-                .find(|pvc| !pvc.labels().contains_key(names::LABEL_GROUP))?;
-            observe::class_of(home).map(ToOwned::to_owned)
-        })
+pub(super) async fn run(
+    context: &Context,
+    key: &Key,
+    cluster: &ValidatedCluster,
+    actions: Vec<TaskAction>,
+) -> BackupsDone {
+    let mut done = BackupsDone::default();
+    for action in actions {
+        let result = apply::backup::execute(context, cluster, &action).await;
+        if let (TaskAction::Create(Task::Verify, _), Ok(())) = (&action, &result)
+            && let Some(class) = verification_class(context, key, cluster)
+        {
+            done.warning = apply::backup::retention_warning(context, &class).await;
+        }
+        let result = write_result(context, "backup", result);
+        done.actions.push((action, result));
     }
+    done
+}
 
-    pub(super) fn on_backups_done(&mut self, done: BackupsDone) {
-        if let Some(event) = &done.warning {
-            self.emit(event);
-        }
-        for event in done.rejections.values() {
-            self.emit_once(event);
-        }
-        let (work, now) = (&mut self.backups, self.context.clock.now());
-        work.batches.finish(!done.failed, Vec::new(), now);
-        work.executed = Some((done.actions, now));
-        let rejections = done.rejections.into_iter();
-        work.facts.rejections = rejections.map(|(task, it)| (task, it.message)).collect();
-    }
+/// The storage class of a verification's volume. The nodes' PVCs also name a default class.
+fn verification_class(context: &Context, key: &Key, cluster: &ValidatedCluster) -> Option<String> {
+    let own = cluster.backups.archive.as_ref()?.verify_class.clone();
+    own.or_else(|| {
+        let mut pvcs = context.caches.pvcs(key).into_iter();
+        let home = pvcs.find(|pvc| !pvc.labels().contains_key(names::LABEL_GROUP))?;
+        observe::class_of(&home).map(ToOwned::to_owned)
+    })
 }
 
 fn encode(config: &ArchiverConfig) -> v1::ArchiveConfig {

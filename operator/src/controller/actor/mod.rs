@@ -1,9 +1,9 @@
 //! One long-lived task per cluster, which performs the I/O for that cluster's [`Reconciler`]. It runs a pass
 //! whenever a node reports a change, a watched object changes, background work finishes or a timer expires.
 
-mod apply_schedule;
 mod background;
 mod backup;
+mod batches;
 mod events;
 mod groups;
 mod monitor;
@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use standby_core::Micros;
+use standby_operator_core::reconciler::background::BatchDone;
 use standby_operator_core::reconciler::limits::{RETRY_MAX_MS, RETRY_MIN_MS};
 use standby_operator_core::reconciler::{Input, Reconciler, Requeue};
 use standby_operator_core::resources::endpoint_slice::Family;
@@ -26,9 +27,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, info, info_span};
 
 use self::background::Written;
-use self::backup::{BackupWork, BackupsDone};
-use self::groups::{GroupWork, GroupsDone};
-use self::routes::{RouteDone, RouteWork};
+use self::backup::BackupPods;
 use self::work::WorkDone;
 use crate::context::Context;
 use crate::controller::apply::finalizers;
@@ -51,9 +50,7 @@ pub struct Actor {
     first_seen: FirstSeen,
     volumes: Volumes,
     written: Written,
-    groups: GroupWork,
-    backups: BackupWork,
-    routes: RouteWork,
+    backups: BackupPods,
     done_sender: mpsc::Sender<Done>,
     done: mpsc::Receiver<Done>,
 }
@@ -64,12 +61,8 @@ enum Done {
     Endpoint(Family, Result<Option<String>, ApiError>),
     /// A batch of background work.
     Work(Box<WorkDone>),
-    /// A batch of background work for replica groups.
-    Groups(Box<GroupsDone>),
-    /// A batch of background work for backups.
-    Backups(Box<BackupsDone>),
-    /// A batch of background work for `NAME-ha`, `NAME-nodes` or the relay.
-    Route(Box<RouteDone>),
+    /// A batch for a route, the replica groups or the backup pods.
+    Batch(Box<BatchDone>),
 }
 
 impl Actor {
@@ -87,9 +80,7 @@ impl Actor {
             first_seen: FirstSeen::default(),
             volumes: Volumes::default(),
             written: Written::default(),
-            groups: GroupWork::default(),
-            backups: BackupWork::default(),
-            routes: RouteWork::default(),
+            backups: BackupPods::default(),
             done_sender,
             done,
         }
@@ -172,9 +163,12 @@ impl Actor {
                 }
             }
             Done::Work(done) => self.on_work_done(*done),
-            Done::Groups(done) => self.on_groups_done(*done),
-            Done::Backups(done) => self.on_backups_done(*done),
-            Done::Route(done) => self.on_route_done(*done),
+            Done::Batch(done) => {
+                let now = self.context.clock.now();
+                for event in self.reconciler.finish_batch(*done, now) {
+                    self.emit(&event);
+                }
+            }
         }
     }
 

@@ -145,7 +145,9 @@ impl Actor {
         let (cluster, now) = (self.cluster(), self.context.clock.now());
         let mut facts = cluster_facts(&cluster, resource);
         self.observe_backups(resource, &mut facts);
-        self.observe_relay(&mut facts);
+        if let Some(relay) = &mut facts.relay {
+            relay.hosts = self.context.caches.relay_hosts(&self.key);
+        }
         let caches = &self.context.caches;
         let hosts = || caches.hosts().collect();
         self.volumes.place(caches.hosts_version(), hosts);

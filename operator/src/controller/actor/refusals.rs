@@ -1,10 +1,24 @@
 //! Passes the outcomes of background writes to the reconciler, so that the status names a refusal.
 
+use standby_operator_core::reconciler::background::{WriteError, WriteResult};
 use standby_operator_core::tracker::{Impact, Writer};
 
-use super::Actor;
 use super::events::intervention_event;
+use super::{Actor, telemetry};
+use crate::context::Context;
 use crate::controller::apply::StepError;
+
+/// Counts and logs a failure of `step`, and classifies it for the reconciler.
+pub(super) fn write_result(
+    context: &Context,
+    step: &'static str,
+    result: Result<(), StepError>,
+) -> WriteResult {
+    result.map_err(|error| {
+        telemetry::step_failed(&context.metrics, step, &error);
+        intervention_event(&error).map_or(WriteError::Transient, WriteError::Refused)
+    })
+}
 
 /// The outcome of each step of a batch: `None` for success, or else the refusal. A step that failed
 /// for a transient reason is not listed, so its earlier outcome stands.

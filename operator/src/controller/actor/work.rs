@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use standby_api::v1alpha1::StandbyClusterStatus;
 use standby_operator_core::model::{Action, Event, PlannedAction};
+use standby_operator_core::reconciler::background::{Digest, Slices};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use standby_operator_core::tracker::{Impact, Writer};
 
@@ -11,8 +12,7 @@ use super::events::intervention_event;
 use super::refusals::Outcomes;
 use super::telemetry;
 use crate::context::Context;
-use crate::controller::apply::endpoints::{self, Digest, Slices};
-use crate::controller::apply::{StepError, actions, adopt, pki, status, storage};
+use crate::controller::apply::{StepError, actions, adopt, endpoints, pki, status, storage};
 use crate::controller::observe::{Orphan, Volumes};
 use crate::key::Key;
 use crate::nodes::tls::OperatorTls;

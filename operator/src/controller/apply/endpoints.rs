@@ -1,8 +1,6 @@
 //! Writes the `EndpointSlice` objects. The read-write slice is updated as soon as a view is
 //! recorded, and the read slices as part of background work.
 
-use std::hash::{DefaultHasher, Hasher};
-
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use standby_operator_core::reconciler::{Endpoint, Round, feed_targets, read_targets};
 use standby_operator_core::resources::endpoint_slice::{self, Family};
@@ -59,43 +57,6 @@ pub fn read_slices(
     slices
 }
 
-/// Stands in for a written slice, which would take a few kilobytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Digest(u64);
-
-/// The digest of each slice.
-#[must_use]
-pub fn digests(slices: &[EndpointSlice]) -> Vec<Digest> {
-    let digest = |slice| {
-        let mut hasher = DefaultHasher::new();
-        let json = serde_json::to_vec(slice).expect("a slice serializes");
-        hasher.write(&json);
-        Digest(hasher.finish())
-    };
-    slices.iter().map(digest).collect()
-}
-
-/// The slices of the read Services.
-pub struct Slices {
-    /// The digests of the desired slices.
-    pub all: Vec<Digest>,
-    /// The slices that differ from what was last written.
-    pub changed: Vec<EndpointSlice>,
-}
-
-impl Slices {
-    /// Selects the slices that differ from `written`, or all of them if `written` is `None`.
-    #[must_use]
-    pub fn to_write(desired: Vec<EndpointSlice>, written: Option<&[Digest]>) -> Self {
-        let (all, written) = (digests(&desired), written.unwrap_or_default());
-        let differing = (desired.into_iter().zip(&all)).filter(|(_, it)| !written.contains(it));
-        Self {
-            changed: differing.map(|(slice, _)| slice).collect(),
-            all,
-        }
-    }
-}
-
 /// Writes slices in the background.
 pub async fn write_slices(context: &Context, slices: &[EndpointSlice]) -> Result<(), ApiError> {
     for slice in slices {
@@ -103,6 +64,3 @@ pub async fn write_slices(context: &Context, slices: &[EndpointSlice]) -> Result
     }
     Ok(())
 }
-
-#[cfg(test)]
-mod tests;

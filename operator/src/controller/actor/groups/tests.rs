@@ -3,10 +3,10 @@ use serde_json::json;
 use standby_api::v1alpha1::StandbyCluster;
 use standby_operator_core::model::{NodeFacts, PvcFacts, cluster_facts};
 use standby_operator_core::plan::plan;
-use standby_operator_core::reconciler::SpecContext;
+use standby_operator_core::reconciler::{Round, SpecContext};
 use standby_operator_core::tracker::Tracker;
 
-use super::*;
+use crate::controller::actor::{Actor, Done};
 use crate::test_support::{context, context_of, failure, key, mock_client, settings};
 
 /// An actor whose API server rejects every write for the group `eu`, and its first round.
@@ -55,16 +55,17 @@ async fn rejected_work_for_a_group_does_not_fail_the_batch_of_the_cluster() {
     for _ in 0..2 {
         match actor.done.recv().await.expect("two batches") {
             Done::Work(done) => assert_eq!((done.failed, done.actions.len()), (None, 6)),
-            Done::Groups(done) => {
-                let messages: Vec<_> = done.events.iter().map(|it| &it.message).collect();
+            Done::Batch(done) => {
+                let now = actor.context.clock.now();
+                let events = actor.reconciler.finish_batch(*done, now);
+                let messages: Vec<_> = events.iter().map(|it| &it.message).collect();
                 let expected = [
                     "cannot apply Service db-eu-ro: Forbidden",
                     "cannot apply Secret db-eu-1-tls: Forbidden",
                 ];
                 assert_eq!(messages, expected);
-                assert!(done.failed);
             }
-            _ => unreachable!("no other batch was started"),
+            Done::Endpoint(..) => unreachable!("no other batch was started"),
         }
     }
 }

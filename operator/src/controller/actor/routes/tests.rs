@@ -2,10 +2,10 @@ use serde_json::{Value, json};
 use standby_api::v1alpha1::StandbyCluster;
 use standby_operator_core::model::{NodeFacts, PodFacts, cluster_facts};
 use standby_operator_core::plan::plan;
-use standby_operator_core::reconciler::SpecContext;
+use standby_operator_core::reconciler::{Round, SpecContext};
 use standby_operator_core::tracker::Tracker;
 
-use super::*;
+use crate::controller::actor::Actor;
 use crate::controller::actor::work::WorkDone;
 use crate::test_support::{Store, key, labeled, names_in, settings, storing_context};
 
@@ -51,7 +51,7 @@ fn apply_main_objects(actor: &mut Actor) {
 
 /// Schedules the routes, and completes every batch that started. Returns their number.
 async fn run_batches(actor: &mut Actor, round: &Round) -> usize {
-    actor.schedule_routes(round);
+    actor.start_batches(round, Vec::new());
     let started = actor.done_sender.strong_count() - 1;
     for _ in 0..started {
         let done = actor.done.recv().await.expect("the actor has a sender");

@@ -1,8 +1,21 @@
 use super::*;
-use crate::test_support::cluster;
+use crate::spec::validate::{Settings, validate};
 
 const EVERY: Micros = Micros::from_millis(600_000);
 const IN_SYNC: [Option<bool>; 3] = [Some(true); 3];
+
+fn cluster() -> ValidatedCluster {
+    let object = serde_json::from_value(serde_json::json!({
+        "apiVersion": "standby.dev/v1alpha1", "kind": "StandbyCluster",
+        "metadata": {"name": "db", "namespace": "shop", "uid": "c0ffee", "generation": 1},
+        "spec": {"storage": {"size": "1Gi"}}
+    }));
+    let settings = Settings {
+        node_image: "node:1".into(),
+        ..Settings::default()
+    };
+    validate(&object.expect("a cluster"), &settings, None).expect("a valid cluster")
+}
 
 fn at(millis: u64) -> Micros {
     Micros::from_millis(millis)

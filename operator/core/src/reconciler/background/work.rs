@@ -1,24 +1,24 @@
-//! Decides which of a plan's actions run in the background, and when a batch may start.
+//! A lane of background work: when its next batch may start, and which actions it must not repeat yet.
 
 use standby_api::reasons::Phase;
 use standby_core::Micros;
 
-use super::limits::{CACHE_LAG_MS, RETRY_MAX_MS};
-use super::retry::Retry;
-use super::round::Round;
-use super::spec::ActiveSpec;
 use crate::model::{Action, PlannedAction};
+use crate::reconciler::limits::{CACHE_LAG_MS, RETRY_MAX_MS};
+use crate::reconciler::retry::Retry;
+use crate::reconciler::round::Round;
+use crate::reconciler::spec::ActiveSpec;
 
 /// Runs at most one batch of background work at a time, with backoff after failures.
 #[derive(Debug)]
-pub struct BackgroundWork {
+pub struct BackgroundWork<A = PlannedAction> {
     running: bool,
     retry: Retry,
     /// The last executed actions, and when. Plans repeat them until the caches catch up.
-    executed: Option<(Vec<PlannedAction>, Micros)>,
+    executed: Option<(Vec<A>, Micros)>,
 }
 
-impl Default for BackgroundWork {
+impl<A> Default for BackgroundWork<A> {
     fn default() -> Self {
         Self {
             running: false,
@@ -28,7 +28,7 @@ impl Default for BackgroundWork {
     }
 }
 
-impl BackgroundWork {
+impl<A> BackgroundWork<A> {
     /// Starts a batch unless one is running or the last one failed too recently. Call this only if there is
     /// work to do, because a deferred batch shortens the requeue time.
     pub fn try_start(&mut self, now: Micros) -> bool {
@@ -38,7 +38,7 @@ impl BackgroundWork {
     }
 
     /// Completes the running batch. `executed` holds its actions if all of them succeeded, and is otherwise empty.
-    pub fn finish(&mut self, succeeded: bool, executed: Vec<PlannedAction>, now: Micros) {
+    pub fn finish(&mut self, succeeded: bool, executed: Vec<A>, now: Micros) {
         self.running = false;
         if succeeded {
             self.retry.succeeded();
@@ -50,12 +50,38 @@ impl BackgroundWork {
         }
     }
 
-    pub(super) fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.running
     }
 
+    /// The actions that ran so recently that the caches may not show them yet.
+    pub(super) fn uncached(&self, now: Micros) -> &[A] {
+        self.recently_executed(now)
+            .map_or(&[], |(actions, _)| actions)
+    }
+
+    /// Time until a deferred batch may start, or until a suppressed action may be repeated.
+    pub fn retry_in(&mut self, now: Micros) -> Option<Micros> {
+        let batch = self.retry.take_deferred(now).filter(|_| !self.running);
+        let repeat = self.recently_executed(now);
+        let repeat = repeat.map(|(_, until)| until.since(now).plus(Micros::from_millis(1)));
+        if repeat.is_none() {
+            self.executed = None;
+        }
+        batch.into_iter().chain(repeat).min()
+    }
+
+    /// The actions that the caches may not reflect yet, and until when that is assumed.
+    fn recently_executed(&self, now: Micros) -> Option<(&[A], Micros)> {
+        let (actions, at) = self.executed.as_ref()?;
+        let until = at.plus(Micros::from_millis(CACHE_LAG_MS));
+        (now <= until).then_some((actions, until))
+    }
+}
+
+impl BackgroundWork {
     /// The plan's background actions, without those that just ran or that the spec is too incomplete for.
-    pub(super) fn due_actions(
+    pub(crate) fn due_actions(
         &self,
         Round { observation, plan }: &Round,
         spec: &ActiveSpec,
@@ -74,22 +100,6 @@ impl BackgroundWork {
     /// Whether the last batch executed `action` so recently that the caches may not show it yet.
     #[must_use]
     pub fn just_executed(&self, action: &Action, now: Micros) -> bool {
-        self.recently_executed(now)
-            .is_some_and(|(actions, _)| actions.iter().any(|done| done.action == *action))
-    }
-
-    /// Time until a deferred batch may start, or until a suppressed action may be repeated.
-    pub fn retry_in(&mut self, now: Micros) -> Option<Micros> {
-        let batch = self.retry.take_deferred(now).filter(|_| !self.running);
-        let repeat = self.recently_executed(now);
-        let repeat = repeat.map(|(_, until)| until.since(now).plus(Micros::from_millis(1)));
-        batch.into_iter().chain(repeat).min()
-    }
-
-    /// The actions that the caches may not reflect yet, and until when that is assumed.
-    fn recently_executed(&self, now: Micros) -> Option<(&[PlannedAction], Micros)> {
-        let (actions, at) = self.executed.as_ref()?;
-        let until = at.plus(Micros::from_millis(CACHE_LAG_MS));
-        (now <= until).then_some((actions, until))
+        self.uncached(now).iter().any(|done| done.action == *action)
     }
 }

@@ -4,14 +4,13 @@
 use std::sync::Arc;
 
 use standby_core::{Backoff, Micros};
-use standby_operator_core::reconciler::limits::RETRY_MIN_MS;
-use standby_operator_core::spec::validate::ValidatedCluster;
 
-use crate::limits::{REAPPLY_BACKOFF_DIVISOR, REAPPLY_DRIFT_MIN_MS};
+use crate::reconciler::limits::{REAPPLY_BACKOFF_DIVISOR, REAPPLY_DRIFT_MIN_MS, RETRY_MIN_MS};
+use crate::spec::validate::ValidatedCluster;
 
 /// When the objects were last applied, and whether they need to be applied again.
 #[derive(Debug, Default)]
-pub(super) struct ApplySchedule {
+pub struct ApplySchedule {
     last: Option<(Arc<ValidatedCluster>, Micros)>,
     /// The API server rejected one of the objects.
     rejected: bool,
@@ -68,11 +67,13 @@ impl ApplySchedule {
     }
 
     /// Whether the last apply succeeded.
+    #[must_use]
     pub fn is_applied(&self) -> bool {
         self.last.is_some() && !self.rejected
     }
 
     /// Whether repeated successful applies suggest that another writer keeps reverting the objects.
+    #[must_use]
     pub fn is_contested(&self) -> bool {
         !self.rejected && self.attempts > 2
     }

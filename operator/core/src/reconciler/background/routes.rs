@@ -1,0 +1,190 @@
+//! The lanes of `NAME-ha`, `NAME-nodes` and the per-host relay. With one each, a dead node leaves
+//! `NAME-ha` at once, whatever else is slow or refused.
+
+use std::sync::Arc;
+
+use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use standby_api::addresses;
+use standby_core::Micros;
+
+use super::apply_schedule::ApplySchedule;
+use super::inputs::{Inputs, WriteResult, record};
+use super::slices::{Digest, digests};
+use super::work::BackgroundWork;
+use crate::model::Event;
+use crate::plan::{forwarders, named_nodes};
+use crate::reconciler::endpoint::endpoint_targets;
+use crate::resources::endpoint_slice::{self, Target};
+use crate::resources::relay;
+use crate::resources::service::{self, Access};
+use crate::spec::validate::ValidatedCluster;
+use crate::tracker::{Refusals, Route, Tracker, Writer};
+
+/// The writes that are due for a route.
+#[derive(Debug)]
+pub struct RouteBatch {
+    /// The route.
+    pub route: Route,
+    /// The spec that the writes derive from.
+    pub cluster: Arc<ValidatedCluster>,
+    /// The objects to apply.
+    pub objects: Option<RouteObjects>,
+    /// The slices to write.
+    pub slices: Option<Vec<EndpointSlice>>,
+    /// Write the slices first. Otherwise write them only once the objects are applied: the Service
+    /// may be a foreign one, whose clients they would take over.
+    pub slices_first: bool,
+}
+
+/// The objects of a route, apart from its slices.
+#[derive(Debug)]
+pub enum RouteObjects {
+    /// A Service without a selector.
+    Service(Box<Service>),
+    /// All objects of the relay, or their removal.
+    Relay,
+}
+
+/// The outcome of a [`RouteBatch`].
+#[derive(Debug)]
+pub struct RouteDone {
+    /// The batch.
+    pub batch: RouteBatch,
+    /// The result for its objects, if it had any.
+    pub objects: Option<WriteResult>,
+    /// The result for its slices, if they were attempted.
+    pub slices: Option<WriteResult>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct RouteLane {
+    batches: BackgroundWork,
+    objects: ApplySchedule,
+    /// The slices that were last written.
+    slices: Option<Vec<Digest>>,
+}
+
+/// What a route should have, and how the caches compare.
+struct Desired {
+    objects: RouteObjects,
+    /// For each object, whether it is as it should be, or `None` if it is missing.
+    matches: Vec<Option<bool>>,
+    /// `None` leaves the slices as they are.
+    slices: Option<Vec<EndpointSlice>>,
+}
+
+impl RouteLane {
+    pub fn start(
+        &mut self,
+        route: Route,
+        inputs: &Inputs<'_>,
+        tracker: &mut Tracker,
+    ) -> Option<RouteBatch> {
+        let Inputs { cluster, now, .. } = *inputs;
+        if !inputs.may_apply {
+            return None;
+        }
+        let Some(desired) = desired(route, inputs, tracker) else {
+            tracker.refusals.clear(Writer::Route(route));
+            return None;
+        };
+        let is_cached = desired.matches.first().is_some_and(Option::is_some);
+        if !is_cached && !has_main_services(inputs) {
+            return None;
+        }
+        let interval = inputs.reapply_interval;
+        let objects_due = (self.objects).is_due(cluster, &desired.matches, interval, now);
+        let is_owned = is_cached || (!objects_due && self.objects.is_applied());
+        let slices = (desired.slices)
+            .filter(|it| objects_due || (is_owned && self.slices != Some(digests(it))));
+        let starts = (objects_due || slices.is_some()) && self.batches.try_start(now);
+        starts.then(|| RouteBatch {
+            route,
+            cluster: cluster.clone(),
+            objects: objects_due.then_some(desired.objects),
+            slices,
+            slices_first: is_owned,
+        })
+    }
+
+    pub fn finish(&mut self, done: RouteDone, refusals: &mut Refusals, now: Micros) -> Vec<Event> {
+        let (batch, mut events) = (done.batch, Vec::new());
+        // Objects have a backoff of their own, so that a refused edit does not delay the slices.
+        let slices_failed = matches!(done.slices, Some(Err(_)));
+        self.batches.finish(!slices_failed, Vec::new(), now);
+        if let Some(result) = &done.objects {
+            (self.objects).record_apply(batch.cluster, result.is_err(), now);
+            events = record(refusals, Writer::Route(batch.route), [result], now);
+        }
+        if let Some(result) = &done.slices {
+            let written = batch.slices.filter(|_| result.is_ok());
+            self.slices = written.as_deref().map(digests);
+            let writer = Writer::RouteSlices(batch.route);
+            events.extend(record(refusals, writer, [result], now));
+        }
+        events
+    }
+
+    pub fn retry_in(&mut self, now: Micros) -> Option<Micros> {
+        let delays = [self.objects.wait(now), self.batches.retry_in(now)];
+        delays.into_iter().flatten().min()
+    }
+}
+
+/// Whether `-rw`, `-ro` and `-r` exist. Until then, no other Service may use up their quota.
+fn has_main_services(inputs: &Inputs<'_>) -> bool {
+    let (name, cached) = (&inputs.cluster.name, inputs.cached);
+    let found = Access::ALL.map(|access| cached.has_service(&service::name(name, access)));
+    !found.contains(&false) || (!found.contains(&true) && cached.are_main_objects_applied())
+}
+
+/// `None` if the cluster has no such route, and nothing of it is left to remove.
+fn desired(route: Route, inputs: &Inputs<'_>, tracker: &Tracker) -> Option<Desired> {
+    let (cluster, observation) = (&**inputs.cluster, &inputs.round.observation);
+    let (service, nodes, slice): (_, _, fn(&_, _, &[Target]) -> _) = match route {
+        Route::Forwarding => (
+            service::forwarding(cluster)?,
+            forwarders(observation, tracker),
+            endpoint_slice::forwarding,
+        ),
+        Route::NodeNames => (
+            service::nodes(cluster),
+            Some(named_nodes(observation)),
+            endpoint_slice::nodes,
+        ),
+        Route::Relay => return desired_relay(inputs),
+    };
+    let slices = nodes.map(|nodes| {
+        let targets: Vec<Target> = (nodes.into_iter())
+            .flat_map(|name| endpoint_targets(observation, name))
+            .collect();
+        let families = inputs.families.iter();
+        families.map(|it| slice(cluster, *it, &targets)).collect()
+    });
+    Some(Desired {
+        matches: vec![inputs.cached.service_matches(&service)],
+        objects: RouteObjects::Service(Box::new(service)),
+        slices,
+    })
+}
+
+fn desired_relay(inputs: &Inputs<'_>) -> Option<Desired> {
+    let (cluster, cached) = (inputs.cluster, inputs.cached);
+    let is_running = cached.has_relay();
+    let matches = if let Some(service) = relay::service(cluster) {
+        let should_run = !cluster.hibernated;
+        vec![
+            cached.service_matches(&service),
+            Some(is_running == should_run),
+        ]
+    } else {
+        let is_left = is_running || cached.has_service(&addresses::relay_name(&cluster.name));
+        is_left.then(|| vec![Some(false)])?
+    };
+    Some(Desired {
+        objects: RouteObjects::Relay,
+        matches,
+        slices: None,
+    })
+}

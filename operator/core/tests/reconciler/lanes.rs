@@ -1,0 +1,170 @@
+//! When the batches of routes, groups and backups start.
+
+use k8s_openapi::api::core::v1::Service;
+use serde_json::json;
+use standby_api::v1alpha1::reasons::EventReason;
+use standby_core::Micros;
+use standby_operator_core::model::{BackupFacts, Event, cluster_facts};
+use standby_operator_core::reconciler::background::{
+    BackupsDone, Batch, BatchDone, CachedObjects, GroupsDone, RouteDone, Schedule, WriteError,
+    WriteResult,
+};
+use standby_operator_core::reconciler::limits::{CACHE_LAG_MS, REAPPLY_DRIFT_MIN_MS, RETRY_MIN_MS};
+use standby_operator_core::reconciler::{CachedSlices, Round};
+
+use super::driver::{Driver, resource};
+use crate::support::ObservationExt;
+
+const ALL: [&str; 5] = ["Forwarding", "NodeNames", "Relay", "Groups", "Backups"];
+
+/// Every Service exists, and those named have been modified.
+struct Modified(&'static [&'static str]);
+
+impl CachedObjects for Modified {
+    fn service_matches(&self, wanted: &Service) -> Option<bool> {
+        Some(!self.0.contains(&wanted.metadata.name.as_deref()?))
+    }
+
+    fn has_service(&self, _: &str) -> bool {
+        true
+    }
+
+    fn groups_with_service(&self) -> Vec<String> {
+        vec!["eu".into()]
+    }
+
+    fn has_relay(&self) -> bool {
+        true
+    }
+
+    fn are_main_objects_applied(&self) -> bool {
+        true
+    }
+
+    fn slices(&self) -> CachedSlices {
+        Driver::without_spec().slices
+    }
+}
+
+fn with_every_lane() -> Driver {
+    let spec = json!({"storage": {"size": "1Gi"}, "relay": {}, "replicaGroups": [{"name": "eu"}],
+        "backup": {"store": {"url": "s3://backups", "credentialsSecret": {"name": "keys"}}}});
+    let (mut driver, object) = (Driver::without_spec(), resource("c0ffee", &spec));
+    driver.load(&object, None);
+    let cluster = driver.reconciler.spec().cluster().expect("a valid spec");
+    let (facts, world) = (cluster_facts(cluster, &object), &mut driver.world);
+    (world.cluster.groups, world.cluster.relay) = (facts.groups, facts.relay);
+    world.recorded_level = 2;
+    (1..=3).for_each(|serial| world.report_of(serial).capabilities.level_max = 2);
+    driver
+}
+
+fn schedule(driver: &mut Driver, modified: &'static [&'static str]) -> Schedule {
+    let round = Round {
+        observation: driver.world.clone(),
+        plan: driver.world.first_plan(driver.now),
+    };
+    let (cached, facts, moment) = (Modified(modified), BackupFacts::default(), driver.moment());
+    (driver.reconciler).schedule_background(&round, Vec::new(), &cached, facts, moment)
+}
+
+fn lanes(schedule: &Schedule) -> Vec<String> {
+    let name = |batch: &Batch| match batch {
+        Batch::Route(batch) => format!("{:?}", batch.route),
+        Batch::Groups(_) => "Groups".into(),
+        Batch::Backups(_) => "Backups".into(),
+    };
+    schedule.batches.iter().map(name).collect()
+}
+
+/// Ends every write of `batches` with `result`, and returns the Events.
+fn finish(driver: &mut Driver, batches: Vec<Batch>, result: &WriteResult) -> Vec<Event> {
+    let done = batches.into_iter().map(|batch| match batch {
+        Batch::Route(batch) => BatchDone::Route(RouteDone {
+            objects: batch.objects.as_ref().map(|_| result.clone()),
+            slices: batch.slices.as_ref().map(|_| result.clone()),
+            batch,
+        }),
+        Batch::Groups(batch) => BatchDone::Groups(GroupsDone {
+            writes: batch
+                .writes
+                .into_iter()
+                .map(|it| (it, result.clone()))
+                .collect(),
+            actions: (batch.actions, Ok(())),
+            removals: Vec::new(),
+        }),
+        Batch::Backups(actions) => BatchDone::Backups(BackupsDone {
+            actions: actions.into_iter().map(|it| (it, result.clone())).collect(),
+            warning: None,
+        }),
+    });
+    done.flat_map(|done| driver.reconciler.finish_batch(done, driver.now))
+        .collect()
+}
+
+#[test]
+fn a_running_batch_blocks_only_its_own_lane() {
+    for (at, lane) in ALL.into_iter().enumerate() {
+        let driver = &mut with_every_lane();
+        let mut first = schedule(driver, &[]);
+        assert_eq!(lanes(&first), ALL);
+        finish(
+            driver,
+            vec![first.batches.remove(at)],
+            &Err(WriteError::Transient),
+        );
+        driver.advance(RETRY_MIN_MS);
+        assert_eq!(lanes(&schedule(driver, &[])), [lane]);
+    }
+}
+
+#[test]
+fn a_refusal_is_emitted_once_shown_in_the_status_and_retried_after_a_backoff() {
+    let driver = &mut with_every_lane();
+    let event = Event::new(EventReason::ObjectRefused, "over quota".to_owned());
+    let batches = schedule(driver, &[]).batches;
+    assert_eq!(
+        finish(driver, batches, &Err(WriteError::Refused(event.clone()))),
+        [event]
+    );
+    let waiting = schedule(driver, &[]);
+    assert!(waiting.batches.is_empty());
+    assert_eq!(
+        waiting.deferred,
+        Some(Micros::from_millis(RETRY_MIN_MS + 1))
+    );
+    // `BackedUp` changes only once the trouble has lasted.
+    driver.advance(120_000);
+    let retry = schedule(driver, &[]);
+    for kind in ["ServiceRefused", "RelayReady", "GroupsInSync", "BackedUp"] {
+        let found = retry.status.conditions.iter().find(|it| it.type_ == kind);
+        assert!(found.unwrap().message.contains("over quota"), "{found:?}");
+    }
+    assert_eq!(lanes(&retry), ALL);
+    finish(driver, retry.batches, &Ok(()));
+    assert!(
+        !json!(schedule(driver, &[]).status)
+            .to_string()
+            .contains("over quota")
+    );
+}
+
+#[test]
+fn a_write_is_repeated_only_once_the_caches_should_show_it() {
+    let (driver, modified) = (&mut with_every_lane(), &["db-ha", "db-eu-ro"]);
+    let batches = schedule(driver, &[]).batches;
+    finish(driver, batches, &Ok(()));
+    assert!(schedule(driver, modified).batches.is_empty());
+    driver.advance(CACHE_LAG_MS + 1);
+    assert_eq!(lanes(&schedule(driver, modified)), ["Backups"]);
+    driver.advance(REAPPLY_DRIFT_MIN_MS);
+    assert_eq!(lanes(&schedule(driver, modified)), ["Forwarding", "Groups"]);
+}
+
+#[test]
+fn a_pause_stops_every_lane() {
+    let driver = &mut with_every_lane();
+    driver.world.cluster.requests.paused = true;
+    assert!(schedule(driver, &[]).batches.is_empty());
+}
