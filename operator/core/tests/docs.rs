@@ -1,11 +1,15 @@
 //! Checks the condition reasons, states, faults and Events in the manual against the code.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
-use standby_api::v1alpha1::reasons::EventReason;
+use serde_json::Value;
+use standby_api::v1alpha1::reasons::{
+    BackupReason, ConditionReason, EventReason, Fault, GroupReason, RelayReason, SiteReason,
+    StorageReason,
+};
+use standby_api::{backup, crds, names, site};
 
-use crate::support::{manual_sections, read_files};
+use crate::support::manual_sections;
 
 /// The headings of the sections that document the status, on any page under `docs/`.
 const STATUS_HEADINGS: [&str; 3] = ["Status", "Conditions", "Events"];
@@ -15,7 +19,7 @@ const CONDITION_STATUSES: [&str; 3] = ["True", "False", "Unknown"];
 
 /// The `CamelCase` words in backticks, such as `FailoverBlocked`.
 fn reasons(text: &str) -> BTreeSet<&str> {
-    let is_reason = |word: &&str| {
+    let is_camel_case = |word: &&str| {
         word.starts_with(|c: char| c.is_ascii_uppercase())
             && word.chars().all(|c| c.is_ascii_alphanumeric())
             && word.chars().any(|c| c.is_ascii_lowercase())
@@ -23,21 +27,51 @@ fn reasons(text: &str) -> BTreeSet<&str> {
     text.split('`')
         .skip(1)
         .step_by(2)
-        .filter(is_reason)
+        .filter(is_camel_case)
         .collect()
 }
 
-/// Every word in the sources of the operator, its core and its API.
-fn source_words() -> BTreeSet<String> {
-    let sources: Vec<String> = ["src", "../src", "../api/src"]
-        .into_iter()
-        .flat_map(|directory| read_files(Path::new(directory), "rs"))
-        .collect();
-    sources
-        .iter()
-        .flat_map(|source| source.split(|c: char| !c.is_ascii_alphanumeric()))
-        .map(str::to_owned)
-        .collect()
+const CONDITION_TYPES: [&str; 14] = [
+    names::CONDITION_READY,
+    names::CONDITION_AVAILABLE,
+    names::CONDITION_SAFE,
+    names::CONDITION_RECONCILING,
+    names::CONDITION_STALLED,
+    names::CONDITION_GROUPS_IN_SYNC,
+    names::CONDITION_RELAY_READY,
+    names::CONDITION_IMPORTING,
+    names::CONDITION_STORAGE_WARNING,
+    names::CONDITION_SERVICE_REFUSED,
+    backup::CONDITION_BACKED_UP,
+    backup::CONDITION_RESTORED,
+    site::CONDITION_REPLICATING,
+    site::CONDITION_SITES_CONNECTED,
+];
+
+/// Whether `word` is the string of a variant of a reason enum.
+fn is_reason(word: &str) -> bool {
+    word.parse::<ConditionReason>().is_ok()
+        || word.parse::<EventReason>().is_ok()
+        || word.parse::<Fault>().is_ok()
+        || word.parse::<GroupReason>().is_ok()
+        || word.parse::<SiteReason>().is_ok()
+        || word.parse::<BackupReason>().is_ok()
+        || word.parse::<RelayReason>().is_ok()
+        || word.parse::<StorageReason>().is_ok()
+}
+
+/// Whether `word` is a kind, or a value of an enum field, in this part of a CRD.
+fn is_in_schema(word: &str, schema: &Value) -> bool {
+    match schema {
+        Value::Array(items) => items.iter().any(|it| is_in_schema(word, it)),
+        Value::Object(fields) => {
+            let mut values = schema["enum"].as_array().into_iter().flatten();
+            schema["kind"] == word
+                || values.any(|it| it == word)
+                || fields.values().any(|it| is_in_schema(word, it))
+        }
+        _ => false,
+    }
 }
 
 #[test]
@@ -48,10 +82,11 @@ fn every_documented_reason_exists_in_the_code() {
         documented.len() > 30,
         "the sections {STATUS_HEADINGS:?} were not found under docs/"
     );
-    let known = source_words();
+    let schemas = Value::from(crds::definitions());
     let unknown: Vec<_> = documented
         .iter()
-        .filter(|word| !CONDITION_STATUSES.contains(word) && !known.contains(**word))
+        .filter(|word| !CONDITION_STATUSES.contains(word) && !CONDITION_TYPES.contains(word))
+        .filter(|word| !is_reason(word) && !is_in_schema(word, &schemas))
         .collect();
     assert!(unknown.is_empty(), "documented but unknown: {unknown:?}");
 }

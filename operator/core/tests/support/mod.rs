@@ -5,7 +5,7 @@ mod fixtures;
 mod groups;
 mod snapshot;
 
-pub use files::{manual_sections, read_files};
+pub use files::manual_sections;
 pub use fixtures::*;
 pub use groups::{GroupExt, SILENT, group_facts, observed_with_group, streaming};
 pub use snapshot::assert_snapshot;
