@@ -110,8 +110,8 @@ podDisruptionBudget:
 networkPolicy:
   enabled: true
   egress:
-    # Allow egress to the API server and the storage nodes, and nothing else. For namespaces that
-    # deny egress by default.
+    # Allow egress to the API server, DNS and the storage nodes, and nothing else. For namespaces
+    # that deny egress by default.
     enabled: false
     # The ports of the kubernetes Service and of its endpoints.
     apiServerPorts: [443, 6443]

@@ -78,10 +78,18 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices]
   verbs: [get, list, watch, create, patch, delete]
-# OpenShift only: write pod addresses to EndpointSlices, and run as the images' user.
+# Publish the nodes' names to kube-dns, which does not read EndpointSlices.
+- apiGroups: [""]
+  resources: [endpoints]
+  verbs: [create, patch, delete]
+# OpenShift only: publish pod addresses.
+- apiGroups: [""]
+  resources: [endpoints/restricted]
+  verbs: [create]
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices/restricted]
   verbs: [create]
+# OpenShift only: run as the images' user. A pod template can then choose any user but root.
 - apiGroups: [security.openshift.io]
   resources: [securitycontextconstraints]
   resourceNames: [nonroot-v2]

@@ -19,6 +19,12 @@ spec:
         - port: {{ int . }}
           protocol: TCP
         {{- end }}
+    # DNS, because KUBERNETES_SERVICE_HOST may be a name. OpenShift's DNS pods listen on 5353.
+    - ports:
+        - {port: 53, protocol: UDP}
+        - {port: 53, protocol: TCP}
+        - {port: 5353, protocol: UDP}
+        - {port: 5353, protocol: TCP}
     # The control port of the storage nodes and archivers.
     - to:
         - namespaceSelector: {}

@@ -6,7 +6,8 @@ use std::time::Instant;
 
 use crate::address::NodeAddress;
 use crate::limits::{
-    DNS_STALE, HOST_CHECK_AFTER, NODES_MAX, SILENCE, SWITCHOVER_GRACE, SWITCHOVER_SILENCE,
+    DNS_STALE, HOST_CHECK_AFTER, ISOLATED_AFTER, NODES_MAX, SILENCE, SWITCHOVER_GRACE,
+    SWITCHOVER_SILENCE,
 };
 use crate::report::Report;
 
@@ -112,6 +113,8 @@ pub struct Cluster {
     /// Whether the user gave the ID.
     pinned: bool,
     nodes: BTreeMap<NodeAddress, Node>,
+    /// When a node of the cluster last reported.
+    reached_at: Option<Instant>,
 }
 
 impl Cluster {
@@ -121,6 +124,7 @@ impl Cluster {
             pinned: id.is_some(),
             id,
             nodes: BTreeMap::new(),
+            reached_at: None,
         }
     }
 
@@ -151,6 +155,9 @@ impl Cluster {
         self.reconsider(now);
         if is_report {
             self.learn_peers(address, now);
+            if self.members().any(|(member, ..)| member == address) {
+                self.reached_at = Some(now);
+            }
         }
     }
 
@@ -163,6 +170,17 @@ impl Cluster {
     pub fn reachable(&self) -> usize {
         let members = self.members();
         members.filter(|(_, node, _)| node.is_reachable()).count()
+    }
+
+    /// Why the relay has reached no node yet, or none for [`ISOLATED_AFTER`].
+    pub fn isolation(&self, now: Instant) -> Option<&'static str> {
+        if self.reached_at.is_some_and(|at| now - at < ISOLATED_AFTER) {
+            None
+        } else if self.nodes.is_empty() {
+            Some("--nodes does not resolve")
+        } else {
+            Some("no node of the cluster answers on its probe port")
+        }
     }
 
     /// The node for new connections. A primary does not qualify once any node has reported a later

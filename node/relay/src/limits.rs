@@ -45,6 +45,10 @@ pub const SWITCHOVER_SILENCE: Duration = Duration::from_millis(800);
 /// of the two can overtake each other.
 pub const SWITCHOVER_GRACE: Duration = Duration::from_millis(500);
 
+/// How long no node may answer before `/readyz?nodes` fails. A shorter outage ends while the relay
+/// still holds its clients.
+pub const ISOLATED_AFTER: Duration = Duration::from_millis(HOLD_DEFAULT_MS as u64);
+
 /// Interval between DNS lookups.
 pub const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval between DNS lookups while no primary is known.

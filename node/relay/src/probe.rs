@@ -50,13 +50,20 @@ async fn answer(
     stream.write_all(response.as_bytes()).await
 }
 
-/// Readiness does not depend on the cluster: a relay without a primary must keep getting the
-/// connections that it is there to hold.
+/// Readiness does not depend on a primary: a relay without one must keep getting the
+/// connections that it is there to hold. It depends on reaching any node only with `?nodes`, because
+/// a sidecar's probe must not keep its application from starting.
 fn respond(request: &str, state: &State, terminating: bool) -> (&'static str, String) {
     let Some(target) = request.strip_prefix("GET ") else {
         return ("400 Bad Request", "only GET is supported\n".to_owned());
     };
-    match target.split([' ', '?']).next().unwrap_or_default() {
+    let target = target.split(' ').next().unwrap_or_default();
+    if target == "/readyz?nodes"
+        && let Some(cause) = state.isolation()
+    {
+        return ("503 Service Unavailable", format!("{cause}\n"));
+    }
+    match target.split('?').next().unwrap_or_default() {
         "/livez" => ("200 OK", "ok\n".to_owned()),
         "/readyz" if terminating => ("503 Service Unavailable", "shutting down\n".to_owned()),
         "/readyz" => match state.primary().borrow().as_ref() {
@@ -70,3 +77,6 @@ fn respond(request: &str, state: &State, terminating: bool) -> (&'static str, St
         ),
     }
 }
+
+#[cfg(test)]
+mod tests;

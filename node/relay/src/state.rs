@@ -119,6 +119,10 @@ impl State {
         self.inner.lock().cluster.is_quiet(address, Instant::now())
     }
 
+    pub fn isolation(&self) -> Option<&'static str> {
+        self.inner.lock().cluster.isolation(Instant::now())
+    }
+
     /// The node for new connections.
     pub fn primary(&self) -> watch::Receiver<Option<Arc<Link>>> {
         self.primary.subscribe()

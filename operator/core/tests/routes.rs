@@ -158,15 +158,19 @@ fn relay_ready_follows_the_daemon_set() {
     assert_eq!(condition(&observation, &tracker, "RelayReady"), None);
     for (hosts, expected) in [
         (None, "False Starting"),
-        (Some((0, 0, 0)), "False NoHosts"),
-        (Some((3, 2, 3)), "False HostsNotReady"),
-        (Some((3, 3, 1)), "True Updating"),
-        (Some((3, 3, 3)), "True Running"),
+        (Some((0, 0, 0, 0)), "False NoHosts"),
+        (Some((3, 2, 3, 0)), "False HostsNotReady"),
+        (Some((3, 0, 3, 3)), "False NodesUnreachable"),
+        // A new relay starts beside the old one.
+        (Some((3, 3, 1, 1)), "True Updating"),
+        (Some((3, 3, 1, 0)), "True Updating"),
+        (Some((3, 3, 3, 0)), "True Running"),
     ] {
-        let hosts = hosts.map(|(desired, ready, updated)| RelayHosts {
+        let hosts = hosts.map(|(desired, ready, updated, isolated)| RelayHosts {
             desired,
             ready,
             updated,
+            isolated,
         });
         observation.cluster.relay = Some(RelayFacts { hosts });
         let found = condition(&observation, &tracker, "RelayReady");

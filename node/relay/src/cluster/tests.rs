@@ -311,3 +311,20 @@ fn polled_nodes_count_unless_the_others_do_not_know_them() {
     f.report(1, polled(1_000, true));
     assert_eq!(f.cluster.primary(), Some(address(2)));
 }
+
+#[test]
+fn a_relay_is_isolated_before_its_first_node_and_after_a_long_outage() {
+    let Fixture { mut cluster, now } = Fixture::resolved(Some("ours"));
+    cluster.record(address(1), Event::Reported(foreign_primary()), now);
+    assert!(cluster.isolation(now).is_some());
+
+    // A follower suffices, so a failover changes nothing.
+    let follower = || Event::Reported(report(2, 5, false));
+    cluster.record(address(2), follower(), now);
+    cluster.record(address(2), Event::Disconnected, now);
+    assert_eq!(cluster.isolation(now + Duration::from_secs(29)), None);
+    let later = now + ISOLATED_AFTER;
+    assert!(cluster.isolation(later).is_some());
+    cluster.record(address(2), follower(), later);
+    assert_eq!(cluster.isolation(later), None);
+}

@@ -16,4 +16,6 @@ pub struct RelayHosts {
     pub ready: i32,
     /// Those whose relay has the current pod template.
     pub updated: i32,
+    /// Those whose relay runs but fails its readiness probe, because it reaches no node.
+    pub isolated: usize,
 }

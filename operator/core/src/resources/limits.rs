@@ -28,8 +28,8 @@ pub const PORT_CONTROL: u16 = 2381;
 pub const PORT_PROBE: u16 = 2382;
 /// Port on which a node serves committed entries to nodes that never take over.
 pub const PORT_FEED: u16 = 2383;
-/// Port of the cluster's DNS servers.
-pub const PORT_DNS: u16 = 53;
+/// Ports of the cluster's DNS servers. A policy sees that of their pods, which is 5353 on `OpenShift`.
+pub const PORTS_DNS: [u16; 2] = [53, 5353];
 
 /// A terminating primary switches over and finishes in-flight writes almost immediately. A node
 /// that cannot, for example because its disk hangs, is killed after this period.

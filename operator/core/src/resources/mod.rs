@@ -5,6 +5,7 @@
 pub mod backup;
 pub mod ca_rotation;
 pub mod endpoint_slice;
+pub mod endpoints;
 pub mod feed;
 pub mod group;
 pub mod limits;

@@ -74,15 +74,16 @@ pub(super) fn relay_spec(cluster: &ValidatedCluster) -> Option<NetworkPolicySpec
     let (sources, port) = (&options.clients_from, cluster.profile().read_write_port);
     let clients = (!sources.is_empty()).then(|| sources.iter().map(source).collect());
     let egress = options.egress.then(|| {
+        // In a replica cluster, these are its own nodes.
+        let nodes = NetworkPolicyPeer {
+            pod_selector: Some(meta::selector(cluster)),
+            ..NetworkPolicyPeer::default()
+        };
         let to_nodes = NetworkPolicyEgressRule {
-            to: Some(vec![pods(meta::selector_labels(&cluster.name))]),
+            to: Some(vec![nodes]),
             ports: Some([port, limits::PORT_PROBE].map(tcp).into()),
         };
-        let to_dns = NetworkPolicyEgressRule {
-            to: None,
-            ports: Some(vec![tcp(limits::PORT_DNS), udp(limits::PORT_DNS)]),
-        };
-        vec![to_nodes, to_dns]
+        vec![to_nodes, to_dns()]
     });
     let mut policy_types = vec!["Ingress".to_owned()];
     policy_types.extend(egress.is_some().then(|| "Egress".to_owned()));
@@ -113,14 +114,22 @@ fn egress(cluster: &ValidatedCluster) -> Vec<NetworkPolicyEgressRule> {
         let endpoints = other_site.endpoints.iter();
         let ports = endpoints.filter_map(|it| it.rsplit_once(':')?.1.parse::<u16>().ok());
         // If the site is in this Kubernetes cluster, the policy sees the port of its pods.
-        let ports: BTreeSet<u16> = ports.chain([limits::PORT_FEED, limits::PORT_DNS]).collect();
-        let dns = udp(limits::PORT_DNS);
+        let ports: BTreeSet<u16> = ports.chain([limits::PORT_FEED]).collect();
         rules.push(NetworkPolicyEgressRule {
             to: None,
-            ports: Some(ports.into_iter().map(tcp).chain([dns]).collect()),
+            ports: Some(ports.into_iter().map(tcp).collect()),
         });
+        rules.push(to_dns());
     }
     rules
+}
+
+fn to_dns() -> NetworkPolicyEgressRule {
+    let ports = limits::PORTS_DNS.map(|port| [tcp(port), udp(port)]);
+    NetworkPolicyEgressRule {
+        to: None,
+        ports: Some(ports.concat()),
+    }
 }
 
 fn tcp(port: u16) -> NetworkPolicyPort {

@@ -154,6 +154,9 @@ fn container(cluster: &ValidatedCluster, of_node: Container) -> Container {
         (service::PORT_NAME_CLIENT, client),
         (pod::PORT_NAME_PROBE, probe),
     ];
+    let mut readiness = of_node.readiness_probe.unwrap_or_default();
+    // Older images ignore the query.
+    readiness.http_get.get_or_insert_default().path = Some("/readyz?nodes".to_owned());
     Container {
         name: CONTAINER.to_owned(),
         args: Some(vec![
@@ -168,7 +171,7 @@ fn container(cluster: &ValidatedCluster, of_node: Container) -> Container {
         image: of_node.image,
         image_pull_policy: of_node.image_pull_policy,
         liveness_probe: of_node.liveness_probe,
-        readiness_probe: of_node.readiness_probe,
+        readiness_probe: Some(readiness),
         security_context: of_node.security_context,
         termination_message_policy: of_node.termination_message_policy,
         ..Container::default()

@@ -6,7 +6,8 @@ use standby_api::{addresses, names};
 
 use super::conditions::build_condition;
 use super::inputs::Inputs;
-use crate::model::{ClusterFacts, RelayFacts};
+use crate::model::{Observation, RelayFacts};
+use crate::resources::limits::PORT_PROBE;
 use crate::tracker::Route;
 
 /// Those of the two conditions that apply.
@@ -25,7 +26,7 @@ pub(super) fn conditions(inputs: Inputs<'_>) -> impl Iterator<Item = Condition> 
     let relay = cluster.relay.map(|facts| {
         // The relay finds the nodes through their names.
         refused(kind, "False", [Route::Relay, Route::NodeNames]).unwrap_or_else(|| {
-            let (reason, message) = relay_state(cluster, facts);
+            let (reason, message) = relay_state(inputs.observation, facts);
             let is_ready = matches!(reason, RelayReason::Running | RelayReason::Updating);
             let status = if is_ready { "True" } else { "False" };
             build_condition(inputs, kind, status, reason.as_str(), &message)
@@ -34,7 +35,8 @@ pub(super) fn conditions(inputs: Inputs<'_>) -> impl Iterator<Item = Condition> 
     services.into_iter().chain(relay)
 }
 
-fn relay_state(cluster: &ClusterFacts, facts: RelayFacts) -> (RelayReason, String) {
+fn relay_state(observation: &Observation, facts: RelayFacts) -> (RelayReason, String) {
+    let cluster = &observation.cluster;
     if cluster.hibernated {
         let message = "no relay runs while the cluster is hibernated";
         return (RelayReason::Hibernated, message.to_owned());
@@ -51,6 +53,14 @@ fn relay_state(cluster: &ClusterFacts, facts: RelayFacts) -> (RelayReason, Strin
     if hosts.desired == 0 {
         let message = "spec.relay.podTemplate selects no host";
         (RelayReason::NoHosts, message.to_owned())
+    } else if hosts.ready < hosts.desired && hosts.isolated > 0 {
+        let message = format!(
+            "the relays on {} of {} hosts reach no node{}",
+            hosts.isolated,
+            hosts.desired,
+            isolation_advice(observation)
+        );
+        (RelayReason::NodesUnreachable, message)
     } else if hosts.ready < hosts.desired {
         let message = format!(
             "{summary}, and clients on the others cannot connect to {name}; see the pods and Events \
@@ -63,4 +73,15 @@ fn relay_state(cluster: &ClusterFacts, facts: RelayFacts) -> (RelayReason, Strin
     } else {
         (RelayReason::Running, summary)
     }
+}
+
+fn isolation_advice(observation: &Observation) -> String {
+    if observation.all_nodes().all(|(_, it)| it.live().is_none()) {
+        return ", and neither does the operator".to_owned();
+    }
+    format!(
+        "; check that DNS resolves {}, and that NetworkPolicies let the relays reach DNS and port \
+         {PORT_PROBE} of the nodes",
+        addresses::nodes_service_name(&observation.cluster.name)
+    )
 }

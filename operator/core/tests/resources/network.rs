@@ -94,6 +94,8 @@ fn egress_admits_the_other_site_and_dns() {
             "endpoints": ["feed.example.org:443", "[2001:db8::1]:30383"],
         },
     }));
-    let expected = ["53/TCP", "443/TCP", "2383/TCP", "30383/TCP", "53/UDP"];
+    let expected = ["443/TCP", "2383/TCP", "30383/TCP"];
     assert_eq!(ports(&policy["egress"][1]), expected);
+    let dns = ["53/TCP", "53/UDP", "5353/TCP", "5353/UDP"];
+    assert_eq!(ports(&policy["egress"][2]), dns);
 }

@@ -3,7 +3,7 @@
 use serde_json::json;
 use standby_operator_core::resources::endpoint_slice::{self, Family};
 use standby_operator_core::resources::pki::extra_names;
-use standby_operator_core::resources::service;
+use standby_operator_core::resources::{endpoints, service};
 
 use super::objects::{assert_refused, assert_yaml, targets, valid_with};
 
@@ -17,6 +17,17 @@ fn objects_match_their_snapshot() {
         endpoint_slice::nodes(&cluster, Family::V4, targets),
     ]);
     assert_yaml("routes", &objects);
+}
+
+#[test]
+fn endpoints_name_the_nodes_and_have_no_empty_subset() {
+    let (cluster, targets) = (valid_with(&json!({})), &targets()[..1]);
+    let slices = [Family::V6, Family::V4].map(|it| endpoint_slice::nodes(&cluster, it, targets));
+    assert_yaml("endpoints", &endpoints::nodes(&cluster, &slices));
+    assert_eq!(
+        endpoints::nodes(&cluster, &slices[..1]).subsets,
+        Some(Vec::new())
+    );
 }
 
 #[test]

@@ -68,7 +68,7 @@ impl CachedObjects for Cached<'_> {
     }
 
     fn has_relay(&self) -> bool {
-        self.caches.has_relay(self.key)
+        self.caches.relays.daemon_set(self.key).is_some()
     }
 
     fn are_main_objects_applied(&self) -> bool {

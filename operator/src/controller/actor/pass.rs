@@ -146,7 +146,7 @@ impl Actor {
         let mut facts = cluster_facts(&cluster, resource);
         self.observe_backups(resource, &mut facts);
         if let Some(relay) = &mut facts.relay {
-            relay.hosts = self.context.caches.relay_hosts(&self.key);
+            relay.hosts = self.context.caches.relays.hosts(&self.key);
         }
         let caches = &self.context.caches;
         let hosts = || caches.hosts().collect();

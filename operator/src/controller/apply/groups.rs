@@ -17,7 +17,7 @@ use super::objects::{Object, apply_own, delete_own};
 use crate::context::Context;
 use crate::k8s::call::{BACKGROUND, apply};
 
-/// Writes the objects that differ from `written`, or all of them if that is `None`. Nothing is
+/// Writes the objects that differ from `written`, or all of them if that is `None`. No slice is
 /// written if the Service has another owner, whose clients would be routed to the group.
 pub async fn write(
     context: &Context,
@@ -25,6 +25,11 @@ pub async fn write(
     wanted: &GroupObjects,
     written: Option<&GroupObjects>,
 ) -> Result<(), StepError> {
+    // The pods are created even if the Service is refused, so their policy comes first.
+    let mut policy = Ok(());
+    if written.is_none_or(|it| it.policy != wanted.policy) {
+        policy = set(context, group, wanted.policy.as_ref()).await;
+    }
     if written.is_none_or(|it| it.service != wanted.service) {
         apply_own(context, group, &wanted.service).await?;
     }
@@ -33,14 +38,10 @@ pub async fn write(
             apply(&context.client, slice, BACKGROUND).await?;
         }
     }
-    let mut outcome = Ok(());
     if written.is_none_or(|it| it.budget != wanted.budget) {
-        outcome = set(context, group, wanted.budget.as_ref()).await;
+        set(context, group, wanted.budget.as_ref()).await?;
     }
-    if written.is_none_or(|it| it.policy != wanted.policy) {
-        outcome = outcome.and(set(context, group, wanted.policy.as_ref()).await);
-    }
-    outcome
+    policy
 }
 
 /// Deletes the objects of a group that has no pods any more. The Service goes last, because it is

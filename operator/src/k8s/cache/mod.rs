@@ -3,28 +3,25 @@
 //! however many clusters exist.
 
 mod prune;
+mod relays;
+mod stores;
 mod synced;
 pub mod view_watermark;
 mod watch;
 
-use std::collections::{BTreeSet, HashMap};
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::core::DeserializeGuard;
-use kube::runtime::reflector::{Lookup, ObjectRef, Store};
+use kube::runtime::reflector::{ObjectRef, Store};
 use kube::runtime::watcher;
 use kube::{Client, Resource, ResourceExt};
-use parking_lot::Mutex;
+use standby_api::names;
 use standby_api::v1alpha1::{Interface, StandbyCluster, StandbyView};
-use standby_api::{addresses, names};
 use standby_core::View;
-use standby_operator_core::model::RelayHosts;
 use standby_operator_core::resources::endpoint_slice::{self, Family};
 use standby_operator_core::resources::service::{self, Access};
 use tokio::sync::broadcast;
@@ -33,84 +30,19 @@ use tracing::warn;
 
 use crate::http::Readiness;
 use crate::k8s::cache::view_watermark::ViewWatermarks;
-use crate::k8s::host::{cordoned, host_ready};
 use crate::key::Key;
 use crate::limits::CHANGES_QUEUED_MAX;
 
+use relays::Relays;
+use stores::{NameIndex, Scoped, cluster_of};
 use synced::SyncTracker;
+pub use watch::Change;
 use watch::Watch;
 
 /// Readiness topic for the caches.
 pub const TOPIC: &str = "caches";
 /// The host label that local volumes use for node affinity.
 const LABEL_HOSTNAME: &str = "kubernetes.io/hostname";
-
-/// A change notification.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
-    /// This cluster's resource, view, pods, PVCs, Services, relay or read-write slice changed.
-    Cluster(Key),
-    /// A host changed in a way that affects readiness or scheduling.
-    Host,
-    /// A cache was relisted, so anything may have changed.
-    Everything,
-}
-
-/// One store per watched namespace, or a single store for all namespaces.
-#[derive(Clone)]
-struct Scoped<K>(Vec<Store<K>>)
-where
-    K: Lookup + Clone + 'static,
-    K::DynamicType: Eq + Hash + Clone;
-
-impl<K> Scoped<K>
-where
-    K: Lookup<DynamicType = ()> + Clone + 'static,
-{
-    fn all(&self) -> impl Iterator<Item = Arc<K>> {
-        self.0.iter().flat_map(Store::state)
-    }
-
-    fn get(&self, namespace: &str, name: &str) -> Option<Arc<K>> {
-        let wanted = ObjectRef::new(name).within(namespace);
-        self.0.iter().find_map(|store| store.get(&wanted))
-    }
-}
-
-/// Index of each cluster's labeled objects by name. It may list deleted objects but never omits an
-/// existing one.
-#[derive(Clone, Default)]
-struct NameIndex(Arc<Mutex<HashMap<Key, BTreeSet<String>>>>);
-
-impl NameIndex {
-    /// Indexes an added or deleted object and returns its cluster.
-    fn saw<K: Resource<DynamicType = ()>>(&self, object: &K, gone: bool) -> Option<Key> {
-        let key = cluster_of(object)?;
-        let mut all = self.0.lock();
-        let names = all.entry(key.clone()).or_default();
-        if gone {
-            names.remove(&object.name_any());
-        } else {
-            names.insert(object.name_any());
-        }
-        if names.is_empty() {
-            all.remove(&key);
-        }
-        Some(key)
-    }
-
-    fn objects<K>(&self, key: &Key, stored: &Scoped<K>) -> Vec<Arc<K>>
-    where
-        K: Resource<DynamicType = ()> + Clone + 'static,
-    {
-        let names = self.0.lock().get(key).cloned().unwrap_or_default();
-        names
-            .iter()
-            .filter_map(|name| stored.get(&key.namespace, name))
-            .filter(|object| cluster_of(&**object).as_ref() == Some(key))
-            .collect()
-    }
-}
 
 /// The operator's watch caches.
 pub struct Caches {
@@ -120,7 +52,8 @@ pub struct Caches {
     pvcs: Scoped<PersistentVolumeClaim>,
     slices: Scoped<EndpointSlice>,
     services: Scoped<Service>,
-    relays: Scoped<DaemonSet>,
+    /// The per-host relays.
+    pub relays: Relays,
     hosts: Store<Node>,
     pods_of: NameIndex,
     pvcs_of: NameIndex,
@@ -206,7 +139,7 @@ impl Caches {
             pvcs: watch.scoped(&labeled, &Arc::default(), move |o, gone| pvcs.saw(o, gone)),
             hosts: watch.hosts(hosts_version.clone()),
             services: services(&watch, &labeled, services_of.clone()),
-            relays: relays(&watch, &labeled),
+            relays: Relays::start(&watch, &labeled),
             pods_of,
             pvcs_of,
             services_of,
@@ -316,31 +249,6 @@ impl Caches {
         self.services.get(namespace, name).is_some()
     }
 
-    /// Whether the `DaemonSet` of a cluster's relay exists.
-    #[must_use]
-    pub fn has_relay(&self, key: &Key) -> bool {
-        self.relay(key).is_some()
-    }
-
-    /// The status of a cluster's relay, once Kubernetes has processed its `DaemonSet`.
-    #[must_use]
-    pub fn relay_hosts(&self, key: &Key) -> Option<RelayHosts> {
-        let relay = self.relay(key)?;
-        let status = relay.status.as_ref()?;
-        let is_current = Some(status.observed_generation?) >= relay.metadata.generation;
-        let updated = status.updated_number_scheduled.filter(|_| is_current);
-        Some(RelayHosts {
-            desired: status.desired_number_scheduled,
-            ready: status.number_ready,
-            updated: updated.unwrap_or_default(),
-        })
-    }
-
-    fn relay(&self, key: &Key) -> Option<Arc<DaemonSet>> {
-        let name = addresses::relay_name(&key.name);
-        self.relays.get(&key.namespace, &name)
-    }
-
     /// The interface that a cluster's read-write Service was built for, if that Service exists.
     #[must_use]
     pub fn served_interface(&self, key: &Key) -> Option<Interface> {
@@ -436,15 +344,6 @@ fn services(watch: &Watch<'_>, labeled: &watcher::Config, of_groups: NameIndex) 
     })
 }
 
-/// Like [`services`], for the relays' `DaemonSet`s.
-fn relays(watch: &Watch<'_>, labeled: &watcher::Config) -> Scoped<DaemonSet> {
-    let watch = Watch {
-        synced: &SyncTracker::default(),
-        ..*watch
-    };
-    watch.scoped(labeled, &Arc::default(), |it: &DaemonSet, _| cluster_of(it))
-}
-
 /// The key of the cluster that has the same namespace and name as `object`.
 fn key_of<K: Resource<DynamicType = ()>>(object: &K) -> Key {
     Key {
@@ -461,15 +360,6 @@ fn raise_watermark(views: &ViewWatermarks, object: &DeserializeGuard<StandbyView
     }
 }
 
-/// The cluster named by an object's label.
-fn cluster_of<K: Resource<DynamicType = ()>>(object: &K) -> Option<Key> {
-    let name = object.labels().get(names::LABEL_CLUSTER)?.clone();
-    Some(Key {
-        namespace: ResourceExt::namespace(object).unwrap_or_default(),
-        name,
-    })
-}
-
 /// The cluster that a Service belongs to, derived from the Service's name.
 fn cluster_of_service(service: &Service) -> Option<Key> {
     let Key { namespace, name } = key_of(service);
@@ -479,19 +369,6 @@ fn cluster_of_service(service: &Service) -> Option<Key> {
         name: cluster.to_owned(),
         namespace,
     })
-}
-
-/// Hash of the host fields that affect scheduling.
-fn scheduling_hash(host: &Node) -> u64 {
-    let terminating = host.metadata.deletion_timestamp.is_some();
-    let mut hasher = DefaultHasher::new();
-    (host_ready(host) && !terminating, cordoned(host)).hash(&mut hasher);
-    host.labels().hash(&mut hasher);
-    let taints = host.spec.as_ref().and_then(|spec| spec.taints.as_ref());
-    for taint in taints.into_iter().flatten() {
-        (&taint.key, &taint.value, &taint.effect).hash(&mut hasher);
-    }
-    hasher.finish()
 }
 
 #[cfg(test)]

@@ -151,6 +151,46 @@ async fn relay_counts_as_outdated_until_its_generation_is_observed() {
     let mut changes = started.changes();
     assert_eq!(changes.recv().await, Ok(Change::Cluster(key("shop"))));
     assert_eq!(changes.recv().await, Ok(Change::Everything));
-    let hosts = started.relay_hosts(&key("shop")).unwrap();
+    let hosts = started.relays.hosts(&key("shop")).unwrap();
     assert_eq!((hosts.desired, hosts.ready, hosts.updated), (3, 2, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_running_relay_that_is_not_ready_counts_as_isolated() {
+    let pod = |name: &str, cluster: &str, state: &str, ready: bool| {
+        json!({
+            "metadata": {"name": name, "namespace": "shop", "labels": {"standby.dev/relay": cluster}},
+            "spec": {"nodeName": name},
+            "status": {"containerStatuses": [{"name": "relay", "ready": ready, "state": {state: {}}}]},
+        })
+    };
+    let mut pods = json!([
+        pod("terminating", "db", "running", false),
+        pod("isolated", "db", "running", false),
+        pod("ready", "db", "running", true),
+        pod("pulling", "db", "waiting", false),
+        pod("foreign", "other", "running", false),
+    ]);
+    pods[0]["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+    let relays = json!([{"metadata": {"name": "db-relay", "namespace": "shop"},
+        "status": {"observedGeneration": 1}}]);
+    let client = mock_client(move |_, uri, _| {
+        let items = match uri {
+            _ if uri.contains("watch=") => return None,
+            _ if uri.contains("/daemonsets") => &relays,
+            _ if uri.contains("relay") => &pods,
+            _ => return None,
+        };
+        Some((
+            200,
+            json!({"metadata": {"resourceVersion": "1"}, "items": items}),
+        ))
+    });
+    let stop = CancellationToken::new();
+    let started = Caches::start(&client, &[], ViewWatermarks::default(), &stop);
+    let mut changes = started.changes();
+    for _ in 0..2 {
+        while changes.recv().await.unwrap() != Change::Everything {}
+    }
+    assert_eq!(started.relays.hosts(&key("shop")).unwrap().isolated, 1);
 }

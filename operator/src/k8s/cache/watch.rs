@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::fmt::Debug;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -21,10 +22,35 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::prune::Prune;
+use super::stores::Scoped;
 use super::synced::SyncTracker;
-use super::{Change, Scoped, scheduling_hash};
+use crate::k8s::host::{cordoned, host_ready};
 use crate::key::Key;
 use crate::limits::{API_LIST_MS, WATCH_SECONDS, ms};
+
+/// A change notification.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// This cluster's resource, view, pods, PVCs, Services, relay or read-write slice changed.
+    Cluster(Key),
+    /// A host changed in a way that affects readiness or scheduling.
+    Host,
+    /// A cache was relisted, so anything may have changed.
+    Everything,
+}
+
+/// Hash of the host fields that affect scheduling.
+fn scheduling_hash(host: &Node) -> u64 {
+    let terminating = host.metadata.deletion_timestamp.is_some();
+    let mut hasher = DefaultHasher::new();
+    (host_ready(host) && !terminating, cordoned(host)).hash(&mut hasher);
+    host.labels().hash(&mut hasher);
+    let taints = host.spec.as_ref().and_then(|spec| spec.taints.as_ref());
+    for taint in taints.into_iter().flatten() {
+        (&taint.key, &taint.value, &taint.effect).hash(&mut hasher);
+    }
+    hasher.finish()
+}
 
 /// A watch that relists after every failure, including a list that times out.
 ///

@@ -15,5 +15,7 @@ string_enum! {
         NoHosts = "NoHosts",
         /// The cluster is hibernated.
         Hibernated = "Hibernated",
+        /// A relay runs, but reaches no node.
+        NodesUnreachable = "NodesUnreachable",
     }
 }

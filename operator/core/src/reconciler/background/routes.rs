@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::core::v1::{Endpoints, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use standby_api::addresses;
 use standby_core::Micros;
@@ -16,8 +16,8 @@ use crate::model::Event;
 use crate::plan::{forwarders, named_nodes};
 use crate::reconciler::endpoint::endpoint_targets;
 use crate::resources::endpoint_slice::{self, Target};
-use crate::resources::relay;
 use crate::resources::service::{self, Access};
+use crate::resources::{endpoints, relay};
 use crate::spec::validate::ValidatedCluster;
 use crate::tracker::{Refusals, Route, Tracker, Writer};
 
@@ -35,6 +35,16 @@ pub struct RouteBatch {
     /// Write the slices first. Otherwise write them only once the objects are applied: the Service
     /// may be a foreign one, whose clients they would take over.
     pub slices_first: bool,
+}
+
+impl RouteBatch {
+    /// The `Endpoints` to write after the slices. Most DNS servers do not need them, so a refusal
+    /// does not fail the batch.
+    #[must_use]
+    pub fn endpoints(&self) -> Option<Endpoints> {
+        let slices = self.slices.as_ref()?;
+        (self.route == Route::NodeNames).then(|| endpoints::nodes(&self.cluster, slices))
+    }
 }
 
 /// The objects of a route, apart from its slices.

@@ -7,7 +7,12 @@ use standby_operator_core::tracker::Tracker;
 
 use crate::controller::actor::Actor;
 use crate::controller::actor::work::WorkDone;
-use crate::test_support::{Store, key, labeled, names_in, settings, storing_context};
+use crate::test_support::{
+    Store, context, context_of, failure, key, labeled, mock_client, names_in, settings,
+    storing_context,
+};
+
+const ENDPOINTS: &str = "endpoints/db-nodes";
 
 /// A new actor, and a round in which `db-1` has an address and is not ready.
 fn new_actor(existing: &[(&str, Value)]) -> (Actor, Round, Store) {
@@ -68,14 +73,19 @@ async fn services_wait_for_the_main_ones_and_only_changes_are_written() {
     assert_eq!(run_batches(&mut actor, &round).await, 2);
     let slices = ["endpointslices/db-ha", "endpointslices/db-nodes"];
     let services = ["services/db-ha", "services/db-nodes"];
-    assert_eq!(names_in(&store), [slices, services].concat());
+    assert_eq!(
+        names_in(&store),
+        [&[ENDPOINTS][..], &slices, &services].concat()
+    );
 
     store.lock().clear();
     assert_eq!(run_batches(&mut actor, &round).await, 0);
     let node = round.observation.nodes.get_mut("db-1").unwrap();
     node.pod.as_mut().unwrap().ip = Some("10.0.0.9".into());
     assert_eq!(run_batches(&mut actor, &round).await, 1);
-    assert_eq!(names_in(&store), slices[1..]);
+    assert_eq!(names_in(&store), [ENDPOINTS, slices[1]]);
+    let addresses = store.lock()[ENDPOINTS]["subsets"][0]["addresses"].clone();
+    assert_eq!(addresses, json!([{"hostname": "db-1", "ip": "10.0.0.9"}]));
     let endpoint = store.lock()[slices[1]]["endpoints"][0].clone();
     assert_eq!(endpoint["hostname"], "db-1");
     assert_eq!(endpoint["addresses"][0], "10.0.0.9");
@@ -89,6 +99,7 @@ async fn a_foreign_service_gets_no_slice_and_holds_back_no_other() {
         run_batches(&mut actor, &round).await;
     }
     let expected = [
+        ENDPOINTS,
         "endpointslices/db-nodes",
         "services/db-ha",
         "services/db-nodes",
@@ -106,4 +117,25 @@ async fn a_paused_cluster_gets_nothing() {
     apply_main_objects(&mut actor);
     round.plan.withheld = Some(Vec::new());
     assert_eq!(run_batches(&mut actor, &round).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_endpoints_are_retried_unless_the_role_forbids_them() {
+    for (code, reason, retries) in [(403, "Forbidden", 0), (500, "InternalError", 1)] {
+        let (mut actor, round, _) = new_actor(&[]);
+        let client = mock_client(move |method, uri, sent| {
+            Some(match *method {
+                http::Method::GET => (404, failure(404, "NotFound")),
+                _ if uri.contains(ENDPOINTS) => (code, failure(code, reason)),
+                _ => (200, sent),
+            })
+        });
+        actor.context = context_of(client, context().0.caches).into();
+        apply_main_objects(&mut actor);
+        run_batches(&mut actor, &round).await;
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        assert_eq!(run_batches(&mut actor, &round).await, retries, "{reason}");
+        let conditions = actor.start_batches(&round, Vec::new()).status.conditions;
+        assert!(conditions.iter().all(|it| it.type_ != "ServiceRefused"));
+    }
 }

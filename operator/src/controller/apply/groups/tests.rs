@@ -37,12 +37,15 @@ async fn removal_deletes_what_was_written_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn foreign_service_is_left_alone_and_gets_no_endpoints() {
+async fn foreign_service_gets_no_endpoints_but_the_pods_get_their_policy() {
     let (context, store) = storing_context(&[("services/db-eu-ro", labeled("db-eu"))]);
     let (group, objects) = group();
     let error = write(&context, &group, &objects, None).await.unwrap_err();
     assert!(error.to_string().contains("Service db-eu-ro"), "{error}");
-    assert_eq!(names_in(&store), ["services/db-eu-ro"]);
+    assert_eq!(
+        names_in(&store),
+        ["networkpolicies/db-eu", "services/db-eu-ro"]
+    );
     assert_eq!(store.lock()["services/db-eu-ro"], labeled("db-eu"));
 }
 

@@ -1,0 +1,83 @@
+//! The `DaemonSet`s and pods of the per-host relays.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use k8s_openapi::api::apps::v1::DaemonSet;
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+use kube::runtime::watcher;
+use standby_api::{addresses, names};
+use standby_operator_core::model::RelayHosts;
+use standby_operator_core::spec::relay::CONTAINER;
+
+use super::stores::{NameIndex, Scoped, cluster_of};
+use super::synced::SyncTracker;
+use super::watch::Watch;
+use crate::key::Key;
+
+/// The caches of the relays. The operator's readiness does not depend on them, because a
+/// hand-written role for an earlier version may not allow listing `DaemonSet`s.
+pub struct Relays {
+    daemon_sets: Scoped<DaemonSet>,
+    pods: Scoped<Pod>,
+    isolated: NameIndex,
+}
+
+impl Relays {
+    pub(super) fn start(watch: &Watch<'_>, labeled: &watcher::Config) -> Self {
+        let watch = Watch {
+            synced: &SyncTracker::default(),
+            ..*watch
+        };
+        let isolated = NameIndex::default();
+        let index = isolated.clone();
+        let saw_pod = move |pod: &Pod, gone: bool| {
+            let key = Key {
+                namespace: pod.namespace()?,
+                name: pod.labels().get(names::LABEL_RELAY)?.clone(),
+            };
+            Some(index.set(key, pod.name_any(), gone || !is_isolated(pod)))
+        };
+        let of_relays = watcher::Config::default().labels(names::LABEL_RELAY);
+        Self {
+            daemon_sets: watch.scoped(labeled, &Arc::default(), |it: &DaemonSet, _| cluster_of(it)),
+            pods: watch.scoped(&of_relays, &Arc::default(), saw_pod),
+            isolated,
+        }
+    }
+
+    /// The `DaemonSet` of a cluster's relay.
+    #[must_use]
+    pub fn daemon_set(&self, key: &Key) -> Option<Arc<DaemonSet>> {
+        let name = addresses::relay_name(&key.name);
+        self.daemon_sets.get(&key.namespace, &name)
+    }
+
+    /// The status of a cluster's relay, once Kubernetes has processed its `DaemonSet`.
+    #[must_use]
+    pub fn hosts(&self, key: &Key) -> Option<RelayHosts> {
+        let relay = self.daemon_set(key)?;
+        let status = relay.status.as_ref()?;
+        let is_current = Some(status.observed_generation?) >= relay.metadata.generation;
+        let updated = status.updated_number_scheduled.filter(|_| is_current);
+        let isolated: BTreeSet<String> = (self.isolated.names(key).iter())
+            .filter_map(|name| self.pods.get(&key.namespace, name))
+            .filter_map(|pod| pod.spec.as_ref()?.node_name.clone())
+            .collect();
+        Some(RelayHosts {
+            desired: status.desired_number_scheduled,
+            ready: status.number_ready,
+            updated: updated.unwrap_or_default(),
+            isolated: isolated.len(),
+        })
+    }
+}
+
+/// Whether a relay runs and fails its readiness probe. A lost host leaves its containers ready.
+fn is_isolated(pod: &Pod) -> bool {
+    let all = pod.status.iter().flat_map(|it| &it.container_statuses);
+    let mut unready = all.flatten().filter(|it| it.name == CONTAINER && !it.ready);
+    pod.metadata.deletion_timestamp.is_none()
+        && unready.any(|it| it.state.as_ref().is_some_and(|it| it.running.is_some()))
+}
