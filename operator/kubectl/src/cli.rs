@@ -87,6 +87,8 @@ pub enum Verb {
     Plan(Selection),
     /// Explain the failover state and whether each node could be promoted.
     Why(Selection),
+    /// Open a local port that follows the primary, and print the settings for etcdctl or ZEO.
+    Connect(Connect),
     /// Move the primary role to another node without data loss.
     Switchover(Switchover),
     /// Promote a node after the primary has failed, as Manual mode requires. A node that may be
@@ -164,6 +166,22 @@ pub struct Status {
     /// Redraw on every change, until interrupted.
     #[arg(short, long, conflicts_with = "all_namespaces")]
     pub watch: bool,
+}
+
+/// Arguments of `connect`.
+#[derive(Debug, Args)]
+pub struct Connect {
+    /// The cluster. Optional if the namespace has exactly one.
+    pub cluster: Option<String>,
+    /// Port on 127.0.0.1; 0 picks a free one. Defaults to 2379 for etcd and 8100 for ZEO.
+    #[arg(long)]
+    pub port: Option<u16>,
+    /// Directory for the certificates. Defaults to a temporary one that is removed on exit.
+    #[arg(long)]
+    pub dir: Option<PathBuf>,
+    /// Log in as etcd's user root, with the password of spec.etcd.auth.
+    #[arg(long)]
+    pub root: bool,
 }
 
 /// Flags shared by the verbs that modify a cluster.

@@ -84,6 +84,14 @@ pub(crate) fn members(status: &StandbyClusterStatus) -> impl Iterator<Item = &Gr
     own.chain(status.replica_groups.iter().flat_map(|group| &group.nodes))
 }
 
+/// The refusal of a verb that needs the primary.
+pub(crate) fn no_primary(cluster: &StandbyCluster) -> Error {
+    Error::Refused {
+        why: format!("{} has no running primary", full_name(cluster)),
+        suggestion: Some("`kubectl standby status` shows why".into()),
+    }
+}
+
 /// `spec.backup`, or a refusal if it is not set.
 pub(crate) fn backup_spec(cluster: &StandbyCluster) -> Result<&Backup> {
     cluster

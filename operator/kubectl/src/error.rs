@@ -116,6 +116,16 @@ pub enum Error {
         /// The cause.
         source: std::io::Error,
     },
+    /// The local port or directory of `connect` is unusable.
+    #[error("cannot {what}: {source}")]
+    Local {
+        /// What was attempted.
+        what: String,
+        /// The flag that selects another.
+        flag: &'static str,
+        /// The cause.
+        source: std::io::Error,
+    },
     /// The report's archive could not be created.
     #[error("cannot create the report archive: {0}")]
     Pack(#[from] zip::result::ZipError),
@@ -171,6 +181,7 @@ impl Error {
             | Self::Conflict(..)
             | Self::Kubeconfig(_)
             | Self::Connect(_)
+            | Self::Local { .. }
             | Self::File { .. }
             | Self::Pack(_)
             | Self::Output(_)
@@ -217,6 +228,7 @@ impl Error {
                 "select the file with --kubeconfig or KUBECONFIG, and the context with --context"
                     .to_owned()
             }
+            Self::Local { flag, .. } => format!("choose another with {flag}"),
             Self::File { .. } => "choose another file with --file".to_owned(),
             Self::Api { .. }
             | Self::Deleted(_)

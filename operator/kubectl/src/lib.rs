@@ -10,6 +10,7 @@ pub mod addresses;
 pub mod cli;
 pub mod client;
 mod cluster;
+mod connect;
 pub mod document;
 pub mod error;
 pub mod limits;

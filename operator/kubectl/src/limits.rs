@@ -8,6 +8,16 @@ pub const API_CALL_MS: u64 = 15_000;
 pub const LOG_CALL_MS: u64 = 60_000;
 /// Timeout for `kubectl port-forward` to listen.
 pub const PORT_FORWARD_MS: u64 = 30_000;
+/// Interval at which `connect` reads the cluster, and its pause before it retries a port forward.
+pub const CONNECT_POLL_MS: u64 = 500;
+/// How long a former primary keeps its connections, so that it can finish their requests.
+pub const CONNECT_DRAIN_MS: u64 = 1_000;
+/// Longest time that a client of `connect` waits for a port forward before it is disconnected.
+pub const CONNECT_HOLD_MS: u64 = 30_000;
+/// etcdctl's dial timeout if it must log in. Its default of 2 s is too short for a reconnect.
+pub const CONNECT_LOGIN_MS: u64 = 10_000;
+/// Maximum number of connections through `connect`. Each takes a kubectl process.
+pub const CONNECT_CLIENTS_MAX: usize = 32;
 /// Polling interval of `--wait`.
 pub const WAIT_POLL_MS: u64 = 250;
 /// How long `--wait` ignores an identical outcome that predates the request. After that, the

@@ -1,13 +1,12 @@
 //! `import`, `export` and the other verbs that speak ZEO to the primary through a port forward.
 
-mod forward;
+pub(crate) mod forward;
 pub(crate) mod maintenance;
 
 use std::path::Path;
 
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Secret;
-use kube::{Api, ResourceExt};
+use kube::ResourceExt;
 use serde::Serialize;
 use standby_api::cluster::Client as ClientTls;
 use standby_api::v1alpha1::{Interface, StandbyCluster};
@@ -19,11 +18,10 @@ use standby_zeo_transfer::{
 
 pub use forward::Kubectl;
 
-use crate::client::{ApiCall, ApiClient, with_timeout};
-use crate::cluster::{full_name, replica_status};
+use crate::client::ApiClient;
+use crate::cluster::{full_name, no_primary, replica_status};
 use crate::document::Header;
 use crate::error::{Error, Result};
-use crate::limits;
 use crate::render::Render;
 
 /// Arguments of a verb that speaks ZEO.
@@ -134,12 +132,7 @@ impl Target {
                 suggestion: None,
             });
         }
-        let Some((pod, port)) = endpoint(&cluster, read_only) else {
-            return Err(Error::Refused {
-                why: format!("{name} has no running primary"),
-                suggestion: Some("`kubectl standby status` shows why".into()),
-            });
-        };
+        let (pod, port) = endpoint(&cluster, read_only).ok_or_else(|| no_primary(&cluster))?;
         let options = ClientOptions {
             storage: cluster.spec.zeo.clone().unwrap_or_default().storage_name,
             tls: tls(api, &cluster, &pod).await?,
@@ -195,18 +188,14 @@ async fn tls(api: &ApiClient, cluster: &StandbyCluster, pod: &str) -> Result<Opt
     if cluster.spec.tls.client == ClientTls::Disabled {
         return Ok(None);
     }
-    let namespace = cluster.namespace().unwrap_or_default();
-    let name = format!("{}-client-tls", cluster.name_any());
-    let secrets: Api<Secret> = Api::namespaced(api.kube.clone(), &namespace);
-    let call = ApiCall::new("get", "secrets", Some(&namespace));
-    let secret = with_timeout(limits::API_CALL_MS, call, secrets.get(&name)).await?;
-    let data = secret.data.unwrap_or_default();
-    let item = |key: &str| data.get(key).map_or(&[][..], |value| &value.0);
-    let identity =
-        (cluster.spec.tls.client == ClientTls::Mutual).then(|| (item("tls.crt"), item("tls.key")));
-    let tls = Tls::from_pem(item("ca.crt"), identity, pod).map_err(|error| Error::Api {
-        what: format!("Secret {namespace}/{name}"),
-        message: error.to_string(),
-    })?;
-    Ok(Some(tls))
+    let secret = api.client_secret(cluster).await?;
+    let identity = if cluster.spec.tls.client == ClientTls::Mutual {
+        Some((secret.get("tls.crt")?, secret.get("tls.key")?))
+    } else {
+        None
+    };
+    let tls = Tls::from_pem(secret.get("ca.crt")?, identity, pod);
+    Ok(Some(
+        tls.map_err(|error| secret.invalid(error.to_string()))?,
+    ))
 }

@@ -19,7 +19,7 @@ use crate::output::{Output, ProgressLine};
 use crate::render::Render;
 use crate::request::{self, Approval, Change, DataLossApproval, Request};
 use crate::transfer::maintenance;
-use crate::{restore, site_manifest, transfer};
+use crate::{connect, restore, site_manifest, transfer};
 
 /// Exit code for a request that the operator refused or that became void.
 const REFUSED: u8 = 4;
@@ -52,6 +52,7 @@ async fn dispatch<W: Write>(client: &ApiClient, verb: Verb, output: &mut Output<
         }
         Verb::Plan(selection) => print(client, &selection, "Plan", PlanDocument::new, output).await,
         Verb::Why(selection) => print(client, &selection, "Why", WhyDocument::new, output).await,
+        Verb::Connect(args) => connect::run(client, &args, output).await.map(|()| 0),
         Verb::Report(args) => write_report(client, &args, output).await,
         Verb::Backups(args) => {
             let cluster = client.find(args.cluster.as_deref()).await?;
@@ -179,6 +180,7 @@ async fn parse_request(
         | Verb::SiteManifest(_)
         | Verb::Backups(_)
         | Verb::Restore(_)
+        | Verb::Connect(_)
         | Verb::Plan(_)
         | Verb::Why(_)
         | Verb::Report(_)

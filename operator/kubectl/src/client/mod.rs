@@ -6,14 +6,16 @@ pub mod connect;
 pub mod report;
 pub mod watch;
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::future::Future;
 
 use futures::TryFutureExt;
 use jiff::Timestamp;
+use k8s_openapi::ByteString;
 use k8s_openapi::api::authentication::v1::SelfSubjectReview;
 use k8s_openapi::api::coordination::v1::Lease;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
 use kube::{Client, ResourceExt};
 use serde::de::DeserializeOwned;
@@ -27,7 +29,7 @@ use crate::document::OperatorDocument;
 use crate::error::{Error, Result};
 use crate::limits::{self, ms};
 use crate::request::PodIdentity;
-use crate::transfer::Kubectl;
+use crate::transfer::forward::Kubectl;
 
 /// The field manager of every patch.
 pub const MANAGER: &str = "kubectl-standby";
@@ -110,6 +112,25 @@ pub(crate) async fn with_timeout<T>(
             what,
             seconds: limit_ms / 1_000,
         }),
+    }
+}
+
+/// The content of a Secret.
+pub(crate) struct SecretData {
+    name: String,
+    data: BTreeMap<String, ByteString>,
+}
+
+impl SecretData {
+    pub(crate) fn get(&self, key: &str) -> Result<&[u8]> {
+        let value = self.data.get(key).map(|value| &value.0[..]);
+        let value = value.filter(|value| !value.is_empty());
+        value.ok_or_else(|| self.invalid(format!("{key} is missing or empty")))
+    }
+
+    pub(crate) fn invalid(&self, message: String) -> Error {
+        let what = format!("Secret {}", self.name);
+        Error::Api { what, message }
     }
 }
 
@@ -273,6 +294,24 @@ impl ApiClient {
             .and_then(|user| user.username)
             .filter(|name| !name.is_empty());
         name.ok_or_else(|| Error::Unauthorized("it reported no user name".to_owned()))
+    }
+
+    /// Reads a Secret in the namespace of `cluster`.
+    pub(crate) async fn secret(&self, cluster: &StandbyCluster, name: &str) -> Result<SecretData> {
+        let namespace = cluster.namespace().unwrap_or_default();
+        let api: Api<Secret> = Api::namespaced(self.kube.clone(), &namespace);
+        let api_call = ApiCall::new("get", "secrets", Some(&namespace));
+        let secret = with_timeout(limits::API_CALL_MS, api_call, api.get(name)).await?;
+        Ok(SecretData {
+            name: format!("{namespace}/{name}"),
+            data: secret.data.unwrap_or_default(),
+        })
+    }
+
+    /// Reads the Secret that applications use.
+    pub(crate) async fn client_secret(&self, cluster: &StandbyCluster) -> Result<SecretData> {
+        let name = format!("{}-client-tls", cluster.name_any());
+        self.secret(cluster, &name).await
     }
 
     /// Lists the pods of a cluster's nodes.

@@ -1,10 +1,12 @@
 //! Runs `kubectl port-forward`.
 
 use std::ffi::OsString;
+use std::io;
 use std::net::SocketAddr;
 use std::process::Stdio;
 
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader, copy_bidirectional};
+use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
 use crate::cli::Global;
@@ -21,9 +23,26 @@ pub struct Kubectl {
 }
 
 /// A local address that leads to a pod until this is dropped.
-pub(super) struct Forward {
+pub(crate) struct Forward {
     pub address: SocketAddr,
-    _process: Child,
+    process: Child,
+}
+
+impl Forward {
+    /// Resolves when kubectl exits, as it does when it loses its connection.
+    pub async fn closed(&mut self) {
+        let _ = self.process.wait().await;
+    }
+
+    /// Connects `client` to the pod until either closes. A forward carries only one client, because
+    /// kubectl exits when any of its connections fails.
+    pub async fn carry(self, mut client: TcpStream) -> io::Result<()> {
+        let connect = TcpStream::connect(self.address);
+        let mut server = tokio::time::timeout(ms(limits::PORT_FORWARD_MS), connect).await??;
+        client.set_nodelay(true)?;
+        server.set_nodelay(true)?;
+        copy_bidirectional(&mut client, &mut server).await.map(drop)
+    }
 }
 
 impl Kubectl {
@@ -47,7 +66,7 @@ impl Kubectl {
         }
     }
 
-    pub(super) async fn forward(&self, namespace: &str, pod: &str, port: u16) -> Result<Forward> {
+    pub(crate) async fn forward(&self, namespace: &str, pod: &str, port: u16) -> Result<Forward> {
         let failed = |message: String| Error::Api {
             what: format!("kubectl port-forward to {namespace}/{pod}"),
             message,
@@ -75,10 +94,7 @@ impl Kubectl {
                 ))
             })?;
         match address {
-            Ok(address) => Ok(Forward {
-                address,
-                _process: process,
-            }),
+            Ok(address) => Ok(Forward { address, process }),
             Err(message) if message.contains("(Forbidden)") || message.contains("is forbidden") => {
                 Err(Error::Forbidden {
                     verb: "create",

@@ -1,6 +1,7 @@
 //! Plugin tests: output against snapshots, and API calls against an in-memory API server.
 
 mod backups;
+mod connect;
 mod docs;
 mod fixtures;
 mod operator;
