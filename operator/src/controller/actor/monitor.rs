@@ -11,7 +11,7 @@ use standby_operator_core::reconciler::{Monitoring, Reconciler, Step, monitored_
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, info_span};
 
-use super::{Actor, streams, telemetry};
+use super::{Actor, telemetry};
 use crate::controller::observe::{self, FirstSeen};
 use crate::k8s::cache::InvalidCluster;
 use crate::leader::leadership::Role;
