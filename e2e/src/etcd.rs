@@ -1,6 +1,5 @@
 //! Runs real etcd, as a reference for the checkers and a baseline for benchmarks.
 
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
@@ -9,8 +8,8 @@ use tokio::process::{Child, Command};
 use crate::cluster::layout::{HOSTS, HostName, Layout};
 use crate::command::{poll_until, run};
 use crate::error::{Error, Result};
-use crate::go_binaries::Programs;
 use crate::limits::{API_READY_TIMEOUT, GONE_TIMEOUT};
+use crate::programs::Programs;
 
 /// An etcd member. Dropping it kills its process.
 pub struct Member {
@@ -24,7 +23,10 @@ pub struct Member {
 
 /// Starts a cluster of `count` members, with data and logs under `directory`.
 pub async fn start(programs: &Programs, directory: &Path, count: usize) -> Result<Vec<Member>> {
-    let ports = free_ports(2 * count)?;
+    let ports = (0..2 * count).map(|_| standby_testkit::free_port());
+    let ports = ports
+        .collect::<anyhow::Result<Vec<_>>>()
+        .map_err(|error| Error::Unexpected(error.to_string()))?;
     let peers: Vec<String> = (0..count)
         .map(|i| format!("m{i}=http://127.0.0.1:{}", ports[count + i]))
         .collect();
@@ -140,17 +142,4 @@ impl Member {
             .map_err(|_| Error::Unexpected("etcd did not exit after SIGKILL".to_owned()))?
             .map_err(Error::file("kill", &self.program))
     }
-}
-
-/// Finds `count` ports that are currently unused.
-fn free_ports(count: usize) -> Result<Vec<u16>> {
-    let listeners: std::io::Result<Vec<_>> = (0..count)
-        .map(|_| TcpListener::bind("127.0.0.1:0"))
-        .collect();
-    let listeners = listeners.map_err(Error::file("listen on", "127.0.0.1"))?;
-    let ports: std::io::Result<Vec<_>> = listeners
-        .iter()
-        .map(|one| one.local_addr().map(|address| address.port()))
-        .collect();
-    ports.map_err(Error::file("listen on", "127.0.0.1"))
 }

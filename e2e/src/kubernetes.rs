@@ -15,8 +15,8 @@ use tokio::process::Command;
 
 use crate::command::{self, poll_until};
 use crate::error::{Error, Result};
-use crate::go_binaries::Programs;
 use crate::limits::{API_CALL_TIMEOUT, COMMAND_TIMEOUT, LOG_TAIL_LINES, NAMESPACE_GONE_TIMEOUT};
+use crate::programs::Programs;
 
 /// A connection to the API server of a local cluster.
 #[derive(Clone)]

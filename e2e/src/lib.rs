@@ -19,5 +19,5 @@ pub mod plugin;
 pub mod prometheus;
 pub mod s3;
 
-pub use standby_dist::{cargo, go_binaries, images, released};
+pub use standby_dist::{cargo, images, programs, released};
 pub use standby_e2e_base::{command, error, paths, progress};

@@ -9,7 +9,7 @@ use standby_e2e::cargo::Profile;
 use standby_e2e::cluster::Cluster;
 use standby_e2e::error::exit_code;
 use standby_e2e::progress::Progress;
-use standby_e2e::{conformance, images};
+use standby_e2e::{conformance, images, programs};
 
 /// A local Kubernetes for trying, testing and measuring Standby.
 #[derive(Parser)]
@@ -39,6 +39,9 @@ enum Task {
         directory: PathBuf,
         names: Vec<String>,
     },
+    /// Download or build Helm unless it is cached, and print its path.
+    #[command(hide = true)]
+    HelmPath,
 }
 
 #[tokio::main]
@@ -58,6 +61,8 @@ async fn run(arguments: Arguments) -> Result<()> {
                 cluster.layout.bin().display()
             ));
         }
+        #[expect(clippy::print_stdout, reason = "xtask reads the path")]
+        Task::HelmPath => println!("{}", programs::helm(&progress).await?.display()),
         Task::Down => Cluster::down(number).await?,
         Task::ConformanceEtcd(options) => drop(conformance::run(&options).await?),
         Task::DirectNodes { directory, names } => {

@@ -86,7 +86,8 @@ impl Plugin {
         Ok(serde_json::from_str(&text)?)
     }
 
-    fn command(&self, arguments: &[&str]) -> Command {
+    /// A command of the plugin, for one that keeps running.
+    pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(&self.binary);
         command
             .args(arguments)

@@ -1,9 +1,12 @@
 //! Runs cargo and other build tools.
 
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
+
+use crate::protoc;
 
 /// The root of the workspace.
 pub fn root() -> &'static Path {
@@ -21,10 +24,17 @@ pub fn built_binary(name: &str) -> Result<PathBuf> {
 /// A cargo subcommand for this workspace. It runs in the current directory, so that relative paths
 /// such as the one after `--json` mean what the user expects.
 pub fn command(subcommand: &str) -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    let mut command = tool(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command
         .args([subcommand, "--manifest-path"])
         .arg(root().join("Cargo.toml"));
+    command
+}
+
+/// A command for cargo, or for a program that runs it.
+pub fn tool(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    command.envs(protoc::path().map(|path| ("PROTOC", path)));
     for (name, _) in std::env::vars_os() {
         if name.to_str().is_some_and(is_set_by_cargo) {
             command.env_remove(name);

@@ -9,16 +9,10 @@ use anyhow::{Context, Result, bail};
 /// directories of PATH.
 const BUILD_PACKAGES: &[(&str, &str)] = &[
     ("cc", "gcc"),
+    #[cfg(target_os = "linux")]
     ("/usr/include/stdio.h", "libc6-dev"),
-    // Builds jemalloc, the node's allocator.
+    // Builds jemalloc, the allocator of the node and the operator.
     ("make", "make"),
-    // The etcd client that the tests use compiles etcd's `.proto` files.
-    ("protoc", "protobuf-compiler"),
-    // Those import protoc's standard files, whose package is only a recommended dependency.
-    (
-        "../include/google/protobuf/descriptor.proto",
-        "libprotobuf-dev",
-    ),
 ];
 
 /// Files needed by the tests that run real processes, each with its Debian package.
@@ -113,6 +107,14 @@ pub fn prepare_browser() -> Result<()> {
 /// Installs Java and Node.js if they are missing.
 pub fn prepare_clients() -> Result<()> {
     install_missing(CLIENT_PACKAGES)
+}
+
+/// Checks for the programs that `cargo xtask install` runs.
+pub fn prepare_install() -> Result<()> {
+    if let Some(program) = ["kubectl", "helm"].into_iter().find(|it| !exists(it)) {
+        bail!("this command needs {program} in PATH");
+    }
+    install_missing(&[("skopeo", "skopeo")])
 }
 
 fn install_missing(required: &[(&str, &'static str)]) -> Result<()> {

@@ -4,15 +4,18 @@ mod background;
 mod cargo;
 mod conformance;
 mod lint;
+mod local_demo;
 mod machine;
 mod plugin;
 mod prometheus;
+mod protoc;
 mod test;
 
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
 
 const HARNESS: &str = "standby-e2e";
@@ -37,7 +40,7 @@ enum Task {
     /// Remove everything that `up` and `demo` created.
     Down(Forwarded),
     /// Install Standby, kill the primary under load, and verify that no write is lost:
-    /// [--interface etcd|zeo].
+    /// [--interface etcd|zeo]. With --local, it needs no root or Kubernetes.
     Demo(Forwarded),
     /// Build release images, and load them if the local Kubernetes is up.
     Images(Forwarded),
@@ -55,6 +58,8 @@ enum Task {
     },
     /// Write the files of a release: the chart, install.yaml, the images and the plugin.
     Dist(Forwarded),
+    /// Build and push the images, and install the chart: --context NAME --registry REGISTRY.
+    Install(Forwarded),
     /// Model-check the view protocol, with every message loss and restart.
     Model(Forwarded),
     /// Simulate the whole system: --hours N [--seed S] [--json FILE].
@@ -75,7 +80,12 @@ struct Forwarded {
 }
 
 fn main() -> ExitCode {
-    match run(Arguments::parse().task) {
+    let result = if protoc::is_invoked() {
+        protoc::run()
+    } else {
+        run(Arguments::parse().task)
+    };
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error:#}");
@@ -85,13 +95,22 @@ fn main() -> ExitCode {
 }
 
 fn run(task: Task) -> Result<()> {
-    use machine::Needs::{Build, Cluster, Go};
+    use machine::Needs::{Build, Cluster};
     match task {
         Task::Up(rest) => forward(HARNESS, "up", &rest.arguments, Cluster),
         Task::Down(rest) => forward(HARNESS, "down", &rest.arguments, Cluster),
+        Task::Demo(rest) if rest.arguments.iter().any(|it| it == local_demo::FLAG) => {
+            local_demo::run(&rest.arguments)
+        }
         Task::Demo(rest) => forward(BENCH, "demo", &rest.arguments, Cluster),
         Task::Images(rest) => forward(HARNESS, "images", &rest.arguments, Build),
-        Task::Dist(rest) => forward(DIST, "dist", &rest.arguments, Go),
+        Task::Dist(rest) => forward(DIST, "dist", &rest.arguments, Build),
+        Task::Install(rest) => {
+            if !asks_for_help(&rest.arguments) {
+                machine::prepare_install()?;
+            }
+            forward(DIST, "install", &rest.arguments, Build)
+        }
         Task::Bench(rest) => forward(BENCH, "bench", &rest.arguments, Cluster),
         Task::Soak(rest) => forward(BENCH, "soak", &rest.arguments, Cluster),
         Task::Crds(rest) => forward(DIST, "crds", &rest.arguments, Build),
@@ -112,14 +131,30 @@ fn run(task: Task) -> Result<()> {
 
 /// Builds a package and forwards the command to it.
 fn forward(package: &str, task: &str, arguments: &[String], needs: machine::Needs) -> Result<()> {
-    let help = arguments
-        .iter()
-        .any(|argument| argument == "--help" || argument == "-h");
-    machine::prepare(if help { machine::Needs::Build } else { needs })?;
-    if !cargo::built_binary(package)?.exists() {
-        eprintln!("building {package}; the first time takes a few minutes ...");
-    }
-    run_package(package, "dev", &[&[task.to_owned()], arguments].concat())
+    machine::prepare(if asks_for_help(arguments) {
+        machine::Needs::Build
+    } else {
+        needs
+    })?;
+    let binary = cargo::built_binary(package)?;
+    // Selected together, so that `down` reuses the dependencies that `demo` compiled.
+    let selection: &[&str] = if package == DIST {
+        &[DIST]
+    } else {
+        &[HARNESS, BENCH]
+    };
+    cargo::run(
+        cargo::command("build")
+            .args(binary.exists().then_some("--quiet"))
+            .args(selection.iter().flat_map(|name| ["--package", name]))
+            .args(["--bin", package]),
+    )?;
+    let error = cargo::tool(&binary).arg(task).args(arguments).exec();
+    Err(error).with_context(|| format!("cannot start {}", binary.display()))
+}
+
+fn asks_for_help(arguments: &[String]) -> bool {
+    arguments.iter().any(|it| it == "--help" || it == "-h")
 }
 
 fn run_package(package: &str, profile: &str, arguments: &[String]) -> Result<()> {

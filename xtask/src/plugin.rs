@@ -8,12 +8,17 @@ use crate::cargo;
 
 const BINARY: &str = "kubectl-standby";
 
-/// Builds a static binary for this machine's architecture, and optionally copies it to `to`.
+/// Builds a binary for this machine, static on Linux, and optionally copies it to `to`.
 pub fn build(to: Option<&Path>) -> Result<()> {
     if let Some(to) = to {
         ensure!(to.is_dir(), "--to {}: no such directory", to.display());
     }
-    let target = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
+    let system = if cfg!(target_os = "macos") {
+        "apple-darwin"
+    } else {
+        "unknown-linux-gnu"
+    };
+    let target = format!("{}-{system}", std::env::consts::ARCH);
     // Applies to the target only: build scripts and macros stay dynamically linked.
     let rustflags = format!(
         "CARGO_TARGET_{}_RUSTFLAGS",
@@ -23,7 +28,9 @@ pub fn build(to: Option<&Path>) -> Result<()> {
         cargo::command("build")
             .args(["--release", "--locked", "--package", "standby-kubectl"])
             .args(["--target", &target])
-            .env(rustflags, "-C target-feature=+crt-static"),
+            .envs(
+                cfg!(target_os = "linux").then_some((rustflags, "-C target-feature=+crt-static")),
+            ),
     )?;
     let directory = std::env::var_os("CARGO_TARGET_DIR")
         .map_or_else(|| cargo::root().join("target"), PathBuf::from);

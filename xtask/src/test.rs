@@ -1,21 +1,60 @@
-//! `cargo xtask test`: the lints and the tiers of tests.
+//! `cargo xtask test`: the lints and the tiers of tests. A run consists of jobs, each a lint, a test
+//! binary or an e2e test. Jobs are what shards divide and what an interrupted run remembers.
+
+mod binaries;
+mod jobs;
+mod journal;
 
 use std::process::Command;
-use std::time::Instant;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 
+use self::binaries::TestBinary;
+use self::jobs::{Jobs, Shard};
+use self::journal::Journal;
 use crate::background::Background;
 use crate::machine::{self, Needs};
 use crate::{cargo, lint, prometheus};
 
 /// Selects the e2e tests: `none`, `core`, `all-failures` or `full`.
 const TIER: &str = "STANDBY_E2E_TIER";
+/// Selects where the local Kubernetes comes from.
+const PROGRAMS: &str = "STANDBY_PROGRAMS";
+/// The binary of the e2e tests.
+const SCENARIOS: &str = "e2e/tests/scenarios/main.rs";
+
+/// Left out of `--quick`: they need Linux, Go or Python, or take minutes to compile.
+const SLOW_PACKAGES: &[&str] = &[
+    "standby-bench",
+    "standby-compat",
+    "standby-dist",
+    "standby-e2e",
+    "standby-fleet",
+    "standby-model",
+    "standby-sim",
+    "standby-venv",
+    "standby-zeo-tests",
+    "xtask",
+];
+/// The integration tests that `--quick` runs besides the unit tests.
+const QUICK_TESTS: &[&str] = &[
+    "cluster_rules",
+    "crds",
+    "decoders",
+    "demo",
+    "integration",
+    "plugin",
+    "server",
+    "view_rules",
+];
 
 #[derive(Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub struct Options {
+    /// Run the unit tests, the planner's replays and the local demo. Needs no root, Go or Python.
+    #[arg(long, conflicts_with_all = ["all_failures", "full", "only"])]
+    quick: bool,
     /// Skip the e2e tests, which need the local Kubernetes.
     #[arg(long)]
     no_cluster: bool,
@@ -23,7 +62,8 @@ pub struct Options {
     #[arg(long)]
     all_failures: bool,
     /// Run everything: --all-failures, the upgrades from both releases, the long simulation and
-    /// model tests, and the whole conformance suites.
+    /// model tests, and the whole conformance suites. After an interruption or a failure, the same
+    /// command on unchanged sources runs only what has not passed.
     #[arg(long)]
     full: bool,
     /// Continue after a failure, and list all failures at the end.
@@ -32,117 +72,147 @@ pub struct Options {
     /// Of the e2e tests, run only those whose name contains this text.
     #[arg(long, value_name = "TEXT")]
     only: Option<String>,
+    /// Run only the Kth of N parts, such as 2/4.
+    #[arg(long, value_name = "K/N", default_value = "1/1")]
+    shard: Shard,
+    /// Forget what passed in an unfinished --full run.
+    #[arg(long, requires = "full")]
+    restart: bool,
 }
 
-type Step = (&'static str, fn(&Options) -> Result<()>);
-
 pub fn run(options: &Options) -> Result<()> {
+    let journal = if options.full {
+        let (shard, programs) = (options.shard, std::env::var_os(PROGRAMS));
+        let run = format!(
+            "{shard:?} {programs:?} {:?} {}",
+            options.only, options.no_cluster
+        );
+        Journal::open(
+            &cargo::built_binary("test-journals")?,
+            cargo::root(),
+            &run,
+            options.restart,
+        )?
+    } else {
+        None
+    };
+    let mut jobs = Jobs::new(options.shard, options.keep_going, journal);
+    if options.quick {
+        quick_tests(&mut jobs)?;
+        return jobs.finish();
+    }
     machine::prepare(if options.no_cluster {
         Needs::Go
     } else {
         Needs::Cluster
     })?;
     prometheus::prepare()?;
-    let mut steps: Vec<Step> = vec![
-        ("formatting", |_| formatting()),
-        ("Rust lints", |_| clippy()),
-        ("Go and Python lints", |_| lint::run(cargo::root())),
-        (
-            "unit, integration, simulation and model tests",
-            default_tests,
-        ),
-    ];
-    if options.full {
-        steps.push(("long simulation, model and conformance tests", long_tests));
+    lints(&mut jobs)?;
+    let mut binaries = binaries::build(&[])?;
+    let scenarios = binaries.extract_if(.., |it| it.name == SCENARIOS).next();
+    let scenarios = scenarios.context("the e2e tests were not built")?;
+    // Many tests mostly wait, which leaves CPU time for the images of the e2e tests.
+    let images =
+        (!options.no_cluster).then(|| Background::start(scenarios.command().arg("--build-images")));
+    let images = images.transpose()?;
+    tests_without_cluster(&mut jobs, &binaries, options.full)?;
+    if let Some(images) = images {
+        images.wait()?;
+        e2e_tests(&mut jobs, &scenarios, options)?;
     }
-    if !options.no_cluster {
-        steps.push(("e2e tests", e2e_tests));
+    jobs.finish()
+}
+
+fn quick_tests(jobs: &mut Jobs) -> Result<()> {
+    machine::prepare(Needs::Build)?;
+    let mut selection = vec!["--lib", "--bins"];
+    selection.extend(SLOW_PACKAGES.iter().flat_map(|name| ["--exclude", name]));
+    selection.extend(QUICK_TESTS.iter().flat_map(|name| ["--test", name]));
+    for binary in binaries::build(&selection)? {
+        jobs.run(&binary.name, || cargo::run(binary.command().arg("--quiet")))?;
     }
-    let mut failed = Vec::new();
-    for (number, (title, step)) in (1..).zip(&steps) {
-        eprintln!("[{number} of {}] {title}", steps.len());
-        let started = Instant::now();
-        let result = step(options);
-        eprintln!("{title}: {} s", started.elapsed().as_secs());
-        if let Err(error) = result {
-            if !options.keep_going {
-                return Err(error.context(format!("{title} failed")));
-            }
-            eprintln!("error: {error:#}");
-            failed.push(*title);
-        }
-    }
-    ensure!(failed.is_empty(), "failed: {}", failed.join("; "));
     Ok(())
 }
 
-fn formatting() -> Result<()> {
-    cargo::run(cargo::command("fmt").args(["--all", "--check"]))
+fn lints(jobs: &mut Jobs) -> Result<()> {
+    jobs.run("formatting", || {
+        cargo::run(cargo::command("fmt").args(["--all", "--check"]))
+    })?;
+    jobs.run("Rust lints", || {
+        cargo::run(
+            cargo::command("clippy")
+                .args(["--workspace", "--all-targets", "--quiet"])
+                .args(["--", "-D", "warnings"]),
+        )
+    })?;
+    jobs.run("Go and Python lints", || lint::run(cargo::root()))
 }
 
-fn clippy() -> Result<()> {
-    cargo::run(
-        cargo::command("clippy")
-            .args(["--workspace", "--all-targets", "--quiet"])
-            .args(["--", "-D", "warnings"]),
-    )
-}
-
-/// Every step selects the whole workspace: another selection would enable other features and
-/// compile the dependencies again.
-fn cargo_test(options: &Options, tier: &str) -> Command {
-    let mut command = cargo::command("test");
-    command
-        .arg("--workspace")
-        .args(options.keep_going.then_some("--no-fail-fast"))
-        .env(TIER, tier)
-        // A stale snapshot fails instead of leaving a `.snap.new` file behind.
-        .env(
-            "INSTA_UPDATE",
-            std::env::var_os("INSTA_UPDATE").unwrap_or_else(|| "no".into()),
-        );
-    command
-}
-
-fn default_tests(options: &Options) -> Result<()> {
-    // Compiling the tests also builds the harness, which builds Helm for the chart tests.
-    cargo::run(cargo_test(options, "none").args(["--no-run", "--quiet"]))?;
+fn tests_without_cluster(jobs: &mut Jobs, binaries: &[TestBinary], full: bool) -> Result<()> {
     let helm = match std::env::var_os("STANDBY_HELM") {
         Some(helm) => helm,
         None => cargo::output(Command::new(cargo::built_binary("standby-e2e")?).arg("helm-path"))?
             .into(),
     };
-    // Many tests mostly wait, which leaves CPU time for the images of the e2e tests.
-    let images = (!options.no_cluster).then(|| {
-        let mut command = cargo_test(options, "core");
-        command.args(["--test", "scenarios", "--", "--build-images"]);
-        Background::start(&command)
-    });
-    let images = images.transpose()?;
-    cargo::run(cargo_test(options, "none").env("STANDBY_HELM", helm))?;
-    images.map_or(Ok(()), Background::wait)
-}
-
-fn long_tests(options: &Options) -> Result<()> {
-    machine::prepare_clients()?;
-    cargo::run(cargo_test(options, "none").args(["--tests", "--", "--ignored"]))
-}
-
-fn e2e_tests(options: &Options) -> Result<()> {
-    let may_select_zope = |only: &String| only.split(',').any(|text| "zeo_zope".contains(text));
-    let beyond_core = options.full || options.all_failures;
-    if options.only.as_ref().map_or(beyond_core, may_select_zope) {
-        machine::prepare_browser()?;
+    let run = |binary: &TestBinary, arguments: &[&str]| {
+        cargo::run(binary.command().env("STANDBY_HELM", &helm).args(arguments))
+    };
+    for binary in binaries {
+        jobs.run(&binary.name, || run(binary, &[]))?;
     }
+    jobs.run("documentation tests", || {
+        cargo::run(cargo::command("test").args(["--workspace", "--doc", "--quiet"]))
+    })?;
+    if full {
+        machine::prepare_clients()?;
+        for binary in binaries {
+            for test in binaries::list(binary.command().arg("--ignored"))? {
+                let name = format!("{} {test}", binary.name);
+                jobs.run(&name, || run(binary, &["--ignored", "--exact", &test]))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn e2e_tests(jobs: &mut Jobs, scenarios: &TestBinary, options: &Options) -> Result<()> {
     let tier = match (options.full, options.all_failures) {
         (true, _) => "full",
         (false, true) => "all-failures",
         (false, false) => "core",
     };
-    cargo::run(
-        cargo_test(options, tier)
-            .args(["--test", "scenarios", "--"])
-            .args(&options.only)
-            .envs((!options.keep_going).then_some(("STANDBY_E2E_FAIL_FAST", "1"))),
-    )
+    let command = |tier| {
+        let mut command = scenarios.command();
+        command
+            .env(TIER, tier)
+            .envs((!options.keep_going).then_some(("STANDBY_E2E_FAIL_FAST", "1")));
+        command
+    };
+    let mut tests = binaries::list(command(tier).args(&options.only))?;
+    if options.only.is_none() {
+        let beyond_tier = binaries::list(command(tier).arg("--ignored"))?;
+        tests.retain(|name| !beyond_tier.contains(name));
+    }
+    ensure!(!tests.is_empty(), "no e2e test is selected");
+    tests.retain(|name| jobs.is_due(name));
+    if tests.iter().any(|name| name == "zeo_zope") {
+        machine::prepare_browser()?;
+    }
+    // Unless the user chooses, the longer tiers run on the pinned version of Kubernetes.
+    let is_pinned = tier != "core" && std::env::var_os(PROGRAMS).is_none();
+    if !tests.is_empty() {
+        // One process runs them all, because they share a Kubernetes. It records each pass.
+        let mut batch = command(tier);
+        batch
+            .args(["--exact", &tests.join(",")])
+            .envs(is_pinned.then_some((PROGRAMS, "source")))
+            .envs(jobs.journal().map(|it| ("STANDBY_E2E_JOURNAL", it.path())));
+        jobs.attempt("e2e tests", || cargo::run(&mut batch))?;
+    }
+    if options.full && is_pinned && options.only.is_none() {
+        jobs.run("core e2e tests on the prebuilt Kubernetes", || {
+            cargo::run(command("core").env(PROGRAMS, "conda"))
+        })?;
+    }
+    Ok(())
 }

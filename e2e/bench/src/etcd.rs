@@ -18,9 +18,9 @@ use standby_e2e::cargo::{self, Profile};
 use standby_e2e::command;
 use standby_e2e::error::{Error, Result};
 use standby_e2e::etcd;
-use standby_e2e::go_binaries::{self, Programs};
 use standby_e2e::limits::COMMAND_TIMEOUT;
 use standby_e2e::paths::cache_directory;
+use standby_e2e::programs::{self, Programs};
 use standby_e2e::progress::Progress;
 
 /// The default number of rounds. The median is reported.
@@ -108,7 +108,7 @@ pub async fn run(
     let at_scale = scale::LOADS.iter().filter(|it| names.contains(&&it.name));
     let at_scale: Vec<_> = at_scale.copied().collect();
     let progress = Progress::new();
-    let programs = go_binaries::build_benchmark(&progress)?;
+    let programs = programs::build_benchmark(&progress)?;
     let node = if let Some(node) = node {
         std::fs::canonicalize(&node).map_err(Error::file("find", &node))?
     } else {

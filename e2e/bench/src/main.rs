@@ -26,6 +26,10 @@ struct Arguments {
 enum Task {
     /// Install Standby, write to it, kill the primary and then its host, and verify that no write
     /// was lost.
+    #[command(
+        after_help = "With --local, the demo needs no root or Kubernetes: see `cargo xtask demo --local --help`.\n\
+        STANDBY_PROGRAMS=DIR takes Kubernetes from DIR. By default, micromamba downloads it, or it is compiled."
+    )]
     Demo {
         /// The protocol to serve, and the kind of client to run.
         #[arg(long, value_enum, default_value_t = Interface::Etcd)]

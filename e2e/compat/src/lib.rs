@@ -42,6 +42,7 @@ const PROGRAMS: &[(&str, &str)] = &[
     ("xtask", "e2e/src"),
     ("xtask", "e2e/bench/src"),
     ("xtask", "e2e/dist/src"),
+    ("xtask demo --local", "e2e/demo/src"),
     ("xtask sim", "operator/sim/src"),
     ("xtask model", "operator/model/src"),
 ];

@@ -45,7 +45,7 @@ pub(crate) fn read(directories: &[PathBuf]) -> Result<Vec<Binaries>> {
 }
 
 /// Returns the architecture of a static binary. The images have no dynamic loader.
-fn inspect(binary: &Path) -> Result<&'static str> {
+pub(crate) fn inspect(binary: &Path) -> Result<&'static str> {
     let architecture = images::architecture(binary)?;
     let bytes = std::fs::read(binary).map_err(Error::file("read", binary))?;
     let shown = binary.display();

@@ -11,7 +11,11 @@ use standby_e2e_base::limits::LOG_TAIL_LINES;
 use standby_e2e_base::paths::{cache_directory, repository};
 use standby_e2e_base::progress::Progress;
 
-const TARGET: &str = "x86_64-unknown-linux-gnu";
+const TARGET: &str = if cfg!(target_arch = "aarch64") {
+    "aarch64-unknown-linux-gnu"
+} else {
+    "x86_64-unknown-linux-gnu"
+};
 /// If set, existing binaries are used without recompiling. Useful while working on the harness.
 const PREBUILT: &str = "STANDBY_PREBUILT";
 
@@ -97,6 +101,9 @@ pub async fn compile(
         progress.println(&format!("{PREBUILT} is set: using the existing binaries"));
         return Ok(());
     }
+    ensure(cfg!(target_os = "linux"), || {
+        "images are compiled on Linux only; `install` and `dist` also take --binaries".to_owned()
+    })?;
     let workspace = Workspace::this_clone();
     clean_if_source_changed(&workspace, profile)?;
     compile_workspace(&workspace, profile, packages, binaries, progress).await
@@ -118,7 +125,10 @@ pub(crate) async fn compile_workspace(
         .args(binaries.iter().flat_map(|binary| ["--bin", binary]))
         // Applies to the target only: build scripts and macros stay dynamically linked.
         .env(
-            "CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUSTFLAGS",
+            format!(
+                "CARGO_TARGET_{}_RUSTFLAGS",
+                TARGET.to_uppercase().replace('-', "_")
+            ),
             "-C target-feature=+crt-static",
         )
         .env_remove("RUSTFLAGS")

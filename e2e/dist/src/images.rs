@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::cargo::{self, Profile};
-use crate::go_binaries::{Programs, hex};
+use crate::programs::Programs;
 use standby_e2e_base::error::{Error, Result};
 use standby_e2e_base::paths::cache_directory;
 use standby_e2e_base::progress::Progress;
@@ -119,7 +119,7 @@ pub fn dns(programs: &Programs, directory: &Path) -> Result<PathBuf> {
 /// Writes an image as an archive in the OCI layout.
 fn write(image: &Image<'_>, archive: &Path) -> Result<()> {
     let layer = layer(image)?;
-    let layer_digest = hex(&Sha256::digest(&layer));
+    let layer_digest = format!("{:x}", Sha256::digest(&layer));
     let config = json!({
         "architecture": architecture(image.binary)?,
         "os": "linux",
@@ -155,10 +155,7 @@ fn write(image: &Image<'_>, archive: &Path) -> Result<()> {
     add("oci-layout", br#"{"imageLayoutVersion":"1.0.0"}"#)?;
     add("index.json", index.to_string().as_bytes())?;
     for blob in [&manifest, &config, &layer] {
-        add(
-            &format!("blobs/sha256/{}", hex(&Sha256::digest(blob))),
-            blob,
-        )?;
+        add(&format!("blobs/sha256/{:x}", Sha256::digest(blob)), blob)?;
     }
     files
         .into_inner()
@@ -214,12 +211,12 @@ pub(crate) fn append<W: Write>(
 fn described(media_type: &str, bytes: &[u8]) -> Value {
     json!({
         "mediaType": media_type,
-        "digest": format!("sha256:{}", hex(&Sha256::digest(bytes))),
+        "digest": format!("sha256:{:x}", Sha256::digest(bytes)),
         "size": bytes.len(),
     })
 }
 
 fn digest_of_file(path: &Path) -> Result<String> {
     let bytes = std::fs::read(path).map_err(Error::file("read", path))?;
-    Ok(hex(&Sha256::digest(bytes))[..16].to_owned())
+    Ok(format!("{:x}", Sha256::digest(bytes))[..16].to_owned())
 }

@@ -2,8 +2,9 @@
 
 mod binaries;
 pub mod cargo;
-pub mod go_binaries;
 pub mod images;
+pub mod install;
+pub mod programs;
 pub mod release;
 pub mod released;
 

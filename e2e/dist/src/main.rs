@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Parser, Subcommand};
-use standby_dist::{go_binaries, release};
+use standby_dist::{install, release};
 use standby_e2e_base::error::exit_code;
 use standby_e2e_base::paths;
 use standby_e2e_base::progress::Progress;
@@ -30,9 +30,8 @@ enum Task {
         #[arg(long)]
         check: bool,
     },
-    /// Build Helm unless it is cached, and print its path.
-    #[command(hide = true)]
-    HelmPath,
+    /// Build and push the images, and install or upgrade the chart in a Kubernetes context.
+    Install(install::Options),
 }
 
 #[tokio::main]
@@ -44,7 +43,7 @@ async fn run(arguments: Arguments) -> Result<()> {
     let progress = Progress::new();
     match arguments.task {
         Task::Crds { check } => crds(check)?,
-        Task::HelmPath => print_helm_path(&progress)?,
+        Task::Install(options) => install::run(&options, &progress).await?,
         Task::Dist(options) => {
             for file in release::run(&options, &progress).await? {
                 progress.println(&file.display().to_string());
@@ -69,14 +68,5 @@ fn crds(check: bool) -> Result<()> {
             std::fs::write(&path, &text).with_context(|| path.display().to_string())?;
         }
     }
-    Ok(())
-}
-
-#[expect(clippy::print_stdout, reason = "xtask reads the path")]
-fn print_helm_path(progress: &Progress) -> Result<()> {
-    println!(
-        "{}",
-        go_binaries::build_some(&["helm"], progress)?.text("helm")
-    );
     Ok(())
 }

@@ -10,8 +10,8 @@ use sha2::{Digest, Sha256};
 
 use crate::binaries::{self, Binaries, NODE, OPERATOR, PLUGIN};
 use crate::cargo::{self, Profile};
-use crate::go_binaries::{self, hex};
 use crate::images;
+use crate::programs;
 use standby_e2e_base::error::{Error, Result, ensure};
 use standby_e2e_base::progress::Progress;
 
@@ -48,7 +48,7 @@ impl Options {
     }
 }
 
-fn parse_registry(text: &str) -> std::result::Result<String, String> {
+pub(crate) fn parse_registry(text: &str) -> std::result::Result<String, String> {
     let text = text.trim_end_matches('/');
     let (host, path) = text.split_once('/').unwrap_or((text, "library"));
     let consists_of = |part: &str, others: &str| {
@@ -86,7 +86,7 @@ pub async fn run(options: &Options, progress: &Progress) -> Result<Vec<PathBuf>>
     } else {
         binaries::read(&options.binaries)?
     };
-    let helm = go_binaries::build_some(&["helm"], progress)?.path("helm");
+    let helm = programs::helm(progress).await?;
     std::fs::create_dir_all(out).map_err(Error::file("create", out))?;
     let mut files = chart::write(options, &helm).await?;
     for platform in &platforms {
@@ -122,9 +122,9 @@ fn write_checksums(out: &Path, files: &[PathBuf]) -> Result<PathBuf> {
     write_file(out.join("SHA256SUMS"), text)
 }
 
-fn sha256(file: &Path) -> Result<String> {
+pub(crate) fn sha256(file: &Path) -> Result<String> {
     let bytes = std::fs::read(file).map_err(Error::file("read", file))?;
-    Ok(hex(&Sha256::digest(bytes)))
+    Ok(format!("{:x}", Sha256::digest(bytes)))
 }
 
 fn write_file(path: PathBuf, contents: impl AsRef<[u8]>) -> Result<PathBuf> {

@@ -12,8 +12,8 @@ use super::pid_file::PidFile;
 use super::process::Daemon;
 use crate::command::poll_until;
 use crate::error::Result;
-use crate::go_binaries::Programs;
 use crate::limits::GONE_TIMEOUT;
+use crate::programs::Programs;
 
 /// One program of the control plane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,8 +12,8 @@ use super::process::Daemon;
 use super::{cgroup, network};
 use crate::command::{poll_until, run};
 use crate::error::Result;
-use crate::go_binaries::Programs;
 use crate::limits::{CONTAINERD_TIMEOUT, GONE_TIMEOUT};
+use crate::programs::Programs;
 
 /// One worker host of a cluster.
 #[derive(Clone, Copy, Debug)]

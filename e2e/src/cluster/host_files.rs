@@ -6,10 +6,13 @@ use serde_json::{Value, json};
 use super::host::Host;
 use super::network::POD_BRIDGE;
 use crate::error::{Error, Result};
-use crate::go_binaries::Programs;
+use crate::programs::Programs;
 
 /// The sandbox image.
 pub const PAUSE_IMAGE: &str = "docker.io/local/pause:1";
+
+/// The netfilter queue in which new connections wait for the verdict of the `NetworkPolicies`.
+const POLICY_QUEUE: u16 = 100;
 
 const CNI_FILE: &str = "cni/10-bridge.conflist";
 
@@ -57,6 +60,7 @@ fn pretty(value: &Value) -> String {
     serde_json::to_string_pretty(value).expect("a JSON value is serializable")
 }
 
+/// Version 2 of the format, which both containerd 1.6 and 2 read.
 fn containerd(host: Host, programs: &Programs) -> String {
     let directory = host.directory();
     let directory = directory.display();
@@ -66,7 +70,7 @@ fn containerd(host: Host, programs: &Programs) -> String {
         programs.directory_of("bridge").display().to_string(),
     );
     format!(
-        r#"version = 4
+        r#"version = 2
 root = "{directory}/containerd"
 state = "/run/containerd"
 disabled_plugins = [
@@ -76,35 +80,33 @@ disabled_plugins = [
   "io.containerd.image-verifier.v1.bindir",
 ]
 
-[plugins."io.containerd.server.v1.grpc"]
+[grpc]
   address = "{socket}"
 
-[plugins."io.containerd.server.v1.ttrpc"]
+[ttrpc]
   address = "{socket}.ttrpc"
 
 [plugins."io.containerd.internal.v1.opt"]
   path = "{directory}/opt"
 
-[plugins."io.containerd.cri.v1.images"]
-  snapshotter = "overlayfs"
-  [plugins."io.containerd.cri.v1.images".pinned_images]
-    sandbox = "{PAUSE_IMAGE}"
-
-[plugins."io.containerd.cri.v1.runtime"]
+[plugins."io.containerd.grpc.v1.cri"]
+  sandbox_image = "{PAUSE_IMAGE}"
   restrict_oom_score_adj = true
   netns_mounts_under_state_dir = true
   enable_selinux = false
-  enable_criu = false
-  [plugins."io.containerd.cri.v1.runtime".containerd]
+  [plugins."io.containerd.grpc.v1.cri".containerd]
+    snapshotter = "overlayfs"
     default_runtime_name = "runc"
-    [plugins."io.containerd.cri.v1.runtime".containerd.runtimes.runc]
+    [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
       runtime_type = "io.containerd.runc.v2"
-      [plugins."io.containerd.cri.v1.runtime".containerd.runtimes.runc.options]
+      [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
         BinaryName = "{runc}"
         SystemdCgroup = false
-  [plugins."io.containerd.cri.v1.runtime".cni]
-    bin_dirs = ["{bin}"]
+  [plugins."io.containerd.grpc.v1.cri".cni]
+    bin_dir = "{bin}"
     conf_dir = "{directory}/cni"
+  [plugins."io.containerd.grpc.v1.cri".registry]
+    config_path = "{directory}/registries"
 "#
     )
 }
@@ -185,6 +187,7 @@ fn kubelet(host: Host) -> Value {
         "imageGCLowThresholdPercent": 99,
         // Tests kill the same process repeatedly and must not wait minutes for its restart.
         "crashLoopBackOff": {"maxContainerRestartPeriod": "1s"},
+        "featureGates": {"KubeletCrashLoopBackOffMax": true},
         "nodeStatusUpdateFrequency": "1s",
         "registerNode": true,
     })
@@ -211,6 +214,25 @@ fn kube_proxy(host: Host) -> Value {
     })
 }
 
+/// Commands that queue every new connection from or to a pod, except those of the host itself.
+/// kube-network-policies would use the `queue` statement of nftables, which some kernels lack.
+fn policy_rules(host: Host) -> String {
+    let ipv6 = host
+        .layout
+        .ipv6()
+        .map(|it| ("ip6tables", it.control_address()));
+    let families = [("iptables", host.layout.control_address())]
+        .into_iter()
+        .chain(ipv6);
+    // The test machine stands in for a Prometheus pod, which the policies admit to the metrics.
+    let rules = families.map(|(tool, machine)| format!(
+        "{tool} -w -F FORWARD\n\
+         {tool} -w -A FORWARD -s {machine} -p tcp -m multiport --dports 2382,8080 -j ACCEPT\n\
+         {tool} -w -A FORWARD -m conntrack --ctstate NEW -j NFQUEUE --queue-num {POLICY_QUEUE} || exit 1"
+    ));
+    rules.collect::<Vec<_>>().join("\n")
+}
+
 /// The host's init script. It waits for the file `go` before it starts anything that needs the API
 /// server, because a kubelet that cannot reach it backs off. After a power cycle the file already
 /// exists.
@@ -227,8 +249,10 @@ fn init(host: Host, programs: &Programs) -> String {
         "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin".to_owned(),
     ]
     .join(":");
-    let (containerd, kubelet) = (programs.text("containerd"), programs.text("kubelet"));
-    let (kube_proxy, provisioner) = (programs.text("kube-proxy"), programs.text("provisioner"));
+    let (path, program) = (quoted(&path), |name| quoted(&programs.text(name)));
+    let (containerd, kubelet) = (program("containerd"), program("kubelet"));
+    let (kube_proxy, provisioner) = (program("kube-proxy"), program("provisioner"));
+    let (netpol, policy_rules) = (program("netpol"), policy_rules(host));
     format!(
         r#"export PATH={path}
 hostname {node}
@@ -237,6 +261,7 @@ mount -t tmpfs -o mode=755 tmpfs /run
 mount -t tmpfs tmpfs /var/lib/cni
 mount -t tmpfs tmpfs /var/log/containers
 mkdir -p /run/lock
+{policy_rules}
 rm -f {directory}/containerd.sock {directory}/containerd.sock.ttrpc
 for image in {directory}/volumes/*.img; do
   [ -e "$image" ] || continue
@@ -247,6 +272,7 @@ done
 (
   until [ -e {directory}/go ]; do sleep 0.05; done
   {kube_proxy} --config={directory}/kube-proxy.json >> {directory}/logs/kube-proxy.log 2>&1 &
+  {netpol} --kubeconfig={pki}/netpol.kubeconfig --queue={POLICY_QUEUE} >> {directory}/logs/netpol.log 2>&1 &
   {provisioner} --kubeconfig={pki}/provisioner.kubeconfig --host={node} \
     --folder={directory}/volumes >> {directory}/logs/provisioner.log 2>&1 &
   until [ -S {directory}/containerd.sock ]; do sleep 0.05; done
@@ -264,4 +290,9 @@ sleep infinity &
 while :; do wait; done
 "#
     )
+}
+
+/// `text` as one word of a shell script.
+fn quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
 }

@@ -17,6 +17,7 @@ pub mod standalone;
 use std::path::{Path, PathBuf};
 
 use futures::future::try_join_all;
+use standby_e2e_base::output::save;
 use tokio::time::{Duration, timeout};
 
 use self::control_plane::Program;
@@ -25,14 +26,16 @@ use self::layout::{HOSTS, HostName, Layout};
 use self::process::Daemon;
 use crate::command::{poll_until, run};
 use crate::error::{Error, Result};
-use crate::go_binaries::{self, Programs};
 use crate::images;
 use crate::kubernetes::{self, Kubernetes};
 use crate::limits::{API_READY_TIMEOUT, NODE_READY_TIMEOUT};
+use crate::programs::{self, Programs};
 use crate::progress::Progress;
 
 /// Directories that the hosts mount over. Created if missing, and removed at teardown if empty.
 const MOUNT_POINTS: [&str; 2] = ["/var/lib/cni", "/var/log/containers"];
+/// Records which programs a cluster runs, for the commands that attach to it.
+const PROGRAMS_FILE: &str = "programs.json";
 /// Timeout of a quick check, such as one readiness probe of the API server.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -55,7 +58,7 @@ impl Cluster {
     /// Like [`Cluster::up`], for any layout.
     pub async fn up_with(layout: Layout, progress: &Progress) -> Result<Self> {
         lock::acquire(layout.number())?;
-        let programs = go_binaries::build_all(progress)?;
+        let programs = Box::pin(programs::for_cluster(progress)).await?;
         let step = progress.step("removing leftovers of an earlier run");
         remove(layout).await?;
         step.done();
@@ -84,23 +87,28 @@ impl Cluster {
         let step = progress.step("waiting for three Ready nodes, storage and DNS");
         cluster.finish_startup().await?;
         step.done();
+        let version = cluster.api.client.apiserver_version().await?.git_version;
+        progress.println(&format!("Kubernetes {version} is running"));
         Ok(cluster)
     }
 
     /// Connects to a running cluster.
     pub async fn attach(number: u8) -> Result<Self> {
         let layout = Layout::new(number);
-        let programs = go_binaries::find_all()?;
+        let not_running = || {
+            Error::Unexpected(format!(
+                "cluster {number} is not running: run `cargo xtask up`"
+            ))
+        };
+        let programs =
+            std::fs::read(layout.directory().join(PROGRAMS_FILE)).map_err(|_| not_running())?;
+        let programs = serde_json::from_slice(&programs)?;
         let api = Kubernetes::connect(layout.kubeconfig(), &programs).await?;
         timeout(PROBE_TIMEOUT, api.is_ready())
             .await
             .ok()
             .and_then(Result::ok)
-            .ok_or_else(|| {
-                Error::Unexpected(format!(
-                    "cluster {number} is not running: run `cargo xtask up`"
-                ))
-            })?;
+            .ok_or_else(not_running)?;
         Ok(Self {
             layout,
             programs,
@@ -243,6 +251,7 @@ async fn prepare(layout: Layout, hosts: &[Host], programs: &Programs) -> Result<
         std::os::unix::fs::symlink(programs.path(program), &link)
             .map_err(Error::file("link", link))?;
     }
+    save(programs, Some(&layout.directory().join(PROGRAMS_FILE)))?;
     pki::create(layout)?;
     network::create(layout).await?;
     hosts

@@ -68,6 +68,7 @@ pub fn create(layout: Layout) -> Result<()> {
     )?;
     for (file, name, organization) in [
         ("admin", "admin", Some(masters)),
+        ("netpol", "network-policies", Some(masters)),
         ("provisioner", "volume-provisioner", Some(masters)),
         (
             "kube-controller-manager",

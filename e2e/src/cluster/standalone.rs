@@ -12,11 +12,11 @@ use super::control_plane::Program;
 use super::layout::Layout;
 use super::{api_ready, network, pki, remove};
 use crate::error::{Error, Result};
-use crate::go_binaries::{self, Programs};
 use crate::kubernetes::Kubernetes;
+use crate::programs::{self, Programs};
 use crate::progress::Progress;
 
-/// The modules of [`go_binaries::MODULES`] that it needs.
+/// The modules of [`programs::MODULES`] that it needs.
 const REQUIRED_MODULES: [&str; 3] = ["etcd", "kube", "helm"];
 /// The lifetime of a service account token, in seconds.
 const TOKEN_SECONDS: i64 = 24 * 60 * 60;
@@ -38,7 +38,7 @@ impl ControlPlane {
     /// Starts the control plane of cluster `number`, after removing any leftovers of an earlier
     /// run.
     pub async fn up(number: u8, progress: &Progress) -> Result<Self> {
-        let programs = go_binaries::build_some(&REQUIRED_MODULES, progress)?;
+        let programs = programs::build_some(&REQUIRED_MODULES, progress)?;
         let layout = Layout::new(number);
         let step = progress.step("starting etcd and an API server");
         remove(layout).await?;

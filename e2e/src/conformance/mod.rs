@@ -14,7 +14,7 @@ use serde::Serialize;
 use self::runner::{Outcome, Runner};
 use self::selection::{Plan, Selection, Test};
 use crate::error::{Result, ensure};
-use crate::go_binaries;
+use crate::programs;
 use crate::progress::Progress;
 use standby_e2e_base::output::{existing_file, parse_output_path, save};
 
@@ -96,7 +96,7 @@ impl Report {
 pub async fn run(options: &Options) -> Result<Counts> {
     let progress = Progress::new();
     // The quick subset has none of Kubernetes' tests, which take minutes to compile.
-    let programs = go_binaries::build_conformance(!options.quick, &progress)?;
+    let programs = programs::build_conformance(!options.quick, &progress)?;
     let suites = if options.quick {
         &runner::SUITES[..2]
     } else {

@@ -13,9 +13,9 @@ use super::Options;
 use super::selection::Test;
 use crate::command;
 use crate::error::{Error, Result};
-use crate::go_binaries::{self, Programs};
 use crate::limits::{COMMAND_TIMEOUT, CONFORMANCE_TEST_TIMEOUT, LOG_TAIL_LINES};
 use crate::paths::repository;
+use crate::programs::{self, Programs};
 
 /// etcd's two suites, then Kubernetes'. Each has a test binary named `SUITE.test`.
 pub const SUITES: [&str; 4] = ["common", "e2e", "kube-etcd3", "kube-factory"];
@@ -59,7 +59,7 @@ impl Runner {
             symlink(target, &path).map_err(Error::file("link", path))
         };
         // The tests look for their certificates in `../fixtures`.
-        link(go_binaries::etcd_fixtures()?, "fixtures")?;
+        link(programs::etcd_fixtures()?, "fixtures")?;
         link(programs.path("etcdctl"), "bin/etcdctl")?;
         link(programs.path("etcdutl"), "bin/etcdutl")?;
         if let Some(node) = &options.node {

@@ -16,11 +16,11 @@ use self::report::Report;
 use crate::command::poll_until;
 use crate::database::Database;
 use crate::error::{Error, Result};
-use crate::go_binaries;
 use crate::kubernetes::tail;
 use crate::limits::{FAILOVER_TIMEOUT, WATCH_SETTLE};
 use crate::load::application::{Address, Application};
 use crate::load::zeo::python::spawn_logged;
+use crate::programs;
 use crate::progress::Progress;
 use standby_workload::{Gap, Load, Target, Verdict, compare, compare_writes, now_us, read_back};
 
@@ -93,7 +93,7 @@ impl DefaultClient {
         endpoints: &[String],
         settings: Settings,
     ) -> Result<Self> {
-        let program = go_binaries::build_default_client(&Progress::new())?;
+        let program = programs::build_default_client(&Progress::new())?;
         let prefix = format!("client-{}/", now_us());
         let log = application.directory().join("client.log");
         let mut command = application.command(&program);

@@ -5,5 +5,6 @@ pub mod application;
 pub mod checked;
 pub mod default_client;
 pub mod etcd;
+pub mod netns;
 pub mod records;
 pub mod zeo;

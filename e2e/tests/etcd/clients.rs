@@ -8,10 +8,10 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use etcd_client::{Client, ConnectOptions};
 use standby_e2e::command::{output, poll_until};
-use standby_e2e::go_binaries;
 use standby_e2e::limits::COMMAND_TIMEOUT;
 use standby_e2e::manual::{client_example, python_clients};
 use standby_e2e::paths::repository;
+use standby_e2e::programs;
 use standby_e2e::progress::Progress;
 use standby_testkit::Certificates;
 use tempfile::TempDir;
@@ -170,7 +170,7 @@ async fn tooz_example_locks_and_writes() -> Result<()> {
 #[ignore = "compiles the client; runs with --full"]
 async fn etcdctl_example_writes() -> Result<()> {
     let example = Example::prepare("etcdctl", "main.sh").await?;
-    let programs = go_binaries::build_some(&["etcd"], &Progress::new())?;
+    let programs = programs::build_etcd(&Progress::new())?;
     let mut shell = example.command("/bin/sh", &["-e"]);
     shell.env("PATH", programs.directory_of("etcdctl"));
     example.run(shell).await

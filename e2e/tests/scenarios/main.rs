@@ -53,7 +53,9 @@ scenarios! {
     failover::leader_and_primary_gone: Core,
     lifecycle::delete: Core,
     zeo::zeo_failover: Core,
+    lifecycle::all_features: Core.both_interfaces().timeout(support::backups::TIMEOUT),
 
+    clients::connect: AllFailures.both_interfaces(),
     clients::ha_failover: AllFailures.etcd_only(),
     clients::hosted_api_server: AllFailures.etcd_only(),
     clients::patroni: AllFailures.etcd_only().timeout(clients::patroni::TIMEOUT),
@@ -156,6 +158,7 @@ scenarios! {
     failover::promote_with_loss: AllFailures.etcd_only(),
     // A backup taken during the previous cleanup would bring back pods that no longer run.
     failover::api_store_restored: AllFailures.after_previous_cleanup(),
+    lifecycle::registry_install: AllFailures.etcd_only().after_previous_cleanup().timeout(lifecycle::registry_install::TIMEOUT),
     // Deletes the CRDs, which needs the previous test's clusters to be gone.
     lifecycle::dist: AllFailures.etcd_only().after_previous_cleanup().timeout(lifecycle::dist::TIMEOUT),
 

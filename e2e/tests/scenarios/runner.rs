@@ -4,6 +4,8 @@
 //! failure. A name filter is a comma-separated list and selects from all tiers. Only a filter that
 //! contains `zeo` selects ZEO tests.
 
+use std::fs::File;
+use std::io::Write;
 use std::panic::AssertUnwindSafe;
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -32,6 +34,8 @@ use tokio::runtime::Runtime;
 
 const TIER_VARIABLE: &str = "STANDBY_E2E_TIER";
 const FAIL_FAST_VARIABLE: &str = "STANDBY_E2E_FAIL_FAST";
+/// A file to which the name of each passed test is appended.
+const JOURNAL_VARIABLE: &str = "STANDBY_E2E_JOURNAL";
 /// The name prefix of every test that runs against ZEO.
 const ZEO: &str = "zeo";
 /// The number of operator replicas at the start of every test.
@@ -360,6 +364,9 @@ impl Suite {
         let failed = outcome.is_err() || !self.harness_errors.is_empty();
         if !(failed && self.fail_fast) {
             self.state = State::Running;
+        }
+        if !failed && let Some(journal) = std::env::var_os(JOURNAL_VARIABLE) {
+            writeln!(File::options().append(true).open(journal)?, "{}", test.name)?;
         }
         outcome.map(|()| Completion::Completed)
     }

@@ -17,8 +17,8 @@ use self::restore::RestoreRound;
 use super::{existing_file, percentile, save};
 use standby_e2e::cargo::{self, Profile};
 use standby_e2e::error::{Error, Result};
-use standby_e2e::go_binaries::{self, Programs};
 use standby_e2e::paths::cache_directory;
+use standby_e2e::programs::{self, Programs};
 use standby_e2e::progress::Progress;
 use standby_e2e::s3::{BUCKET, S3Server};
 
@@ -142,7 +142,7 @@ pub async fn run(options: &Options, json: Option<&Path>) -> Result<()> {
         return Err(Error::Unexpected("--sizes must be ascending".to_owned()));
     }
     let progress = Progress::new();
-    let programs = go_binaries::build_benchmark(&progress)?;
+    let programs = programs::build_benchmark(&progress)?;
     let node = if let Some(node) = &options.node {
         node.clone()
     } else {

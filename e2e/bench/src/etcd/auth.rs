@@ -4,8 +4,8 @@ use etcd_client::{Client, ConnectOptions, Permission};
 
 use super::{Report, once};
 use standby_e2e::error::Result;
-use standby_e2e::go_binaries::Programs;
 use standby_e2e::limits::API_CALL_TIMEOUT;
+use standby_e2e::programs::Programs;
 
 const ROOT: &str = "root";
 /// The name of the user and of its role, and both users' password.

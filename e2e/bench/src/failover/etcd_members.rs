@@ -16,10 +16,10 @@ use standby_e2e::command::poll_until;
 use standby_e2e::error::{Error, Result};
 use standby_e2e::etcd::{self, Member};
 use standby_e2e::failover::{Fault, Measurement, WRITES_AROUND};
-use standby_e2e::go_binaries;
 use standby_e2e::limits::API_READY_TIMEOUT;
 use standby_e2e::load::application::Application;
 use standby_e2e::load::default_client::DefaultClient;
+use standby_e2e::programs;
 use standby_workload::{Load, Target, Tls, now_us};
 
 /// Measures the selected cases of etcd, and removes its network.
@@ -56,7 +56,7 @@ impl Members {
     async fn start(setup: &Setup<'_>, layout: Layout) -> Result<Self> {
         // Two TLS providers may be linked in, so one must be selected explicitly.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let programs = go_binaries::build_some(&["etcd"], &setup.progress)?;
+        let programs = programs::build_etcd(&setup.progress)?;
         network::create(layout).await?;
         let failed = |error| Error::Unexpected(format!("cannot issue a certificate: {error:#}"));
         let certificates = Certificates::make().map_err(failed)?;

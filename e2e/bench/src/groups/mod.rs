@@ -16,8 +16,8 @@ use super::processes::{ProcessMeter, children_cpu_time};
 use super::{Case, etcd, existing_file, percentile, save};
 use standby_e2e::cargo::{self, Profile};
 use standby_e2e::error::{Error, Result};
-use standby_e2e::go_binaries::{self, Programs};
 use standby_e2e::paths::cache_directory;
+use standby_e2e::programs::{self, Programs};
 use standby_e2e::progress::Progress;
 
 /// The name of the load with 100 clients at full speed, as in `bench etcd`.
@@ -98,7 +98,7 @@ fn cpu_allowance(cores: f64, wanted: f64, taken: f64) -> f64 {
 /// Runs the benchmark.
 pub async fn run(options: &Options, json: Option<&Path>) -> Result<()> {
     let progress = Progress::new();
-    let programs = go_binaries::build_benchmark(&progress)?;
+    let programs = programs::build_benchmark(&progress)?;
     let node = if let Some(node) = &options.node {
         node.clone()
     } else {

@@ -9,10 +9,10 @@ use tokio::process::Command;
 use super::record::Record;
 use crate::command;
 use crate::error::{Error, Result, ensure};
-use crate::go_binaries;
 use crate::limits::{CHECKER_SEARCH_TIMEOUT, CHECKER_TIMEOUT};
 use crate::load::checked::Outcome;
 use crate::paths::cache_directory;
+use crate::programs;
 use crate::progress::Progress;
 use standby_workload::now_us;
 
@@ -92,7 +92,7 @@ impl From<Verdict> for Outcome {
 
 /// Checks a history. One with violations is kept in the cache directory, with a visualization.
 pub async fn check_history(record: &Record, name: &str) -> Result<Verdict> {
-    let program = go_binaries::build_history_checker(&Progress::new())?.path("judge");
+    let program = programs::build_history_checker(&Progress::new())?.path("judge");
     let directory = cache_directory().join("histories");
     std::fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
     let file = |end: &str| directory.join(format!("{name}-{}.{end}", now_us()));

@@ -16,6 +16,7 @@ use crate::limits::{CHECK_TIMEOUT, CHECKED_LOAD_PAUSE, FAILOVER_TIMEOUT};
 use standby_workload::Target;
 
 /// Writes records, and remembers the acknowledged ones.
+#[derive(Clone)]
 pub struct Records {
     /// The size of the next records. It must be below 1 MiB.
     pub record_bytes: usize,

@@ -1,9 +1,6 @@
 //! A client that reads continuously from inside a network namespace, and must never fail.
 
-use std::fs::File;
-use std::os::fd::AsFd;
-
-use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use futures::future::BoxFuture;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::sleep;
 
@@ -11,33 +8,25 @@ use super::client::{RecordClient, position};
 use crate::command::poll_until;
 use crate::error::{Error, Result, ensure};
 use crate::limits::{CHECK_TIMEOUT, POLL_INTERVAL};
+use crate::load::netns::spawn_in;
 use standby_workload::Target;
 
 /// Reads on one lasting connection and on a new one each time, until it is dropped.
 pub struct Reader {
     namespace: String,
     stop: oneshot::Sender<()>,
-    outcome: oneshot::Receiver<Result<usize>>,
+    outcome: BoxFuture<'static, Result<usize>>,
 }
 
 impl Reader {
-    fn spawn(namespace: &str, target: Target, floor: u64) -> Result<Self> {
-        let path = format!("/run/netns/{namespace}");
-        let netns = File::open(&path).map_err(Error::file("open", &path))?;
+    fn spawn(namespace: &str, target: Target, floor: u64) -> Self {
         let (stop, stopped) = oneshot::channel();
-        let (report, outcome) = oneshot::channel();
-        // A namespace is entered by one thread, so the reader needs a runtime of its own.
-        std::thread::spawn(move || {
-            let runtime = enter(&netns).map_err(Error::file("start a reader in", path));
-            let reads = runtime.and_then(|it| it.block_on(read(&target, floor, stopped)));
-            // The test may have failed already.
-            let _ = report.send(reads);
-        });
-        Ok(Self {
+        let reads = async move || read(&target, floor, stopped).await;
+        Self {
             namespace: namespace.to_owned(),
             stop,
-            outcome,
-        })
+            outcome: spawn_in(format!("/run/netns/{namespace}"), reads),
+        }
     }
 
     /// Starts reading once a first read succeeds, which shows that kube-proxy knows the Service.
@@ -45,11 +34,10 @@ impl Reader {
     pub async fn start(namespace: &str, target: Target, floor: u64) -> Result<Self> {
         let start = || Self::spawn(namespace, target.clone(), floor);
         poll_until("a first read", CHECK_TIMEOUT, async || {
-            let first = async { start()?.stop().await };
-            first.await.map_err(|error| error.to_string())
+            start().stop().await.map_err(|error| error.to_string())
         })
         .await?;
-        start()
+        Ok(start())
     }
 
     /// Stops reading. Returns the first failed read as an error.
@@ -63,16 +51,8 @@ impl Reader {
     async fn stop(self) -> Result<usize> {
         drop(self.stop);
         let failed = |why| Error::Unexpected(format!("the reader in {}: {why}", self.namespace));
-        let outcome = self.outcome.await.map_err(|_| failed("panicked".into()))?;
-        outcome.map_err(|error| failed(error.to_string()))
+        self.outcome.await.map_err(failed)
     }
-}
-
-fn enter(netns: &File) -> std::io::Result<tokio::runtime::Runtime> {
-    move_into_link_name_space(netns.as_fd(), Some(LinkNameSpaceType::Network))?;
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
 }
 
 async fn read(target: &Target, floor: u64, mut stopped: oneshot::Receiver<()>) -> Result<usize> {

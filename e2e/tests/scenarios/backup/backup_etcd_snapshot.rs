@@ -10,6 +10,8 @@ use standby_e2e::database::{Database, manifest};
 use standby_e2e::error::{Error, Result, ensure};
 use standby_e2e::etcd;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
+use standby_e2e::programs::build_etcd;
+use standby_e2e::progress::Progress;
 use standby_e2e::s3::BUCKET;
 use standby_workload::Target;
 
@@ -20,7 +22,8 @@ const LEASE_SECONDS: i64 = 3_600;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let store = Store::start(env).await?;
-    let members = etcd::start(&env.cluster.programs, store.directory.path(), 1).await?;
+    let programs = build_etcd(&Progress::new())?;
+    let members = etcd::start(&programs, store.directory.path(), 1).await?;
     let url = &members[0].url;
     let mut source = Target::plain(url).long_timeout_client().await?;
     let lease = source.lease_grant(LEASE_SECONDS, None).await?.id();
@@ -33,7 +36,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let bucket = store.server.bucket_dir();
     let file = bucket.join("etcd.db").to_string_lossy().into_owned();
     let save = ["--endpoints", url, "snapshot", "save", &file];
-    run_program(&env.cluster.programs.text("etcdctl"), &save).await?;
+    run_program(&programs.text("etcdctl"), &save).await?;
     let other = bucket.join("other.db");
     std::fs::write(&other, vec![b'x'; 20_000]).map_err(Error::file("write", &other))?;
 

@@ -3,6 +3,7 @@
 pub mod auth_tenants;
 pub mod certificates_renewed;
 pub mod clients_partitioned;
+pub mod connect;
 pub mod dual_stack;
 pub mod ha_failover;
 pub mod ha_service;

@@ -9,6 +9,8 @@ use standby_e2e::etcd;
 use standby_e2e::limits::BUILD_TIMEOUT;
 use standby_e2e::load::etcd::{CheckedLoad, Kind, Record, check_history};
 use standby_e2e::paths::repository;
+use standby_e2e::programs::build_etcd;
+use standby_e2e::progress::Progress;
 use standby_workload::{Load, Target, now_us};
 
 use tokio::process::Command;
@@ -38,7 +40,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let directory = env.cluster.layout.directory();
     let directory = directory.join(format!("etcd-checked-{}", now_us()));
     std::fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
-    let mut members = etcd::start(&env.cluster.programs, &directory, 1).await?;
+    let programs = build_etcd(&Progress::new())?;
+    let mut members = etcd::start(&programs, &directory, 1).await?;
     let member = &mut members[0];
 
     let server = Target::plain(&member.url);

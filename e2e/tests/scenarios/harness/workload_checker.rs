@@ -3,6 +3,8 @@
 
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::etcd;
+use standby_e2e::programs::build_etcd;
+use standby_e2e::progress::Progress;
 use standby_workload::{Load, Plan, Target, Workload, now_us};
 
 use crate::runner::TestEnv;
@@ -15,7 +17,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         .join(format!("etcd-under-test-{}", now_us()));
     std::fs::create_dir_all(&directory)
         .map_err(standby_e2e::error::Error::file("create", &directory))?;
-    let mut members = etcd::start(&env.cluster.programs, &directory, 1).await?;
+    let programs = build_etcd(&Progress::new())?;
+    let mut members = etcd::start(&programs, &directory, 1).await?;
     let member = &mut members[0];
 
     let workload = Workload::start(Plan::new(Target::plain(&member.url), "w")).await?;

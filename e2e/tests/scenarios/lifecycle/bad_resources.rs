@@ -1,6 +1,7 @@
 //! The API server rejects ten common mistakes in a manifest, each with a message that states the
 //! given and the expected value. `INSTA_UPDATE=always` updates the snapshot.
 
+use regex_lite::Regex;
 use serde_json::{Value, json};
 use standby_e2e::error::{Error, Result};
 
@@ -88,7 +89,14 @@ pub async fn rejection(env: &TestEnv, name: &str, spec: &Value) -> Result<String
         Ok(_) => Err(Error::Unexpected(format!(
             "the API server accepted {name}: {spec}"
         ))),
-        Err(Error::Failed { stderr, .. }) => Ok(stderr.trim().to_owned()),
+        Err(Error::Failed { stderr, .. }) => Ok(without_echo(stderr.trim())),
         Err(other) => Err(other),
     }
+}
+
+/// Removes what the API server itself says about an invalid value: its type up to Kubernetes 1.34,
+/// and later the value or nothing.
+fn without_echo(message: &str) -> String {
+    let echo = Regex::new(r#"Invalid value: ("[^"]*"|-?\d+): "#).expect("a valid pattern");
+    echo.replace_all(message, "Invalid value: ").into_owned()
 }

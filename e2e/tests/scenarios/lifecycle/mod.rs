@@ -2,6 +2,7 @@
 
 pub mod admission_policy;
 pub mod adopt;
+pub mod all_features;
 pub mod bad_resources;
 pub mod delete;
 pub mod dist;
@@ -18,6 +19,7 @@ pub mod pause;
 pub mod plugin;
 pub mod pod_options;
 pub mod quotas_and_one_host;
+pub mod registry_install;
 pub mod rolling_restart;
 pub mod scale;
 pub mod upgrade;

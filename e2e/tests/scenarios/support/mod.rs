@@ -1,6 +1,7 @@
 //! What several tests share.
 
 pub mod backups;
+pub mod client_pod;
 pub mod forced_promotion;
 pub mod groups;
 pub mod sites;

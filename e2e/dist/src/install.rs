@@ -1,0 +1,204 @@
+//! `cargo xtask install`: pushes the images and installs the chart. It runs the user's `kubectl`,
+//! `helm` and `skopeo`, so that their credentials and credential helpers work.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::builder::NonEmptyStringValueParser;
+use standby_e2e_base::error::{Error, Result, ensure};
+use standby_e2e_base::limits::COMMAND_TIMEOUT;
+use standby_e2e_base::output::existing_file;
+use standby_e2e_base::progress::Progress;
+use standby_e2e_base::{command, paths};
+use tokio::process::Command;
+
+use crate::binaries::{self, NODE, OPERATOR};
+use crate::cargo::{self, Profile};
+use crate::release::{VERSION, parse_registry, sha256};
+use crate::{OPERATOR_NAMESPACE, RELEASE, images};
+
+const PUSH_TIMEOUT: Duration = Duration::from_mins(15);
+
+/// The options of `cargo xtask install`.
+#[derive(clap::Args, Debug)]
+pub struct Options {
+    /// The kubeconfig context to install in. There is no default.
+    // To kubectl and Helm, an empty name means the current context.
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    context: String,
+    /// The registry and path to push the images to, such as registry.example.org/team.
+    #[arg(long, value_parser = parse_registry)]
+    registry: String,
+    /// The same registry and path as the cluster's hosts name it, if that differs.
+    #[arg(long, value_name = "REGISTRY", value_parser = parse_registry)]
+    pull_registry: Option<String>,
+    /// Push over plain HTTP, or without verifying the registry's certificate.
+    #[arg(long)]
+    insecure_registry: bool,
+    /// The operator's namespace. It is created if necessary.
+    #[arg(long, short, default_value = OPERATOR_NAMESPACE, value_parser = NonEmptyStringValueParser::new())]
+    namespace: String,
+    /// A file with Helm values. Values of an earlier installation are kept.
+    #[arg(long, short = 'f', value_name = "FILE", value_parser = existing_file)]
+    values: Vec<PathBuf>,
+    /// A Helm value.
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
+    /// Use the static Linux standby-operator and standby-node in this directory instead of
+    /// compiling them.
+    #[arg(long, value_name = "DIR", value_parser = existing_file)]
+    binaries: Option<PathBuf>,
+    /// How long to wait for the operator to become ready.
+    #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..))]
+    timeout: u32,
+}
+
+impl Options {
+    async fn kubectl(&self, arguments: &[&str]) -> Result<String> {
+        let mut command = Command::new("kubectl");
+        command
+            .arg(format!("--context={}", self.context))
+            .arg(format!("--namespace={}", self.namespace))
+            .args(arguments);
+        command::output(command, COMMAND_TIMEOUT).await
+    }
+
+    async fn helm_upgrade(&self, arguments: &[String]) -> Result<String> {
+        let mut command = Command::new("helm");
+        command
+            .args(["upgrade", RELEASE])
+            .arg(paths::chart())
+            .args([
+                "--install",
+                "--create-namespace",
+                "--reset-then-reuse-values",
+            ])
+            .arg(format!("--kube-context={}", self.context))
+            .arg(format!("--namespace={}", self.namespace))
+            .arg(format!("--timeout={}s", self.timeout))
+            .args(
+                self.values
+                    .iter()
+                    .flat_map(|file| [Path::new("--values"), file]),
+            )
+            .args(self.set.iter().map(|value| format!("--set={value}")))
+            .args(arguments)
+            // It would override the context's server.
+            .env_remove("HELM_KUBEAPISERVER");
+        command::output(
+            command,
+            COMMAND_TIMEOUT + Duration::from_secs(self.timeout.into()),
+        )
+        .await
+    }
+}
+
+/// Installs or upgrades Standby. The cluster is not changed before both images are pushed.
+pub async fn run(options: &Options, progress: &Progress) -> Result<()> {
+    let step = progress.step(&format!(
+        "checking the context {} and the values",
+        options.context
+    ));
+    check_architecture(options).await?;
+    options
+        .helm_upgrade(&["--dry-run=client".to_owned()])
+        .await?;
+    step.done();
+    if options.binaries.is_none() {
+        cargo::compile(
+            Profile::Release,
+            images::PACKAGES,
+            &[OPERATOR, NODE],
+            progress,
+        )
+        .await?;
+    }
+    let directory = options
+        .binaries
+        .clone()
+        .unwrap_or_else(|| Profile::Release.binary(""));
+    let registry = options.pull_registry.as_ref().unwrap_or(&options.registry);
+    let mut arguments = vec!["--wait".to_owned()];
+    for (name, key) in [(OPERATOR, "image"), (NODE, "nodeImage")] {
+        let tag = push(options, &directory, name, progress).await?;
+        arguments.push(format!(
+            "--set-string={key}.repository={registry}/{name},{key}.tag={tag}"
+        ));
+    }
+    let step = progress.step("installing the chart, and waiting for the operator");
+    if let Err(error) = options.helm_upgrade(&arguments).await {
+        // Helm reports only a timeout if, for example, the hosts cannot pull the images.
+        let warnings = options.kubectl(&["events", "--types=Warning"]).await;
+        return Err(Error::Unexpected(format!(
+            "{error}\n{}",
+            warnings.unwrap_or_default()
+        )));
+    }
+    step.done();
+    progress.println(&format!(
+        "Standby runs in the namespace {} of the context {}. docs/quickstart.md shows how to create a cluster.",
+        options.namespace, options.context
+    ));
+    Ok(())
+}
+
+/// Checks, before a long build, that the cluster responds and has hosts that can run the images.
+async fn check_architecture(options: &Options) -> Result<()> {
+    let hosts = options
+        .kubectl(&[
+            "get",
+            "nodes",
+            "--output=jsonpath={..nodeInfo.architecture}",
+        ])
+        .await?;
+    for name in [OPERATOR, NODE] {
+        let ours = match &options.binaries {
+            Some(directory) => binaries::inspect(&directory.join(name))?,
+            None if cfg!(target_arch = "aarch64") => "arm64",
+            None => "amd64",
+        };
+        // An autoscaled cluster may have no host yet.
+        ensure(
+            hosts.is_empty() || hosts.split(' ').any(|it| it == ours),
+            || {
+                format!(
+                    "{name} is for {ours}, but the hosts are {hosts}: pass --binaries for their architecture"
+                )
+            },
+        )?;
+    }
+    Ok(())
+}
+
+/// Pushes one image and returns its tag. The tag depends on the contents, so that a new build
+/// replaces running pods and an unchanged one does not.
+async fn push(
+    options: &Options,
+    directory: &Path,
+    name: &str,
+    progress: &Progress,
+) -> Result<String> {
+    let binary = directory.join(name);
+    let tag = format!("{VERSION}-{}", &sha256(&binary)?[..12]);
+    let image = format!("{}/{name}:{tag}", options.registry);
+    let step = progress.step(&format!("pushing {image}"));
+    let scratch = tempfile::tempdir()?;
+    let archive = scratch.path().join("image.tar");
+    images::pack_as(&binary, name, &image, &archive)?;
+    let mut copy = Command::new("skopeo");
+    copy.args(["copy", "--quiet"])
+        .args(
+            options
+                .insecure_registry
+                .then_some("--dest-tls-verify=false"),
+        )
+        .arg(format!("oci-archive:{}", archive.display()))
+        .arg(format!("docker://{image}"));
+    command::output(copy, PUSH_TIMEOUT).await.map_err(|error| {
+        Error::Unexpected(format!(
+            "{error}\nLog in with `skopeo login` or `docker login`. A registry without TLS needs --insecure-registry."
+        ))
+    })?;
+    step.done();
+    Ok(tag)
+}

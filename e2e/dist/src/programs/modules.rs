@@ -1,0 +1,203 @@
+//! The pinned Go modules in `e2e/go`, and how each is built.
+
+/// A Go module in `e2e/go` and the programs built from it.
+pub struct Module {
+    /// The module's directory under `e2e/go`. Part of the cache key.
+    pub directory: &'static str,
+    /// The name in progress messages.
+    pub title: &'static str,
+    /// Names and packages. A name that ends in `.test` is built from the package's tests.
+    pub programs: &'static [(&'static str, &'static str)],
+    /// Symlinks to the first program, which is a multi-call binary.
+    pub links: &'static [&'static str],
+    pub cgo: bool,
+    pub tags: &'static str,
+    pub ldflags: &'static str,
+}
+
+const STRIPPED: &str = "-s -w";
+const KUBE_FLAGS: &str = "-s -w -X k8s.io/component-base/version.gitVersion=v1.37.1 \
+    -X k8s.io/component-base/version.gitMajor=1 -X k8s.io/component-base/version.gitMinor=37";
+const CONTAINERD_FLAGS: &str =
+    "-s -w -X github.com/containerd/containerd/v2/version.Version=v2.4.2";
+
+/// The modules of a local Kubernetes, smallest first so that build errors show early.
+pub const MODULES: &[Module] = &[
+    Module {
+        directory: "pause",
+        title: "pause",
+        programs: &[("pause", ".")],
+        ..DEFAULTS
+    },
+    Module {
+        directory: "runc",
+        title: "runc 1.5.2",
+        programs: &[("runc", "github.com/opencontainers/runc")],
+        cgo: true,
+        tags: "seccomp urfave_cli_no_docs netgo osusergo",
+        ldflags: "-s -w -extldflags -static",
+        ..DEFAULTS
+    },
+    Module {
+        directory: "cni",
+        title: "CNI plugins 1.9.1",
+        programs: &[
+            (
+                "bridge",
+                "github.com/containernetworking/plugins/plugins/main/bridge",
+            ),
+            (
+                "loopback",
+                "github.com/containernetworking/plugins/plugins/main/loopback",
+            ),
+            (
+                "host-local",
+                "github.com/containernetworking/plugins/plugins/ipam/host-local",
+            ),
+        ],
+        ..DEFAULTS
+    },
+    Module {
+        directory: "etcd",
+        title: "etcd 3.7.3",
+        programs: &[
+            ("etcd", "go.etcd.io/etcd/server/v3"),
+            ("etcdctl", "go.etcd.io/etcd/etcdctl/v3"),
+            ("etcdutl", "go.etcd.io/etcd/etcdutl/v3"),
+        ],
+        ..DEFAULTS
+    },
+    Module {
+        directory: "containerd",
+        title: "containerd 2.4.2",
+        programs: &[
+            (
+                "containerd",
+                "github.com/containerd/containerd/v2/cmd/containerd",
+            ),
+            (
+                "containerd-shim-runc-v2",
+                "github.com/containerd/containerd/v2/cmd/containerd-shim-runc-v2",
+            ),
+            ("ctr", "github.com/containerd/containerd/v2/cmd/ctr"),
+        ],
+        tags: "no_btrfs no_devmapper no_zfs",
+        ldflags: CONTAINERD_FLAGS,
+        ..DEFAULTS
+    },
+    Module {
+        directory: "kube",
+        title: "Kubernetes 1.37.1",
+        programs: &[("kube", ".")],
+        links: &[
+            "kube-apiserver",
+            "kube-controller-manager",
+            "kube-scheduler",
+            "kubelet",
+            "kube-proxy",
+            "kubectl",
+        ],
+        ldflags: KUBE_FLAGS,
+        ..DEFAULTS
+    },
+    Module {
+        directory: "provisioner",
+        title: "volume provisioner",
+        programs: &[("provisioner", ".")],
+        ..DEFAULTS
+    },
+    Module {
+        directory: "netpol",
+        title: "kube-network-policies 0.8.0",
+        programs: &[("netpol", ".")],
+        ..DEFAULTS
+    },
+    Module {
+        directory: "coredns",
+        title: "CoreDNS 1.15.0",
+        programs: &[("coredns", ".")],
+        ..DEFAULTS
+    },
+    Module {
+        directory: "helm",
+        title: "Helm 4.3.1",
+        programs: &[("helm", "helm.sh/helm/v4/cmd/helm")],
+        ..DEFAULTS
+    },
+];
+
+impl Module {
+    /// The names under which its programs are run.
+    pub fn names(&self) -> impl Iterator<Item = &'static str> {
+        let own = self.programs.iter().filter(|_| self.links.is_empty());
+        own.map(|(name, _)| *name).chain(self.links.iter().copied())
+    }
+}
+
+/// etcd's load generator, used only by `bench etcd`.
+pub const BENCHMARK: Module = Module {
+    directory: "benchmark",
+    title: "etcd's benchmark",
+    programs: &[("benchmark", "go.etcd.io/etcd/v3/tools/benchmark")],
+    ..DEFAULTS
+};
+
+/// The history checker, used by the e2e tests and `soak`.
+pub const HISTORY_CHECKER: Module = Module {
+    directory: "judge",
+    title: "history checker",
+    programs: &[("judge", ".")],
+    ..DEFAULTS
+};
+
+/// etcd's client with default settings, used by the demo and `bench failover`.
+pub const DEFAULT_CLIENT: Module = Module {
+    directory: "client",
+    title: "etcd's Go client",
+    programs: &[("client", ".")],
+    ..DEFAULTS
+};
+
+/// etcd's published tests, used by `conformance etcd`.
+pub const ETCD_TESTS: Module = Module {
+    directory: "etcdtests",
+    title: "etcd's tests",
+    programs: &[
+        ("common.test", "go.etcd.io/etcd/tests/v3/common"),
+        ("e2e.test", "go.etcd.io/etcd/tests/v3/e2e"),
+    ],
+    tags: "e2e",
+    ..DEFAULTS
+};
+
+/// The tests of Kubernetes' storage layer, used by `conformance etcd`.
+pub const KUBE_STORAGE_TESTS: Module = Module {
+    directory: "kubestorage",
+    title: "Kubernetes' storage tests",
+    programs: &[
+        ("kube-etcd3.test", "k8s.io/apiserver/pkg/storage/etcd3"),
+        (
+            "kube-factory.test",
+            "k8s.io/apiserver/pkg/storage/storagebackend/factory",
+        ),
+    ],
+    ..DEFAULTS
+};
+
+/// The S3 server of the tests and the benchmark of backups.
+pub const S3_SERVER: Module = Module {
+    directory: "s3",
+    title: "versitygw 1.8.0",
+    programs: &[("versitygw", "github.com/versity/versitygw/cmd/versitygw")],
+    ..DEFAULTS
+};
+
+const DEFAULTS: Module = Module {
+    directory: "",
+    title: "",
+    programs: &[],
+    links: &[],
+    cgo: false,
+    tags: "",
+    ldflags: STRIPPED,
+};

@@ -1,0 +1,219 @@
+//! Finds prebuilt programs: in directories that the user names, or from conda-forge and Debian.
+
+use std::ffi::OsStr;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use sha2::{Digest, Sha256};
+use standby_e2e_base::command;
+use standby_e2e_base::error::{Error, Result, ensure};
+use standby_e2e_base::paths::cache_directory;
+use standby_e2e_base::progress::Progress;
+use tokio::process::Command;
+
+use super::modules::{MODULES, Module};
+use crate::binaries;
+
+/// Selects the [`Origin`].
+const VARIABLE: &str = "STANDBY_PROGRAMS";
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_mins(20);
+
+const CONDA_HELM: &[&str] = &["kubernetes-helm=4"];
+const CONDA_CLUSTER: &[&str] = &[
+    "kubernetes-server=1.34",
+    "kubernetes-node=1.34",
+    "kubernetes-client=1.34",
+    "etcd>=3.4.16",
+    "cni-plugins>=1.3",
+    "coredns>=1.8.4",
+];
+
+/// Where programs come from.
+#[derive(Debug, PartialEq, Eq)]
+enum Origin {
+    /// Like `Conda` where that works, and otherwise like `Source`.
+    Automatic,
+    Conda,
+    Source,
+    Directories(Vec<PathBuf>),
+}
+
+impl Origin {
+    fn parse(value: &OsStr) -> Result<Self> {
+        let directory = |path: PathBuf| {
+            let mut names = MODULES.iter().flat_map(Module::names);
+            ensure(names.any(|name| path.join(name).is_file()), || {
+                format!(
+                    "{VARIABLE} must be `conda`, `source` or directories with programs such as kubelet, but {} has none",
+                    path.display()
+                )
+            })?;
+            path.canonicalize().map_err(Error::file("find", &path))
+        };
+        Ok(match value.to_str() {
+            Some("") => Self::Automatic,
+            Some("conda") => Self::Conda,
+            Some("source") => Self::Source,
+            _ => Self::Directories(
+                std::env::split_paths(value)
+                    .map(directory)
+                    .collect::<Result<_>>()?,
+            ),
+        })
+    }
+}
+
+/// The directories in which to look for the programs of a local Kubernetes.
+pub(super) async fn for_cluster(progress: &Progress) -> Result<Vec<PathBuf>> {
+    directories(progress, async {
+        let cluster = conda(CONDA_CLUSTER, progress).await?;
+        let helm = conda(CONDA_HELM, progress).await?;
+        let mut found = vec![
+            cluster.join("bin"),
+            cluster.join("lib/cni"),
+            helm.join("bin"),
+        ];
+        match debian(&["containerd", "runc"], progress).await {
+            Ok(root) => found.extend([root.join("usr/bin"), root.join("usr/sbin")]),
+            Err(error) => progress.println(&format!(
+                "containerd and runc are built from source: {error}"
+            )),
+        }
+        Ok(found)
+    })
+    .await
+}
+
+/// The directories in which to look for Helm.
+pub(super) async fn for_helm(progress: &Progress) -> Result<Vec<PathBuf>> {
+    directories(progress, async {
+        Ok(vec![conda(CONDA_HELM, progress).await?.join("bin")])
+    })
+    .await
+}
+
+async fn directories(
+    progress: &Progress,
+    download: impl Future<Output = Result<Vec<PathBuf>>>,
+) -> Result<Vec<PathBuf>> {
+    match Origin::parse(&std::env::var_os(VARIABLE).unwrap_or_default())? {
+        Origin::Source => Ok(Vec::new()),
+        Origin::Directories(directories) => Ok(directories),
+        Origin::Conda => download.await,
+        Origin::Automatic => Ok(download.await.unwrap_or_else(|error| {
+            progress.println(&format!(
+                "no prebuilt programs, so they are built from source: {error}"
+            ));
+            Vec::new()
+        })),
+    }
+}
+
+/// The programs of `module`, from the first directory that has any. It must have all of them,
+/// because their versions have to match.
+pub(super) fn find(
+    module: &Module,
+    directories: &[PathBuf],
+) -> Result<Option<Vec<(String, PathBuf)>>> {
+    // A cluster does not need etcdutl, and etcd 3.4 has none.
+    let names = || module.names().filter(|name| *name != "etcdutl");
+    let has_any = |directory: &&PathBuf| names().any(|name| directory.join(name).is_file());
+    let Some(directory) = directories.iter().find(has_any) else {
+        return Ok(None);
+    };
+    let (present, missing): (Vec<_>, Vec<_>) =
+        names().partition(|name| directory.join(name).is_file());
+    ensure(missing.is_empty(), || {
+        format!(
+            "{} has {}, but lacks {}",
+            directory.display(),
+            present.join(", "),
+            missing.join(", ")
+        )
+    })?;
+    // These run in images that have no dynamic loader.
+    let is_image = ["coredns", "pause"].contains(&module.directory);
+    if is_image && binaries::inspect(&directory.join(module.directory)).is_err() {
+        return Ok(None);
+    }
+    Ok(Some(
+        names()
+            .map(|name| (name.to_owned(), directory.join(name)))
+            .collect(),
+    ))
+}
+
+async fn conda(packages: &[&str], progress: &Progress) -> Result<PathBuf> {
+    cached(packages, progress, async |prefix| {
+        let mut create = Command::new("micromamba");
+        create
+            .args([
+                "create",
+                "--yes",
+                "--override-channels",
+                "--channel=conda-forge",
+                "--prefix",
+            ])
+            .arg(prefix)
+            .args(packages);
+        command::output(create, DOWNLOAD_TIMEOUT).await.map(drop)
+    })
+    .await
+}
+
+/// Unpacks Debian packages into the cache, and returns their root. Installing them would start
+/// their services, and could replace Docker's own containerd.
+pub async fn debian(packages: &[&str], progress: &Progress) -> Result<PathBuf> {
+    cached(packages, progress, async |root| {
+        let archives = tempfile::tempdir()?;
+        let apt_get = async |verb: &str, packages: &[&str]| {
+            let mut command = Command::new("apt-get");
+            command.arg(verb).args(packages).current_dir(&archives);
+            command::output(command, DOWNLOAD_TIMEOUT).await
+        };
+        if apt_get("download", packages).await.is_err() {
+            apt_get("update", &[]).await?;
+            apt_get("download", packages).await?;
+        }
+        for archive in std::fs::read_dir(&archives)? {
+            command::run(
+                "dpkg-deb",
+                &[Path::new("--extract"), &archive?.path(), root],
+            )
+            .await?;
+        }
+        Ok(())
+    })
+    .await
+}
+
+/// Returns the cache directory of `packages`. `create` makes it, unless an earlier call completed.
+async fn cached(
+    packages: &[&str],
+    progress: &Progress,
+    create: impl AsyncFnOnce(&Path) -> Result<()>,
+) -> Result<PathBuf> {
+    let (parent, list) = (cache_directory().join("prebuilt"), packages.join(", "));
+    let directory = parent.join(&format!("{:x}", Sha256::digest(&list))[..16]);
+    std::fs::create_dir_all(&parent).map_err(Error::file("create", &parent))?;
+    // Another clone may be downloading the same packages.
+    let lock = directory.with_extension("lock");
+    let lock = File::create(&lock).map_err(Error::file("create", &lock))?;
+    let acquire = async || lock.try_lock().map_err(|error| error.to_string());
+    command::poll_until("another download to finish", DOWNLOAD_TIMEOUT, acquire).await?;
+    let marker = directory.join("complete");
+    if !marker.exists() {
+        let step = progress.step(&format!("downloading {list}"));
+        if directory.exists() {
+            std::fs::remove_dir_all(&directory).map_err(Error::file("remove", &directory))?;
+        }
+        create(&directory).await?;
+        std::fs::write(&marker, list).map_err(Error::file("write", &marker))?;
+        step.done();
+    }
+    Ok(directory)
+}
+
+#[cfg(test)]
+mod tests;
