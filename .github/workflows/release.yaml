@@ -9,7 +9,7 @@ permissions:
 
 jobs:
   test:
-    uses: ./.github/workflows/test.yaml
+    uses: ./.github/workflows/nightly.yaml
 
   # Natively, because jemalloc and ring need a C compiler for the target.
   compile:
@@ -28,8 +28,7 @@ jobs:
           persist-credentials: false
       - name: Install Rust
         run: |
-          rustup toolchain install 1.95 --profile minimal
-          rustup default 1.95
+          rustup toolchain install 1.95.0 --profile minimal
       - name: Compile static binaries
         env:
           RUSTFLAGS: -C target-feature=+crt-static
@@ -68,10 +67,9 @@ jobs:
           path: binaries
       - name: Install Rust and skopeo
         run: |
-          rustup toolchain install 1.95 --profile minimal
-          rustup default 1.95
+          rustup toolchain install 1.95.0 --profile minimal
           sudo apt-get update -qq
-          sudo apt-get install -y -qq --no-install-recommends skopeo protobuf-compiler libprotobuf-dev
+          sudo apt-get install -y -qq --no-install-recommends skopeo
       - name: Package
         run: |
           registry="ghcr.io/${GITHUB_REPOSITORY_OWNER,,}"

@@ -4,34 +4,62 @@ on:
   push:
     branches: [main]
   pull_request:
-  workflow_call:
+
+concurrency:
+  group: test-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 permissions:
   contents: read
 
 jobs:
-  test:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 180
+  quick:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - uses: actions/setup-go@v5
+      - uses: ./.github/actions/setup
         with:
-          go-version: "1.26"
-          cache: false
-      - name: Install Rust
-        run: |
-          rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt
-          rustup default 1.95
-      - name: Lint the workflows
-        run: go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
-      # Kubernetes, etcd and Helm, compiled from e2e/go.
-      - uses: actions/cache@v4
+          cache: quick
+      - run: cargo xtask demo --local
+      - run: cargo xtask test --quick --keep-going
+      - run: cargo check --package standby-sim
+
+  policy:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
         with:
-          path: ~/.cache/standby/bin
-          key: go-programs-${{ runner.arch }}-${{ hashFiles('e2e/go/**', 'e2e/src/go_binaries.rs') }}
-      # The local Kubernetes needs root.
-      - name: Test
-        run: sudo env "PATH=$PATH" "HOME=$HOME" .ci/run
+          persist-credentials: false
+      - run: go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
+      - uses: EmbarkStudios/cargo-deny-action@v2
+        with:
+          command: check bans licenses sources
+
+  test:
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1, 2, 3]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+        with:
+          cache: test
+          programs: "true"
+      # The local Kubernetes and the power-loss test need root.
+      - run: sudo --preserve-env env "PATH=$PATH" cargo xtask test --keep-going --shard ${{ matrix.shard }}/3
+      - name: Return the caches to the runner
+        if: always()
+        run: sudo chown -R "$USER" target ~/.cargo ~/.cache

@@ -1,0 +1,35 @@
+name: Set up
+description: Installs the toolchains and restores the build caches.
+
+inputs:
+  cache:
+    description: The name of the cache. Jobs that compile the same things share one.
+    required: true
+  programs:
+    description: Whether the job runs Go programs or the local Kubernetes.
+    default: "false"
+
+runs:
+  using: composite
+  steps:
+    - shell: bash
+      run: rustup toolchain install 1.95.0 --profile minimal --component clippy,rustfmt
+    - uses: Swatinem/rust-cache@v2
+      with:
+        shared-key: ${{ inputs.cache }}
+    - if: inputs.programs == 'true'
+      uses: actions/setup-go@v5
+      with:
+        go-version: "1.26"
+        cache: false
+    - if: inputs.programs == 'true'
+      uses: mamba-org/setup-micromamba@v2
+    # Kubernetes, etcd and Helm, and the dependencies of the images.
+    - if: inputs.programs == 'true'
+      uses: actions/cache@v4
+      with:
+        path: |
+          ~/.cache/standby/bin
+          ~/.cache/standby/target
+        key: programs-${{ inputs.cache }}-${{ hashFiles('e2e/go/**', 'e2e/dist/src/programs/**', 'Cargo.lock') }}
+        restore-keys: programs-${{ inputs.cache }}-

@@ -1,0 +1,77 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  full:
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1, 2, 3, 4, 5, 6]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+          # The upgrade tests build the released commits.
+          fetch-depth: 0
+      - uses: ./.github/actions/setup
+        with:
+          cache: full
+          programs: "true"
+      # The local Kubernetes and the power-loss test need root.
+      - run: sudo --preserve-env env "PATH=$PATH" cargo xtask test --full --keep-going --shard ${{ matrix.shard }}/6
+      - name: Return the caches to the runner
+        if: always()
+        run: sudo chown -R "$USER" target ~/.cargo ~/.cache
+
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: EmbarkStudios/cargo-deny-action@v2
+
+  fuzz:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+        with:
+          cache: fuzz
+      - uses: actions/cache@v4
+        with:
+          path: node/fuzz/corpus
+          key: corpus-${{ github.run_id }}
+          restore-keys: corpus-
+      - name: Fuzz each decoder for five minutes
+        working-directory: node
+        run: |
+          rustup toolchain install nightly --profile minimal
+          cargo install --locked cargo-fuzz
+          mkdir -p fuzz/corpus/etcd_snapshot
+          cp etcd/tests/fixtures/*.db fuzz/corpus/etcd_snapshot
+          targets=$(cargo +nightly fuzz list)
+          status=0
+          for target in $targets; do
+            cargo +nightly fuzz run "$target" -- -max_total_time=300 || status=1
+          done
+          exit "$status"
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: crashes
+          path: node/fuzz/artifacts
