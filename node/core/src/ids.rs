@@ -173,5 +173,13 @@ impl<'de> Deserialize<'de> for NodeId {
     }
 }
 
+/// Identifies a peer connection. Assigned by the I/O layer, and unique within a process run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct SessionId(pub u64);
+
+/// Identifies a linearizable read that awaits proof of primacy. Assigned by the I/O layer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ReadTicket(pub u64);
+
 #[cfg(test)]
 mod tests;

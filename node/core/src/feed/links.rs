@@ -7,8 +7,7 @@ use super::limits::{
 };
 use super::{Failure, Output, Request, Source, SourceKind, SourceState, Subscribe};
 use crate::backoff::Backoff;
-use crate::ids::{Index, Micros};
-use crate::replica::SessionId;
+use crate::ids::{Index, Micros, SessionId};
 
 /// How far a connection has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,8 +13,7 @@ mod publisher;
 use serde::{Deserialize, Serialize};
 
 use crate::entry::Position;
-use crate::ids::Micros;
-use crate::replica::SessionId;
+use crate::ids::{Micros, SessionId};
 
 pub(crate) use freshness::Freshness;
 pub(crate) use links::{Links, Phase};

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 
 use super::limits::{QUEUED_BYTES, QUEUED_MAX, RUNS_MAX};
 use super::{Command, Refusal, Ticket};
-use crate::ids::Index;
-use crate::replica::SessionId;
+use crate::ids::{Index, SessionId};
 
 /// Where a request came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,9 +7,8 @@
 //! later epoch, a command that it has not seen can never commit (V6), and is sent again.
 
 pub(crate) mod inbox;
-mod limits;
+pub(crate) mod limits;
 pub mod origin;
-pub(crate) mod outbox;
 
 use bytes::Bytes;
 

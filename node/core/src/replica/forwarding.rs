@@ -1,7 +1,7 @@
 //! A node's own forwarded requests: when they are sent to the primary, and its replies (V14).
 
+use super::outbox::Attachment;
 use crate::forward::inbox::Sender;
-use crate::forward::outbox::Attachment;
 use crate::forward::{Failure, Message as Forward, Ticket};
 use crate::message::Message;
 

@@ -13,6 +13,7 @@ mod forwarding;
 mod handshake;
 mod mutant;
 mod offer;
+mod outbox;
 mod primary;
 mod proposals;
 mod reads;
@@ -28,9 +29,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::entry::{Entry, Position};
 use crate::feed::{self, Freshness};
 use crate::forward::inbox::Sender;
-use crate::forward::outbox::Outbox;
 use crate::forward::{self, origin};
 use crate::ids::{ClusterId, Epoch, Index, Micros, NodeId};
+pub use crate::ids::{ReadTicket, SessionId};
 use crate::log_index::{LogIndex, LogOutline};
 use crate::message::{Hello, Message};
 use crate::view::View;
@@ -41,17 +42,10 @@ use follower::Follower;
 use mutant::Mutant;
 #[cfg(feature = "mutants")]
 pub use mutant::Mutant;
+use outbox::Outbox;
 use primary::Primary;
 pub use status::{LinkState, PeerStatus, PrimaryLink, RefusalReason, RoleKind, Status, WriteStall};
 use subscriber::Subscriber;
-
-/// Identifies a peer connection. Assigned by the I/O layer, and unique within a process run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct SessionId(pub u64);
-
-/// Identifies a linearizable read that awaits proof of primacy. Assigned by the I/O layer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ReadTicket(pub u64);
 
 /// The protocol's timing parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
 
-use super::limits::{MESSAGE_BYTES, WINDOW_BYTES};
-use super::{Command, Failure, Message, Output as Settled, Ticket, origin};
+use super::{Output, ReadTicket};
 use crate::entry::{Entry, Position};
+use crate::forward::limits::{MESSAGE_BYTES, WINDOW_BYTES};
+use crate::forward::{Command, Failure, Message, Output as Settled, Ticket, origin};
 use crate::ids::{Epoch, Index};
 use crate::log_index::LogIndex;
-use crate::replica::{Output, ReadTicket};
 
 /// One handshake with the primary of an epoch. Nothing that was sent before it is known to have
 /// arrived.
