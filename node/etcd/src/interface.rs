@@ -18,7 +18,7 @@ use standby_interface::{Interface, MachineError, Replication, ServeError, ServeP
 use crate::limits::{DEFAULT_QUOTA_BYTES, FORWARD_BEFORE_EXIT_MS};
 use crate::memory::Memory;
 use crate::server::{
-    ALPN_PROTOCOLS, CloseSignals, EndpointTls, EtcdServer, Forwarder, HaPort, ServerOptions,
+    ALPN_PROTOCOLS, CloseSignals, EndpointTls, EtcdServer, HaPort, ServerOptions, SwitchoverProxy,
 };
 use crate::services::node::{MonotonicClock, Node, NodeParts};
 use crate::state::{EtcdState, Outcome, ReadView, engine_options};
@@ -41,7 +41,7 @@ pub struct Etcd {
     view: ReadView,
     hub: WatchHub,
     /// Forwards client requests to the next primary.
-    forwarder: Forwarder,
+    proxy: SwitchoverProxy,
     /// The signals of the HA port's connections.
     ha_signals: CloseSignals,
 }
@@ -67,7 +67,7 @@ impl Interface for Etcd {
             options: options.clone(),
             view,
             hub,
-            forwarder: Forwarder::default(),
+            proxy: SwitchoverProxy::default(),
             ha_signals: CloseSignals::default(),
         };
         Ok((etcd, state))
@@ -134,7 +134,7 @@ impl Interface for Etcd {
         let options = ServerOptions {
             watch_progress_interval_ms: self.options.watch_progress_interval_ms,
             registry: parts.registry,
-            forwarder: self.forwarder.clone(),
+            proxy: self.proxy.clone(),
             max_concurrent_streams: listen.max_concurrent_streams,
             without_gateway: listen.enable_grpc_gateway == Some(false),
         };
@@ -157,12 +157,12 @@ impl Interface for Etcd {
     }
 
     fn hold_requests(&self) {
-        self.forwarder.hold();
+        self.proxy.hold();
     }
 
     /// A node that is forwarding requests keeps doing so briefly.
     async fn before_exit(&self) {
-        if self.forwarder.is_active() || self.ha_signals.has_connections() {
+        if self.proxy.is_active() || self.ha_signals.has_connections() {
             tokio::time::sleep(Duration::from_millis(FORWARD_BEFORE_EXIT_MS)).await;
         }
     }

@@ -10,7 +10,6 @@ mod connections;
 mod dispatch;
 mod endpoint;
 mod etcd;
-mod forward;
 mod frame_cursor;
 mod front;
 mod gzip;
@@ -22,6 +21,7 @@ mod peer;
 mod ping_acks;
 mod preface;
 mod request_size;
+mod switchover;
 
 use std::convert::Infallible;
 
@@ -35,13 +35,13 @@ pub use connections::CloseSignals;
 pub use dispatch::{Dispatch, GrpcServices};
 pub use endpoint::{Endpoint, EndpointTls, Identify, Traffic};
 pub use etcd::{EtcdServer, ServerOptions};
-pub use forward::Forwarder;
-pub(crate) use forward::connect_to_node;
 pub use ha::HaPort;
 pub use listen::{ALPN_PROTOCOLS, ClientServer};
 pub use peer::Peer;
 pub use request_size::MessageLimits;
 pub use standby_interface::TlsSource;
+pub use switchover::SwitchoverProxy;
+pub(crate) use switchover::connect_to_node;
 
 /// A service that answers HTTP requests, is always ready, and is cloned for each request.
 pub trait Handler:

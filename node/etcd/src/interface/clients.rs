@@ -17,7 +17,7 @@ use crate::limits::{
     CLIENTS_CLOSED_AFTER_MS, FORWARD_ATTEMPTS, FORWARD_CLOSED_AFTER_MS, FORWARD_MS,
     FORWARD_RETRY_MS, REQUESTS_HELD_MS,
 };
-use crate::server::{EtcdServer, Forwarder};
+use crate::server::{EtcdServer, SwitchoverProxy};
 
 /// Follows the node's role and redirects its clients.
 pub(super) struct Clients {
@@ -35,7 +35,7 @@ impl Clients {
             let now = self.role.borrow_and_update().clone();
             let steps_down = now.role == Role::SteppedDown && handled_epoch != Some(now.epoch);
             // Requests are held before the role changes, and the watch can miss a short-lived role.
-            let held = self.server.forwarder().is_active() && now.role != Role::SteppedDown;
+            let held = self.server.proxy().is_active() && now.role != Role::SteppedDown;
             if steps_down || (held && (!now.role.is_primary() || now.epoch != epoch)) {
                 if steps_down {
                     handled_epoch = Some(now.epoch);
@@ -59,16 +59,16 @@ impl Clients {
     /// as long as hosts may need to pick up the Service change. However that ends, this node then
     /// answers requests itself again.
     async fn handle_switchover(&mut self) {
-        let forwarder = self.server.forwarder().clone();
-        forwarder.hold();
+        let proxy = self.server.proxy().clone();
+        proxy.hold();
         let limit = Duration::from_millis(REQUESTS_HELD_MS);
-        let (next, connection) = match timeout(limit, self.forward_with_retries(&forwarder)).await {
+        let (next, connection) = match timeout(limit, self.forward_with_retries(&proxy)).await {
             Ok(Ok(Some(connected))) => connected,
-            Ok(Ok(None)) => return forwarder.stop(),
-            Ok(Err(error)) => return self.abandon_forwarding(&forwarder, &error.to_string()),
+            Ok(Ok(None)) => return proxy.stop(),
+            Ok(Err(error)) => return self.abandon_forwarding(&proxy, &error.to_string()),
             Err(_) => {
                 let why = format!("no new primary after {REQUESTS_HELD_MS} ms");
-                return self.abandon_forwarding(&forwarder, &why);
+                return self.abandon_forwarding(&proxy, &why);
             }
         };
         self.close(&FORWARD_CLOSED_AFTER_MS);
@@ -78,7 +78,7 @@ impl Clients {
             _ = connection => Some("the connection to it closed"),
             _ = self.role.wait_for(elsewhere) => Some("the primary changed again"),
         };
-        forwarder.stop();
+        proxy.stop();
         if let Some(why) = stopped_early {
             tracing::info!(why, "stopped forwarding requests to the new primary");
             self.close(&CLIENTS_CLOSED_AFTER_MS);
@@ -86,8 +86,8 @@ impl Clients {
     }
 
     /// Abandons forwarding. Clients are refused until they reconnect to the new primary.
-    fn abandon_forwarding(&self, forwarder: &Forwarder, why: &str) {
-        forwarder.stop();
+    fn abandon_forwarding(&self, proxy: &SwitchoverProxy, why: &str) {
+        proxy.stop();
         tracing::warn!(why, "cannot forward requests to the new primary");
         self.close(&CLIENTS_CLOSED_AFTER_MS);
     }
@@ -96,11 +96,11 @@ impl Clients {
     /// promotion.
     async fn forward_with_retries(
         &self,
-        forwarder: &Forwarder,
+        proxy: &SwitchoverProxy,
     ) -> io::Result<Option<(NodeId, JoinHandle<()>)>> {
         let mut tries = 1;
         loop {
-            match self.forward_to(forwarder).await {
+            match self.forward_to(proxy).await {
                 Err(error)
                     if tries < FORWARD_ATTEMPTS && error.kind() != io::ErrorKind::TimedOut =>
                 {
@@ -117,7 +117,7 @@ impl Clients {
     /// this node becomes primary again.
     async fn forward_to(
         &self,
-        forwarder: &Forwarder,
+        proxy: &SwitchoverProxy,
     ) -> io::Result<Option<(NodeId, JoinHandle<()>)>> {
         let settled = |info: &RoleInfo| match info.role {
             Role::Primary | Role::PrimaryWaiting => true,
@@ -131,7 +131,7 @@ impl Clients {
             return Ok(None);
         };
         let stream = self.host.connect(&next).await?;
-        let connection = forwarder.forward_to(stream).await;
+        let connection = proxy.forward_to(stream).await;
         Ok(Some((next, connection.map_err(io::Error::other)?)))
     }
 

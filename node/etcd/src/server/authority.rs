@@ -6,14 +6,14 @@
 
 mod hpack;
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::ops::Range;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, BytesMut};
 use http::uri::Authority;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, ReadBuf};
 
 use super::preface::PREFACE;
 
@@ -104,7 +104,7 @@ fn invalid_authority(frame: &[u8]) -> Option<Range<usize>> {
     (!is_valid && value.at.len() >= REPLACEMENT.len()).then_some(value.at)
 }
 
-/// A connection on which invalid `:authority` values are replaced.
+/// A reader in which invalid `:authority` values are replaced.
 pub(super) struct LenientAuthority<IO> {
     io: IO,
     /// `None` once everything is passed through.
@@ -145,36 +145,6 @@ impl<IO: AsyncRead + Unpin> AsyncRead for LenientAuthority<IO> {
         buffer.put_slice(&rewriter.output[..taken]);
         rewriter.output.advance(taken);
         Poll::Ready(Ok(()))
-    }
-}
-
-impl<IO: AsyncWrite + Unpin> AsyncWrite for LenientAuthority<IO> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write(context, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        slices: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write_vectored(context, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.io.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_shutdown(context)
     }
 }
 

@@ -14,8 +14,8 @@ use tower::Service;
 
 use super::auth::AuthHandler;
 use super::concurrency::ConcurrencyServices;
-use super::forward::Forwarder;
 use super::request_size::MessageLimits;
+use super::switchover::SwitchoverProxy;
 use crate::http::HttpApi;
 use crate::pb::etcdserverpb::cluster_server::{Cluster, ClusterServer};
 use crate::pb::etcdserverpb::kv_server::{Kv, KvServer};
@@ -60,7 +60,7 @@ struct Servers<K, W, L, M, C, H> {
     limits: MessageLimits,
     health: HealthServer<H>,
     http: Arc<HttpApi>,
-    forwarder: Forwarder,
+    proxy: SwitchoverProxy,
 }
 
 impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Dispatch<K, W, L, M, C, H> {
@@ -70,7 +70,7 @@ impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Dispatch<
         services: GrpcServices<K, W, L, M, C>,
         health: HealthServer<H>,
         http: HttpApi,
-        forwarder: Forwarder,
+        proxy: SwitchoverProxy,
     ) -> Self {
         let GrpcServices {
             kv,
@@ -95,7 +95,7 @@ impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Dispatch<
             limits,
             health,
             http: Arc::new(http),
-            forwarder,
+            proxy,
         };
         Self {
             servers: Arc::new(servers),
@@ -127,12 +127,12 @@ impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Service<R
 
     fn call(&mut self, request: Request<Body>) -> ResponseFuture {
         let servers = &self.servers;
-        if !servers.forwarder.is_active() || !belongs_to_primary(&request) {
+        if !servers.proxy.is_active() || !belongs_to_primary(&request) {
             return servers.handle(request);
         }
         let servers = Arc::clone(servers);
         Box::pin(async move {
-            match servers.forwarder.forward(request).await {
+            match servers.proxy.forward(request).await {
                 Ok(response) => Ok(response),
                 Err(request) => servers.handle(request).await,
             }

@@ -13,10 +13,10 @@ use super::auth::AuthHandler;
 use super::concurrency::ConcurrencyServices;
 use super::connections::CloseSignals;
 use super::dispatch::{Dispatch, GrpcServices};
-use super::forward::Forwarder;
 use super::front::{Conversions, Front};
 use super::listen::ClientServer;
 use super::request_size::MessageLimits;
+use super::switchover::SwitchoverProxy;
 use super::{Endpoint, HaPort, Traffic};
 use crate::gateway::Gateway;
 use crate::health::{HealthChecks, HealthSource, grpc_health};
@@ -40,7 +40,7 @@ pub struct ServerOptions {
     /// The registry that `/metrics` exposes.
     pub registry: Registry,
     /// Forwards requests to the new primary after a switchover.
-    pub forwarder: Forwarder,
+    pub proxy: SwitchoverProxy,
     /// The limit on the concurrent calls of each HTTP/2 connection, and of the JSON gateway.
     pub max_concurrent_streams: Option<u32>,
     /// Whether the JSON gateway is off.
@@ -80,8 +80,8 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
 
     /// Forwards requests to the new primary after a switchover.
     #[must_use]
-    pub fn forwarder(&self) -> &Forwarder {
-        &self.options.forwarder
+    pub fn proxy(&self) -> &SwitchoverProxy {
+        &self.options.proxy
     }
 
     /// Serves on all `endpoints` until `shutdown`, and returns once all connections are closed.
@@ -134,11 +134,11 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
             background.spawn(follow_role);
             let services = self.services(&node, &port.close_signals, &limits);
             let http = http.with_health(health_checks(&node, role));
-            let dispatch = Dispatch::new(services, health, http, Forwarder::default());
+            let dispatch = Dispatch::new(services, health, http, SwitchoverProxy::default());
             ha = Some((port, node, dispatch));
         }
         let services = self.services(node, &self.close_signals, &limits);
-        let dispatch = Dispatch::new(services, health, http, options.forwarder.clone());
+        let dispatch = Dispatch::new(services, health, http, options.proxy.clone());
         let measured = Measured::new(dispatch, &options.registry)?;
         let front = |services, traffic| Front {
             services,

@@ -201,14 +201,11 @@ impl<S: Handler> Connection<S> {
                 response
             }
         });
-        let io = crate::metrics::count_traffic(io);
+        let (reader, writer) = tokio::io::split(crate::metrics::count_traffic(io));
+        let reader = LenientAuthority::new(PrefaceTimeout::new(reader));
+        let io = DelayedPingAcks::new(tokio::io::join(reader, writer));
         let builder = http_settings(self.server.streams_max);
-        let connection = builder.serve_connection(
-            TokioIo::new(DelayedPingAcks::new(LenientAuthority::new(
-                PrefaceTimeout::new(io),
-            ))),
-            handler,
-        );
+        let connection = builder.serve_connection(TokioIo::new(io), handler);
         tokio::pin!(connection);
         let result = tokio::select! {
             biased;

@@ -1,12 +1,12 @@
 //! Times out connections that send nothing. Protocol detection waits for the first bytes without a
 //! timeout, so a silent client would hold its connection slot forever.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::Sleep;
 
 use crate::limits::CLIENT_FIRST_BYTES_MS;
@@ -14,7 +14,7 @@ use crate::limits::CLIENT_FIRST_BYTES_MS;
 /// The HTTP/2 connection preface (RFC 9113 §3.4). Anything else is treated as HTTP/1.1.
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// A connection that fails unless its protocol can be detected in time.
+/// A reader that fails unless the protocol can be detected in time.
 pub(super) struct PrefaceTimeout<IO> {
     io: IO,
     /// `None` once the protocol is known and its own timeouts apply.
@@ -72,36 +72,6 @@ impl<IO: AsyncRead + Unpin> AsyncRead for PrefaceTimeout<IO> {
             this.pending = None;
         }
         read
-    }
-}
-
-impl<IO: AsyncWrite + Unpin> AsyncWrite for PrefaceTimeout<IO> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write(context, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        slices: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write_vectored(context, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.io.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_shutdown(context)
     }
 }
 

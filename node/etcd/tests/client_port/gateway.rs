@@ -106,8 +106,8 @@ async fn calls_carry_metadata_and_are_counted() {
 async fn calls_are_forwarded_after_a_switchover() {
     let (old, new) = (LocalServer::start().await, LocalServer::start().await);
     old.replication.set_role(Role::Follower, true);
-    let forwarder = old.server.forwarder();
-    forwarder.forward_to(tcp(&new.url).await).await.unwrap();
+    let proxy = old.server.proxy();
+    proxy.forward_to(tcp(&new.url).await).await.unwrap();
     assert_eq!(post(&old.url, "/v3/kv/put", PUT).await.0, 200);
     let (_, range) = post(&new.url, "/v3/kv/range", r#"{"key":"YQ=="}"#).await;
     assert_eq!(range["kvs"][0]["value"], "Yg==");

@@ -36,7 +36,7 @@ enum Destination {
 
 /// Holds or forwards requests around a switchover. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub struct Forwarder {
+pub struct SwitchoverProxy {
     shared: Arc<Shared>,
 }
 
@@ -59,7 +59,7 @@ impl Default for Shared {
     }
 }
 
-impl Forwarder {
+impl SwitchoverProxy {
     /// Starts holding requests until their destination is known.
     pub fn hold(&self) {
         self.set(Destination::Pending, true);

@@ -7,24 +7,24 @@ async fn is_pending<T>(request: &mut (impl Future<Output = T> + Unpin)) -> bool 
 
 #[tokio::test(start_paused = true)]
 async fn requests_over_the_hold_limit_are_handled_locally() {
-    let forwarder = Forwarder::default();
-    forwarder.hold();
+    let proxy = SwitchoverProxy::default();
+    proxy.hold();
     let mut held = Vec::new();
     for _ in 0..REQUESTS_HELD_MAX {
-        let mut request = Box::pin(forwarder.await_destination());
+        let mut request = Box::pin(proxy.await_destination());
         assert!(is_pending(&mut request).await);
         held.push(request);
     }
-    let mut more = Box::pin(forwarder.await_destination());
+    let mut more = Box::pin(proxy.await_destination());
     assert!(
         !is_pending(&mut more).await,
         "a request over the limit is not held"
     );
     // A freed slot can be reused.
     held.pop();
-    let mut next = Box::pin(forwarder.await_destination());
+    let mut next = Box::pin(proxy.await_destination());
     assert!(is_pending(&mut next).await);
-    forwarder.stop();
+    proxy.stop();
     assert!(next.await.is_none());
     for request in held {
         assert!(request.await.is_none(), "held requests are handled locally");
@@ -33,10 +33,10 @@ async fn requests_over_the_hold_limit_are_handled_locally() {
 
 #[tokio::test(start_paused = true)]
 async fn held_request_is_handled_locally_after_the_timeout() {
-    let forwarder = Forwarder::default();
-    forwarder.hold();
+    let proxy = SwitchoverProxy::default();
+    proxy.hold();
     let start = tokio::time::Instant::now();
-    assert!(forwarder.await_destination().await.is_none());
+    assert!(proxy.await_destination().await.is_none());
     let waited = start.elapsed().as_millis();
     assert!((u128::from(REQUESTS_HELD_MS)..u128::from(2 * REQUESTS_HELD_MS)).contains(&waited));
 }
