@@ -24,10 +24,12 @@ use tracing_subscriber::EnvFilter;
 
 use crate::interfaces::{EtcdOptions, ZeoOptions};
 use crate::limits::{LOG_RETAIN_MIN_BYTES, SEGMENT_MIN_BYTES};
-use crate::tls::ClientTls;
 
-pub use client_tls::{ClientTlsOptions, TlsVersion};
+pub use client_tls::{ClientTls, ClientTlsOptions, TlsVersion};
 use file::{command_line, config_file, file_arguments};
+
+/// The cluster ID of a standalone node.
+pub(crate) const STANDALONE_CLUSTER: &str = "standalone";
 
 /// A node of a Standby cluster: a primary, its synchronous standby, or a read replica.
 ///

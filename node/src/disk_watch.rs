@@ -15,7 +15,7 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use crate::limits::{
     APPLY_MIN_FREE_BYTES, CHECKPOINT_MIN_FREE_BYTES, DISK_CHECK_MS, DISK_MIN_BYTES,
-    DISK_RESERVE_BYTES, DISK_RESERVE_DIVISOR, DISK_RESERVE_MIN_BYTES,
+    DISK_RESERVE_BYTES, DISK_RESERVE_DIVISOR, DISK_RESERVE_MIN_BYTES, DISK_SPACE_TIMEOUT_MS,
 };
 use crate::replication::{Command, Fatal, Notification, Shared, exit_fatally};
 
@@ -157,6 +157,31 @@ pub fn may_apply(shared: &Shared) -> bool {
 #[must_use]
 pub fn may_checkpoint(shared: &Shared) -> bool {
     shared.disk_free.load(Ordering::Relaxed) >= CHECKPOINT_MIN_FREE_BYTES
+}
+
+/// Retries `act` while the disk is full. Exiting would only cause a crash loop until space is
+/// freed.
+pub(crate) fn retry_while_disk_full<T, E>(
+    doing: &str,
+    mut act: impl FnMut() -> Result<T, E>,
+) -> anyhow::Result<T>
+where
+    E: std::error::Error + Send + Sync + 'static,
+{
+    let mut waited_ms = 0;
+    loop {
+        match act() {
+            Ok(done) => return Ok(done),
+            Err(error) if is_disk_full(&error) && waited_ms < DISK_SPACE_TIMEOUT_MS => {
+                if waited_ms == 0 {
+                    tracing::error!(doing, %error, "the disk is full; startup is waiting for disk space");
+                }
+                std::thread::sleep(Duration::from_millis(DISK_CHECK_MS));
+                waited_ms += DISK_CHECK_MS;
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
 }
 
 #[cfg(test)]

@@ -14,11 +14,10 @@ pub mod logging;
 pub mod metrics;
 pub mod peers;
 pub mod probe;
-mod quarantine;
-pub mod recovery;
 pub mod relay;
 pub mod replication;
 pub mod run;
+mod state;
 #[cfg(test)]
 mod tests;
 pub mod tls;

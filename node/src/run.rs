@@ -1,12 +1,10 @@
 //! Assembles a node, runs it, and shuts it down gracefully.
 
-mod checked;
 mod committed;
 mod engine;
 mod host;
 mod ports;
 mod signals;
-mod state;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -37,11 +35,9 @@ use crate::replication::{ApplyJob, Command, LogJob, NodeReplication, Notificatio
 use crate::tls::{ClientPortTls, Tls};
 
 use engine::Engine;
-pub(crate) use engine::STANDALONE_CLUSTER;
 use host::NodeHost;
 use ports::{PortWatch, Ports, move_to_runtime};
 use signals::Signals;
-pub(crate) use state::open_offline as open_state;
 
 /// Runs a node until it receives a termination signal.
 pub fn run(config: &Config) -> anyhow::Result<()> {

@@ -70,18 +70,6 @@ pub enum TlsError {
     Peer(String),
 }
 
-/// The TLS mode of the client port.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, serde::Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum ClientTls {
-    /// Clients must present a certificate from the cluster's CA.
-    Mutual,
-    /// Only the server presents a certificate.
-    ServerOnly,
-    /// No TLS on the client port.
-    Disabled,
-}
-
 #[derive(Debug)]
 struct Configs {
     mutual: Arc<ServerConfig>,

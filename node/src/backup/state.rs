@@ -22,7 +22,7 @@ pub(super) fn open_state<I: Interface>(
     volume: &Volume,
     options: &I::Options,
 ) -> Result<(I, I::Machine)> {
-    crate::run::open_state::<I>(volume, options).map_err(volume_error)
+    crate::state::open_offline::<I>(volume, options).map_err(volume_error)
 }
 
 /// A state's mark, as its clients know it.

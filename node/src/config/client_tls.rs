@@ -7,7 +7,17 @@ use rustls::crypto::ring::ALL_CIPHER_SUITES;
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 use rustls_pki_types::ServerName;
 
-use crate::tls::ClientTls;
+/// The TLS mode of the client port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, serde::Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ClientTls {
+    /// Clients must present a certificate from the cluster's CA.
+    Mutual,
+    /// Only the server presents a certificate.
+    ServerOnly,
+    /// No TLS on the client port.
+    Disabled,
+}
 
 /// TLS on the client ports. No other port is affected.
 #[derive(Clone, Debug, Default, clap::Args)]

@@ -22,7 +22,7 @@ use crate::limits::{
     DISK_CHECK_MS, DISK_SPACE_TIMEOUT_MS, LAG_FREE_BYTES, LAG_FREE_MIN_DIVISOR, LAG_LOG_MAX_BYTES,
     LAG_SMALL_LOG_DIVISOR, LOG_MARK_AFTER_MS, RELEASE_STEP_BYTES,
 };
-use crate::quarantine::Quarantine;
+use crate::state::quarantine::Quarantine;
 
 /// A job for the log thread.
 #[derive(Debug)]

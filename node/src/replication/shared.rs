@@ -14,7 +14,7 @@ use tokio::sync::{Notify, watch};
 
 use super::ordered::OrderedQueue;
 use super::{Capabilities, FeedShared};
-use crate::metrics::Meters;
+use crate::metrics::meters::Meters;
 
 /// Lets the state reclaim the disk space of the log retained for returning nodes, which can resync
 /// from a snapshot instead.

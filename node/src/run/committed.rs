@@ -5,7 +5,7 @@ use standby_core::replica::{Replica, Start};
 use standby_core::{Epoch, Micros, Position};
 use standby_store::volume::{Committed, Volume};
 
-use super::engine::retry_while_disk_full;
+use crate::disk_watch::retry_while_disk_full;
 
 /// Refuses a volume whose log has entries newer than its stored view. A node stores a view before
 /// it accepts entries of that epoch (V2), so the latest view must have been lost.

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use anyhow::Context as _;
 use standby_core::replica::{Replica, Start, Timing};
@@ -14,22 +13,20 @@ use standby_store::volume::{StoredView, Volume};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 
-use crate::config::{Config, Reads};
-use crate::disk_watch::{self, is_disk_full};
-use crate::limits::{
-    DISK_CHECK_MS, DISK_SPACE_TIMEOUT_MS, LOG_RETAIN_BYTES, LOG_RETAIN_DISK_DIVISOR,
-};
+use crate::config::{Config, Reads, STANDALONE_CLUSTER};
+use crate::disk_watch::{self, retry_while_disk_full};
+use crate::limits::{LOG_RETAIN_BYTES, LOG_RETAIN_DISK_DIVISOR};
 use crate::peers::dialer;
-use crate::quarantine::Quarantine;
-use crate::recovery::{self, Reconciled};
 use crate::replication::memory::buffer_bytes;
 use crate::replication::{
     ApplyJob, ApplyThread, Capabilities, Clock, Command, Driver, DriverParts, LogJob, LogThread,
     Proposals, Shared, Tail, jobs,
 };
+use crate::state::quarantine::Quarantine;
+use crate::state::recovery::{self, Reconciled};
+use crate::state::{self, EngineFlags};
 
 use super::committed::start_replica;
-use super::state::EngineFlags;
 
 /// A node whose threads are running, before its ports are served.
 pub(super) struct Engine<I: Interface> {
@@ -48,9 +45,6 @@ pub(super) struct Engine<I: Interface> {
     pub recovered_commit: Index,
 }
 
-/// The cluster ID of a standalone node.
-pub(crate) const STANDALONE_CLUSTER: &str = "standalone";
-
 pub(super) fn start<I: Interface>(
     config: &Config,
     options: &I::Options,
@@ -68,8 +62,7 @@ pub(super) fn start<I: Interface>(
     let can_rebuild =
         config.never_promote || recovery::is_rebuildable(&log, stored.as_ref(), &volume);
     let replays = |applied| recovery::continues(&recovered, applied);
-    let (interface, state) =
-        super::state::open::<I>(&volume, options, (can_rebuild, &replays), &flags)?;
+    let (interface, state) = state::open::<I>(&volume, options, (can_rebuild, &replays), &flags)?;
     let reconciled = reconcile(&volume, state.applied(), &mut log, &recovered)?;
     let is_intact = reconciled.refusal.is_none();
     let clock = Clock::start();
@@ -203,31 +196,6 @@ fn open_log(config: &Config, volume: &Volume) -> anyhow::Result<(LogWriter, LogR
         tracing::info!(after = %torn.after, bytes = torn.bytes, "truncated a torn tail of the log");
     }
     Ok(opened)
-}
-
-/// Retries `act` while the disk is full. Exiting would only cause a crash loop until space is
-/// freed.
-pub(super) fn retry_while_disk_full<T, E>(
-    doing: &str,
-    mut act: impl FnMut() -> Result<T, E>,
-) -> anyhow::Result<T>
-where
-    E: std::error::Error + Send + Sync + 'static,
-{
-    let mut waited_ms = 0;
-    loop {
-        match act() {
-            Ok(done) => return Ok(done),
-            Err(error) if is_disk_full(&error) && waited_ms < DISK_SPACE_TIMEOUT_MS => {
-                if waited_ms == 0 {
-                    tracing::error!(doing, %error, "the disk is full; startup is waiting for disk space");
-                }
-                std::thread::sleep(Duration::from_millis(DISK_CHECK_MS));
-                waited_ms += DISK_CHECK_MS;
-            }
-            Err(error) => return Err(error.into()),
-        }
-    }
 }
 
 /// Bytes of log to retain for returning nodes: the configured value, or what the disk can spare.

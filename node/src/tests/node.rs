@@ -20,11 +20,11 @@ use tokio_util::sync::CancellationToken;
 use super::machine::{Machine, Store};
 use super::network::Network;
 use crate::peers::{PeerContext, dialer, listener, views};
-use crate::recovery;
 use crate::replication::{
     ApplyJob, ApplyThread, Capabilities, Clock, Command, Driver, DriverParts, FATAL_EXIT, LogJob,
     LogThread, Proposals, Shared, Snapshots, Tail, jobs,
 };
+use crate::state::recovery;
 
 /// Simulated duration of a log or state job.
 const WORK_MS: u64 = 1;

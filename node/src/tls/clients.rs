@@ -16,8 +16,7 @@ use rustls::sign::CertifiedKey;
 use rustls_pki_types::CertificateDer;
 use standby_interface::{ClientIdentity, TlsSource};
 
-use super::ClientTls;
-use crate::config::{ClientTlsOptions, Config};
+use crate::config::{ClientTls, ClientTlsOptions, Config};
 use crate::limits::{CLIENT_TLS_POLL_MS, TLS_RELOAD_MS};
 
 use files::Files;

@@ -9,11 +9,10 @@ use standby_core::feed::{Failure, FailureKind, Reply, Request, Source, Subscribe
 use standby_core::{ClusterId, Index, LogOutline, Micros, Position};
 
 use super::{Archiver, NAME};
-use crate::config::InterfaceName;
+use crate::config::{InterfaceName, STANDALONE_CLUSTER};
 use crate::feed::Client;
 use crate::feed::wire::Packet;
 use crate::limits::ARCHIVE_COMPARE_MS;
-use crate::run::STANDALONE_CLUSTER;
 
 pub(super) fn source_error(source: &Source, failure: &Failure) -> Error {
     let reason = match failure.kind {

@@ -14,7 +14,7 @@ use tokio_util::codec::FramedRead;
 use tokio_util::io::InspectReader;
 
 use super::{CloseReason, NotifyOnDrop, SHUTTING_DOWN, codec, warn};
-use crate::metrics::HeartbeatTimer;
+use crate::metrics::meters::HeartbeatTimer;
 use crate::peers::PeerContext;
 use crate::peers::wire::{self, Extension, Packet, WireError};
 use crate::replication::{ApplyJob, Capabilities, Command, Notification, PeerLink};

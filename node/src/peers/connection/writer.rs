@@ -15,7 +15,7 @@ use tokio_util::codec::{FramedWrite, LengthDelimitedCodec};
 use super::snapshot::{Progress, Snapshot};
 use super::{CloseReason, codec, warn};
 use crate::limits::{APPEND_BYTES, COMMIT_NOTICE_MS};
-use crate::metrics::HeartbeatTimer;
+use crate::metrics::meters::HeartbeatTimer;
 use crate::peers::PeerContext;
 use crate::peers::wire::{self, Extension};
 use crate::replication::{Capabilities, Cursor, Fatal, PeerLink, exit_fatally};

@@ -10,7 +10,7 @@ use standby_core::replica::Input;
 use standby_interface::ReplicationError;
 
 use super::Driver;
-use crate::metrics::ForwardedWrites;
+use crate::metrics::meters::ForwardedWrites;
 use crate::replication::admission::check_disk_space;
 use crate::replication::pending::Reply;
 

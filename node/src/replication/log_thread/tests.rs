@@ -302,7 +302,7 @@ fn level_is_published_only_once_it_is_stored_with_a_view() {
         level_max,
         ..Default::default()
     };
-    let load = |level_max| crate::recovery::load_level(&thread.volume, &build(level_max));
+    let load = |level_max| crate::state::recovery::load_level(&thread.volume, &build(level_max));
     assert_eq!(load(3).ok(), Some(3));
     let refusal = format!("{:#}", load(2).expect_err("the build is too old"));
     assert!(refusal.contains("format level 3"), "{refusal}");

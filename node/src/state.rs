@@ -1,6 +1,10 @@
 //! Opens the state. A damaged state is quarantined and replaced by an empty one, to be rebuilt from
 //! the log or from a peer. `recovery` then decides whether the node may lead.
 
+mod checked;
+pub(crate) mod quarantine;
+pub(crate) mod recovery;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -10,9 +14,9 @@ use standby_interface::{DamageHandler, Interface, MachineError, StateDir, StateM
 use standby_store::engine::{Engine, EngineError, FjallEngine, FjallOptions};
 use standby_store::volume::Volume;
 
-use super::checked::{Checked, DamagePolicy};
-use super::engine::retry_while_disk_full;
-use crate::quarantine::Quarantine;
+use self::checked::{Checked, DamagePolicy};
+use self::quarantine::Quarantine;
+use crate::disk_watch::retry_while_disk_full;
 use crate::replication::{Fatal, LogSpace, Rebuildable, exit_fatally};
 
 /// A file in the state's directory that records damage found at run time, for an interface that
@@ -21,7 +25,7 @@ const DAMAGE_MARKER: &str = "damaged";
 
 /// Flags shared between the storage engine and the rest of the node.
 #[derive(Clone, Debug, Default)]
-pub(super) struct EngineFlags {
+pub(crate) struct EngineFlags {
     /// Whether a lost state could be rebuilt.
     pub rebuildable: Arc<Rebuildable>,
     /// The log space that the state may reclaim.
@@ -33,7 +37,7 @@ pub(super) struct EngineFlags {
 /// `can_rebuild` means that the log or another node has all the data. Otherwise a damaged state is
 /// left in place, because a partly damaged state is better than none. `flags` applies the same rule
 /// to damage found later. `replays` says whether the log has all entries after a position.
-pub(super) fn open<I: Interface>(
+pub(crate) fn open<I: Interface>(
     volume: &Volume,
     options: &I::Options,
     (can_rebuild, replays): (bool, &dyn Fn(Position) -> bool),
