@@ -24,6 +24,7 @@ use tracing_subscriber::EnvFilter;
 
 use crate::interfaces::{EtcdOptions, ZeoOptions};
 use crate::limits::{LOG_RETAIN_MIN_BYTES, SEGMENT_MIN_BYTES};
+use crate::logging::{self, LogFormat};
 
 pub use client_tls::{ClientTls, ClientTlsOptions, TlsVersion};
 use file::{command_line, config_file, file_arguments};
@@ -36,8 +37,12 @@ pub(crate) const STANDALONE_CLUSTER: &str = "standalone";
 /// In Kubernetes, the operator starts nodes and assigns their roles. With --standalone, a single
 /// node serves etcd v3 or ZEO without replication, for evaluation and test suites.
 #[derive(Clone, Debug, Parser)]
-#[command(name = "standby-node", version, max_term_width = 100, args_override_self = true,
-          after_help = crate::transfer::HELP)]
+#[command(
+    name = "standby-node",
+    version,
+    max_term_width = 100,
+    args_override_self = true
+)]
 pub struct Config {
     /// Run a single unreplicated node for local clients, without peers or an operator.
     #[arg(long, env = "STANDBY_STANDALONE", conflicts_with_all = ["cluster_id", "tls_dir"])]
@@ -238,15 +243,6 @@ pub enum Reads {
     Confirmed,
 }
 
-/// The log output format.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum LogFormat {
-    /// One JSON object per line.
-    Json,
-    /// Human-readable text.
-    Text,
-}
-
 fn size_from(text: &str, min_bytes: u64) -> Result<u64, String> {
     let given = Some(parse_size(text)?).filter(|bytes| *bytes >= min_bytes);
     given.ok_or_else(|| format!("must be at least {}Mi", min_bytes >> 20))
@@ -278,16 +274,10 @@ fn log_filter(text: &str) -> Result<String, String> {
 }
 
 impl Config {
-    /// Reads the command line, the environment, and the config file that either names. Prints a
-    /// message and exits on invalid input or --help.
-    #[must_use]
-    pub fn from_process() -> Self {
-        Self::from_args(std::env::args_os().collect()).unwrap_or_else(|error| error.exit())
-    }
-
-    /// Like [`Config::from_process`], with explicit arguments.
-    pub fn from_args(mut args: Vec<OsString>) -> Result<Self, clap::Error> {
-        let mut command = environment::ignore_empty(Self::command());
+    /// Reads `args`, the environment, and the config file that either names. `command` is
+    /// [`Config::command`], with the caller's additions to its help.
+    pub fn from_args(command: clap::Command, mut args: Vec<OsString>) -> Result<Self, clap::Error> {
+        let mut command = environment::ignore_empty(command);
         let Some(file) = config_file(&args) else {
             return Self::from_all(&mut command, args, None);
         };
@@ -342,6 +332,12 @@ impl Config {
             self.zeo.memory_limit,
         ) = (limit, limit, limit);
         self
+    }
+
+    /// Starts logging to standard error.
+    pub fn start_logging(&self) -> anyhow::Result<()> {
+        let cluster_id = self.cluster_id.as_deref();
+        logging::start(self.log_format, &self.log_level, cluster_id, &self.name)
     }
 
     /// Logs a warning for each environment variable that looks like a setting but has no effect.

@@ -3,7 +3,8 @@
 
 #![forbid(unsafe_code)]
 
-pub mod backup;
+mod backup;
+pub mod cli;
 pub mod config;
 pub mod control;
 pub mod disk_watch;
@@ -14,11 +15,9 @@ pub mod logging;
 pub mod metrics;
 pub mod peers;
 pub mod probe;
-pub mod relay;
 pub mod replication;
 pub mod run;
 mod state;
 #[cfg(test)]
 mod tests;
 pub mod tls;
-pub mod transfer;

@@ -5,6 +5,7 @@ use std::io::IsTerminal as _;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use clap::{Args, ValueEnum};
 use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
@@ -14,32 +15,50 @@ use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
-use crate::config::{Config, LogFormat};
-
 /// The cluster ID and node name added to every line.
 static ORIGIN: OnceLock<(String, String)> = OnceLock::new();
 /// The epoch of the adopted view.
 static EPOCH: AtomicU64 = AtomicU64::new(0);
 
-/// Starts logging to standard error.
-pub fn start(config: &Config) -> anyhow::Result<()> {
-    let cluster = config.cluster_id.as_deref().unwrap_or_default();
-    start_with(
-        config.log_format,
-        &config.log_level,
-        (cluster, &config.name),
-    )
+/// The log output format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum LogFormat {
+    /// One JSON object per line.
+    Json,
+    /// Human-readable text.
+    Text,
 }
 
-/// Like [`start`], for a process that is no node.
-pub fn start_with(
+/// The flags for the log output of a process that is no node.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Logging")]
+pub struct Logging {
+    /// Log output format.
+    #[arg(long, env = "STANDBY_LOG_FORMAT", value_enum, default_value_t = LogFormat::Text)]
+    log_format: LogFormat,
+
+    /// Log level: error, warn, info, debug or trace.
+    #[arg(long, env = "STANDBY_LOG_LEVEL", default_value = "info")]
+    log_level: String,
+}
+
+impl Logging {
+    /// Starts logging for the command `name`.
+    pub fn start(&self, cluster_id: Option<&str>, name: &str) -> anyhow::Result<()> {
+        start(self.log_format, &self.log_level, cluster_id, name)
+    }
+}
+
+/// Starts logging to standard error.
+pub fn start(
     format: LogFormat,
     level: &str,
-    (cluster, name): (&str, &str),
+    cluster_id: Option<&str>,
+    name: &str,
 ) -> anyhow::Result<()> {
     let filter = EnvFilter::try_new(level)
         .map_err(|error| anyhow::anyhow!("invalid --log-level {level:?}: {error}"))?;
-    ORIGIN.get_or_init(|| (cluster.to_owned(), name.to_owned()));
+    ORIGIN.get_or_init(|| (cluster_id.unwrap_or_default().to_owned(), name.to_owned()));
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr);

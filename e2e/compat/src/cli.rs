@@ -82,6 +82,10 @@ impl Walker<'_> {
 
     fn subcommands(&mut self, command: &str, item: &syn::ItemEnum) {
         for variant in &item.variants {
+            if has(&variant.attrs, "command", "flatten") {
+                self.fields(command, &variant.fields);
+                continue;
+            }
             for name in variant_spellings(variant, "command") {
                 let subcommand = format!("{command} {name}");
                 self.items.push(Item::new(&subcommand));

@@ -90,8 +90,11 @@ struct Archiver {
     shutdown: CancellationToken,
 }
 
-pub(super) fn run(options: Options) -> Result<Outcome> {
-    options.logging.start(options.cluster_id.as_deref(), NAME)?;
+pub(crate) fn run(options: Options) -> Result<Outcome> {
+    options
+        .logging
+        .start(options.cluster_id.as_deref(), NAME)
+        .map_err(Error::configuration)?;
     options.check()?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .max_blocking_threads(ARCHIVE_THREADS_MAX)

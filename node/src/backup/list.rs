@@ -4,9 +4,10 @@ use clap::Args;
 use standby_archive::{Archive, Audit, Error, Result, Store, StoreOptions, rfc3339};
 use standby_control::archive::ARCHIVE_NOT_FOUND;
 
+use super::block_on;
 use super::outcome::Outcome;
 use super::state::describe_mark;
-use super::{Logging, block_on};
+use crate::logging::Logging;
 
 /// The flags of `backups`.
 #[derive(Debug, Args)]
@@ -18,8 +19,11 @@ pub struct Options {
     logging: Logging,
 }
 
-pub(super) fn run(options: &Options) -> Result<Outcome> {
-    options.logging.start(None, "backups")?;
+pub(crate) fn run(options: &Options) -> Result<Outcome> {
+    options
+        .logging
+        .start(None, "backups")
+        .map_err(Error::configuration)?;
     let message = block_on(list(Store::open(&options.store)?))?;
     Ok(Outcome {
         message,

@@ -36,10 +36,11 @@ struct Filled {
     jump: Jump,
 }
 
-pub(super) fn run(options: &Options) -> Result<Outcome> {
+pub(crate) fn run(options: &Options) -> Result<Outcome> {
     options
         .logging
-        .start(options.cluster_id.as_deref(), &options.name)?;
+        .start(options.cluster_id.as_deref(), &options.name)
+        .map_err(Error::configuration)?;
     options.check()?;
     match options.interface {
         InterfaceName::Etcd => block_on(restore::<Etcd>(options, &options.etcd())),

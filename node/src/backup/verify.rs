@@ -14,9 +14,10 @@ use tempfile::TempDir;
 
 use super::outcome::{Outcome, Reached};
 use super::state::{describe_mark, open_state, open_volume, volume_error};
-use super::{Logging, block_on, open_source, warnings};
+use super::{block_on, open_source, warnings};
 use crate::config::InterfaceName;
 use crate::interfaces::{Etcd, EtcdOptions, Zeo, ZeoOptions};
+use crate::logging::Logging;
 
 /// The flags of `verify`.
 #[derive(Debug, Args)]
@@ -41,7 +42,7 @@ pub struct Options {
 
     /// Also write the result to this file, as JSON.
     #[arg(long, value_name = "FILE")]
-    pub(super) termination_log: Option<PathBuf>,
+    pub(crate) termination_log: Option<PathBuf>,
 
     #[command(flatten)]
     store: StoreOptions,
@@ -49,10 +50,11 @@ pub struct Options {
     logging: Logging,
 }
 
-pub(super) fn run(options: &Options) -> Result<Outcome> {
+pub(crate) fn run(options: &Options) -> Result<Outcome> {
     options
         .logging
-        .start(options.source_cluster_id.as_deref(), "verify")?;
+        .start(options.source_cluster_id.as_deref(), "verify")
+        .map_err(Error::configuration)?;
     let memory_limit = cgroup_memory_limit();
     let (mut etcd, mut zeo) = (EtcdOptions::default(), ZeoOptions::default());
     (etcd.memory_limit, zeo.memory_limit) = (memory_limit, memory_limit);

@@ -7,7 +7,8 @@ use super::*;
 
 fn parse(args: &[&str]) -> Result<Config, String> {
     let args = std::iter::once("standby-node").chain(args.iter().copied());
-    Config::from_args(args.map(OsString::from).collect()).map_err(|error| error.to_string())
+    Config::from_args(Config::command(), args.map(OsString::from).collect())
+        .map_err(|error| error.to_string())
 }
 
 #[test]

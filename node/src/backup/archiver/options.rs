@@ -9,9 +9,9 @@ use standby_control::CONTROL_PORT;
 use standby_core::feed::{Source, SourceKind};
 use standby_interface::units::parse_milliseconds;
 
-use crate::backup::Logging;
 use crate::config::InterfaceName;
 use crate::limits::{ARCHIVE_BASE_EVERY_MS, ARCHIVE_INTERVAL_MS};
+use crate::logging::Logging;
 
 /// The flags of `archive`.
 #[derive(Debug, Args)]

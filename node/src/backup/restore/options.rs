@@ -7,9 +7,9 @@ use standby_archive::{BaseId, Error, Result, StoreOptions};
 use standby_interface::cgroup_memory_limit;
 use standby_interface::units::parse_size;
 
-use crate::backup::Logging;
 use crate::config::InterfaceName;
 use crate::interfaces::{EtcdOptions, Quota, ZeoOptions};
+use crate::logging::Logging;
 
 /// The flags of `restore`.
 #[derive(Debug, Args)]
@@ -87,7 +87,7 @@ pub struct Options {
 
     /// Also write the result to this file, as JSON.
     #[arg(long, value_name = "FILE")]
-    pub(in crate::backup) termination_log: Option<PathBuf>,
+    pub(crate) termination_log: Option<PathBuf>,
 
     #[command(flatten)]
     pub(super) store: StoreOptions,

@@ -1,5 +1,6 @@
 use std::ffi::OsString;
 
+use clap::CommandFactory as _;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer,
     KeyIdMethod, KeyPair, RevokedCertParams, date_time_ymd,
@@ -104,7 +105,7 @@ impl Fixture {
         let line = format!("standby-node --data-dir=DIR {flags}");
         let dir = self.dir.path().to_str().unwrap();
         let args = line.split_whitespace().map(|it| it.replace("DIR", dir));
-        let config = Config::from_args(args.map(OsString::from).collect());
+        let config = Config::from_args(Config::command(), args.map(OsString::from).collect());
         let loaded = ClientPortTls::load(&config.map_err(|error| error.to_string())?, &[]);
         Ok(loaded.map_err(|error| format!("{error:#}"))?.unwrap())
     }

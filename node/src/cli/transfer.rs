@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context as _;
-use clap::{Args, Parser, Subcommand as _};
+use clap::{Args, Subcommand};
 use standby_zeo_protocol::Encoding;
 use standby_zeo_protocol::datafs::FileError;
 use standby_zeo_transfer::client::Tls;
@@ -21,23 +21,8 @@ use standby_zeo_transfer::{
 use etcd::SnapshotOptions;
 use local::LocalNode;
 
-/// The commands, for the node's `--help`.
-pub const HELP: &str = "\
-Commands:
-  standby-node import FILE  Copy a Data.fs, or a snapshot of etcd, into an empty database
-  standby-node export FILE  Copy a ZEO database into a new Data.fs and blob directory
-  standby-node check        Check a ZEO database's references and blobs
-  standby-node pack         Pack a ZEO database, or report what a pack would remove
-  standby-node end-import   Let a ZEO database be packed again after an abandoned import
-  standby-node archive      Continuously back up a node to an object store or a directory
-  standby-node backups      List the backups there
-  standby-node restore      Fill an empty data directory from a backup or an etcd snapshot
-  standby-node verify       Check that the latest backup can be restored
-  standby-node relay        Proxy clients on this host to a cluster's primary, through failovers";
-
 /// A command for a database.
-#[derive(Debug, Parser)]
-#[command(name = "standby-node", max_term_width = 100)]
+#[derive(Debug, Subcommand)]
 pub enum Command {
     /// Copy a Data.fs and its blobs into an empty ZEO database, or a snapshot of etcd into an empty
     /// data directory. Transaction IDs and revisions are kept.
@@ -144,13 +129,6 @@ pub struct Database {
 }
 
 impl Command {
-    /// Parses the process's arguments if the first is a command. The node itself takes only flags.
-    #[must_use]
-    pub fn from_process() -> Option<Self> {
-        let first = std::env::args_os().nth(1)?;
-        Self::has_subcommand(first.to_str()?).then(Self::parse)
-    }
-
     /// Runs the command and prints its outcome.
     #[must_use]
     pub fn run(&self) -> ExitCode {

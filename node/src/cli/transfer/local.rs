@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::Database;
 use crate::config::Config;
 use crate::limits::{LOCAL_CONNECT_POLL_MS, LOCAL_GREETINGS_MAX};
-use crate::{logging, run};
+use crate::run;
 
 pub(super) struct LocalNode {
     socket: PathBuf,
@@ -74,7 +74,7 @@ impl LocalNode {
             .context("cannot create a directory for the socket; set TMPDIR")?;
         let socket = directory.path().join("zeo");
         let config = config(database, &socket)?;
-        logging::start(&config)?;
+        config.start_logging()?;
         let stop = CancellationToken::new();
         let stopped = stop.clone();
         let thread = std::thread::Builder::new()

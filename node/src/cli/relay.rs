@@ -4,26 +4,14 @@ use std::net::SocketAddr;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, ensure};
-use clap::{Args, Parser};
+use clap::Args;
 use rustix::process::{Resource, getrlimit};
 use standby_relay::Options;
 use standby_relay::limits::{FILES_RESERVED, LOOKUP_THREADS_MAX};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::config::LogFormat;
-use crate::logging;
-
-/// The command.
-#[derive(Debug, Parser)]
-#[command(name = "standby-node", max_term_width = 100)]
-pub enum Command {
-    /// Proxy clients on this host to a cluster's primary, through failovers.
-    ///
-    /// The relay resets connections to a primary that is lost or replaced, and holds new ones until
-    /// a primary answers. It passes TLS through, and needs no credentials.
-    Relay(Flags),
-}
+use crate::logging::Logging;
 
 /// The command's flags.
 #[derive(Debug, Args)]
@@ -31,27 +19,15 @@ pub struct Flags {
     #[command(flatten)]
     options: Options,
 
-    /// Log output format.
-    #[arg(long, env = "STANDBY_LOG_FORMAT", value_enum, default_value_t = LogFormat::Text)]
-    log_format: LogFormat,
-
-    /// Log level: error, warn, info, debug or trace.
-    #[arg(long, env = "STANDBY_LOG_LEVEL", default_value = "info")]
-    log_level: String,
+    #[command(flatten)]
+    logging: Logging,
 }
 
-impl Command {
-    /// Parses the process's arguments if the first is `relay`.
-    #[must_use]
-    pub fn from_process() -> Option<Self> {
-        (std::env::args_os().nth(1)? == "relay").then(Self::parse)
-    }
-
+impl Flags {
     /// Runs the relay until it receives a termination signal.
     #[must_use]
-    pub fn run(self) -> ExitCode {
-        let Self::Relay(flags) = self;
-        match flags.run() {
+    pub fn run(&self) -> ExitCode {
+        match self.relay() {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => {
                 eprintln!("error: {error:#}");
@@ -59,12 +35,10 @@ impl Command {
             }
         }
     }
-}
 
-impl Flags {
-    fn run(&self) -> anyhow::Result<()> {
-        let cluster = self.options.cluster_id.as_deref().unwrap_or_default();
-        logging::start_with(self.log_format, &self.log_level, (cluster, "relay"))?;
+    fn relay(&self) -> anyhow::Result<()> {
+        let cluster_id = self.options.cluster_id.as_deref();
+        self.logging.start(cluster_id, "relay")?;
         let runtime = tokio::runtime::Builder::new_current_thread()
             .max_blocking_threads(LOOKUP_THREADS_MAX)
             .enable_all()

@@ -5,12 +5,12 @@ use std::fs::File;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use clap::{Args, Parser as _};
+use clap::{Args, FromArgMatches as _, Subcommand as _};
 use standby_etcd::state::Import;
 use standby_zeo_transfer::ImportOptions;
 
 use super::Database;
-use crate::backup;
+use crate::cli::backup;
 
 /// The flags that apply only to a snapshot of etcd.
 #[derive(Debug, Args)]
@@ -67,6 +67,8 @@ impl SnapshotOptions {
         let skip = self.skip_hash_check.then_some("--skip-hash-check");
         let fixed = ["standby-node", "restore"].into_iter().chain(skip);
         let arguments = fixed.map(OsString::from).chain(values);
-        Ok(backup::Command::try_parse_from(arguments)?)
+        let parser = backup::Command::augment_subcommands(clap::Command::default());
+        let matches = parser.try_get_matches_from(arguments)?;
+        Ok(backup::Command::from_arg_matches(&matches)?)
     }
 }

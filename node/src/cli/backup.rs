@@ -1,0 +1,66 @@
+//! The commands `archive`, `restore`, `verify` and `backups`.
+
+use std::io::Write as _;
+use std::path::Path;
+use std::process::ExitCode;
+
+use clap::Subcommand;
+use standby_archive::Result;
+
+use crate::backup::outcome::Outcome;
+use crate::backup::{archiver, list, restore, verify};
+
+/// A command that works on an archive.
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Continuously archive a cluster's log and base backups to an object store or a directory.
+    Archive(archiver::Options),
+    /// Fill an empty data directory from an archive or from an etcd snapshot.
+    Restore(restore::Options),
+    /// Restore an archive's newest base backup, and compare it with a replay of the log before it.
+    Verify(verify::Options),
+    /// List the archives at a URL, with their base backups and restorable ranges.
+    Backups(list::Options),
+}
+
+impl Command {
+    /// Runs the command and reports its outcome.
+    #[must_use]
+    pub fn run(self) -> ExitCode {
+        match self {
+            Self::Archive(options) => report(archiver::run(options), None),
+            Self::Restore(options) => {
+                report(restore::run(&options), options.termination_log.as_deref())
+            }
+            Self::Verify(options) => {
+                report(verify::run(&options), options.termination_log.as_deref())
+            }
+            Self::Backups(options) => report(list::run(&options), None),
+        }
+    }
+}
+
+/// Prints the result, and writes it as JSON to `termination_log`.
+fn report(result: Result<Outcome>, termination_log: Option<&Path>) -> ExitCode {
+    // The exit code still tells the outcome if the output is closed.
+    let (outcome, code) = match result {
+        Ok(outcome) => {
+            let _ = writeln!(std::io::stdout(), "{}", outcome.message);
+            (outcome, ExitCode::SUCCESS)
+        }
+        Err(error) => {
+            let _ = writeln!(std::io::stderr(), "error: {error}");
+            let outcome = Outcome {
+                reason: error.reason,
+                message: error.message,
+                ..Outcome::default()
+            };
+            (outcome, ExitCode::FAILURE)
+        }
+    };
+    let json = serde_json::to_string(&outcome).expect("plain structs serialize to JSON");
+    if let Some(Err(error)) = termination_log.map(|path| std::fs::write(path, json)) {
+        tracing::warn!(%error, "cannot write --termination-log");
+    }
+    code
+}

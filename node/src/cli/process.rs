@@ -1,0 +1,31 @@
+//! The process-wide settings that every command needs.
+
+use rustix::process::{Resource, getrlimit, setrlimit};
+
+/// Sets the panic hook, the open file limit and the TLS provider.
+pub(super) fn prepare() {
+    abort_on_panic();
+    raise_file_limit();
+    // This fails only if a provider is installed already.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+}
+
+/// Aborts the process when any thread panics, so that a partly working node cannot appear healthy.
+fn abort_on_panic() {
+    let default_hook = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        tracing::error!(%panic, "aborting after a panic");
+        default_hook(panic);
+        std::process::abort();
+    }));
+}
+
+/// Raises the open file limit to its maximum. Client connections and storage files share this
+/// limit, many systems default to a low one, and failing to open a log segment is fatal.
+fn raise_file_limit() {
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    if let Err(error) = setrlimit(Resource::Nofile, limit) {
+        tracing::warn!(%error, "cannot raise the open file limit");
+    }
+}
