@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::RwLock;
-use rustls::server::WebPkiClientVerifier;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, ServerConfig};
+use rustls_pki_types::{CertificateDer, ServerName};
+pub use standby_interface::tls::NODE_IDENTITY;
+use standby_interface::tls::{PemError, PemFile, certificate};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -21,36 +22,9 @@ pub use self::clients::ClientPortTls;
 pub use self::feed::{CertifiedSite, SiteCredential};
 use crate::limits::TLS_RELOAD_MS;
 
-/// The DNS name that marks a node's certificate.
-pub const NODE_IDENTITY: &str = "node.standby.dev";
-
-/// A TLS setup or handshake error.
+/// A TLS handshake error.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// A file cannot be read.
-    #[error("--tls-dir: cannot read {}: {source}", path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// The I/O error.
-        source: io::Error,
-    },
-    /// A file has invalid content.
-    #[error("--tls-dir: {} contains no usable {needs}: {what}", path.display())]
-    Content {
-        /// The file.
-        path: PathBuf,
-        /// The expected content.
-        needs: &'static str,
-        /// What is wrong.
-        what: String,
-    },
-    /// The certificate or key was rejected.
-    #[error("--tls-dir: certificate and key cannot be used: {0}")]
-    Unusable(#[from] rustls::Error),
-    /// The CA cannot be used to verify clients.
-    #[error("--tls-dir: ca.crt cannot be used: {0}")]
-    Verifier(#[from] rustls::server::VerifierBuilderError),
     /// The handshake failed.
     #[error("TLS handshake: {0}")]
     Handshake(io::Error),
@@ -87,7 +61,7 @@ pub struct Tls {
 
 impl Tls {
     /// Reads `tls.crt`, `tls.key` and `ca.crt` in `dir`.
-    pub fn load(dir: &Path) -> Result<Self, TlsError> {
+    pub fn load(dir: &Path) -> Result<Self, PemError> {
         let configs = Arc::new(RwLock::new(Arc::new(read(dir)?)));
         Ok(Self {
             dir: dir.to_owned(),
@@ -140,86 +114,53 @@ impl Tls {
     }
 }
 
-fn read_file(dir: &Path, name: &str) -> Result<(PathBuf, Vec<u8>), TlsError> {
-    let path = dir.join(name);
-    match std::fs::read(&path) {
-        Ok(bytes) => Ok((path, bytes)),
-        Err(source) => Err(TlsError::Read { path, source }),
+/// A directory of PEM files, and the flag that names it.
+#[derive(Clone, Copy)]
+struct Directory<'a> {
+    flag: &'static str,
+    path: &'a Path,
+}
+
+impl Directory<'_> {
+    fn file(self, name: &str) -> Result<PemFile, PemError> {
+        PemFile::read(self.flag, self.path.join(name))
+    }
+
+    fn identity(self, chain: &str, key: &str) -> Result<CertifiedKey, PemError> {
+        self.file(chain)?.with_key(&self.file(key)?)
     }
 }
 
-fn certificates(dir: &Path, name: &str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let (path, bytes) = read_file(dir, name)?;
-    let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
-    match read {
-        Ok(certificates) if !certificates.is_empty() => Ok(certificates),
-        Ok(_) => Err(TlsError::Content {
-            path,
-            needs: "certificate",
-            what: "no PEM certificate found".into(),
-        }),
-        Err(error) => Err(TlsError::Content {
-            path,
-            needs: "certificate",
-            what: error.to_string(),
-        }),
-    }
+fn server_config(identity: CertifiedKey, ca: &PemFile) -> Result<ServerConfig, PemError> {
+    Ok(ServerConfig::builder()
+        .with_client_cert_verifier(ca.chain_verifier()?)
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity))))
 }
 
-fn private_key(dir: &Path, name: &str) -> Result<PrivateKeyDer<'static>, TlsError> {
-    let (path, bytes) = read_file(dir, name)?;
-    PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| TlsError::Content {
+fn client_config(identity: CertifiedKey, ca: &PemFile) -> Result<ClientConfig, PemError> {
+    Ok(ClientConfig::builder()
+        .with_root_certificates(ca.roots()?)
+        .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))))
+}
+
+fn read(path: &Path) -> Result<Configs, PemError> {
+    let dir = Directory {
+        flag: "--tls-dir",
         path,
-        needs: "key",
-        what: error.to_string(),
-    })
-}
-
-fn roots(dir: &Path, name: &str) -> Result<Arc<RootCertStore>, TlsError> {
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates(dir, name)? {
-        roots.add(certificate)?;
-    }
-    Ok(Arc::new(roots))
-}
-
-fn read(dir: &Path) -> Result<Configs, TlsError> {
-    let chain = certificates(dir, "tls.crt")?;
-    let key = private_key(dir, "tls.key")?;
-    let roots = roots(dir, "ca.crt")?;
-    let verifier = WebPkiClientVerifier::builder(Arc::clone(&roots)).build()?;
-    let mut control = ServerConfig::builder()
-        .with_client_cert_verifier(verifier)
-        .with_single_cert(chain.clone(), key.clone_key())?;
-    control.alpn_protocols = vec![standby_control::session::PROTOCOL.to_vec()];
-    let dial = ClientConfig::builder()
-        .with_root_certificates(roots)
-        .with_client_auth_cert(chain, key)?;
+    };
+    let (identity, ca) = (dir.identity("tls.crt", "tls.key")?, dir.file("ca.crt")?);
+    let mut mutual = server_config(identity.clone(), &ca)?;
+    mutual.alpn_protocols = vec![standby_control::session::PROTOCOL.to_vec()];
     Ok(Configs {
-        mutual: Arc::new(control),
-        dial: Arc::new(dial),
+        mutual: Arc::new(mutual),
+        dial: Arc::new(client_config(identity, &ca)?),
         sites: feed::read_site_config(dir),
     })
 }
 
 /// The DNS names in the peer's certificate.
 pub fn names_of(chain: Option<&[CertificateDer<'_>]>) -> Result<Vec<String>, TlsError> {
-    use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
     let leaf = chain.and_then(<[_]>::first);
     let leaf = leaf.ok_or_else(|| TlsError::Peer("none was presented".into()))?;
-    let (_, certificate) =
-        X509Certificate::from_der(leaf).map_err(|error| TlsError::Peer(error.to_string()))?;
-    let names = certificate
-        .subject_alternative_name()
-        .map_err(|error| TlsError::Peer(error.to_string()))?;
-    let names = names
-        .map(|extension| extension.value.general_names.as_slice())
-        .unwrap_or_default();
-    Ok(names
-        .iter()
-        .filter_map(|name| match name {
-            GeneralName::DNSName(name) => Some((*name).to_owned()),
-            _ => None,
-        })
-        .collect())
+    certificate::dns_names(leaf).map_err(|error| TlsError::Peer(error.to_string()))
 }

@@ -8,6 +8,7 @@ mod machine;
 mod memory;
 mod port;
 mod replication;
+pub mod tls;
 pub mod units;
 mod writer;
 

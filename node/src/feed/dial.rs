@@ -9,6 +9,7 @@ use rustls_pki_types::ServerName;
 use standby_control::FEED_IDENTITY;
 use standby_core::feed::limits::DIAL_TIMEOUT;
 use standby_core::feed::{Failure, FailureKind, Source, SourceKind};
+use standby_interface::tls::PemError;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -17,7 +18,7 @@ use tokio_util::either::Either;
 use super::FeedContext;
 use super::wire::Build;
 use crate::peers::network::{Dial as _, Tcp};
-use crate::tls::{SiteCredential, TlsError};
+use crate::tls::SiteCredential;
 
 /// A connection to a source.
 pub(super) type Stream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
@@ -75,15 +76,12 @@ pub(super) async fn connect_as_site(
     Ok(Either::Right(Box::new(stream)))
 }
 
-pub(super) fn credential_failure(error: &TlsError) -> Failure {
+pub(super) fn credential_failure(error: &PemError) -> Failure {
     let kind = match error {
-        TlsError::Read { .. } => FailureKind::NoCredential,
-        _ => FailureKind::CertificateRejected,
+        PemError::Read(..) => FailureKind::NoCredential,
+        PemError::Content(..) => FailureKind::CertificateRejected,
     };
-    Failure::new(
-        kind,
-        error.to_string().replacen("--tls-dir", "--site-dir", 1),
-    )
+    Failure::new(kind, error.to_string())
 }
 
 /// The failure that an I/O error on a connection to `source` stands for. With TLS 1.3, a rejected

@@ -2,7 +2,6 @@
 
 mod files;
 mod self_signed;
-mod verifier;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,13 +13,13 @@ use rustls::crypto::CryptoProvider;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::CertificateDer;
+use standby_interface::tls::{ClientVerifier, PemError, PemFile, certificate};
 use standby_interface::{ClientIdentity, TlsSource};
 
 use crate::config::{ClientTls, ClientTlsOptions, Config};
 use crate::limits::{CLIENT_TLS_POLL_MS, TLS_RELOAD_MS};
 
 use files::Files;
-use verifier::Verifier;
 
 /// A list of ALPN protocol names.
 type Alpn = &'static [&'static [u8]];
@@ -47,7 +46,7 @@ struct Loaded {
     files: Files,
     at: Instant,
     config: Arc<ServerConfig>,
-    verifier: Option<Arc<Verifier>>,
+    verifier: Option<Arc<ClientVerifier>>,
 }
 
 impl ClientPortTls {
@@ -116,26 +115,32 @@ impl ClientPortTls {
         let names_user = settings.trusts_cluster || settings.options.client_cert_auth;
         let leaf = chain.first().filter(|_| names_user);
         ClientIdentity {
-            common_name: leaf.and_then(verifier::common_name),
+            common_name: leaf.and_then(|leaf| certificate::common_name(leaf)),
             is_node: (loaded.verifier.as_ref()).is_some_and(|it| it.is_node(chain)),
         }
     }
 }
 
 impl Settings {
-    fn read(&self) -> anyhow::Result<Files> {
+    fn read(&self) -> Result<Files, PemError> {
         Files::read(&self.options, self.cluster_dir.as_deref())
     }
 
     fn build(&self, files: Files) -> anyhow::Result<Loaded> {
-        let provider = Arc::new(self.provider());
+        let certified = |(chain, key): &(PemFile, PemFile)| chain.with_key(key).map(Arc::new);
         let certificates = ServerCertificates {
             node_name: self.node_name.clone(),
-            cluster: files.cluster_key(&provider)?,
-            user: files.user_key(&provider)?,
+            cluster: files.cluster_pair.as_ref().map(certified).transpose()?,
+            user: files.user_pair.as_ref().map(certified).transpose()?,
         };
-        let verifier = Verifier::new(&files, self, &provider)?.map(Arc::new);
-        let builder = ServerConfig::builder_with_provider(provider)
+        let verifier = ClientVerifier::like_etcd(
+            files.cluster_ca.as_ref().filter(|_| self.trusts_cluster),
+            files.user_ca.as_ref(),
+            files.crl.as_ref(),
+            self.options.client_cert_allowed_hostname.clone(),
+        )?
+        .map(Arc::new);
+        let builder = ServerConfig::builder_with_provider(self.provider().into())
             .with_protocol_versions(&self.options.versions())
             .context("--cipher-suites has none for --tls-max-version")?;
         let builder = match verifier.clone() {

@@ -3,15 +3,16 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use rustls::server::{Acceptor, WebPkiClientVerifier};
+use rustls::server::Acceptor;
 use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::CertificateDer;
 use standby_control::{FEED_IDENTITY, SITE_IDENTITY_SUFFIX};
+use standby_interface::tls::{PemError, certificate};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::{NODE_IDENTITY, Tls, TlsError, certificates, names_of, private_key, roots};
+use super::{Directory, NODE_IDENTITY, Tls, TlsError, client_config, names_of, server_config};
 
 const CA_FILE: &str = "feed-ca.crt";
 
@@ -34,13 +35,15 @@ pub struct SiteCredential {
 }
 
 impl SiteCredential {
-    /// Reads `tls.crt`, `tls.key` and `ca.crt` in `dir`.
-    pub fn load(dir: &Path) -> Result<Self, TlsError> {
-        let chain = certificates(dir, "tls.crt")?;
-        let expires_unix = expiry(&chain);
-        let config = ClientConfig::builder()
-            .with_root_certificates(roots(dir, "ca.crt")?)
-            .with_client_auth_cert(chain, private_key(dir, "tls.key")?)?;
+    /// Reads `tls.crt`, `tls.key` and `ca.crt` in `path`.
+    pub fn load(path: &Path) -> Result<Self, PemError> {
+        let dir = Directory {
+            flag: "--site-dir",
+            path,
+        };
+        let identity = dir.identity("tls.crt", "tls.key")?;
+        let expires_unix = expiry(&identity.cert);
+        let config = client_config(identity, &dir.file("ca.crt")?)?;
         Ok(Self {
             config: Arc::new(config),
             expires_unix,
@@ -50,14 +53,9 @@ impl SiteCredential {
 
 /// The configuration for other sites; `None` if `dir` has none. An unusable one is only logged,
 /// because it must not keep the node from serving its own cluster.
-pub(super) fn read_site_config(dir: &Path) -> Option<Arc<ServerConfig>> {
-    let read = || -> Result<_, TlsError> {
-        let verifier = WebPkiClientVerifier::builder(roots(dir, CA_FILE)?).build()?;
-        let builder = ServerConfig::builder().with_client_cert_verifier(verifier);
-        let chain = certificates(dir, "feed.crt")?;
-        Ok(builder.with_single_cert(chain, private_key(dir, "feed.key")?)?)
-    };
-    let config = dir.join(CA_FILE).exists().then(read)?;
+pub(super) fn read_site_config(dir: Directory<'_>) -> Option<Arc<ServerConfig>> {
+    let read = || server_config(dir.identity("feed.crt", "feed.key")?, &dir.file(CA_FILE)?);
+    let config = dir.path.join(CA_FILE).exists().then(read)?;
     let config = config.inspect_err(|error| tracing::warn!(%error, "no other site can subscribe"));
     config.ok().map(Arc::new)
 }
@@ -100,8 +98,6 @@ impl Tls {
 
 /// When the first certificate of `chain` expires; zero if that cannot be read.
 fn expiry(chain: &[CertificateDer<'_>]) -> i64 {
-    use x509_parser::prelude::{FromDer, X509Certificate};
-    let leaf = chain.first().map(|leaf| X509Certificate::from_der(leaf));
-    let leaf = leaf.and_then(Result::ok);
-    leaf.map_or(0, |(_, leaf)| leaf.validity().not_after.timestamp())
+    let expiry = chain.first().and_then(|it| certificate::expires_unix(it));
+    expiry.unwrap_or(0)
 }

@@ -6,10 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose,
-};
+use rcgen::{CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose};
 use rustls::client::WantsClientCert;
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore};
 use rustls_pki_types::pem::PemObject;
@@ -17,6 +14,8 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use standby_control::session::PROTOCOL;
 use standby_control::{FEED_IDENTITY, OPERATOR_IDENTITY, SITE_IDENTITY_SUFFIX};
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
+
+use crate::ca::{Ca, Pair};
 
 /// The DNS name that marks a node's certificate.
 const NODE_IDENTITY: &str = "node.standby.dev";
@@ -33,26 +32,22 @@ pub enum Validity {
 /// A CA and the certificates that it issued.
 pub struct Certificates {
     dir: tempfile::TempDir,
-    ca: String,
-    issuer: Issuer<'static, KeyPair>,
-    feed_ca: String,
-    feed_issuer: Issuer<'static, KeyPair>,
+    ca: Ca,
+    feed_ca: Ca,
     /// The certificate and key used by the stub operator and by clients.
-    operator_identity: (String, String),
+    operator_identity: Pair,
 }
 
 impl Certificates {
     /// Generates a CA.
     pub fn make() -> anyhow::Result<Self> {
-        let (ca, issuer) = authority("standby loopback")?;
-        let (feed_ca, feed_issuer) = authority("standby loopback feed")?;
-        let operator_identity = issue(&issuer, &[OPERATOR_IDENTITY])?;
+        let ca = Ca::new("standby loopback");
+        let feed_ca = Ca::new("standby loopback feed");
+        let operator_identity = issue(&ca, &[OPERATOR_IDENTITY])?;
         Ok(Self {
             dir: tempfile::tempdir()?,
             ca,
-            issuer,
             feed_ca,
-            feed_issuer,
             operator_identity,
         })
     }
@@ -61,22 +56,22 @@ impl Certificates {
     pub fn for_node(&self, name: &str) -> anyhow::Result<PathBuf> {
         let dir = self.dir.path().join(name);
         fs::create_dir(&dir)?;
-        let (certificate, key) = issue(&self.issuer, &[NODE_IDENTITY, name])?;
+        let (certificate, key) = issue(&self.ca, &[NODE_IDENTITY, name])?;
         fs::write(dir.join("tls.crt"), certificate)?;
         fs::write(dir.join("tls.key"), key)?;
-        fs::write(dir.join("ca.crt"), &self.ca)?;
-        let (certificate, key) = issue(&self.feed_issuer, &[FEED_IDENTITY])?;
+        fs::write(dir.join("ca.crt"), &self.ca.own.0)?;
+        let (certificate, key) = issue(&self.feed_ca, &[FEED_IDENTITY])?;
         fs::write(dir.join("feed.crt"), certificate)?;
         fs::write(dir.join("feed.key"), key)?;
-        fs::write(dir.join("feed-ca.crt"), &self.feed_ca)?;
+        fs::write(dir.join("feed-ca.crt"), &self.feed_ca.own.0)?;
         Ok(dir)
     }
 
     /// A certificate of the cluster's CA that is valid only for a server.
-    fn server_only(&self, name: &str) -> anyhow::Result<(String, String)> {
+    fn server_only(&self, name: &str) -> anyhow::Result<Pair> {
         let mut params = CertificateParams::new([name.to_owned()])?;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        sign(&self.issuer, &params)
+        self.ca.sign(&params)
     }
 
     /// Writes `tls.crt`, `tls.key` and `ca.crt` to `dir`, for a server such as an archiver.
@@ -85,7 +80,7 @@ impl Certificates {
         fs::create_dir_all(dir)?;
         fs::write(dir.join("tls.crt"), certificate)?;
         fs::write(dir.join("tls.key"), key)?;
-        Ok(fs::write(dir.join("ca.crt"), &self.ca)?)
+        Ok(fs::write(dir.join("ca.crt"), &self.ca.own.0)?)
     }
 
     /// The TLS configuration of an archiver, if it dialed the nodes with its control port's
@@ -97,7 +92,7 @@ impl Certificates {
     /// The certificate of the CA for other sites.
     #[must_use]
     pub fn feed_ca(&self) -> &str {
-        &self.feed_ca
+        &self.feed_ca.own.0
     }
 
     /// Writes the credential of the site `name` to `dir`, for a node's `--site-dir`.
@@ -106,21 +101,21 @@ impl Certificates {
         if validity == Validity::Expired {
             params.not_after = rcgen::date_time_ymd(2001, 1, 1);
         }
-        let (certificate, key) = sign(&self.feed_issuer, &params)?;
+        let (certificate, key) = self.feed_ca.sign(&params)?;
         fs::create_dir_all(dir)?;
         fs::write(dir.join("tls.crt"), certificate)?;
         fs::write(dir.join("tls.key"), key)?;
-        Ok(fs::write(dir.join("ca.crt"), &self.feed_ca)?)
+        Ok(fs::write(dir.join("ca.crt"), &self.feed_ca.own.0)?)
     }
 
     /// The TLS configuration of the site `name`, if it dialed the nodes as their clients do.
     pub fn site_as_client(&self, name: &str) -> anyhow::Result<Arc<ClientConfig>> {
         let name = format!("{name}{SITE_IDENTITY_SUFFIX}");
-        let identity = issue(&self.feed_issuer, &[&name])?;
+        let identity = issue(&self.feed_ca, &[&name])?;
         Ok(Arc::new(self.presenting(&identity)?))
     }
 
-    fn presenting(&self, (certificate, key): &(String, String)) -> anyhow::Result<ClientConfig> {
+    fn presenting(&self, (certificate, key): &Pair) -> anyhow::Result<ClientConfig> {
         let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes())?];
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes())?;
         Ok(self.trusting()?.with_client_auth_cert(chain, key)?)
@@ -140,7 +135,7 @@ impl Certificates {
 
     fn trusting(&self) -> anyhow::Result<ConfigBuilder<ClientConfig, WantsClientCert>> {
         let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_slice(self.ca.as_bytes())?)?;
+        roots.add(CertificateDer::from_pem_slice(self.ca.own.0.as_bytes())?)?;
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         Ok(ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
@@ -150,11 +145,11 @@ impl Certificates {
     /// Client TLS settings for the node `name`, without a client certificate.
     pub fn client_config(&self, name: &str) -> ClientTlsConfig {
         ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(&self.ca))
+            .ca_certificate(Certificate::from_pem(&self.ca.own.0))
             .domain_name(name)
     }
 
-    fn for_user(&self, common_name: Option<&str>) -> anyhow::Result<(String, String)> {
+    fn for_user(&self, common_name: Option<&str>) -> anyhow::Result<Pair> {
         let mut params = CertificateParams::new(["client.test".to_owned()])?;
         params.distinguished_name = DistinguishedName::new();
         let subject = &mut params.distinguished_name;
@@ -162,7 +157,7 @@ impl Certificates {
         if let Some(name) = common_name {
             subject.push(DnType::CommonName, name);
         }
-        sign(&self.issuer, &params)
+        self.ca.sign(&params)
     }
 
     /// The TLS configuration of a client whose certificate has the common name `user`.
@@ -189,27 +184,7 @@ impl Certificates {
     }
 }
 
-fn authority(name: &str) -> anyhow::Result<(String, Issuer<'static, KeyPair>)> {
-    let mut params = CertificateParams::default();
-    params.distinguished_name = DistinguishedName::new();
-    params.distinguished_name.push(DnType::CommonName, name);
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    let key = KeyPair::generate()?;
-    let certificate = params.self_signed(&key)?.pem();
-    Ok((certificate, Issuer::new(params, key)))
-}
-
-fn issue(issuer: &Issuer<'static, KeyPair>, names: &[&str]) -> anyhow::Result<(String, String)> {
+fn issue(ca: &Ca, names: &[&str]) -> anyhow::Result<Pair> {
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-    sign(issuer, &CertificateParams::new(names)?)
-}
-
-fn sign(
-    issuer: &Issuer<'static, KeyPair>,
-    params: &CertificateParams,
-) -> anyhow::Result<(String, String)> {
-    let key = KeyPair::generate()?;
-    let certificate = params.signed_by(&key, issuer)?;
-    Ok((certificate.pem(), key.serialize_pem()))
+    ca.sign(&CertificateParams::new(names)?)
 }

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod archiver;
+mod ca;
 mod certificates;
 mod director;
 mod etcd;
@@ -25,6 +26,7 @@ use standby_control::v1;
 use standby_core::{ClusterId, Index, NodeId, View};
 
 pub use archiver::Archiver;
+pub use ca::{Ca, Pair};
 pub use certificates::{Certificates, Validity};
 pub use director::direct;
 pub use etcd::connect;

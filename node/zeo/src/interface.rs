@@ -163,11 +163,8 @@ impl Zeo {
         let (Some(certificate), Some(ca)) = (&options.tls_cert, &options.tls_ca) else {
             return Ok(None);
         };
-        let config = Arc::new(tls::server_config(
-            certificate,
-            options.tls_key.as_deref(),
-            ca,
-        )?);
+        let config = tls::server_config(certificate, options.tls_key.as_deref(), ca);
+        let config = Arc::new(config.map_err(|error| error.to_string())?);
         Ok(Some(Arc::new(move || Arc::clone(&config))))
     }
 }

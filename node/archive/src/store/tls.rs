@@ -4,13 +4,11 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
-};
-use x509_parser::prelude::{FromDer as _, X509Certificate};
+use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use standby_interface::tls::PemFile;
+use standby_interface::tls::certificate::check_validity;
 
 use crate::error::{Error, Result};
 use crate::files::Files;
@@ -22,14 +20,8 @@ pub(super) fn config(ca_dir: Option<&Files>) -> Result<ClientConfig> {
     roots.add_parsable_certificates(webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter().cloned());
     let mut pinned = Vec::new();
     for (name, pem) in ca_dir.into_iter().flatten() {
-        let invalid = |error: &dyn std::error::Error| {
-            Error::configuration(format!("--ca-dir: {name} is not a valid PEM file: {error}"))
-        };
-        for certificate in CertificateDer::pem_slice_iter(pem) {
-            let certificate = certificate.map_err(|error| invalid(&error))?;
-            (roots.add(certificate.clone())).map_err(|error| invalid(&error))?;
-            pinned.push(certificate);
-        }
+        let file = PemFile::new("--ca-dir", name.into(), pem.clone());
+        pinned.extend(file.add_to(&mut roots).map_err(Error::configuration)?);
     }
     if ca_dir.is_some() && pinned.is_empty() {
         return Err(Error::configuration("--ca-dir holds no PEM certificate"));
@@ -53,19 +45,6 @@ struct Verifier {
     /// These need no chain. `openssl req -x509` marks a self-signed certificate as a CA, which
     /// webpki refuses as a server's own.
     pinned: Vec<CertificateDer<'static>>,
-}
-
-fn check_validity(certificate: &[u8], now: UnixTime) -> Result<(), CertificateError> {
-    let (_, parsed) =
-        X509Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
-    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    if now < parsed.validity().not_before.timestamp() {
-        Err(CertificateError::NotValidYet)
-    } else if now > parsed.validity().not_after.timestamp() {
-        Err(CertificateError::Expired)
-    } else {
-        Ok(())
-    }
 }
 
 impl ServerCertVerifier for Verifier {

@@ -1,70 +1,16 @@
 use std::ffi::OsString;
 
 use clap::CommandFactory as _;
-use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer,
-    KeyIdMethod, KeyPair, RevokedCertParams, date_time_ymd,
-};
 use rustls::version::{TLS12, TLS13};
 use rustls::{CipherSuite, ClientConfig, RootCertStore, SupportedProtocolVersion};
 use rustls_pki_types::PrivateKeyDer;
 use rustls_pki_types::pem::PemObject as _;
+use standby_testkit::{Ca, Pair};
 use tempfile::TempDir;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::*;
 use crate::tls::NODE_IDENTITY;
-
-/// A certificate and its key, in PEM.
-type Pair = (String, String);
-
-struct Ca {
-    own: Pair,
-    issuer: Issuer<'static, KeyPair>,
-}
-
-fn params(common_name: &str, names: &[&str]) -> CertificateParams {
-    let names: Vec<_> = names.iter().map(|name| (*name).to_owned()).collect();
-    let mut params = CertificateParams::new(names).unwrap();
-    (params.distinguished_name).push(DnType::CommonName, common_name);
-    params
-}
-
-impl Ca {
-    fn new(name: &str) -> Self {
-        let (mut params, key) = (params(name, &[]), KeyPair::generate().unwrap());
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let own = (params.self_signed(&key).unwrap().pem(), key.serialize_pem());
-        let issuer = Issuer::new(params, key);
-        Self { own, issuer }
-    }
-
-    fn issue(&self, serial: u64, common_name: &str, names: &[&str]) -> Pair {
-        let (mut params, key) = (params(common_name, names), KeyPair::generate().unwrap());
-        params.serial_number = Some(serial.into());
-        let certificate = params.signed_by(&key, &self.issuer).unwrap();
-        (certificate.pem(), key.serialize_pem())
-    }
-
-    /// A revocation list that has long expired.
-    fn revoke(&self, serial: u64) -> rcgen::CertificateRevocationList {
-        let revoked = RevokedCertParams {
-            serial_number: serial.into(),
-            revocation_time: date_time_ymd(2020, 1, 1),
-            reason_code: None,
-            invalidity_date: None,
-        };
-        let params = CertificateRevocationListParams {
-            this_update: date_time_ymd(2020, 1, 1),
-            next_update: date_time_ymd(2020, 2, 1),
-            crl_number: 1.into(),
-            issuing_distribution_point: None,
-            revoked_certs: vec![revoked],
-            key_identifier_method: KeyIdMethod::Sha256,
-        };
-        params.signed_by(&self.issuer).unwrap()
-    }
-}
 
 /// A directory with the files of the node `db-1`, and with a user's certificate for `db.example`.
 struct Fixture {

@@ -1,0 +1,46 @@
+//! The fields of a certificate in DER.
+
+use rustls::CertificateError;
+use rustls::pki_types::UnixTime;
+use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
+
+pub(super) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
+    let parsed = X509Certificate::from_der(der);
+    Ok(parsed.map_err(|_| CertificateError::BadEncoding)?.1)
+}
+
+/// The subject's common name, unless it is empty. Of several, Go takes the last.
+pub fn common_name(der: &[u8]) -> Option<String> {
+    let certificate = parse(der).ok()?;
+    let name = certificate.subject().iter_common_name().last()?;
+    let name = name.as_str().ok().filter(|name| !name.is_empty());
+    name.map(str::to_owned)
+}
+
+/// The DNS names among the subject's alternative names.
+pub fn dns_names(der: &[u8]) -> Result<Vec<String>, CertificateError> {
+    let certificate = parse(der)?;
+    let extension = certificate.subject_alternative_name();
+    let extension = extension.map_err(|_| CertificateError::BadEncoding)?;
+    let names = extension.iter().flat_map(|it| &it.value.general_names);
+    let names = names.filter_map(|name| match name {
+        GeneralName::DNSName(name) => Some((*name).to_owned()),
+        _ => None,
+    });
+    Ok(names.collect())
+}
+
+/// When the certificate expires, in seconds since 1970.
+pub fn expires_unix(der: &[u8]) -> Option<i64> {
+    Some(parse(der).ok()?.validity().not_after.timestamp())
+}
+
+/// Checks the dates of a certificate that is trusted without a chain.
+pub fn check_validity(der: &[u8], now: UnixTime) -> Result<(), CertificateError> {
+    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+    match parse(der)?.validity() {
+        valid if now < valid.not_before.timestamp() => Err(CertificateError::NotValidYet),
+        valid if now > valid.not_after.timestamp() => Err(CertificateError::Expired),
+        _ => Ok(()),
+    }
+}

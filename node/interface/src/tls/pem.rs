@@ -1,0 +1,129 @@
+//! Loads certificates and keys from PEM files. An error names the flag and the file.
+
+use std::fmt::Display;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rustls::RootCertStore;
+use rustls::crypto::ring::default_provider;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{ClientCertVerifierBuilder, WebPkiClientVerifier};
+use rustls::sign::CertifiedKey;
+
+pub(super) const NO_CERTIFICATE: &str = "no PEM certificate found";
+
+/// The flag and the path of an unusable file, and the cause.
+#[derive(Debug, thiserror::Error)]
+pub enum PemError {
+    /// The file cannot be read.
+    #[error("{0}: cannot read {1}: {2}")]
+    Read(&'static str, PathBuf, io::Error),
+    /// The content is invalid.
+    #[error("{0}: {1}: {2}")]
+    Content(&'static str, PathBuf, String),
+}
+
+/// The content of a file that a flag names. It is not `Debug`, because it may be a key.
+#[derive(PartialEq, Eq)]
+pub struct PemFile {
+    flag: &'static str,
+    path: PathBuf,
+    pub(super) bytes: Vec<u8>,
+}
+
+impl PemFile {
+    /// A file that the caller has read.
+    pub fn new(flag: &'static str, path: PathBuf, bytes: Vec<u8>) -> Self {
+        Self { flag, path, bytes }
+    }
+
+    /// Reads the file at `path`.
+    pub fn read(flag: &'static str, path: impl Into<PathBuf>) -> Result<Self, PemError> {
+        let path = path.into();
+        match std::fs::read(&path) {
+            Ok(bytes) => Ok(Self::new(flag, path, bytes)),
+            Err(error) => Err(PemError::Read(flag, path, error)),
+        }
+    }
+
+    /// Reads `path`, or the files in it if it is a directory.
+    pub(super) fn read_all(flag: &'static str, path: &Path) -> Result<Vec<Self>, PemError> {
+        if !path.is_dir() {
+            return Ok(vec![Self::read(flag, path)?]);
+        }
+        let entries: io::Result<Vec<_>> = path.read_dir().and_then(Iterator::collect);
+        let entries = entries.map_err(|error| PemError::Read(flag, path.into(), error))?;
+        let paths = entries.iter().map(std::fs::DirEntry::path);
+        let files = paths.filter(|path| path.is_file());
+        files.map(|path| Self::read(flag, path)).collect()
+    }
+
+    pub(super) fn error(&self, what: impl Display) -> PemError {
+        PemError::Content(self.flag, self.path.clone(), what.to_string())
+    }
+
+    /// All sections of one kind.
+    pub(super) fn sections<T: PemObject>(&self) -> Result<Vec<T>, PemError> {
+        let sections: Result<_, _> = T::pem_slice_iter(&self.bytes).collect();
+        sections.map_err(|error| self.error(error))
+    }
+
+    /// At least one certificate.
+    pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, PemError> {
+        let found = Some(self.sections()?).filter(|found: &Vec<_>| !found.is_empty());
+        found.ok_or_else(|| self.error(NO_CERTIFICATE))
+    }
+
+    /// Adds the certificates to `roots` and returns them. There may be none.
+    pub fn add_to(
+        &self,
+        roots: &mut RootCertStore,
+    ) -> Result<Vec<CertificateDer<'static>>, PemError> {
+        let certificates: Vec<CertificateDer> = self.sections()?;
+        for certificate in certificates.iter().cloned() {
+            roots.add(certificate).map_err(|error| self.error(error))?;
+        }
+        Ok(certificates)
+    }
+
+    /// At least one CA.
+    pub fn roots(&self) -> Result<RootCertStore, PemError> {
+        let mut roots = RootCertStore::empty();
+        if self.add_to(&mut roots)?.is_empty() {
+            return Err(self.error(NO_CERTIFICATE));
+        }
+        Ok(roots)
+    }
+
+    /// Accepts every client certificate that these CAs have issued, and no other.
+    pub fn chain_verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, PemError> {
+        let verifier = trusting(self.roots()?).build();
+        verifier.map_err(|error| self.error(error))
+    }
+
+    /// This certificate chain with its private key.
+    pub fn with_key(&self, key: &Self) -> Result<CertifiedKey, PemError> {
+        let chain = self.certificates()?;
+        CertifiedKey::from_der(chain, key.private_key()?, &default_provider()).map_err(|error| {
+            let key = key.path.display();
+            self.error(format_args!("cannot be used with the key {key}: {error}"))
+        })
+    }
+
+    fn private_key(&self) -> Result<PrivateKeyDer<'static>, PemError> {
+        PrivateKeyDer::from_pem_slice(&self.bytes).map_err(|error| {
+            if String::from_utf8_lossy(&self.bytes).contains("ENCRYPTED") {
+                self.error("the key is encrypted; decrypt it with `openssl pkey`")
+            } else {
+                self.error(format_args!("no usable PEM private key: {error}"))
+            }
+        })
+    }
+}
+
+pub(super) fn trusting(roots: RootCertStore) -> ClientCertVerifierBuilder {
+    WebPkiClientVerifier::builder_with_provider(roots.into(), default_provider().into())
+}

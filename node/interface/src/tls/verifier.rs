@@ -1,0 +1,231 @@
+//! Decides which client certificates the client ports accept, and which of them are nodes.
+
+use std::collections::HashSet;
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::client::verify_server_name;
+use rustls::crypto::{self, WebPkiSupportedAlgorithms};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::{ParsedCertificate, VerifierBuilderError};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
+    SignatureScheme,
+};
+use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Certificate};
+
+use super::certificate::{check_validity, dns_names, parse};
+use super::pem::{NO_CERTIFICATE, PemError, PemFile, trusting};
+
+/// The DNS name that marks a node's certificate.
+pub const NODE_IDENTITY: &str = "node.standby.dev";
+
+/// An issuer, or `None` for any, and a serial number.
+type Revocation = (Option<Vec<u8>>, Vec<u8>);
+
+/// Accepts a client certificate that is listed, or issued by a listed CA, unless it is revoked.
+#[derive(Debug, Default)]
+pub struct ClientVerifier {
+    /// Trusts the cluster's CA and the user's. `None` if every listed certificate is revoked.
+    clients: Option<Arc<dyn ClientCertVerifier>>,
+    /// Trusts only the cluster's CA, because the user's can put any name in a certificate.
+    nodes: Option<Arc<dyn ClientCertVerifier>>,
+    /// The user's certificates. Go and OpenSSL accept a CA's as a client's own, but webpki does not.
+    listed: Vec<CertificateDer<'static>>,
+    revoked: HashSet<Revocation>,
+    hostnames: Option<Box<[ServerName<'static>]>>,
+    /// The CAs that a handshake names to the client.
+    hints: Vec<DistinguishedName>,
+}
+
+impl ClientVerifier {
+    /// Follows etcd, where `crl` revokes a serial number of any issuer, and neither its signature nor
+    /// its dates are checked. Returns `None` without a CA.
+    pub fn like_etcd(
+        cluster_ca: Option<&PemFile>,
+        user_ca: Option<&PemFile>,
+        crl: Option<&PemFile>,
+        hostnames: Option<Box<[ServerName<'static>]>>,
+    ) -> Result<Option<Self>, PemError> {
+        let Some(ca) = user_ca.or(cluster_ca) else {
+            return Ok(None);
+        };
+        let mut this = Self {
+            nodes: cluster_ca.map(PemFile::chain_verifier).transpose()?,
+            hostnames,
+            ..Self::default()
+        };
+        if let Some(file) = crl {
+            let mut lists = file.sections()?;
+            if lists.is_empty() {
+                lists.push(file.bytes.clone().into());
+            }
+            let revoked = revocations(file, &lists)?.into_iter();
+            this.revoked = revoked.map(|(_, serial)| (None, serial)).collect();
+        }
+        let mut roots = cluster_ca.map_or(Ok(RootCertStore::empty()), PemFile::roots)?;
+        if let Some(file) = user_ca {
+            this.list(file, file.certificates()?, &mut roots)?;
+        }
+        this.hints = roots.subjects();
+        this.clients = chains(roots, Vec::new()).map_err(|error| ca.error(error))?;
+        Ok(Some(this))
+    }
+
+    /// Follows the `<ssl>` section of `runzeo`, where a file or directory holds certificates and
+    /// revocation lists. A list applies to its own issuer. If there is one, every CA needs one.
+    pub fn like_runzeo(flag: &'static str, path: &Path) -> Result<Self, PemError> {
+        let invalid = |what| PemError::Content(flag, path.into(), what);
+        let files = PemFile::read_all(flag, path)?;
+        let (mut this, mut roots, mut crls) = (Self::default(), RootCertStore::empty(), Vec::new());
+        for file in &files {
+            let lists = file.sections()?;
+            this.revoked.extend(revocations(file, &lists)?);
+            crls.extend(lists);
+        }
+        for file in &files {
+            this.list(file, file.sections()?, &mut roots)?;
+        }
+        if this.listed.is_empty() {
+            return Err(invalid(NO_CERTIFICATE.to_owned()));
+        }
+        this.clients = chains(roots, crls).map_err(|error| invalid(error.to_string()))?;
+        Ok(this)
+    }
+
+    /// Trusts the `certificates` of `file`. A revoked client's does not become a root: webpki lets
+    /// any root issue certificates, so its holder could replace it.
+    fn list(
+        &mut self,
+        file: &PemFile,
+        certificates: Vec<CertificateDer<'static>>,
+        roots: &mut RootCertStore,
+    ) -> Result<(), PemError> {
+        for der in certificates {
+            if !parse(&der).is_ok_and(|it| !it.is_ca() && self.is_revoked(&it)) {
+                roots.add(der.clone()).map_err(|error| file.error(error))?;
+            }
+            self.listed.push(der);
+        }
+        Ok(())
+    }
+
+    fn is_revoked(&self, certificate: &X509Certificate<'_>) -> bool {
+        let serial = certificate.serial.to_bytes_be();
+        let mut issuers = [None, Some(certificate.issuer().as_raw().to_vec())].into_iter();
+        issuers.any(|issuer| self.revoked.contains(&(issuer, serial.clone())))
+    }
+
+    /// Whether the cluster's CA has issued `chain` to a node.
+    pub fn is_node(&self, chain: &[CertificateDer<'_>]) -> bool {
+        let (Some(nodes), Some((leaf, rest))) = (&self.nodes, chain.split_first()) else {
+            return false;
+        };
+        let names = dns_names(leaf).unwrap_or_default();
+        names.iter().any(|name| name == NODE_IDENTITY)
+            && (nodes.verify_client_cert(leaf, rest, UnixTime::now())).is_ok()
+    }
+
+    /// Applies the revocation list and the allowed host names to a chain, which is not empty.
+    fn check_restrictions(&self, chain: &[CertificateDer<'_>]) -> Result<(), Error> {
+        for certificate in chain {
+            if self.is_revoked(&parse(certificate)?) {
+                return Err(CertificateError::Revoked.into());
+            }
+        }
+        let Some(hostnames) = &self.hostnames else {
+            return Ok(());
+        };
+        let leaf = ParsedCertificate::try_from(&chain[0])?;
+        let is_allowed = hostnames
+            .iter()
+            .any(|it| verify_server_name(&leaf, it).is_ok());
+        let refusal = Error::from(CertificateError::NotValidForName);
+        is_allowed.then_some(()).ok_or(refusal)
+    }
+}
+
+/// The entries of `lists`, which are from `file`.
+fn revocations(
+    file: &PemFile,
+    lists: &[CertificateRevocationListDer<'_>],
+) -> Result<Vec<Revocation>, PemError> {
+    let mut all = Vec::new();
+    for list in lists {
+        let (_, list) = CertificateRevocationList::from_der(list)
+            .map_err(|_| file.error("not a certificate revocation list in PEM or DER"))?;
+        let (issuer, entries) = (list.issuer().as_raw(), list.iter_revoked_certificates());
+        all.extend(entries.map(|entry| (Some(issuer.to_vec()), entry.serial().to_bytes_be())));
+    }
+    Ok(all)
+}
+
+/// Verifies chains to `roots`; `None` if there are none.
+fn chains(
+    roots: RootCertStore,
+    crls: Vec<CertificateRevocationListDer<'static>>,
+) -> Result<Option<Arc<dyn ClientCertVerifier>>, VerifierBuilderError> {
+    if roots.is_empty() {
+        return Ok(None);
+    }
+    let builder = trusting(roots).with_crls(crls);
+    builder.only_check_end_entity_revocation().build().map(Some)
+}
+
+fn algorithms() -> WebPkiSupportedAlgorithms {
+    crypto::ring::default_provider().signature_verification_algorithms
+}
+
+impl ClientCertVerifier for ClientVerifier {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.hints
+    }
+
+    fn verify_client_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        if self.listed.iter().any(|listed| listed == leaf) {
+            check_validity(leaf, now)?;
+        } else {
+            let clients = self.clients.as_ref();
+            let clients = clients.ok_or(CertificateError::UnknownIssuer)?;
+            clients.verify_client_cert(leaf, intermediates, now)?;
+        }
+        let chain = [std::slice::from_ref(leaf), intermediates].concat();
+        match self.check_restrictions(&chain) {
+            // The user's restrictions must not keep nodes from forwarding.
+            Err(error) if !self.is_node(&chain) => Err(error),
+            _ => Ok(ClientCertVerified::assertion()),
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls12_signature(message, certificate, signature, &algorithms())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls13_signature(message, certificate, signature, &algorithms())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        algorithms().supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests;
