@@ -250,3 +250,6 @@ pub const RESTORE_THREADS_MAX: usize = 4;
 pub const LOCAL_CONNECT_POLL_MS: u64 = 10;
 /// Connections that this node may close unanswered, each after some seconds, before it is primary.
 pub const LOCAL_GREETINGS_MAX: u32 = 60;
+
+/// `OPEN_MAX` of macOS, which reports no hard limit on open files but may refuse a higher soft one.
+pub const MACOS_OPEN_FILES_MAX: u64 = 10_240;

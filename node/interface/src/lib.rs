@@ -19,7 +19,7 @@ pub use interface::{
 };
 pub use machine::{Jump, MachineError, Rebase, SnapshotChunk, SnapshotSource, StateMachine};
 pub use memory::cgroup_memory_limit;
-pub use port::{ListenAddress, Listener, Port, Stream, listen};
+pub use port::{ListenAddress, Listener, Port, Stream, detect_dead_peer, listen};
 pub use replication::{
     LEVEL_2, LEVEL_MAX, LevelError, LevelFuture, MemberInfo, Replication, ReplicationError,
     ReplicationFuture, Role, RoleInfo, StatusInfo,

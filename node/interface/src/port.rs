@@ -189,5 +189,18 @@ fn remove_stale_socket(path: &Path) -> io::Result<()> {
     }
 }
 
+/// Lets the kernel close the connection to a vanished host. Only Linux can also limit for how long
+/// sent data stays unacknowledged, to `dead_after`.
+pub fn detect_dead_peer(
+    stream: &tokio::net::TcpStream,
+    keepalive: &socket2::TcpKeepalive,
+    #[cfg_attr(not(target_os = "linux"), expect(unused_variables))] dead_after: std::time::Duration,
+) -> io::Result<()> {
+    let socket = socket2::SockRef::from(stream);
+    #[cfg(target_os = "linux")]
+    socket.set_tcp_user_timeout(Some(dead_after))?;
+    socket.set_tcp_keepalive(keepalive)
+}
+
 #[cfg(test)]
 mod tests;

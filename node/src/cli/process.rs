@@ -2,6 +2,8 @@
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 
+use crate::limits::MACOS_OPEN_FILES_MAX;
+
 /// Sets the panic hook, the open file limit and the TLS provider.
 pub(super) fn prepare() {
     abort_on_panic();
@@ -24,7 +26,8 @@ fn abort_on_panic() {
 /// limit, many systems default to a low one, and failing to open a log segment is fatal.
 fn raise_file_limit() {
     let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum;
+    let raised = limit.current.map(|files| files.max(MACOS_OPEN_FILES_MAX));
+    limit.current = limit.maximum.or(raised);
     if let Err(error) = setrlimit(Resource::Nofile, limit) {
         tracing::warn!(%error, "cannot raise the open file limit");
     }

@@ -4,7 +4,8 @@
 use std::io;
 use std::time::Duration;
 
-use socket2::{SockRef, TcpKeepalive};
+use socket2::TcpKeepalive;
+use standby_interface::detect_dead_peer;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -63,12 +64,10 @@ fn prepare(stream: &TcpStream) {
         .with_time(pause)
         .with_interval(pause)
         .with_retries(PEER_KEEPALIVES_MAX);
-    let socket = SockRef::from(stream);
-    let dead_after = Some(Duration::from_millis(PEER_DEAD_AFTER_MS));
+    let dead_after = Duration::from_millis(PEER_DEAD_AFTER_MS);
     let set = stream
         .set_nodelay(true)
-        .and_then(|()| socket.set_tcp_keepalive(&keepalive))
-        .and_then(|()| socket.set_tcp_user_timeout(dead_after));
+        .and_then(|()| detect_dead_peer(stream, &keepalive, dead_after));
     if let Err(error) = set {
         // This fails only on a socket that is about to close.
         tracing::debug!(%error, "cannot set peer socket options");

@@ -1,6 +1,5 @@
-//! The process clock, which is the replica's only source of time. It never jumps, and unlike
-//! `CLOCK_MONOTONIC` it advances while the host is suspended (`clock_gettime(2)`), so a read lease
-//! has expired on resume (V5).
+//! The process clock, which is the replica's only source of time. It never jumps, and it advances
+//! while the host is suspended, so a read lease has expired on resume (V5).
 
 use std::time::{Duration, SystemTime};
 
@@ -24,8 +23,15 @@ enum Origin {
 /// Added to every reading, so that subtracting a duration shortly after start does not underflow.
 const HEAD_START: Micros = Micros::from_millis(3_600_000);
 
+/// Linux's `CLOCK_MONOTONIC` stops while the host is suspended (`clock_gettime(2)`).
+#[cfg(target_os = "linux")]
+const SINCE_BOOT: ClockId = ClockId::Boottime;
+/// That of macOS goes on, unlike the clock behind `Instant` (`clock_gettime(3)`).
+#[cfg(target_os = "macos")]
+const SINCE_BOOT: ClockId = ClockId::Monotonic;
+
 fn since_boot() -> Duration {
-    let time = clock_gettime(ClockId::Boottime);
+    let time = clock_gettime(SINCE_BOOT);
     // Neither field is ever negative.
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
     let nanos = u32::try_from(time.tv_nsec).unwrap_or(0);

@@ -140,6 +140,7 @@ fn checked_engine_reclaims_space() {
 }
 
 #[test]
+#[ignore = "mounts a file system, which needs root and Linux"]
 fn log_releases_retained_space_when_the_state_needs_it() {
     let dir = Tmpfs::mount(300);
     let options = FjallOptions {

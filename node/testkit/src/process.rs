@@ -70,8 +70,14 @@ pub fn free_port() -> anyhow::Result<u16> {
 const STOP_WAIT_MS: u64 = 5_000;
 
 /// Reads each thread's state from `/proc/PID/task/TID/stat`, where it follows the parenthesized
-/// name (proc(5)).
+/// name (proc(5)). Other systems report one state for the process.
 fn all_threads_stopped(pid: u32) -> anyhow::Result<bool> {
+    if cfg!(not(target_os = "linux")) {
+        let ps = Command::new("ps")
+            .args(["-o", "state=", "-p", &pid.to_string()])
+            .output()?;
+        return Ok(ps.stdout.trim_ascii().starts_with(b"T"));
+    }
     for task in fs::read_dir(format!("/proc/{pid}/task"))? {
         let stat = fs::read_to_string(task?.path().join("stat"))?;
         let state = stat.rsplit_once(") ").map(|(_, rest)| rest);

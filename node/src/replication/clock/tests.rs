@@ -3,11 +3,11 @@ use super::*;
 #[test]
 fn clock_tracks_boottime() {
     let clock = Clock::start();
-    let before = clock_gettime(ClockId::Boottime);
+    let before = clock_gettime(SINCE_BOOT);
     let first = clock.now();
     std::thread::sleep(Duration::from_millis(20));
     let last = clock.now();
-    let after = clock_gettime(ClockId::Boottime);
+    let after = clock_gettime(SINCE_BOOT);
     let nanos = (after.tv_sec - before.tv_sec) * 1_000_000_000 + after.tv_nsec - before.tv_nsec;
     let spent = last.since(first).0;
     assert!(spent >= 20_000, "{spent} µs");

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use socket2::{SockRef, TcpKeepalive};
+use socket2::TcpKeepalive;
 use standby_interface::{ConnectionSlots, Listener, Port, Role, RoleInfo, Stream, TlsSource};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
@@ -199,9 +199,10 @@ async fn accept_stream(listener: &Listener) -> io::Result<(Box<dyn Stream>, Stri
 /// Lets the kernel close the connection of a vanished host. Clients' heartbeats are too rare for
 /// that, and some clients send none.
 fn detect_dead_client(stream: &TcpStream) -> io::Result<()> {
-    let (socket, pause) = (SockRef::from(stream), Duration::from_millis(KEEPALIVE_MS));
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(pause).with_interval(pause))?;
-    socket.set_tcp_user_timeout(Some(Duration::from_millis(CLIENT_DEAD_AFTER_MS)))
+    let pause = Duration::from_millis(KEEPALIVE_MS);
+    let keepalive = TcpKeepalive::new().with_time(pause).with_interval(pause);
+    let dead_after = Duration::from_millis(CLIENT_DEAD_AFTER_MS);
+    standby_interface::detect_dead_peer(stream, &keepalive, dead_after)
 }
 
 fn is_refused_certificate(error: &io::Error) -> bool {

@@ -240,7 +240,8 @@ impl FileSystem for Directory {
 
     fn sync(&self, names: &[FileName]) -> io::Result<()> {
         let flattened = self.flattened.read();
-        if names.len() > SYNC_FILES_MAX || *flattened {
+        let has_syncfs = cfg!(target_os = "linux");
+        if (has_syncfs && names.len() > SYNC_FILES_MAX) || *flattened {
             return [&self.records, &self.blobs]
                 .into_iter()
                 .try_for_each(|dir| sync_file_system(dir));
@@ -261,6 +262,13 @@ impl File for fs::File {
         self.read_exact_at(bytes, offset)
     }
 
+    /// Only Linux has a read that fails instead of waiting for the disk.
+    #[cfg(not(target_os = "linux"))]
+    fn read_cached_at(&self, _: &mut [u8], _: u64) -> bool {
+        false
+    }
+
+    #[cfg(target_os = "linux")]
     fn read_cached_at(&self, bytes: &mut [u8], offset: u64) -> bool {
         use rustix::io::{Errno, ReadWriteFlags, preadv2};
         let len = bytes.len();
@@ -287,6 +295,19 @@ fn sync_path(path: &Path) -> io::Result<()> {
     file.sync_all().map_err(at(path))
 }
 
+/// Syncs everything below `path`, because `sync(2)` may return before the data is written.
+#[cfg(not(target_os = "linux"))]
+fn sync_file_system(path: &Path) -> io::Result<()> {
+    if path.is_dir() {
+        for entry in fs::read_dir(path).map_err(at(path))? {
+            // A pack may remove anything meanwhile.
+            ignore_missing(sync_file_system(&entry?.path()))?;
+        }
+    }
+    sync_path(path)
+}
+
+#[cfg(target_os = "linux")]
 fn sync_file_system(path: &Path) -> io::Result<()> {
     let dir = fs::File::open(path).map_err(at(path))?;
     rustix::fs::syncfs(dir).map_err(|error| at(path)(error.into()))
