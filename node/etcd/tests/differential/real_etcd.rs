@@ -2,7 +2,6 @@
 //! run.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
@@ -10,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use standby_etcd::pb::etcdserverpb::RangeRequest;
 use standby_etcd::pb::etcdserverpb::kv_client::KvClient;
+use standby_testkit::free_port;
 use tempfile::TempDir;
 
 /// Names an etcd 3.7.3 binary to use instead of building one.
@@ -46,7 +46,8 @@ impl RealEtcd {
         static BINARY: OnceLock<PathBuf> = OnceLock::new();
         let binary = BINARY.get_or_init(binary);
         let data = in_memory_dir();
-        let [client, peer] = free_ports().map(|port| format!("http://127.0.0.1:{port}"));
+        let ports = [(); 2].map(|()| free_port().expect("a free port"));
+        let [client, peer] = ports.map(|port| format!("http://127.0.0.1:{port}"));
         prepare(&data.path().join("data"), &peer);
         let child = Command::new(binary)
             .args(["--name", "real", "--data-dir"])
@@ -111,17 +112,6 @@ fn in_memory_dir() -> TempDir {
     tempfile::tempdir_in("/dev/shm")
         .or_else(|_| tempfile::tempdir())
         .expect("create temp dir")
-}
-
-fn free_ports() -> [u16; 2] {
-    let listeners = [(); 2]
-        .map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("bind a loopback port"));
-    listeners.map(|listener| {
-        listener
-            .local_addr()
-            .expect("a bound socket has an address")
-            .port()
-    })
 }
 
 /// Returns the path of the etcd binary, building it if it is not cached.
