@@ -1,20 +1,22 @@
 //! The commit decisions of a primary, without I/O or a clock.
 //!
-//! A vote takes the lock ([`Coordinator::acquire`]), waits for queued commits of the same objects
-//! ([`Coordinator::blocker`]), compares serials ([`Transaction::conflicts`]) and records the result
-//! ([`Coordinator::conclude`]). The lock is released as soon as the commit is queued, so
-//! consecutive commits share a sync.
+//! A [`Vote`] checks a [`Transaction`] under the [`Coordinator`]'s lock. The lock is released as soon
+//! as the commit is queued, so consecutive commits share a sync.
 
 mod coordinator;
 mod lock;
 mod oids;
 mod transaction;
+mod vote;
 
 pub use coordinator::{Coordinator, NEW_HISTORY_DESCRIPTION};
 pub use lock::{ClientId, Expired};
 pub use oids::Allocation;
 use standby_zeo_protocol::{Oid, Tid};
 pub use transaction::{Current, Transaction};
+#[cfg(feature = "mutants")]
+pub use vote::Mutant;
+pub use vote::{Step, Vote, Voter};
 
 /// An object that changed after the transaction read it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

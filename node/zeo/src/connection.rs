@@ -356,7 +356,7 @@ impl Connection {
             }
             self.seen = commit.tid;
             if let Some(draft) = self.open.as_mut().and_then(Open::draft) {
-                draft.transaction.forget(&commit.oids);
+                draft.vote.deliver(&mut draft.transaction, &commit.oids);
             }
             match self.finishing.pop_front_if(|(tid, _)| *tid <= commit.tid) {
                 Some((tid, id)) if tid == commit.tid => {

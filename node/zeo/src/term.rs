@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use standby_interface::{ReplicationError, Writer};
 use standby_zeo_protocol::Tid;
 use standby_zeo_store::{Command, Reader, StageId};
@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::unix_now;
-use crate::commit::{ClientId, Conflict, Coordinator, Refusal, Transaction};
+use crate::commit::{ClientId, Coordinator, Refusal, Step, Transaction, Vote, Voter};
 use crate::errors::{Failure, storage_error};
 use crate::invalidations::Mailbox;
 use crate::limits::{LOCK_POLL, QUIESCE_POLL};
@@ -249,29 +249,24 @@ impl Participant {
         state.wake(granted);
     }
 
-    /// The queued commit that the vote must wait for. Every connection has been passed the commits up
-    /// to `delivered`, and this one knows those up to `seen`.
-    pub(crate) fn blocker(
+    /// Advances this client's vote. See [`Voter`] for the tids.
+    pub(crate) fn advance(
         &self,
-        transaction: &Transaction,
+        vote: &mut Vote,
+        transaction: &mut Transaction,
         delivered: Tid,
         seen: Tid,
-    ) -> Option<Tid> {
-        let mut state = self.term.state.lock();
-        state.coordinator.prune(delivered);
-        state.coordinator.blocker(transaction, seen)
-    }
-
-    pub(crate) fn conclude(
-        &self,
-        transaction: &mut Transaction,
-        unresolved: &[Conflict],
-    ) -> Result<(), Refusal> {
-        let now = self.term.started.elapsed();
-        let mut state = self.term.state.lock();
-        state
-            .coordinator
-            .conclude(self.id, transaction, unresolved, now)
+    ) -> Result<Step, Refusal> {
+        let voter = Voter {
+            client: self.id,
+            delivered,
+            seen,
+        };
+        vote.advance(transaction, voter, || {
+            let now = self.term.started.elapsed();
+            let state = self.term.state.lock();
+            (MutexGuard::map(state, |state| &mut state.coordinator), now)
+        })
     }
 
     /// Queues the commit and releases the lock. `None` if there was no successful vote.

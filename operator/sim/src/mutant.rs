@@ -1,6 +1,6 @@
 //! Deliberate bugs for mutation testing. Node mutants are compiled into `standby-core`. Operator
-//! mutants alter the planner's input or output, and ZEO mutants the shell around the commit core,
-//! so neither needs a switch in the product.
+//! mutants alter the planner's input or output. ZEO mutants are compiled into the vote of
+//! `standby-zeo`, or alter the simulated shell around it.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,6 +10,7 @@ use standby_core::replica::Mutant;
 use standby_operator_core::model::{HostFacts, Observation, Stream};
 use standby_operator_core::reconciler::NodeCommands;
 use standby_operator_core::tracker::Tracker;
+use standby_zeo::commit::Mutant as VoteMutant;
 
 /// A deliberate bug in every operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +91,7 @@ impl OperatorMutant {
     }
 }
 
-/// A deliberate bug in the simulated shell of every ZEO server.
+/// A deliberate bug in every ZEO server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ZeoMutant {
     /// `tpc_finish` is answered as soon as the commit is submitted to the log.
@@ -103,16 +104,28 @@ pub enum ZeoMutant {
     QueuedCommitsIgnored,
     /// A new primary hands out oids from the highest stored one, not from the highest reserved one.
     ReservedOidsForgotten,
+    /// A vote keeps a serial that it looked up before another commit changed the object.
+    StaleLookupKept,
 }
 
 impl ZeoMutant {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 6] = [
         Self::FinishBeforeCommit,
         Self::ReadersNotInvalidated,
         Self::CacheKeptAfterLoss,
         Self::QueuedCommitsIgnored,
         Self::ReservedOidsForgotten,
+        Self::StaleLookupKept,
     ];
+
+    /// The switch in the real vote, if the bug is there.
+    pub(crate) fn for_votes(self) -> Option<VoteMutant> {
+        match self {
+            Self::QueuedCommitsIgnored => Some(VoteMutant::QueuedCommitsIgnored),
+            Self::StaleLookupKept => Some(VoteMutant::StaleLookupKept),
+            _ => None,
+        }
+    }
 }
 
 /// A deliberate bug in the nodes or in the operators.
@@ -213,6 +226,7 @@ impl AnyMutant {
                 ZeoMutant::CacheKeptAfterLoss => "CacheKeptAfterLoss",
                 ZeoMutant::QueuedCommitsIgnored => "QueuedCommitsIgnored",
                 ZeoMutant::ReservedOidsForgotten => "ReservedOidsForgotten",
+                ZeoMutant::StaleLookupKept => "StaleLookupKept",
             },
         }
     }

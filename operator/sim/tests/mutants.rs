@@ -178,6 +178,11 @@ fn detects_lost_updates_between_pipelined_commits() {
 }
 
 #[test]
+fn detects_lost_updates_from_a_stale_lookup() {
+    assert_violates(ZeoMutant::StaleLookupKept, None, Invariant::SumsHold);
+}
+
+#[test]
 fn detects_handing_out_an_oid_twice() {
     assert_violates(
         ZeoMutant::ReservedOidsForgotten,

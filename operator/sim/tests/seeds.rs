@@ -15,22 +15,25 @@ const DEFAULT_ZEO_SEEDS: u64 = 8;
 /// Length of the long run with ZEO, in cluster-hours.
 const LONG_ZEO_HOURS: u64 = 50;
 /// What every ZEO run must have exercised.
-const ZEO_EVENTS: [&str; 9] = [
+const ZEO_EVENTS: [&str; 11] = [
     "blobsLoaded",
     "cachesDropped",
     "cachesVerified",
     "conflictsResolvedByClients",
     "conflictsResolvedByServer",
+    "lookupsRepeated",
     "objectsCollected",
     "packs",
     "pipelinedCommits",
+    "quiesces",
     "stagedCommits",
 ];
 /// What the long ZEO run must also have exercised.
-const RARE_ZEO_EVENTS: [&str; 5] = [
+const RARE_ZEO_EVENTS: [&str; 6] = [
     "cachesWithLostCommits",
     "commitsLostWithApproval",
     "fastResyncs",
+    "quiescesDuringCommits",
     "serverBehindClient",
     "snapshotsInterrupted",
 ];

@@ -79,7 +79,7 @@ impl Coordinator {
     }
 
     /// Forgets the queued commits up to `published`, which later lookups find in the state.
-    pub fn prune(&mut self, published: Tid) {
+    pub(super) fn prune(&mut self, published: Tid) {
         let count = self.queued.partition_point(|(tid, _)| *tid <= published);
         self.queued.drain(..count);
     }
@@ -87,7 +87,7 @@ impl Coordinator {
     /// The last commit after `published` that writes an object whose serial `transaction` checks.
     /// The vote waits for it: until then its serial is not durable, and a retry would read the same
     /// stale state.
-    pub fn blocker(&self, transaction: &Transaction, published: Tid) -> Option<Tid> {
+    pub(super) fn blocker(&self, transaction: &Transaction, published: Tid) -> Option<Tid> {
         (self.queued.iter().rev())
             .take_while(|(tid, _)| *tid > published)
             .find(|(_, writes)| transaction.checks_any(writes))
@@ -96,7 +96,7 @@ impl Coordinator {
 
     /// Ends the holder's vote. With `unresolved` conflicts the lock is kept for the next vote, since
     /// a client that had to queue again would conflict again. After an error the caller releases it.
-    pub fn conclude(
+    pub(super) fn conclude(
         &mut self,
         client: ClientId,
         transaction: &mut Transaction,

@@ -1,4 +1,3 @@
-use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -61,10 +60,10 @@ fn check(
     transaction: &mut Transaction,
     current: Option<Current>,
 ) -> Result<Vec<Conflict>, Refusal> {
-    transaction.forget_all();
-    transaction
-        .look_up(|_| Ok::<_, Infallible>(current))
-        .unwrap();
+    transaction.forget(&[X]);
+    for oid in transaction.pending() {
+        transaction.set_current(oid, current);
+    }
     transaction.conflicts()
 }
 
@@ -348,4 +347,62 @@ fn oids_are_handed_out_only_once_reserved_and_skip_stored_ones() {
             .store(Oid(OID_MAX + 1), LAST, Bytes::new())
             .is_err()
     );
+}
+
+#[test]
+fn a_vote_repeats_under_the_lock_only_the_lookups_that_a_commit_has_changed() {
+    let (mut coordinator, mut vote) = (coordinator(), Vote::default());
+    let (mut transaction, other) = (storing(X, LAST), Oid(2));
+    transaction.check_current(other, LAST).unwrap();
+    let live = |tid| {
+        Some(Current {
+            tid,
+            deleted: false,
+        })
+    };
+    let advance = |vote: &mut Vote, transaction: &mut _, coordinator: &mut Coordinator, seen| {
+        let voter = Voter {
+            client: B,
+            delivered: seen,
+            seen,
+        };
+        vote.advance(transaction, voter, || (coordinator, START))
+            .unwrap()
+    };
+    let (vote, transaction, coordinator) = (&mut vote, &mut transaction, &mut coordinator);
+
+    assert!(coordinator.acquire(A, START));
+    assert_eq!(
+        advance(vote, transaction, coordinator, LAST),
+        Step::Prepare(vec![X, other])
+    );
+    transaction.set_current(X, live(LAST));
+    transaction.set_current(other, live(LAST));
+    assert_eq!(
+        advance(vote, transaction, coordinator, LAST),
+        Step::AwaitLock
+    );
+
+    let committed = commit(coordinator, storing(X, LAST)).tid;
+    for step in [Step::Locked, Step::AwaitCommit, Step::AwaitCommit] {
+        assert_eq!(advance(vote, transaction, coordinator, LAST), step);
+    }
+    vote.deliver(transaction, &[X]);
+    assert_eq!(
+        advance(vote, transaction, coordinator, committed),
+        Step::LookUp(vec![X])
+    );
+    transaction.set_current(X, live(committed));
+    let conflicts = vec![Conflict {
+        oid: X,
+        committed,
+        read: LAST,
+    }];
+    for step in [
+        Step::Merge(conflicts.clone()),
+        Step::Answer(conflicts),
+        Step::Prepare(Vec::new()),
+    ] {
+        assert_eq!(advance(vote, transaction, coordinator, committed), step);
+    }
 }

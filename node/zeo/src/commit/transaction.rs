@@ -242,7 +242,7 @@ impl Transaction {
     }
 
     /// The objects whose newest revision must be looked up before [`Transaction::conflicts`].
-    pub fn pending(&self) -> Vec<Oid> {
+    pub(super) fn pending(&self) -> Vec<Oid> {
         let writes = self.writes.iter().map(|(oid, write)| (*oid, write.lookup));
         let reads = self.reads.iter().map(|(oid, (_, lookup))| (*oid, *lookup));
         (writes.chain(reads))
@@ -255,35 +255,15 @@ impl Transaction {
         self.set_lookup(oid, current.map_or(Lookup::Absent, Lookup::Found));
     }
 
-    /// Looks up every pending object.
-    pub fn look_up<E>(
-        &mut self,
-        mut current: impl FnMut(Oid) -> Result<Option<Current>, E>,
-    ) -> Result<(), E> {
-        for oid in self.pending() {
-            self.set_current(oid, current(oid)?);
-        }
-        Ok(())
-    }
-
     /// Discards the lookups of objects that a published commit has changed.
-    pub fn forget(&mut self, changed: &[Oid]) {
+    pub(super) fn forget(&mut self, changed: &[Oid]) {
         for oid in changed {
             self.set_lookup(*oid, Lookup::Pending);
         }
     }
 
-    /// Discards every lookup, for a caller that does not track published commits.
-    pub fn forget_all(&mut self) {
-        let writes = self.writes.values_mut().map(|write| &mut write.lookup);
-        let reads = self.reads.values_mut().map(|(_, lookup)| lookup);
-        writes
-            .chain(reads)
-            .for_each(|lookup| *lookup = Lookup::Pending);
-    }
-
     /// Compares the serials with the lookups, and returns the conflicts that may be resolvable.
-    pub fn conflicts(&self) -> Result<Vec<Conflict>, Refusal> {
+    pub(super) fn conflicts(&self) -> Result<Vec<Conflict>, Refusal> {
         for (&oid, &(read, lookup)) in &self.reads {
             let current = lookup.current(oid)?.filter(|current| !current.deleted);
             let committed = current.ok_or(Refusal::Missing(oid))?.tid;

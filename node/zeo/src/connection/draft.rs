@@ -12,7 +12,7 @@ use tokio::io::AsyncReadExt as _;
 
 use super::Outcome;
 use super::undo::Undo;
-use crate::commit::{Refusal, Transaction};
+use crate::commit::{Refusal, Transaction, Vote};
 use crate::errors::{Failure, missing_object, transaction_error};
 use crate::limits::BLOB_BYTES_MAX;
 use crate::shared::Shared;
@@ -29,6 +29,7 @@ struct Upload {
 /// Dropping a draft drops its stages.
 pub(super) struct Draft {
     pub(super) transaction: Transaction,
+    pub(super) vote: Vote,
     pub(super) undo: Undo,
     /// Objects whose committed state differs from what the client sent, so it must reload them.
     pub(super) resolved: Vec<Oid>,
@@ -47,6 +48,7 @@ impl Draft {
     pub(super) fn new(term: Arc<Term>, metadata: Metadata, tid: Option<Tid>) -> Self {
         Self {
             transaction: Transaction::new(metadata, tid, term.new_stage()),
+            vote: Vote::default(),
             undo: Undo::default(),
             resolved: Vec::new(),
             conflicts: 0,

@@ -1,13 +1,10 @@
-//! The vote: checks a transaction under the commit lock.
-//!
-//! Serials are looked up before the lock is taken. Each commit that the connection delivers discards
-//! the lookups of its objects, so only those are repeated under the lock.
+//! Performs the I/O of a [`Vote`](crate::commit::Vote).
 
 use std::mem;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use standby_zeo_protocol::{Tid, Value, record};
+use standby_zeo_protocol::{Oid, Tid, Value, record};
 use tokio::time::Instant;
 
 use super::arguments::Arguments;
@@ -15,7 +12,7 @@ use super::draft::{Draft, interleaved_blobs};
 use super::loads::revision_data;
 use super::writes::{Open, Phase};
 use super::{Connection, Outcome, Reply};
-use crate::commit::{Conflict, Current, Refusal};
+use crate::commit::{Conflict, Current, Refusal, Step};
 use crate::errors::{Failure, refusal_error, serials, transaction_error};
 use crate::limits::BATCH_ITEMS;
 use crate::term::Participant;
@@ -25,13 +22,7 @@ impl Connection {
         if !matches!(self.open(args.value(0))?.phase, Phase::Collecting) {
             return Err(transaction_error("the transaction is already voting").into());
         }
-        let result = match self.prepare().await {
-            Ok(None) => {
-                self.vote_when_locked(args.id().clone(), Instant::now())
-                    .await
-            }
-            answered => answered,
-        };
+        let result = self.start_vote(args.id().clone()).await;
         self.end_if_failed(result)
     }
 
@@ -43,7 +34,7 @@ impl Connection {
         let Phase::Waiting { id, since } = mem::replace(&mut open.phase, Phase::Collecting) else {
             return Ok(());
         };
-        let result = self.vote_when_locked(id.clone(), since).await;
+        let result = self.run_vote(id.clone(), since).await;
         let result = self.end_if_failed(result);
         self.answer(&id, result)
     }
@@ -55,8 +46,8 @@ impl Connection {
         result
     }
 
-    /// The work that needs no lock. Returns a reply if the client must first merge an undo.
-    async fn prepare(&mut self) -> Outcome<Reply> {
+    /// Votes, unless the client must first merge an undo.
+    async fn start_vote(&mut self, id: Value) -> Outcome<Reply> {
         if self.draft()?.is_uploading() {
             return Err(interleaved_blobs());
         }
@@ -64,63 +55,54 @@ impl Connection {
         if !merges.is_empty() {
             return Ok(Some(Value::List(merges)));
         }
-        self.look_up(true).await?;
-        self.draft()?.claim_space().await?;
-        Ok(None)
+        self.run_vote(id, Instant::now()).await
     }
 
-    async fn vote_when_locked(&mut self, id: Value, since: Instant) -> Outcome<Reply> {
-        if !self.voter()?.0.acquire() {
-            self.set_phase(Phase::Waiting { id, since });
-            return Ok(None);
-        }
-        self.shared
-            .metrics
-            .lock_wait
-            .observe(since.elapsed().as_secs_f64());
-        // The lock has no deadline now, so nothing here may wait for the client.
-        self.await_queued_commits().await?;
-        self.look_up(false).await?;
-        let conflicts = match self.draft()?.transaction.conflicts() {
-            Ok(conflicts) => conflicts,
-            Err(refusal) => return Err(self.refuse(refusal).await),
-        };
-        let (unresolved, requests) = self.resolve(conflicts).await?;
-        let (participant, draft) = self.voter()?;
-        if let Err(refusal) = participant.conclude(&mut draft.transaction, &unresolved) {
-            return Err(self.refuse(refusal).await);
-        }
-        if !unresolved.is_empty() {
-            return Ok(Some(Value::List(requests)));
-        }
-        let mut resolved = mem::take(&mut draft.resolved);
-        resolved.sort_unstable();
-        resolved.dedup();
-        self.set_phase(Phase::Voted);
-        Ok(Some(Value::List(
-            resolved.into_iter().map(Value::from).collect(),
-        )))
-    }
-
-    /// Waits until no queued commit writes an object that the vote checks.
-    async fn await_queued_commits(&mut self) -> Outcome {
-        self.deliver()?;
-        let (delivered, seen) = (self.delivered, self.seen);
-        let (participant, draft) = self.voter()?;
-        if let Some(blocker) = participant.blocker(&draft.transaction, delivered, seen) {
-            while self.seen < blocker {
-                self.mailbox.wake.notified().await;
-                self.deliver()?;
+    /// Takes steps until the vote is answered or queued. `since` is when it asked for the lock.
+    async fn run_vote(&mut self, id: Value, mut since: Instant) -> Outcome<Reply> {
+        let mut requests = Vec::new();
+        loop {
+            let (delivered, seen) = (self.delivered, self.seen);
+            let (participant, draft) = self.voter()?;
+            match participant.advance(&mut draft.vote, &mut draft.transaction, delivered, seen) {
+                Ok(Step::Prepare(oids)) => {
+                    self.look_up(&oids, true).await?;
+                    self.draft()?.claim_space().await?;
+                    since = Instant::now();
+                }
+                Ok(Step::AwaitLock) => {
+                    self.set_phase(Phase::Waiting { id, since });
+                    return Ok(None);
+                }
+                Ok(Step::Locked) => {
+                    let waited = since.elapsed().as_secs_f64();
+                    self.shared.metrics.lock_wait.observe(waited);
+                    self.deliver()?;
+                }
+                Ok(Step::AwaitCommit) => {
+                    self.mailbox.wake.notified().await;
+                    self.deliver()?;
+                }
+                Ok(Step::LookUp(oids)) => self.look_up(&oids, false).await?,
+                Ok(Step::Merge(conflicts)) => requests = self.resolve(conflicts).await?,
+                Ok(Step::Answer(unresolved)) if unresolved.is_empty() => {
+                    let mut resolved = mem::take(&mut draft.resolved);
+                    resolved.sort_unstable();
+                    resolved.dedup();
+                    self.set_phase(Phase::Voted);
+                    let resolved = resolved.into_iter().map(Value::from);
+                    return Ok(Some(Value::List(resolved.collect())));
+                }
+                Ok(Step::Answer(_)) => return Ok(Some(Value::List(requests))),
+                Err(refusal) => return Err(self.refuse(refusal).await),
             }
         }
-        Ok(())
     }
 
     /// Looks up the newest revisions that are not known yet. `before_lock` allows writing to the
     /// client, so that invalidations do not pile up during a long lookup.
-    async fn look_up(&mut self, before_lock: bool) -> Outcome {
+    async fn look_up(&mut self, pending: &[Oid], before_lock: bool) -> Outcome {
         let shared = Arc::clone(&self.shared);
-        let pending = self.draft()?.transaction.pending();
         for (index, batch) in pending.chunks(BATCH_ITEMS).enumerate() {
             if before_lock && index > 0 {
                 self.keep_alive().await?;
@@ -158,11 +140,11 @@ impl Connection {
         Ok(())
     }
 
-    /// Resolves the conflicts on counters. Returns the others, and their form for the client.
-    async fn resolve(&mut self, conflicts: Vec<Conflict>) -> Outcome<(Vec<Conflict>, Vec<Value>)> {
-        let (mut unresolved, mut requests) = (Vec::new(), Vec::new());
+    /// Resolves the conflicts on counters. Returns the requests for the client to merge the others.
+    async fn resolve(&mut self, conflicts: Vec<Conflict>) -> Outcome<Vec<Value>> {
+        let mut requests = Vec::new();
         if conflicts.is_empty() {
-            return Ok((unresolved, requests));
+            return Ok(requests);
         }
         let shared = Arc::clone(&self.shared);
         let draft = self.draft()?;
@@ -180,11 +162,10 @@ impl Connection {
                 draft.resolved.push(oid);
                 draft.stage_pieces().await?;
             } else {
-                unresolved.push(conflict);
                 requests.push(merge_request(&conflict, new));
             }
         }
-        Ok((unresolved, requests))
+        Ok(requests)
     }
 
     /// Counts a conflict, and names the object's class in the error.

@@ -11,10 +11,11 @@ use standby_core::{Entry, Index, Position};
 use standby_interface::StateMachine;
 
 use crate::mutant::AnyMutant;
+use crate::net::ConnId;
 use crate::profile::Profile;
 use crate::report::Report;
 use crate::rng::Rng;
-use crate::world::{ProcRef, Process, World};
+use crate::world::{Command, ProcRef, Process, World};
 
 /// The result of applying an entry.
 pub type Outcome<W> = <<W as Workload>::Machine as StateMachine>::Outcome;
@@ -89,6 +90,11 @@ pub trait Workload: Sized + 'static {
     fn on_restored(world: &mut World<Self>, proc: ProcRef);
 
     fn on_role_changed(world: &mut World<Self>, proc: ProcRef, role: RoleKind);
+
+    /// A command arrives on a control session. A server that quiesces delays a step-down.
+    fn on_command(world: &mut World<Self>, proc: ProcRef, conn: ConnId, command: Command) {
+        world.on_command(proc, conn, command);
+    }
 
     /// A process is about to exit on a running host, whose kernel resets its connections.
     fn on_exit(world: &mut World<Self>, proc: ProcRef);

@@ -33,7 +33,7 @@ impl<W: Workload> World<W> {
             Packet::FeedRequest(request) => self.on_feed_request(proc, conn, request),
             Packet::FeedReply(reply) => self.on_feed_reply(proc, conn, reply),
             Packet::Snapshot(snapshot) => self.install_snapshot(proc, conn, snapshot),
-            Packet::Command(command) => self.on_command(proc, conn, command),
+            Packet::Command(command) => W::on_command(self, proc, conn, command),
             Packet::Report(..) | Packet::Fin => {}
         }
     }
@@ -46,7 +46,8 @@ impl<W: Workload> World<W> {
         self.report_to(proc, conn, 0);
     }
 
-    fn on_command(&mut self, proc: ProcRef, conn: ConnId, command: Command) {
+    /// Executes a command and answers it with a report.
+    pub fn on_command(&mut self, proc: ProcRef, conn: ConnId, command: Command) {
         let sequence = match command {
             Command::Ping(sequence) => sequence,
             Command::Push(sequence, push) => {

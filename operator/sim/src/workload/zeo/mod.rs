@@ -8,6 +8,7 @@ mod messages;
 mod model;
 mod network;
 mod object;
+mod quiesce;
 mod server;
 mod term;
 mod volume;
@@ -27,10 +28,11 @@ use self::server::Server;
 use self::volume::Image;
 use super::{Exit, RequestError, Workload, WorkloadEvent};
 use crate::mutant::{AnyMutant, ZeoMutant};
+use crate::net::ConnId;
 use crate::profile::Profile;
 use crate::rng::Rng;
 use crate::time::{SECOND, Time};
-use crate::world::{Event, ProcRef, Process, World};
+use crate::world::{Command, Event, ProcRef, Process, World};
 
 /// The number of clients on the read-only ports, in addition to the profile's clients.
 const READERS: usize = 2;
@@ -61,6 +63,8 @@ pub enum ZeoEvent {
     Response(ConnectionId, Response),
     /// A client's call with this deadline times out.
     Timeout(usize, Time),
+    /// A control session checks whether it may step down.
+    PollQuiesce(ProcRef, ConnId),
 }
 
 impl WorkloadEvent for ZeoEvent {
@@ -69,12 +73,13 @@ impl WorkloadEvent for ZeoEvent {
             Self::Request(_, id, _) => 18 + id * 64,
             Self::Response(id, _) => 19 + id * 64,
             Self::Timeout(..) => 20,
+            Self::PollQuiesce(_, conn) => 25 + conn * 64,
         }
     }
 
     fn recipient(&self) -> Option<ProcRef> {
         match self {
-            Self::Request(proc, ..) => Some(*proc),
+            Self::Request(proc, ..) | Self::PollQuiesce(proc, _) => Some(*proc),
             _ => None,
         }
     }
@@ -147,6 +152,7 @@ impl Workload for Zeo {
             ZeoEvent::Request(proc, id, request) => world.on_request(proc, id, request),
             ZeoEvent::Response(id, response) => world.on_response(id, response),
             ZeoEvent::Timeout(client, deadline) => world.on_call_timeout(client, deadline),
+            ZeoEvent::PollQuiesce(proc, conn) => world.poll_quiesce(proc, conn),
         }
     }
 
@@ -205,6 +211,10 @@ impl Workload for Zeo {
             world.end_term(proc);
         }
         world.poll(proc);
+    }
+
+    fn on_command(world: &mut World<Self>, proc: ProcRef, conn: ConnId, command: Command) {
+        world.quiesce_or_execute(proc, conn, command);
     }
 
     fn on_exit(world: &mut World<Self>, proc: ProcRef) {

@@ -12,10 +12,12 @@ use standby_zeo_store::{
 
 use super::Zeo;
 use super::messages::{ConnectionId, Request, Response};
+use super::quiesce::Quiesce;
 use super::term::{Now, Term};
 use super::volume::{Directory, Image};
 use crate::invariants::Invariant;
 use crate::mutant::ZeoMutant;
+use crate::net::ConnId;
 use crate::time::seconds;
 use crate::world::{ProcRef, Process, World};
 
@@ -65,6 +67,7 @@ pub struct Server {
     /// Whether each registered connection is read-only.
     connections: BTreeMap<ConnectionId, bool>,
     writer: Writer,
+    pub quiescing: BTreeMap<ConnId, Quiesce>,
     /// The number of terms that have begun. It tags the writes of the current one.
     terms: u64,
     /// The state was compared with the model since the process started.
@@ -83,6 +86,7 @@ impl Server {
             mailbox,
             connections: BTreeMap::new(),
             writer: Writer::Closed,
+            quiescing: BTreeMap::new(),
             terms: 0,
             audited: false,
         };
@@ -113,7 +117,7 @@ impl World<Zeo> {
 
     /// The wall clocks of any two hosts differ by seconds, but by less than a forced promotion takes.
     /// Otherwise clients that saw lost commits stay ahead of the server until another one commits.
-    fn clocks(&mut self, proc: ProcRef) -> Now {
+    pub(super) fn clocks(&mut self, proc: ProcRef) -> Now {
         let now = self.now;
         let process = self.node(proc);
         let skew = [0.0, 2.0, -3.0][process.host % 3];
@@ -254,9 +258,10 @@ impl World<Zeo> {
         if published.resynced {
             self.close_connections(proc, true);
         }
-        for Committed { tid, oids } in published.commits {
+        for commit in published.commits {
             let server = &mut self.node(proc).server;
-            let committer = server.term().and_then(|term| term.finishing.remove(&tid));
+            let committer = server.term().and_then(|term| term.publish(&commit));
+            let Committed { tid, oids } = commit;
             for (id, read_only) in server.connections.clone() {
                 let response = if Some(id) == committer {
                     Response::Finished(tid)
@@ -274,6 +279,10 @@ impl World<Zeo> {
     /// queued, because this may run while the core's outputs are being executed.
     pub(super) fn poll(&mut self, proc: ProcRef) {
         let now = self.clocks(proc);
+        let term = self.node(proc).server.term();
+        if term.is_some_and(|term| term.step_down_is_overdue(now)) {
+            self.end_term(proc);
+        }
         let process = self.node(proc);
         let server = &mut process.server;
         if matches!(server.writer, Writer::Closed) && process.replica.accepts_proposals() {

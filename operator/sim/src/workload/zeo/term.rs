@@ -5,11 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use standby_zeo::commit::{ClientId, Conflict, Coordinator, Current, Refusal, Transaction};
+use standby_zeo::commit::{
+    ClientId, Conflict, Coordinator, Current, Step, Transaction, Vote, Voter,
+};
+use standby_zeo::limits::QUIESCE_TIMEOUT;
 use standby_zeo::pack::{Collector, PackError};
 use standby_zeo_protocol::{Oid, Tid};
 use standby_zeo_store::limits::PIECE_BYTES;
-use standby_zeo_store::{Command, Metadata, Reader, StageId, StoreError};
+use standby_zeo_store::{Command, Committed, Metadata, Reader, StageId, StoreError};
 
 use super::application::Write;
 use super::messages::{ConnectionId, Response};
@@ -33,7 +36,11 @@ struct Draft {
     transaction: Transaction,
     /// What the client wrote, for the oracle.
     writes: Vec<Write>,
+    vote: Vote,
     voting: bool,
+    /// Published commits. They are delivered as late as the vote allows, which is the hardest case.
+    undelivered: Vec<Committed>,
+    delivered: Tid,
 }
 
 struct Pack {
@@ -59,7 +66,11 @@ pub struct Term {
     drafts: BTreeMap<ConnectionId, Draft>,
     waiting_for_oids: BTreeSet<ConnectionId>,
     /// The client of each commit that is submitted but not applied.
-    pub finishing: BTreeMap<Tid, ConnectionId>,
+    finishing: BTreeMap<Tid, ConnectionId>,
+    /// The last commit that was passed to the connections.
+    published: Tid,
+    /// When the lock was paused for a step-down.
+    paused: Option<Duration>,
     pack: Option<Pack>,
     stages: u64,
     /// Clients are served once this tid is applied.
@@ -87,6 +98,8 @@ impl Term {
             drafts: BTreeMap::new(),
             waiting_for_oids: BTreeSet::new(),
             finishing: BTreeMap::new(),
+            published: info.last,
+            paused: None,
             pack: None,
             stages: 0,
             first: info.last,
@@ -106,6 +119,33 @@ impl Term {
 
     pub fn serves(&self) -> bool {
         self.reader.last_tid() >= self.first
+    }
+
+    /// Queues a commit for the open transactions, and returns the client that made it.
+    pub fn publish(&mut self, commit: &Committed) -> Option<ConnectionId> {
+        self.published = commit.tid;
+        for draft in self.drafts.values_mut() {
+            draft.undelivered.push(commit.clone());
+        }
+        self.finishing.remove(&commit.tid)
+    }
+
+    /// Stops granting the lock, before a step-down.
+    pub fn pause(&mut self, now: Now) {
+        self.coordinator.pause();
+        self.paused.get_or_insert(now.monotonic);
+    }
+
+    /// Whether the lock is held or a commit is unanswered.
+    pub fn is_busy(&self) -> bool {
+        self.coordinator.locked_since().is_some() || !self.finishing.is_empty()
+    }
+
+    /// The replica ignores a step-down if its epoch has changed meanwhile. Only a new term then
+    /// grants the lock again.
+    pub fn step_down_is_overdue(&self, now: Now) -> bool {
+        self.paused
+            .is_some_and(|since| since + QUIESCE_TIMEOUT <= now.monotonic)
     }
 
     fn submit(&mut self, command: Command, intent: Option<Intent>) {
@@ -137,7 +177,10 @@ impl Term {
             Draft {
                 transaction: Transaction::new(metadata, None, self.new_stage()),
                 writes: Vec::new(),
+                vote: Vote::mutated(self.mutant.and_then(ZeoMutant::for_votes)),
                 voting: false,
+                undelivered: Vec::new(),
+                delivered: self.published,
             }
         });
         for write in writes {
@@ -244,31 +287,45 @@ impl Term {
     }
 
     fn continue_vote(&mut self, id: ConnectionId, now: Now) -> Result<(), StoreError> {
-        let (client, published) = (ClientId(id), self.reader.last_tid());
-        if !self.coordinator.acquire(client, now.monotonic) {
-            return Ok(());
-        }
         let draft = self.drafts.get_mut(&id).expect("it is voting");
-        self.coordinator.prune(published);
-        let blocker = self.coordinator.blocker(&draft.transaction, published);
-        if blocker.is_some() && self.mutant != Some(ZeoMutant::QueuedCommitsIgnored) {
-            return Ok(());
-        }
-        draft.voting = false;
-        let concluded = draft
-            .check(&self.reader, &mut self.effects)?
-            .and_then(|unresolved| {
-                let transaction = &mut draft.transaction;
-                self.coordinator
-                    .conclude(client, transaction, &unresolved, now.monotonic)?;
-                Ok(unresolved)
-            });
-        match concluded {
-            Ok(unresolved) => {
-                let conflicts = unresolved.iter().map(|one| (one.oid, one.committed));
-                self.respond(id, Response::Voted(conflicts.collect()));
+        loop {
+            let voter = Voter {
+                client: ClientId(id),
+                delivered: draft.delivered,
+                seen: draft.delivered,
+            };
+            let coordinator = (&mut self.coordinator, now.monotonic);
+            match draft
+                .vote
+                .advance(&mut draft.transaction, voter, || coordinator)
+            {
+                Ok(Step::Prepare(oids)) => draft.look_up(&self.reader, oids)?,
+                Ok(Step::AwaitLock) => break,
+                Ok(Step::AwaitCommit) if draft.undelivered.is_empty() => break,
+                Ok(Step::Locked | Step::AwaitCommit) => draft.deliver(),
+                Ok(Step::LookUp(oids)) => {
+                    let repeated = oids.iter().map(|_| "lookupsRepeated");
+                    self.effects.counted.extend(repeated);
+                    draft.look_up(&self.reader, oids)?;
+                }
+                Ok(Step::Merge(conflicts)) => {
+                    for conflict in conflicts {
+                        if draft.merge(&self.reader, &conflict)? {
+                            self.effects.counted.push("conflictsResolvedByServer");
+                        }
+                    }
+                }
+                Ok(Step::Answer(unresolved)) => {
+                    draft.voting = false;
+                    let conflicts = unresolved.iter().map(|one| (one.oid, one.committed));
+                    self.respond(id, Response::Voted(conflicts.collect()));
+                    break;
+                }
+                Err(_) => {
+                    self.abort(id, now);
+                    break;
+                }
             }
-            Err(_) => self.abort(id, now),
         }
         Ok(())
     }
@@ -317,43 +374,32 @@ impl Term {
 }
 
 impl Draft {
-    /// Compares the serials, and returns the conflicts that the client must resolve.
-    fn check(
-        &mut self,
-        reader: &Reader,
-        effects: &mut Effects,
-    ) -> Result<Result<Vec<Conflict>, Refusal>, StoreError> {
-        self.transaction.forget_all();
-        self.transaction.look_up(|oid| {
-            let cached = reader.cached_revision(oid);
-            let newest = cached.map_or_else(|| reader.revision(oid, Tid::MAX), Ok);
-            newest.map(|newest| newest.map(Current::from))
-        })?;
-        let conflicts = match self.transaction.conflicts() {
-            Ok(conflicts) => conflicts,
-            refused => return Ok(refused),
-        };
-        let mut unresolved = Vec::new();
-        for conflict in conflicts {
-            let data = |tid| {
-                Ok::<_, StoreError>(
-                    reader
-                        .record(conflict.oid, tid)?
-                        .and_then(|record| record.data),
-                )
-            };
-            let new = self.writes.iter().find(|write| write.oid == conflict.oid);
-            let new = new.expect("only writes conflict").object.encode();
-            if let (Some(old), Some(committed)) = (data(conflict.read)?, data(conflict.committed)?)
-                && self
-                    .transaction
-                    .resolve_length(&conflict, &old, &committed, &new)
-            {
-                effects.counted.push("conflictsResolvedByServer");
-            } else {
-                unresolved.push(conflict);
-            }
+    fn deliver(&mut self) {
+        for commit in self.undelivered.drain(..) {
+            self.vote.deliver(&mut self.transaction, &commit.oids);
+            self.delivered = commit.tid;
         }
-        Ok(Ok(unresolved))
+    }
+
+    fn look_up(&mut self, reader: &Reader, oids: Vec<Oid>) -> Result<(), StoreError> {
+        for oid in oids {
+            let cached = reader.cached_revision(oid);
+            let newest = cached.map_or_else(|| reader.revision(oid, Tid::MAX), Ok)?;
+            self.transaction.set_current(oid, newest.map(Current::from));
+        }
+        Ok(())
+    }
+
+    /// Returns whether the conflict was on a counter, and is resolved.
+    fn merge(&mut self, reader: &Reader, conflict: &Conflict) -> Result<bool, StoreError> {
+        let data = |tid| reader.record(conflict.oid, tid).map(|record| record?.data);
+        let (Some(old), Some(committed)) = (data(conflict.read)?, data(conflict.committed)?) else {
+            return Ok(false);
+        };
+        let new = self.writes.iter().find(|write| write.oid == conflict.oid);
+        let new = new.expect("only writes conflict").object.encode();
+        Ok(self
+            .transaction
+            .resolve_length(conflict, &old, &committed, &new))
     }
 }
