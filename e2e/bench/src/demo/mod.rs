@@ -20,7 +20,7 @@ use standby_e2e::kubernetes::Kubernetes;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
 use standby_e2e::operator::{self, operator_leader};
 use standby_e2e::progress::Progress;
-use standby_e2e::{faults, plugin};
+use standby_e2e::{faults, images, plugin};
 use standby_workload::Load;
 
 /// Options of the demo.
@@ -43,6 +43,8 @@ const NAMESPACE: &str = "default";
 /// Runs the demo. Fails if a write was lost or a client saw something that it should not have.
 pub async fn run(options: &Options) -> Result<()> {
     let progress = Progress::new();
+    // First, so that an idle Kubernetes takes no CPU time from the compiler.
+    images::build(Profile::Fast, &progress).await?;
     let cluster = if options.keep {
         Cluster::attach_or_up(options.number, &progress).await?
     } else {
