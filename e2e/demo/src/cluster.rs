@@ -1,6 +1,7 @@
 //! The demo's cluster as its user sees it: an address, a status, and processes to signal.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
@@ -21,6 +22,9 @@ const FAULTS: [(&str, Signal, &str); 2] = [
     ("primary-killed", Signal::KILL, "-9"),
     ("primary-stopped", Signal::STOP, "-STOP"),
 ];
+
+/// A failover passes through several states within this time. Only the last is worth printing.
+const SETTLE_TIME: Duration = Duration::from_millis(500);
 
 pub struct Cluster {
     kubelet: Arc<Mutex<Kubelet>>,
@@ -129,6 +133,7 @@ impl Cluster {
                 printed = line;
             }
             status.changed().await?;
+            tokio::time::sleep(SETTLE_TIME).await;
         }
     }
 
