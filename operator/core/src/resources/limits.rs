@@ -56,8 +56,9 @@ pub const RELAY_REQUESTS: [(&str, &str); 2] = [("cpu", "10m"), ("memory", "8Mi")
 /// How many hosts may have a second relay during an update. A host that is down counts until it
 /// returns, so a small share would let one such host block the update.
 pub const RELAY_SURGE: &str = "50%";
-/// How long a new relay is ready before the old one is deleted, so that kube-proxy knows it.
-pub const RELAY_MIN_READY_SECONDS: i32 = 5;
+/// How long a replaced relay keeps serving, so that kube-proxy learns of the new one first. With
+/// `minReadySeconds` instead, the `DaemonSet` controller can lose its timer and stall the update.
+pub const RELAY_PRE_STOP_SECONDS: i64 = 5;
 
 /// Lifetime of a cluster's CA.
 pub const CA_VALID_DAYS: i64 = 3_650;

@@ -7,8 +7,8 @@ use k8s_openapi::api::apps::v1::{
     DaemonSet, DaemonSetSpec, DaemonSetUpdateStrategy, RollingUpdateDaemonSet,
 };
 use k8s_openapi::api::core::v1::{
-    Container, ContainerPort, PodSecurityContext, PodSpec, PodTemplateSpec, ResourceRequirements,
-    Service, Toleration,
+    Container, ContainerPort, Lifecycle, LifecycleHandler, PodSecurityContext, PodSpec,
+    PodTemplateSpec, ResourceRequirements, Service, SleepAction, Toleration,
 };
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -59,7 +59,7 @@ pub fn daemon_set(cluster: &ValidatedCluster) -> Option<DaemonSet> {
         metadata: meta::owned(cluster, name, labels(cluster)),
         spec: Some(DaemonSetSpec {
             selector: network_policy::matching(meta::relay_selector_labels(&cluster.name)),
-            min_ready_seconds: Some(limits::RELAY_MIN_READY_SECONDS),
+            min_ready_seconds: None,
             revision_history_limit: Some(1),
             // A host without a relay drops its clients' packets, so the new pod starts first.
             update_strategy: Some(DaemonSetUpdateStrategy {
@@ -170,6 +170,15 @@ fn container(cluster: &ValidatedCluster, of_node: Container) -> Container {
         ports: Some(ports.map(port).into()),
         image: of_node.image,
         image_pull_policy: of_node.image_pull_policy,
+        lifecycle: Some(Lifecycle {
+            pre_stop: Some(LifecycleHandler {
+                sleep: Some(SleepAction {
+                    seconds: limits::RELAY_PRE_STOP_SECONDS,
+                }),
+                ..LifecycleHandler::default()
+            }),
+            ..Lifecycle::default()
+        }),
         liveness_probe: of_node.liveness_probe,
         readiness_probe: Some(readiness),
         security_context: of_node.security_context,
