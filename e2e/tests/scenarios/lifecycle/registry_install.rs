@@ -23,6 +23,13 @@ use crate::runner::{OPERATORS, TestEnv};
 pub const TIMEOUT: Duration = Duration::from_mins(20);
 
 pub async fn run(env: &TestEnv) -> Result<()> {
+    // An extra byte gives new images, which the hosts must download. The kubelet would also refuse
+    // a loaded image once it had pulled the same one under another name.
+    for name in ["standby-operator", "standby-node"] {
+        let mut binary = std::fs::read(Profile::Fast.binary(name))?;
+        binary.push(0);
+        std::fs::write(env.cluster.layout.control().join(name), binary)?;
+    }
     let address = format!("{}:5000", env.cluster.layout.clients_address());
     let _registry = start_registry(env, &address).await?;
     env.cluster
@@ -74,7 +81,7 @@ async fn install(env: &TestEnv, registry: &str, arguments: &[&str]) -> Result<St
     let mut command = Command::from(cargo::command());
     command
         .args(["xtask", "install", "--registry", registry, "--binaries"])
-        .arg(Profile::Fast.binary(""))
+        .arg(layout.control())
         .args(arguments)
         .env("KUBECONFIG", layout.kubeconfig())
         .env(
