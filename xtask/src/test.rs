@@ -49,6 +49,14 @@ const QUICK_TESTS: &[&str] = &[
     "view_rules",
 ];
 
+/// The tests among those that are left to the default tier: they need Helm or Python, or take long.
+const SLOW_TESTS: &[&str] = &[
+    "chart::",
+    "zeo_clients::",
+    "messages_arrive_intact",
+    "random_link_faults",
+];
+
 #[derive(Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub struct Options {
@@ -129,7 +137,10 @@ fn quick_tests(jobs: &mut Jobs) -> Result<()> {
     selection.extend(SLOW_PACKAGES.iter().flat_map(|name| ["--exclude", name]));
     selection.extend(QUICK_TESTS.iter().flat_map(|name| ["--test", name]));
     for binary in binaries::build(&selection)? {
-        jobs.run(&binary.name, || cargo::run(binary.command().arg("--quiet")))?;
+        let skips = SLOW_TESTS.iter().flat_map(|name| ["--skip", name]);
+        jobs.run(&binary.name, || {
+            cargo::run(binary.command().arg("--quiet").args(skips))
+        })?;
     }
     Ok(())
 }
