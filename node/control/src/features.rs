@@ -13,3 +13,5 @@ pub const FEED: &str = "feed";
 pub const ARCHIVE: &str = "archive";
 /// The node takes forwarded requests as primary, and reports `forwards`.
 pub const FORWARD: &str = "forward";
+/// The node takes `PushView.scrub`, and reports `scrub`.
+pub const SCRUB: &str = "scrub";

@@ -172,6 +172,9 @@ pub trait Host: Send + Sync + 'static {
     /// Publishes whether writes are refused because of a quota, and returns the previous value.
     fn set_quota_reached(&self, reached: bool) -> bool;
 
+    /// Publishes how much of a quota that follows the disk's size the state takes.
+    fn set_quota_used(&self, _percent: u32) {}
+
     /// Publishes the memory that the state takes, and whether writes are refused because of it.
     /// Returns the previous value of `full`.
     fn set_memory(&self, state_bytes: u64, full: bool) -> bool;

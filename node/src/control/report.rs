@@ -84,6 +84,8 @@ impl Session {
             level: self.shared.level(),
             wants_level: self.shared.wanted_level(),
             archive: None,
+            scrub: None,
+            quota_used_percent: self.shared.quota_used_percent.load(Ordering::Relaxed),
             has_holes: self.shared.has_holes.load(Ordering::Relaxed),
             refused: String::new(),
             feed: super::feed::report(&self.shared),

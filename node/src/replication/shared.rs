@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;
 
 use parking_lot::Mutex;
@@ -111,6 +111,8 @@ pub struct Shared {
     pub rebuildable: Arc<Rebuildable>,
     /// The state has reached its quota. Writes are refused until keys are deleted and compacted.
     pub quota_reached: AtomicBool,
+    /// How much of a quota that follows the disk's size the state takes.
+    pub quota_used_percent: AtomicU32,
     /// The memory limit and its use.
     pub memory: super::memory::Memory,
     /// A path on the disk that holds the log and the state.
@@ -186,6 +188,7 @@ impl Shared {
             log_space: Arc::default(),
             rebuildable: Arc::default(),
             quota_reached: AtomicBool::new(false),
+            quota_used_percent: AtomicU32::new(0),
             memory: super::memory::Memory::default(),
             disk: None,
             disk_free: AtomicU64::new(u64::MAX),

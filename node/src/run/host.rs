@@ -32,6 +32,11 @@ impl Host for NodeHost {
         self.shared.quota_reached.swap(reached, Ordering::Relaxed)
     }
 
+    fn set_quota_used(&self, percent: u32) {
+        let used = &self.shared.quota_used_percent;
+        used.store(percent, Ordering::Relaxed);
+    }
+
     fn set_memory(&self, state_bytes: u64, full: bool) -> bool {
         let memory = &self.shared.memory;
         memory.state_bytes.store(state_bytes, Ordering::Relaxed);

@@ -518,6 +518,7 @@ impl LoopbackCluster {
             peers,
             level: self.level,
             feed: None,
+            scrub: None,
         };
         for (at, session) in self.sessions.iter().enumerate() {
             let Some(session) = session else { continue };

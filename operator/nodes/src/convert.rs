@@ -4,8 +4,9 @@ use jiff::Timestamp;
 use standby_control::{ConvertError, v1};
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 use standby_operator_core::model::{
-    Capabilities, FeedFailure, FeedReport, FeedState, LinkState, NodeReport, NodeRole, Peer,
-    PrimaryLink, SiteSubscriber, StorageReport, Subscription, Superseded, WriteStall,
+    Capabilities, FeedFailure, FeedReport, FeedState, KvHash, LinkState, NodeReport, NodeRole,
+    Peer, PrimaryLink, ScrubFinding, ScrubPass, ScrubReport, SiteSubscriber, StorageReport,
+    Subscription, Superseded, WriteStall,
 };
 
 /// A malformed report.
@@ -20,7 +21,11 @@ pub enum ReportError {
 }
 
 /// Converts a report that was received at `at` from the pod with UID `pod_uid`.
-pub fn report(report: v1::Report, pod_uid: &str, at: Micros) -> Result<NodeReport, ReportError> {
+pub fn report(
+    mut report: v1::Report,
+    pod_uid: &str,
+    at: Micros,
+) -> Result<NodeReport, ReportError> {
     let role = match report.role() {
         v1::Role::Unspecified => NodeRole::Unassigned,
         v1::Role::Follower => NodeRole::Follower,
@@ -30,6 +35,7 @@ pub fn report(report: v1::Report, pod_uid: &str, at: Micros) -> Result<NodeRepor
     };
     Ok(NodeReport {
         at,
+        storage: take_storage(&mut report),
         pod_uid: pod_uid.to_owned(),
         node: report.node.ok_or(ReportError::NoNode)?.try_into()?,
         cluster_id: ClusterId(report.cluster_id),
@@ -63,7 +69,6 @@ pub fn report(report: v1::Report, pod_uid: &str, at: Micros) -> Result<NodeRepor
         disk_full: report.disk_full,
         quota_reached: report.quota_reached,
         memory_full: report.memory_full.then_some(report.memory_limit_bytes),
-        storage: storage(report.inodes_low, report.zeo.unwrap_or_default()),
         received_bytes: report.received_bytes,
         applying: Micros::from_millis(report.applying_ms),
         syncing: Micros::from_millis(report.syncing_ms),
@@ -81,12 +86,38 @@ pub fn report(report: v1::Report, pod_uid: &str, at: Micros) -> Result<NodeRepor
     })
 }
 
-fn storage(inodes_low: bool, zeo: v1::ZeoReport) -> StorageReport {
+fn take_storage(report: &mut v1::Report) -> StorageReport {
+    let zeo = report.zeo.take().unwrap_or_default();
     StorageReport {
-        inodes_low,
+        inodes_low: report.inodes_low,
+        quota_used_percent: report.quota_used_percent,
         importing: zeo.importing,
         pack_failure: Some(zeo.pack_failure).filter(|why| !why.is_empty()),
         tid_ahead_seconds: zeo.tid_ahead_seconds,
+        scrub: report.scrub.take().map(scrub),
+    }
+}
+
+fn scrub(scrub: v1::ScrubReport) -> ScrubReport {
+    let finding = |v1::ScrubFinding { file, problem }| ScrubFinding { file, problem };
+    ScrubReport {
+        pass: scrub.pass.map(|pass| ScrubPass {
+            verified_bytes: pass.verified_bytes,
+            total_bytes: pass.total_bytes,
+            paused: pass.paused,
+        }),
+        answered: scrub.answered,
+        last_finished: timestamp(scrub.last_finished_unix),
+        last_clean: timestamp(scrub.last_clean_unix),
+        findings: scrub.findings.into_iter().map(finding).collect(),
+        damage_id: scrub.damage_id,
+        failure: Some(scrub.failure).filter(|why| !why.is_empty()),
+        proposed_revision: scrub.proposed_revision,
+        hash: scrub.hash.map(|hash| KvHash {
+            revision: hash.revision,
+            compacted: hash.compacted,
+            hash: hash.hash,
+        }),
     }
 }
 

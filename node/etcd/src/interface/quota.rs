@@ -7,7 +7,7 @@ use std::time::Duration;
 use standby_interface::Host;
 
 use super::{Log, Quota};
-use crate::limits::{MERGE_RETRY_MAX_MS, MERGE_RETRY_MIN_MS, QUOTA_CHECK_MS};
+use crate::limits::{DEFAULT_QUOTA_BYTES, MERGE_RETRY_MAX_MS, MERGE_RETRY_MIN_MS, QUOTA_CHECK_MS};
 use crate::memory::Memory;
 use crate::services::node::Node;
 
@@ -59,7 +59,12 @@ pub(super) async fn watch_quota(node: Node<Log>, host: Arc<dyn Host>, follows_di
     loop {
         tokio::time::sleep(Duration::from_millis(QUOTA_CHECK_MS)).await;
         if follows_disk {
-            node.set_quota(Quota::HalfDisk.bytes(host.disk_bytes()));
+            let quota_bytes = Quota::HalfDisk.bytes(host.disk_bytes());
+            node.set_quota(quota_bytes);
+            let percent = node.view().disk_bytes().saturating_mul(100) / quota_bytes.max(1);
+            let can_grow = quota_bytes < DEFAULT_QUOTA_BYTES;
+            let percent = if can_grow { percent } else { 0 };
+            host.set_quota_used(u32::try_from(percent).unwrap_or(u32::MAX));
         }
         publish_memory(node.view().memory(), &*host);
         let reached = node.is_quota_reached();

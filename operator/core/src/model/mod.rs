@@ -13,6 +13,7 @@ mod phase;
 mod precondition;
 mod relay;
 mod report;
+mod scrub_report;
 
 pub use action::{Action, Deferred, PlannedAction};
 pub use backup::{
@@ -32,3 +33,4 @@ pub use relay::{RelayFacts, RelayHosts};
 pub use report::{
     Capabilities, LinkState, NodeReport, NodeRole, Peer, PrimaryLink, StorageReport, WriteStall,
 };
+pub use scrub_report::{KvHash, ScrubFinding, ScrubPass, ScrubReport};

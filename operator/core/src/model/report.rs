@@ -3,6 +3,7 @@
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 
 use super::feed::FeedReport;
+use super::scrub_report::ScrubReport;
 use crate::limits;
 
 /// The role that a node reports for itself.
@@ -188,7 +189,7 @@ pub struct NodeReport {
     pub feed: FeedReport,
 }
 
-/// What needs attention in a node's database. Only the status depends on it.
+/// What needs attention in a node's database.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StorageReport {
     /// The volume has too few inodes left for more blobs.
@@ -199,6 +200,10 @@ pub struct StorageReport {
     pub pack_failure: Option<String>,
     /// How far the last transaction ID is ahead of the node's clock. Zero within normal clock skew.
     pub tid_ahead_seconds: u64,
+    /// How much of its quota an etcd state takes, if the quota grows with the volume. Otherwise zero.
+    pub quota_used_percent: u32,
+    /// `None` if the node's build cannot scrub.
+    pub scrub: Option<ScrubReport>,
 }
 
 impl NodeReport {
@@ -214,6 +219,13 @@ impl NodeReport {
     #[must_use]
     pub fn epoch(&self) -> Epoch {
         self.view.as_ref().map_or(Epoch(0), |view| view.epoch)
+    }
+
+    /// Whether the node's scrub has found a damaged file.
+    #[must_use]
+    pub fn is_damaged(&self) -> bool {
+        let scrub = self.storage.scrub.as_ref();
+        scrub.is_some_and(|scrub| !scrub.findings.is_empty())
     }
 
     /// Whether the node's build has the optional feature `name`.
@@ -276,6 +288,12 @@ impl NodeReport {
         report.disk_free_bytes = 0;
         report.received_bytes = 0;
         report.storage.tid_ahead_seconds = report.storage.tid_ahead_seconds.min(1);
+        report.storage.quota_used_percent /= 10;
+        if let Some(scrub) = &mut report.storage.scrub
+            && let Some(pass) = &mut scrub.pass
+        {
+            (pass.verified_bytes, pass.total_bytes) = (0, 0);
+        }
         report.feed.clear_progress();
         report.link = report.link.map(|link| PrimaryLink {
             state: link.state,

@@ -88,3 +88,30 @@ fn version_gates_are_converted() {
     assert!(report.forwards);
     assert_eq!(report.refused_command.as_deref(), Some("unknown command"));
 }
+
+#[test]
+fn scrub_findings_are_significant_and_progress_is_not() {
+    let converted = |verified_bytes, findings| {
+        let scrub = v1::ScrubReport {
+            pass: Some(v1::ScrubPass {
+                verified_bytes,
+                ..v1::ScrubPass::default()
+            }),
+            answered: vec!["first".into()],
+            findings: vec![v1::ScrubFinding::default(); findings],
+            ..v1::ScrubReport::default()
+        };
+        let wire = v1::Report {
+            node: Some((&NodeId::new("db-1", "00ff")).into()),
+            scrub: Some(scrub),
+            ..v1::Report::default()
+        };
+        report(wire, "pod", Micros(0)).expect("a valid report")
+    };
+    let (clean, damaged) = (converted(1, 0), converted(1, 1));
+    assert!(!converted(2, 0).differs_significantly(&clean));
+    assert!(damaged.differs_significantly(&clean) && damaged.is_damaged());
+    let [clean, damaged] = [clean, damaged].map(|it| it.storage.scrub.expect("reported"));
+    assert!(clean.is_clean_for("first") && !clean.is_clean_for("second"));
+    assert!(!damaged.is_clean_for("first"));
+}

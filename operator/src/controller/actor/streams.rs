@@ -92,6 +92,7 @@ fn push_view(cluster: &ValidatedCluster, commands: &NodeCommands, node: &str) ->
         client_url: client_url(&format!("{service}.{}.svc", cluster.namespace)),
         level: commands.level.unwrap_or_default(),
         feed: commands.feed.get(node).map(feed_config),
+        scrub: None,
     }
 }
 
