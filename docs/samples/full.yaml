@@ -9,6 +9,8 @@ spec:
   interface: Etcd
   # 1 to 9 nodes. A single node needs durability: Available.
   instances: 3
+  # With 2, losing any two nodes at once loses no write. Four nodes also keep writing.
+  synchronousStandbys: 1
   # true deletes the pods and keeps the volumes and the view.
   hibernated: false
   # Without a synchronous standby, writes wait (Strict) or the primary continues alone (Available).
@@ -39,6 +41,8 @@ spec:
       withinMs: 600000
     # A pod whose host is down for this long is recreated elsewhere, with its volume if that is movable.
     replaceAfterMs: 60000
+    # Moves the role of a standby or primary that is much slower than another node.
+    replaceSlowNodes: true
   # When rolling updates and automatic switchovers may run. Default: at any time.
   maintenance:
     windows:
@@ -48,10 +52,17 @@ spec:
   storage:
     # Can be increased. Volumes never shrink.
     size: 10Gi
-    # Default: the default StorageClass. Immutable.
+    # Volumes grow up to this size as they fill. Default: they do not.
+    maxSize: 100Gi
+    # Default: the default StorageClass. Naming another replaces the volumes one at a time.
     storageClassName: fast
     # Retain keeps the volumes when the cluster is deleted.
     deletionPolicy: Delete
+  # Every node verifies its data in the background.
+  scrub:
+    enabled: true
+    interval: 168h
+    bytesPerSecond: 8Mi
   # Default: the operator's requests, and no limits. docs/storage.md says how to size the memory.
   resources:
     requests:

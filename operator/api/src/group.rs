@@ -88,11 +88,6 @@ pub enum Promotion {
 /// The persistent volume of each node of a group.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(
-    validation = Rule::new("has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)").field_path(".storageClassName").message(
-        "storageClassName is immutable: add a group with another name, then remove this one"
-    )
-)]
 #[non_exhaustive]
 pub struct GroupStorage {
     /// Size of each volume; at least 1Gi. Defaults to spec.storage.size.
@@ -102,7 +97,8 @@ pub struct GroupStorage {
         "'size must be a quantity of at least 1Gi, such as 10Gi, was \"' + self + '\"'".into()
     )))]
     pub size: Option<Quantity>,
-    /// Storage class of the volumes. Defaults to spec.storage.storageClassName. Immutable.
+    /// Storage class of the volumes. Defaults to spec.storage.storageClassName. Naming another
+    /// class replaces the volumes one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,

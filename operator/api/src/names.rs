@@ -32,6 +32,9 @@ pub const COMPONENT_OPERATOR: &str = "operator";
 
 /// PVC annotation: the cluster ID under which the volume was created (V10).
 pub const ANNOTATION_CLUSTER_ID: &str = "standby.dev/cluster-id";
+/// PVC annotation: the storage class that the spec named. An admission webhook or a restore may have
+/// given the PVC another, which must not make the operator replace it again and again.
+pub const ANNOTATION_STORAGE_CLASS: &str = "standby.dev/storage-class";
 /// Pod annotation: hash of the spec fields that affect the pod, used to detect outdated pods.
 pub const ANNOTATION_BUILT_FROM: &str = "standby.dev/built-from";
 /// Pod annotation: the volume whose node affinity the pod carries.
@@ -69,6 +72,8 @@ pub const ANNOTATION_FENCE: &str = "standby.dev/fence";
 /// Request: comma-separated `<pod>@<pod uid>` entries to recreate. The primary is switched over
 /// first.
 pub const ANNOTATION_RESTART: &str = "standby.dev/restart";
+/// Request: verify every copy now. Each new value, such as the current time, starts one scrub.
+pub const ANNOTATION_SCRUB: &str = "standby.dev/scrub";
 /// Request, `true`: the operator keeps reporting status but changes nothing.
 pub const ANNOTATION_PAUSED: &str = "standby.dev/paused";
 /// `StandbyView` annotation, written atomically with the view: every approved data loss and
@@ -97,6 +102,10 @@ pub const GROUP_NAME_LENGTH_MAX: usize = 15;
 pub const GROUP_ROWS_MAX: usize = 16;
 /// Maximum length of `status.failovers`.
 pub const FAILOVERS_MAX: usize = 10;
+/// Maximum length of `status.scrubs`.
+pub const SCRUB_ROWS_MAX: usize = 64;
+/// Maximum length of `status.scrubs[].findings`.
+pub const FINDINGS_MAX: usize = 4;
 /// Maximum length of `status.next`.
 pub const NEXT_MAX: usize = 16;
 /// Maximum length of `status.orders`.
@@ -130,3 +139,7 @@ pub const CONDITION_STORAGE_WARNING: &str = "StorageWarning";
 /// Condition: the Service `NAME-ha` or `NAME-nodes` cannot be written. It does not affect `Ready`,
 /// and is absent otherwise.
 pub const CONDITION_SERVICE_REFUSED: &str = "ServiceRefused";
+/// Condition: a node is much slower than its peers. Absent otherwise, and not part of `Ready`.
+pub const CONDITION_SLOW_NODES: &str = "SlowNodes";
+/// Condition: a copy is damaged, or two copies differ. Absent otherwise.
+pub const CONDITION_DATA_DAMAGED: &str = "DataDamaged";

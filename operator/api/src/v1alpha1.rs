@@ -15,9 +15,11 @@
 
 mod cluster;
 pub mod reasons;
+mod scrub;
 mod status;
 
 pub use self::cluster::{Failover, StandbyCluster, StandbyClusterSpec, Storage};
+pub use self::scrub::{Scrub, ScrubStatus};
 pub use self::status::{NodeStatus, StandbyClusterStatus};
 pub use crate::backup::{
     Addressing, Backup, BackupStatus, BaseBackup, BaseSchedule, Bootstrap, Checksum, EtcdSnapshot,

@@ -86,12 +86,12 @@ fn a_size_increase_can_be_reverted() {
 }
 
 #[test]
-fn storage_class_is_immutable() {
+fn the_storage_class_can_change() {
     let fast = cluster(&json!({ "storage": { "size": "1Gi", "storageClassName": "fast" } }));
     let slow = cluster(&json!({ "storage": { "size": "1Gi", "storageClassName": "slow" } }));
     let none = cluster(&json!({ "storage": { "size": "1Gi" } }));
     for (old, new) in [(&fast, &slow), (&fast, &none), (&none, &fast)] {
-        assert_rejected(Some(old), new, "storageClassName is immutable");
+        assert_eq!(validate(Some(old), new), "");
     }
     assert_eq!(validate(Some(&fast), &fast), "");
 }
@@ -379,12 +379,12 @@ fn group_names_are_unique_and_bounded() {
 }
 
 #[test]
-fn promotion_and_storage_class_of_a_group_are_immutable() {
+fn a_group_can_change_its_storage_class_but_not_its_promotion() {
     let old = with_groups(&json!([{ "name": "eu" }]));
     let new = with_groups(&json!([{ "name": "eu", "promotion": "Candidate" }]));
     assert_rejected(Some(&old), &new, "promotion is immutable");
     let new = with_groups(&json!([{ "name": "eu", "storage": { "storageClassName": "fast" } }]));
-    assert_rejected(Some(&old), &new, "storageClassName is immutable");
+    assert_eq!(validate(Some(&old), &new), "");
 }
 
 #[test]
@@ -495,5 +495,45 @@ fn bad_stores_and_targets_are_rejected() {
         ),
     ] {
         assert_rejected(None, &object, expected);
+    }
+}
+
+#[test]
+fn two_standbys_need_three_nodes_that_may_take_over() {
+    let spec = |instances: i32, promotion: Option<&str>| {
+        let mut spec = json!({ "storage": { "size": "1Gi" }, "synchronousStandbys": 2 });
+        (spec["instances"], spec["durability"]) = (json!(instances), json!("Available"));
+        if let Some(promotion) = promotion {
+            spec["replicaGroups"] = json!([{ "name": "eu", "promotion": promotion }]);
+        }
+        cluster(&spec)
+    };
+    let (candidate, never) = (Some("Candidate"), Some("Never"));
+    for refused in [
+        spec(1, None),
+        spec(2, None),
+        spec(2, never),
+        spec(1, candidate),
+    ] {
+        assert_rejected(None, &refused, "synchronousStandbys: 2 needs at least 3");
+    }
+    assert_eq!(validate(None, &spec(3, None)), "");
+    assert_eq!(validate(None, &spec(2, candidate)), "");
+}
+
+#[test]
+fn max_size_must_be_a_quantity_of_at_least_the_size() {
+    let spec = |max: &str| cluster(&json!({ "storage": { "size": "2Gi", "maxSize": max } }));
+    assert_rejected(None, &spec("2G"), "maxSize must be at least size (2Gi)");
+    assert_rejected(None, &spec("9GB"), "maxSize must be a quantity");
+    assert_eq!(validate(None, &spec("2048Mi")), "");
+}
+
+#[test]
+fn malformed_scrub_settings_are_refused() {
+    for (field, bad, good) in [("interval", "7d", "24h"), ("bytesPerSecond", "8m", "64Ki")] {
+        let spec = |it| cluster(&json!({ "storage": { "size": "1Gi" }, "scrub": { field: it } }));
+        assert_rejected(None, &spec(bad), &format!("{field} must be a"));
+        assert_eq!(validate(None, &spec(good)), "");
     }
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use standby_api::v1alpha1::reasons::{
-    BackupReason, ConditionReason, EventReason, Fault, GroupReason, RelayReason, SiteReason,
-    StorageReason,
+    BackupReason, ConditionReason, EventReason, Fault, GroupReason, HealthReason, RelayReason,
+    SiteReason, StorageReason,
 };
 use standby_api::{backup, crds, names, site};
 
@@ -31,7 +31,7 @@ fn reasons(text: &str) -> BTreeSet<&str> {
         .collect()
 }
 
-const CONDITION_TYPES: [&str; 14] = [
+const CONDITION_TYPES: [&str; 16] = [
     names::CONDITION_READY,
     names::CONDITION_AVAILABLE,
     names::CONDITION_SAFE,
@@ -42,6 +42,8 @@ const CONDITION_TYPES: [&str; 14] = [
     names::CONDITION_IMPORTING,
     names::CONDITION_STORAGE_WARNING,
     names::CONDITION_SERVICE_REFUSED,
+    names::CONDITION_SLOW_NODES,
+    names::CONDITION_DATA_DAMAGED,
     backup::CONDITION_BACKED_UP,
     backup::CONDITION_RESTORED,
     site::CONDITION_REPLICATING,
@@ -54,6 +56,7 @@ fn is_reason(word: &str) -> bool {
         || word.parse::<EventReason>().is_ok()
         || word.parse::<Fault>().is_ok()
         || word.parse::<GroupReason>().is_ok()
+        || word.parse::<HealthReason>().is_ok()
         || word.parse::<SiteReason>().is_ok()
         || word.parse::<BackupReason>().is_ok()
         || word.parse::<RelayReason>().is_ok()
@@ -104,4 +107,11 @@ fn every_event_reason_is_documented() {
         missing.is_empty(),
         "no \"Events\" section under docs/ lists {missing:?}"
     );
+}
+
+#[test]
+fn the_schema_has_space_for_every_condition() {
+    let schema = &crds::definitions()[0]["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+    let max = &schema["properties"]["status"]["properties"]["conditions"]["maxItems"];
+    assert!(max.as_u64().unwrap() >= CONDITION_TYPES.len() as u64);
 }

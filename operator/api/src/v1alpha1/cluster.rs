@@ -20,6 +20,7 @@ use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::scrub::Scrub;
 use super::status::StandbyClusterStatus;
 use crate::backup::{Backup, Bootstrap};
 use crate::cluster::{
@@ -102,6 +103,9 @@ use crate::zeo::ZeoOptions;
     validation = Rule::new("self.instances != 1 || self.durability == 'Available'").field_path(".instances").message(
         "instances: 1 needs durability: Available, was Strict: a single copy has no synchronous standby, so it could never acknowledge a write"
     ),
+    validation = Rule::new("self.synchronousStandbys == 1 || self.instances > self.synchronousStandbys || (has(self.replicaGroups) && self.instances + self.replicaGroups.map(g, g.promotion == 'Candidate' ? g.instances : 0).sum() > self.synchronousStandbys)").field_path(".synchronousStandbys").message(
+        "synchronousStandbys: 2 needs at least 3 nodes that may take over: instances plus the instances of all Candidate groups"
+    ),
     validation = Rule::new("!has(self.etcd) || !has(self.etcd.quotaBackendBytes) || !isQuantity(self.storage.size) || !quantity(self.storage.size).isInteger() || quantity(self.storage.size).asInteger() > self.etcd.quotaBackendBytes").field_path(".etcd.quotaBackendBytes").message(Message::Expression(
         "'etcd.quotaBackendBytes must be less than storage.size (' + self.storage.size + ')'".into()
     )),
@@ -133,11 +137,17 @@ pub struct StandbyClusterSpec {
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf").message("interface is immutable: create a new cluster"))]
     pub interface: Interface,
-    /// Number of nodes. Each holds a full copy: one primary, one synchronous standby, and the rest
-    /// are read replicas. 1 requires durability Available.
+    /// Number of nodes. Each holds a full copy: one primary, its synchronous standbys, and the
+    /// rest are read replicas. 1 requires durability Available.
     #[serde(default = "instances_default")]
     #[schemars(range(min = 1, max = 9))]
     pub instances: i32,
+    /// Number of standbys that confirm each write: 1 or 2. With 2, losing any two nodes at once
+    /// loses no write; it needs 3 nodes, or 4 to keep writing afterwards. While only one standby is
+    /// available, writes continue and the cluster is not Ready.
+    #[serde(default = "synchronous_standbys_default")]
+    #[schemars(range(min = 1, max = 2))]
+    pub synchronous_standbys: i32,
     /// What happens to writes when there is no synchronous standby. Strict: they wait until another
     /// node is in sync. Available: the primary may acknowledge them alone.
     #[serde(default)]
@@ -158,6 +168,9 @@ pub struct StandbyClusterSpec {
     pub hibernated: bool,
     /// The persistent volume of each node.
     pub storage: Storage,
+    /// Background verification of every copy.
+    #[serde(default)]
+    pub scrub: Scrub,
     /// Compute resources of each node. If empty, pods get the operator's default requests.
     #[serde(default)]
     pub resources: Resources,
@@ -243,12 +256,14 @@ impl StandbyClusterSpec {
         Self {
             interface: Interface::default(),
             instances: instances_default(),
+            synchronous_standbys: synchronous_standbys_default(),
             durability: Durability::default(),
             reads: Reads::default(),
             failover: Failover::default(),
             maintenance: Maintenance::default(),
             hibernated: false,
             storage,
+            scrub: Scrub::default(),
             resources: Resources::default(),
             tls: Tls::default(),
             placement: Placement::default(),
@@ -275,10 +290,9 @@ impl StandbyClusterSpec {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)").field_path(".storageClassName").message(
-        "storageClassName is immutable: volumes cannot move between storage classes; create a \
-         new cluster"
-    )
+    validation = Rule::new("!has(self.maxSize) || !isQuantity(self.maxSize) || !isQuantity(self.size) || quantity(self.maxSize).compareTo(quantity(self.size)) >= 0").field_path(".maxSize").message(Message::Expression(
+        "'maxSize must be at least size (' + self.size + ')'".into()
+    ))
 )]
 #[non_exhaustive]
 pub struct Storage {
@@ -289,7 +303,16 @@ pub struct Storage {
         "'size must be a quantity of at least 1Gi, such as 10Gi, was \"' + self + '\"'".into()
     )))]
     pub size: Quantity,
-    /// Storage class of the volumes. Defaults to the default StorageClass. Immutable.
+    /// Lets the operator expand the volumes up to this size, by half each time that one is 80 %
+    /// full. The storage class must allow expansion.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "crate::schemas::quantity_text")]
+    #[x_kube(validation = Rule::new("isQuantity(self)").message(Message::Expression(
+        "'maxSize must be a quantity, such as 100Gi, was \"' + self + '\"'".into()
+    )))]
+    pub max_size: Option<Quantity>,
+    /// Storage class of the volumes. Defaults to the default StorageClass. Naming another class
+    /// replaces the volumes one at a time. Removing the field keeps them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,
@@ -305,6 +328,7 @@ impl Storage {
     pub fn new(size: Quantity) -> Self {
         Self {
             size,
+            max_size: None,
             storage_class_name: None,
             deletion_policy: Deletion::default(),
         }
@@ -337,6 +361,10 @@ pub struct Failover {
     /// gone is always failed over.
     #[serde(default)]
     pub limit: FailoverLimit,
+    /// Moves the role of a standby or primary that is much slower than another node. In Manual mode
+    /// the primary is never moved. Slow nodes are reported either way.
+    #[serde(default = "replace_slow_nodes_default")]
+    pub replace_slow_nodes: bool,
 }
 
 impl Default for Failover {
@@ -347,12 +375,21 @@ impl Default for Failover {
             replace_after_ms: replace_after_ms_default(),
             preference: Preference::default(),
             limit: FailoverLimit::default(),
+            replace_slow_nodes: replace_slow_nodes_default(),
         }
     }
 }
 
 fn instances_default() -> i32 {
     3
+}
+
+fn synchronous_standbys_default() -> i32 {
+    1
+}
+
+fn replace_slow_nodes_default() -> bool {
+    true
 }
 
 fn replace_after_ms_default() -> i64 {

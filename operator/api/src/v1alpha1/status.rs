@@ -16,6 +16,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
+use super::scrub::ScrubStatus;
 use crate::backup::BackupStatus;
 use crate::group::GroupStatus;
 use crate::site::SiteStatus;
@@ -27,7 +28,8 @@ use crate::status::{DataLoss, FailoverStatus, NextStep, NodeRole, OptionStatus, 
 #[non_exhaustive]
 pub struct StandbyClusterStatus {
     /// The conditions Ready, Available, Safe, Reconciling, Stalled, GroupsInSync, Replicating,
-    /// SitesConnected, BackedUp, Restored, RelayReady, ServiceRefused, Importing and StorageWarning.
+    /// SitesConnected, BackedUp, Restored, RelayReady, ServiceRefused, Importing, StorageWarning,
+    /// SlowNodes and DataDamaged.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     #[schemars(length(max = 16))]
@@ -101,6 +103,11 @@ pub struct StandbyClusterStatus {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     #[schemars(length(max = 16))]
     pub replica_groups: Vec<GroupStatus>,
+    /// The scrubs of each node that has begun one, including the nodes of replica groups.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
+    #[schemars(length(max = 64))]
+    pub scrubs: Vec<ScrubStatus>,
     /// The cluster's part in replication between sites. Unset without feed and replicaOf.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<SiteStatus>,
@@ -168,6 +175,12 @@ pub struct NodeStatus {
     /// but nodes with a full history are preferred as standby and primary.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_holes: bool,
+    /// How long the node takes to make a write durable, in microseconds. Set only while it is slow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slow_latency_micros: Option<i64>,
+    /// The same latency of its fastest peer. Set only while the node is slow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub peer_latency_micros: Option<i64>,
 }
 
 impl NodeStatus {
@@ -189,6 +202,8 @@ impl NodeStatus {
             promotable: false,
             promotable_reason: String::new(),
             has_holes: false,
+            slow_latency_micros: None,
+            peer_latency_micros: None,
         }
     }
 }

@@ -52,6 +52,10 @@ pub struct ClusterFacts {
     pub may_go_alone: bool,
     /// `failover.mode: Automatic`.
     pub automatic: bool,
+    /// The number of synchronous standbys to aim for. Writes need only one.
+    pub synchronous_standbys: usize,
+    /// `failover.replaceSlowNodes`.
+    pub replace_slow_nodes: bool,
     /// The failure detector's thresholds.
     pub thresholds: Thresholds,
     /// How long a pod's host may be down before the pod is replaced.
@@ -121,6 +125,10 @@ pub struct DesiredResources {
     pub built_from: String,
     /// The requested volume size.
     pub storage_bytes: u64,
+    /// The size up to which volumes grow as they fill, if they do.
+    pub storage_max_bytes: Option<u64>,
+    /// The storage class, if the spec names one.
+    pub storage_class: Option<String>,
     /// The interface that nodes serve and volumes hold.
     pub interface: Interface,
     /// The format level that the spec needs.
@@ -181,6 +189,8 @@ pub fn cluster_facts(cluster: &ValidatedCluster, object: &StandbyCluster) -> Clu
         retain_volumes: cluster.storage.retain || retain,
         may_go_alone: cluster.durability == Durability::Available,
         automatic: cluster.failover_mode == FailoverMode::Automatic,
+        synchronous_standbys: cluster.synchronous_standbys,
+        replace_slow_nodes: cluster.replace_slow_nodes,
         thresholds: Thresholds {
             phi: f64::from(cluster.detection.phi),
             silence_min: cluster.detection.silence_min,
@@ -213,6 +223,8 @@ fn desired(cluster: &ValidatedCluster) -> DesiredResources {
     DesiredResources {
         built_from: pod::built_from(cluster),
         storage_bytes: cluster.storage.size_bytes,
+        storage_max_bytes: cluster.storage.max_bytes,
+        storage_class: cluster.storage.storage_class_name.clone(),
         interface: cluster.interface,
         level: if cluster.backups == Backups::default() {
             limits::LEVEL_FIRST

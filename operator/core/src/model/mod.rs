@@ -14,6 +14,7 @@ mod precondition;
 mod relay;
 mod report;
 mod scrub_report;
+mod slow_node;
 
 pub use action::{Action, Deferred, PlannedAction};
 pub use backup::{
@@ -34,3 +35,4 @@ pub use report::{
     Capabilities, LinkState, NodeReport, NodeRole, Peer, PrimaryLink, StorageReport, WriteStall,
 };
 pub use scrub_report::{KvHash, ScrubFinding, ScrubPass, ScrubReport};
+pub use slow_node::SlowNode;

@@ -10,7 +10,7 @@ use super::groups::GroupPlan;
 use super::options::ManualOption;
 use super::requests::RequestVerdict;
 use crate::limits;
-use crate::model::{Action, Deferred, Event, GroupName, PlannedAction, Precondition};
+use crate::model::{Action, Deferred, Event, GroupName, PlannedAction, Precondition, SlowNode};
 use crate::rules::candidates::CandidateVerdict;
 use crate::rules::rollout::RolloutStep;
 
@@ -36,6 +36,8 @@ pub struct Plan {
     pub candidates: Vec<CandidateVerdict>,
     /// The progress of each node that is resyncing, as a phrase that follows its name.
     pub resyncs: BTreeMap<String, String>,
+    /// The nodes that are much slower than their peers.
+    pub slow_nodes: Vec<SlowNode>,
     /// The outcome of each user request.
     pub requests: Vec<RequestVerdict>,
     /// What the administrator can do, if manual intervention is needed.
@@ -62,6 +64,7 @@ impl Plan {
             deferred: Vec::new(),
             candidates: Vec::new(),
             resyncs: BTreeMap::new(),
+            slow_nodes: Vec::new(),
             requests: Vec::new(),
             options: Vec::new(),
             rollout: RolloutStep::Done,

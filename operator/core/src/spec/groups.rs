@@ -5,6 +5,7 @@ use standby_api::names;
 use standby_api::v1alpha1::{Interface, Promotion, ReplicaGroup, StandbyClusterSpec};
 
 use super::invalid::{Invalid, check_range};
+use super::quantity;
 
 /// Splits the name of a group's pod or PVC, `CLUSTER-GROUP-N`, into the group and the serial number.
 #[must_use]
@@ -64,18 +65,25 @@ pub(super) fn check_list<'a>(
     usable
 }
 
+/// `spec.instances` plus the instances of the groups that count.
+fn total(spec: &StandbyClusterSpec, counts: fn(&&ReplicaGroup) -> bool) -> i64 {
+    let groups = spec.replica_groups.iter().filter(counts);
+    groups.fold(i64::from(spec.instances), |sum, group| {
+        sum + i64::from(group.instances)
+    })
+}
+
+/// The number of nodes that may take over.
+pub(super) fn candidates(spec: &StandbyClusterSpec) -> i64 {
+    total(spec, |group| group.promotion == Promotion::Candidate)
+}
+
 fn check_totals(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) {
-    let total = |counts: fn(&&ReplicaGroup) -> bool| {
-        let groups = spec.replica_groups.iter().filter(counts);
-        groups.fold(i64::from(spec.instances), |sum, group| {
-            sum + i64::from(group.instances)
-        })
-    };
-    let candidates = total(|group| group.promotion == Promotion::Candidate);
+    let (candidates, all) = (candidates(spec), total(spec, |_| true));
     let field = "spec.instances plus the instances of all Candidate groups";
     check_range(errors, field, candidates, 1, names::INSTANCES_MAX.into());
     let field = "spec.instances plus the instances of all spec.replicaGroups";
-    check_range(errors, field, total(|_| true), 1, names::NODES_MAX.into());
+    check_range(errors, field, all, 1, names::NODES_MAX.into());
 }
 
 /// The cluster's spec with the group's settings in place of its own.
@@ -84,12 +92,15 @@ pub(super) fn overlay(spec: &StandbyClusterSpec, group: &ReplicaGroup) -> Standb
     spec.replica_groups = Vec::new();
     (spec.backup, spec.bootstrap) = (None, None);
     spec.instances = group.instances;
+    spec.synchronous_standbys = 1;
     spec.placement = group.placement;
     spec.resources = group.resources.unwrap_or(spec.resources);
     spec.pod_template = group.pod_template.or(spec.pod_template);
     spec.services.read_only = group.service;
     let storage = &mut spec.storage;
     if let Some(size) = group.storage.size {
+        let is_exceeded = |max: &mut _| quantity::whole(max) < quantity::whole(&size);
+        storage.max_size.take_if(is_exceeded);
         storage.size = size;
     }
     if let Some(class) = group.storage.storage_class_name {

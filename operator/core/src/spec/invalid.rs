@@ -237,6 +237,24 @@ pub(super) fn check_range(
     u64::try_from(given).unwrap_or_default()
 }
 
+/// Appends an error about `given` if it yielded no `value`.
+pub(super) fn or_error(
+    value: Option<u64>,
+    field: &'static str,
+    expected: &'static str,
+    given: &str,
+    errors: &mut Vec<Invalid>,
+) -> Option<u64> {
+    if value.is_none() {
+        errors.push(Invalid::Form {
+            field,
+            expected,
+            given: given.to_owned(),
+        });
+    }
+    value
+}
+
 /// Appends an error for each key of `map` that is reserved for the operator.
 pub(super) fn check_reserved(
     errors: &mut Vec<Invalid>,

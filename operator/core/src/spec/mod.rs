@@ -12,6 +12,7 @@ pub(crate) mod quantity;
 pub mod relay;
 pub mod requests;
 pub mod scheduling;
+pub mod scrub;
 pub mod services;
 pub mod sites;
 pub mod validate;

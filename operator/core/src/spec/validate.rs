@@ -13,18 +13,21 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use standby_api::names;
-use standby_api::v1alpha1::{Deletion, Durability, Promotion, StandbyCluster};
+use standby_api::v1alpha1::{
+    Deletion, Durability, Promotion, StandbyCluster, StandbyClusterSpec, Storage,
+};
 use standby_core::{ClusterId, Micros};
 
 use super::backup::{self, Backups};
 use super::certificates::{self, Certificates};
 use super::groups;
 use super::interface::{self, InterfaceOptions};
-use super::invalid::{check_range, check_reserved};
+use super::invalid::{check_range, check_reserved, or_error};
 use super::pod_template::{self, PodTemplate};
 use super::quantity;
 use super::relay::{self, Relay};
 use super::scheduling::{self, Scheduling};
+use super::scrub::{self, ScrubSettings};
 use super::services::{self, Services};
 use super::sites::{self, Sites};
 use crate::spec::policy::{Limit, Policy, Window};
@@ -115,7 +118,9 @@ struct Checked {
     namespace: String,
     uid: String,
     instances: usize,
-    size_bytes: u64,
+    synchronous_standbys: usize,
+    storage: ValidatedStorage,
+    scrub: ScrubSettings,
     interface_options: InterfaceOptions,
     backups: Backups,
     detection: ValidatedDetection,
@@ -155,18 +160,16 @@ fn assemble(
         },
         backups: checked.backups,
         instances: checked.instances,
+        synchronous_standbys: checked.synchronous_standbys,
+        replace_slow_nodes: spec.failover.replace_slow_nodes,
         durability: spec.durability,
         reads: spec.reads,
         failover_mode: spec.failover.mode,
         detection: checked.detection,
         replace_after: checked.replace_after,
         policy: checked.policy,
-        storage: ValidatedStorage {
-            size: spec.storage.size,
-            size_bytes: checked.size_bytes,
-            storage_class_name: spec.storage.storage_class_name,
-            retain: spec.storage.deletion_policy == Deletion::Retain,
-        },
+        storage: checked.storage,
+        scrub: checked.scrub,
         resources: requirements(spec.resources),
         default_requests: settings.default_requests.clone(),
         client_tls: spec.tls.client,
@@ -246,7 +249,9 @@ impl Validator {
             namespace: self.present("metadata.namespace", meta.namespace.clone()),
             uid: self.present("metadata.uid", meta.uid.clone()),
             instances: usize::try_from(instances).unwrap_or_default(),
-            size_bytes,
+            synchronous_standbys: self.synchronous_standbys(spec),
+            storage: self.storage(&spec.storage, size_bytes),
+            scrub: scrub::validate(&spec.scrub, &mut self.0),
             interface_options: interface::validate(spec, size_bytes, &mut self.0),
             backups: backup::validate(spec, &mut self.0),
             detection: self.detection(&spec.failover.detection),
@@ -359,6 +364,39 @@ impl Validator {
                 });
                 0
             }
+        }
+    }
+
+    fn storage(&mut self, storage: &Storage, size_bytes: u64) -> ValidatedStorage {
+        let max_bytes = storage.max_size.as_ref().and_then(|given| {
+            let bytes = quantity::whole(given).filter(|bytes| *bytes >= size_bytes);
+            let (field, expected) = (
+                "spec.storage.maxSize",
+                "a quantity of at least storage.size",
+            );
+            or_error(bytes, field, expected, &given.0, &mut self.0)
+        });
+        ValidatedStorage {
+            size: storage.size.clone(),
+            size_bytes,
+            max_bytes,
+            storage_class_name: storage.storage_class_name.clone(),
+            retain: storage.deletion_policy == Deletion::Retain,
+        }
+    }
+
+    fn synchronous_standbys(&mut self, spec: &StandbyClusterSpec) -> usize {
+        let (field, given) = ("spec.synchronousStandbys", spec.synchronous_standbys);
+        self.range(field, given.into(), 1, 2);
+        match (given, groups::candidates(spec)) {
+            (2, 3..) => 2,
+            (2, nodes) => {
+                let problem =
+                    format!("of 2 needs at least 3 nodes that may take over, was {nodes}");
+                self.0.push(Invalid::field(field, problem));
+                1
+            }
+            _ => 1,
         }
     }
 

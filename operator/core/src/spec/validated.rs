@@ -19,6 +19,7 @@ use super::pod_template::PodTemplate;
 use super::policy::Policy;
 use super::relay::Relay;
 use super::scheduling::Scheduling;
+use super::scrub::ScrubSettings;
 use super::services::Services;
 use super::sites::Sites;
 
@@ -39,6 +40,7 @@ pub struct Settings {
 
 /// A cluster whose spec has passed validation, or one of its replica groups.
 #[derive(Clone, Debug, PartialEq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct ValidatedCluster {
     /// The cluster's name.
     pub name: String,
@@ -64,6 +66,12 @@ pub struct ValidatedCluster {
     pub backups: Backups,
     /// The number of nodes, without those of `groups`.
     pub instances: usize,
+    /// The number of synchronous standbys to aim for.
+    pub synchronous_standbys: usize,
+    /// Whether roles move away from slow nodes.
+    pub replace_slow_nodes: bool,
+    /// How often and how fast nodes verify their data.
+    pub scrub: ScrubSettings,
     /// Whether writes wait when no synchronous standby is left (V7).
     pub durability: Durability,
     /// How linearizable reads are confirmed (V5).
@@ -194,6 +202,8 @@ pub struct ValidatedStorage {
     pub size: Quantity,
     /// The size in bytes.
     pub size_bytes: u64,
+    /// The size up to which volumes grow as they fill, if they do.
+    pub max_bytes: Option<u64>,
     /// The storage class, if not the default one.
     pub storage_class_name: Option<String>,
     /// Whether the volumes outlive the cluster.

@@ -39,6 +39,8 @@ pub fn cluster_facts() -> ClusterFacts {
         retain_volumes: false,
         may_go_alone: false,
         automatic: true,
+        synchronous_standbys: 1,
+        replace_slow_nodes: true,
         thresholds: Thresholds::default(),
         replace_after: Micros::from_millis(60_000),
         stuck_write_timeout: Micros::from_millis(3_000),

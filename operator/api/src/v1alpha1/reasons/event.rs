@@ -59,9 +59,9 @@ string_enum! {
         PodDeleted = "PodDeleted",
         /// A PVC was deleted.
         PvcDeleted = "ClaimDeleted",
-        /// A PVC's request was raised to `spec.storage.size`.
+        /// A PVC's request was raised to `spec.storage.size`, or toward `maxSize`.
         PvcExpanded = "ClaimGrown",
-        /// The storage class does not allow volume expansion.
+        /// The storage class does not allow volume expansion, or `maxSize` is reached.
         CannotExpand = "CannotGrow",
         /// A pod or PVC that does not belong to the cluster has a name that a node needs.
         NameTaken = "NameTaken",
@@ -123,6 +123,14 @@ string_enum! {
         Restored = "Restored",
         /// A restore failed, or `spec.bootstrap` was ignored.
         RestoreFailed = "RestoreFailed",
+        /// A node is much slower than its peers.
+        NodeSlow = "NodeSlow",
+        /// A scrub found damaged files on a node.
+        DataDamaged = "DataDamaged",
+        /// Two etcd nodes hold different data at the same revision.
+        HashMismatch = "HashMismatch",
+        /// The volumes cannot move to the storage class in the spec.
+        VolumeReplacementBlocked = "VolumeReplacementBlocked",
     }
 }
 
@@ -189,6 +197,10 @@ impl EventReason {
             | Self::VerificationFailed
             | Self::VerificationVolumeRetained
             | Self::RestoreFailed
+            | Self::NodeSlow
+            | Self::DataDamaged
+            | Self::HashMismatch
+            | Self::VolumeReplacementBlocked
             | Self::Invalid => &[Warning],
         }
     }

@@ -11,5 +11,11 @@ string_enum! {
         PackFailed = "PackFailed",
         /// `StorageWarning`: the last transaction ID is ahead of the primary's clock.
         TransactionsInFuture = "TransactionsInFuture",
+        /// `StorageWarning`: a volume is filling up, and `storage.maxSize` cannot expand it.
+        CannotExpand = "CannotGrow",
+        /// `StorageWarning`: the volumes cannot move to the storage class in the spec.
+        VolumeReplacementBlocked = "VolumeReplacementBlocked",
+        /// `StorageWarning`: a node cannot read its files to verify them.
+        ScrubFailing = "ScrubFailing",
     }
 }

@@ -9,7 +9,7 @@ use serde_json::json;
 use standby_api::v1alpha1::{EtcdOptions, StandbyClusterSpec};
 
 use super::InterfaceOptions;
-use crate::spec::invalid::{Invalid, check_range};
+use crate::spec::invalid::{Invalid, check_range, or_error};
 use crate::spec::quantity;
 
 const QUOTA_BYTES: RangeInclusive<u64> = (16 << 20)..=(1 << 40);
@@ -139,22 +139,4 @@ fn within(
 ) -> Option<u64> {
     let value = check_range(errors, field, given, *range.start(), *range.end());
     range.contains(&given).then_some(value)
-}
-
-/// Appends an error about `given` if it yielded no `value`.
-fn or_error(
-    value: Option<u64>,
-    field: &'static str,
-    expected: &'static str,
-    given: &str,
-    errors: &mut Vec<Invalid>,
-) -> Option<u64> {
-    if value.is_none() {
-        errors.push(Invalid::Form {
-            field,
-            expected,
-            given: given.to_owned(),
-        });
-    }
-    value
 }

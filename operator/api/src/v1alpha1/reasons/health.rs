@@ -1,0 +1,23 @@
+//! The reasons of conditions about nodes that work, but are slow, damaged or too few.
+
+string_enum! {
+    /// Why a cluster that works is degraded.
+    extensible HealthReason {
+        /// `SlowNodes`: writes wait for a slow primary or standby.
+        WritesDelayed = "WritesDelayed",
+        /// `SlowNodes`: only nodes that writes do not wait for are slow.
+        ReplicaSlow = "ReplicaSlow",
+        /// `DataDamaged`: the operator will rebuild the damaged nodes.
+        Repairing = "Repairing",
+        /// `DataDamaged`: a repair needs manual intervention.
+        RepairBlocked = "RepairBlocked",
+        /// `DataDamaged`: two etcd nodes hold different data at the same revision.
+        HashMismatch = "HashMismatch",
+        /// `Safe`: every node that could take over is damaged.
+        DataDamaged = "DataDamaged",
+        /// `Ready`: there are fewer standbys than `spec.synchronousStandbys`.
+        TooFewStandbys = "TooFewStandbys",
+        /// `Reconciling`: the volumes are moving to another storage class.
+        ReplacingVolumes = "ReplacingVolumes",
+    }
+}
