@@ -638,6 +638,7 @@ spec:
                   mode: Automatic
                   preference: {}
                   replaceAfterMs: 60000
+                  replaceSlowNodes: true
                 description: Failover policy and failure detection.
                 properties:
                   detection:
@@ -754,6 +755,10 @@ spec:
                     maximum: 86400000.0
                     minimum: 1000.0
                     type: integer
+                  replaceSlowNodes:
+                    default: true
+                    description: Moves the role of a standby or primary that is much slower than another node. In Manual mode the primary is never moved. Slow nodes are reported either way.
+                    type: boolean
                 type: object
               feed:
                 description: Lets replica clusters in other Kubernetes clusters copy this one.
@@ -841,7 +846,7 @@ spec:
                 type: array
               instances:
                 default: 3
-                description: 'Number of nodes. Each holds a full copy: one primary, one synchronous standby, and the rest are read replicas. 1 requires durability Available.'
+                description: 'Number of nodes. Each holds a full copy: one primary, its synchronous standbys, and the rest are read replicas. 1 requires durability Available.'
                 format: int32
                 maximum: 9.0
                 minimum: 1.0
@@ -1255,15 +1260,11 @@ spec:
                           - messageExpression: '''size must be a quantity of at least 1Gi, such as 10Gi, was "'' + self + ''"'''
                             rule: isQuantity(self) && quantity(self).compareTo(quantity('1Gi')) >= 0
                         storageClassName:
-                          description: Storage class of the volumes. Defaults to spec.storage.storageClassName. Immutable.
+                          description: Storage class of the volumes. Defaults to spec.storage.storageClassName. Naming another class replaces the volumes one at a time.
                           maxLength: 253
                           minLength: 1
                           type: string
                       type: object
-                      x-kubernetes-validations:
-                      - fieldPath: .storageClassName
-                        message: 'storageClassName is immutable: add a group with another name, then remove this one'
-                        rule: has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
                   required:
                   - name
                   type: object
@@ -1325,6 +1326,36 @@ spec:
                     description: Resource requests, as in a container spec.
                     maxProperties: 32
                     type: object
+                type: object
+              scrub:
+                default:
+                  bytesPerSecond: 8Mi
+                  enabled: true
+                  interval: 168h
+                description: Background verification of every copy.
+                properties:
+                  bytesPerSecond:
+                    default: 8Mi
+                    description: How fast each node reads while it verifies; at least 64Ki.
+                    maxLength: 32
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - messageExpression: '''bytesPerSecond must be a quantity of at least 64Ki, such as 8Mi, was "'' + self + ''"'''
+                      rule: isQuantity(self) && quantity(self).compareTo(quantity('64Ki')) >= 0
+                  enabled:
+                    default: true
+                    description: Whether nodes verify their data regularly. Requested scrubs and repairs run either way.
+                    type: boolean
+                  interval:
+                    default: 168h
+                    description: How often each node verifies its data. Between 1m and 8760h.
+                    maxLength: 32
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - messageExpression: '''interval must be a duration in h, m or s, such as 168h for a week, was "'' + self + ''"'''
+                      rule: self.matches('^([0-9]+(h|m|s))+$')
                 type: object
               services:
                 default:
@@ -1554,6 +1585,14 @@ spec:
                     - Delete
                     - Retain
                     type: string
+                  maxSize:
+                    description: Lets the operator expand the volumes up to this size, by half each time that one is 80 % full. The storage class must allow expansion.
+                    maxLength: 32
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - messageExpression: '''maxSize must be a quantity, such as 100Gi, was "'' + self + ''"'''
+                      rule: isQuantity(self)
                   size:
                     description: Size of each volume, such as 10Gi; at least 1Gi. Volumes are expanded if the storage class allows it, and never shrunk.
                     maxLength: 32
@@ -1563,7 +1602,7 @@ spec:
                     - messageExpression: '''size must be a quantity of at least 1Gi, such as 10Gi, was "'' + self + ''"'''
                       rule: isQuantity(self) && quantity(self).compareTo(quantity('1Gi')) >= 0
                   storageClassName:
-                    description: Storage class of the volumes. Defaults to the default StorageClass. Immutable.
+                    description: Storage class of the volumes. Defaults to the default StorageClass. Naming another class replaces the volumes one at a time. Removing the field keeps them.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -1571,9 +1610,16 @@ spec:
                 - size
                 type: object
                 x-kubernetes-validations:
-                - fieldPath: .storageClassName
-                  message: 'storageClassName is immutable: volumes cannot move between storage classes; create a new cluster'
-                  rule: has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
+                - fieldPath: .maxSize
+                  messageExpression: '''maxSize must be at least size ('' + self.size + '')'''
+                  rule: '!has(self.maxSize) || !isQuantity(self.maxSize) || !isQuantity(self.size) || quantity(self.maxSize).compareTo(quantity(self.size)) >= 0'
+              synchronousStandbys:
+                default: 1
+                description: 'Number of standbys that confirm each write: 1 or 2. With 2, losing any two nodes at once loses no write; it needs 3 nodes, or 4 to keep writing afterwards. While only one standby is available, writes continue and the cluster is not Ready.'
+                format: int32
+                maximum: 2.0
+                minimum: 1.0
+                type: integer
               tls:
                 default:
                   client: Mutual
@@ -1706,6 +1752,9 @@ spec:
             - fieldPath: .instances
               message: 'instances: 1 needs durability: Available, was Strict: a single copy has no synchronous standby, so it could never acknowledge a write'
               rule: self.instances != 1 || self.durability == 'Available'
+            - fieldPath: .synchronousStandbys
+              message: 'synchronousStandbys: 2 needs at least 3 nodes that may take over: instances plus the instances of all Candidate groups'
+              rule: 'self.synchronousStandbys == 1 || self.instances > self.synchronousStandbys || (has(self.replicaGroups) && self.instances + self.replicaGroups.map(g, g.promotion == ''Candidate'' ? g.instances : 0).sum() > self.synchronousStandbys)'
             - fieldPath: .etcd.quotaBackendBytes
               messageExpression: '''etcd.quotaBackendBytes must be less than storage.size ('' + self.storage.size + '')'''
               rule: '!has(self.etcd) || !has(self.etcd.quotaBackendBytes) || !isQuantity(self.storage.size) || !quantity(self.storage.size).isInteger() || quantity(self.storage.size).asInteger() > self.etcd.quotaBackendBytes'
@@ -1865,7 +1914,8 @@ spec:
               conditions:
                 description: |-
                   The conditions Ready, Available, Safe, Reconciling, Stalled, GroupsInSync, Replicating,
-                  SitesConnected, BackedUp, Restored, RelayReady, ServiceRefused, Importing and StorageWarning.
+                  SitesConnected, BackedUp, Restored, RelayReady, ServiceRefused, Importing, StorageWarning,
+                  SlowNodes and DataDamaged.
                 items:
                   properties:
                     lastTransitionTime:
@@ -2069,6 +2119,10 @@ spec:
                       description: Name of the pod.
                       maxLength: 63
                       type: string
+                    peerLatencyMicros:
+                      description: The same latency of its fastest peer. Set only while the node is slow.
+                      format: int64
+                      type: integer
                     promotable:
                       description: Whether the node could be promoted now without data loss.
                       type: boolean
@@ -2091,6 +2145,10 @@ spec:
                       description: When the node's health last changed.
                       format: date-time
                       type: string
+                    slowLatencyMicros:
+                      description: How long the node takes to make a write durable, in microseconds. Set only while it is slow.
+                      format: int64
+                      type: integer
                     volume:
                       description: ID of the node's volume, once known.
                       maxLength: 64
@@ -2329,6 +2387,45 @@ spec:
                 description: ID of the cluster whose backup this one was restored from.
                 maxLength: 64
                 type: string
+              scrubs:
+                description: The scrubs of each node that has begun one, including the nodes of replica groups.
+                items:
+                  description: What the scrubs of one node have found.
+                  properties:
+                    damaged:
+                      description: Whether the current volume has damaged files.
+                      type: boolean
+                    findings:
+                      description: The first files of that damage, each with its problem. They are kept after the repair.
+                      items:
+                        maxLength: 1024
+                        type: string
+                      maxItems: 4
+                      type: array
+                    lastCleanTime:
+                      description: When a scrub of the current volume last ended without a finding, by the node's clock.
+                      format: date-time
+                      type: string
+                    lastDamageTime:
+                      description: When the operator last learned of damage on this node. It is kept after the repair.
+                      format: date-time
+                      type: string
+                    name:
+                      description: Name of the pod.
+                      maxLength: 63
+                      type: string
+                    progressPercent:
+                      description: How much of the data the running scrub has verified. Unset while none runs.
+                      format: int64
+                      type: integer
+                  required:
+                  - name
+                  type: object
+                maxItems: 64
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
               selector:
                 description: Label selector for the cluster's pods, used by the scale subresource.
                 maxLength: 256
