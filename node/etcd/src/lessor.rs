@@ -1,6 +1,6 @@
 //! Tracks lease deadlines. They exist only in the primary's memory, because renewals are not
 //! logged. A new primary gives every lease its full TTL plus a grace period, so a lease never
-//! expires early.
+//! expires early. A process that stays primary in the next epoch keeps its deadlines.
 //!
 //! The caller supplies the time, and revokes expired leases through the log.
 
@@ -35,7 +35,7 @@ pub struct Expired {
     pub id: i64,
     /// Index of the entry that granted it.
     pub granted_index: u64,
-    /// The epoch in which it expired. A later epoch resets every lease's TTL.
+    /// The epoch in which it expired. Its revocation takes effect only in that epoch.
     pub epoch: Epoch,
 }
 
@@ -54,7 +54,7 @@ impl Timer {
     }
 }
 
-/// The lease timers of one epoch as primary.
+/// The lease timers of consecutive epochs as primary.
 #[derive(Debug, Default)]
 struct Term {
     epoch: Epoch,
@@ -82,6 +82,26 @@ fn ttl_duration(ttl_s: i64) -> Micros {
 }
 
 impl Term {
+    /// Moves on to `epoch`, and returns whether the deadlines still hold. They do not after a
+    /// skipped epoch, whose primary may have renewed leases.
+    fn continue_in(&mut self, epoch: Epoch, now: Micros) -> bool {
+        if epoch != self.epoch.next() {
+            // A concurrent caller may have read the role before it changed.
+            return epoch <= self.epoch;
+        }
+        self.epoch = epoch;
+        // A revocation in flight may or may not take effect, so its lease stays expired.
+        let latest = now.plus(Micros::from_millis(LEASE_EXPIRY_RETRY_MS));
+        let soon = self.queue.range(..=(latest, i64::MAX));
+        let soon = soon.map(|(_, id)| (*id, self.timers[id]));
+        let in_flight: Vec<_> = soon.filter(|(_, timer)| timer.retry.is_some()).collect();
+        for (id, timer) in in_flight {
+            let retry = Some(now);
+            self.set(id, Timer { retry, ..timer });
+        }
+        true
+    }
+
     fn set(&mut self, id: i64, timer: Timer) {
         self.queue.insert((timer.due(), id));
         if let Some(old) = self.timers.insert(id, timer)
@@ -169,11 +189,14 @@ impl Term {
 }
 
 impl Lessor {
-    /// Starts tracking deadlines as the serving primary of `epoch`. Does nothing if already
-    /// tracking them in that epoch.
+    /// Starts tracking deadlines as the serving primary of `epoch`. Keeps those of that epoch or
+    /// the one before.
     pub fn promote(&self, epoch: Epoch, view: &ReadView, now: Micros) {
         let mut term = self.term.lock();
-        if term.as_ref().is_some_and(|term| term.epoch == epoch) {
+        if term
+            .as_mut()
+            .is_some_and(|term| term.continue_in(epoch, now))
+        {
             return;
         }
         let mut new = Term {
@@ -187,6 +210,13 @@ impl Lessor {
         );
         new.spread();
         *term = Some(new);
+    }
+
+    /// Keeps the deadlines, if there are any, as a primary of `epoch` that does not serve.
+    pub fn hold(&self, epoch: Epoch, now: Micros) {
+        let mut term = self.term.lock();
+        term.take_if(|term| !term.continue_in(epoch, now));
+        self.revoked.notify_waiters();
     }
 
     /// Records a proof of primacy. After a long gap between proofs, in which clients could not
@@ -218,7 +248,7 @@ impl Lessor {
         self.revoked.notify_waiters();
     }
 
-    /// Stops tracking deadlines because this node is not a serving primary, and wakes keep-alives
+    /// Stops tracking deadlines because this node is not the primary, and wakes keep-alives
     /// that wait for a revocation.
     pub fn demote(&self) {
         *self.term.lock() = None;

@@ -64,6 +64,8 @@ impl<R: Replication<Outcome>> Node<R> {
         let role = self.role();
         if role.role == Role::Primary {
             self.lessor().promote(role.epoch, self.view(), self.now());
+        } else if role.role.is_primary() {
+            self.lessor().hold(role.epoch, self.now());
         } else {
             self.lessor().demote();
         }
@@ -90,7 +92,7 @@ impl<R: Replication<Outcome>> Node<R> {
     /// Checks for expired leases once, and logs a revocation for each.
     pub(crate) async fn tick_leases(&self) {
         self.sync_lessor_role();
-        if self.role().role == Role::Primary && !self.prove_primacy().await {
+        if self.role().role != Role::Primary || !self.prove_primacy().await {
             return;
         }
         // Keep proving primacy while revoking, because a write may hang and block keep-alives too.
@@ -170,16 +172,21 @@ impl<R: Replication<Outcome>> Node<R> {
         let mut role = self.replication().role();
         let mut ticks = tokio::time::interval(Duration::from_millis(LEASE_TICK_MS));
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        loop {
-            tokio::select! {
-                _ = ticks.tick() => self.tick_leases().await,
-                changed = role.changed() => {
-                    if changed.is_err() {
-                        return;
-                    }
-                    self.sync_lessor_role();
-                }
+        let expire = async {
+            loop {
+                ticks.tick().await;
+                self.tick_leases().await;
             }
+        };
+        // A tick may wait through several epochs, and the lessor must see each of them.
+        let follow_role = async {
+            while role.changed().await.is_ok() {
+                self.sync_lessor_role();
+            }
+        };
+        tokio::select! {
+            () = expire => {}
+            () = follow_role => {}
         }
     }
 

@@ -99,11 +99,11 @@ async fn expiry_from_an_earlier_epoch_does_not_revoke_a_renewed_lease() {
     let expiry = fixture.node.tick_leases();
     tokio::pin!(expiry);
     assert!(futures::poll!(&mut expiry).is_pending());
-    // The same primary continues in a new epoch, which resets every TTL.
+    // The node is primary again after a skipped epoch, which resets every TTL.
     fixture
         .replication
         .role
-        .send_modify(|info| info.epoch = Epoch(6));
+        .send_modify(|info| info.epoch = Epoch(7));
     assert_eq!(fixture.keep_alive(7).await, 10);
     drop(permits);
     expiry.await;
@@ -234,4 +234,56 @@ async fn queued_keep_alives_share_one_proof_of_primacy_up_to_an_expired_lease() 
     let answers: Vec<_> = batch.iter().map(|it| (it.id, it.ttl)).collect();
     assert_eq!(answers, [(1, 60), (9, 0), (2, 60)]);
     assert_eq!(barriers(), before + 1);
+}
+
+/// Passes through a view without a standby to one with the next standby.
+async fn change_standby(fixture: &Fixture) {
+    for role in [Role::PrimaryWaiting, Role::Primary] {
+        let roles = &fixture.replication.role;
+        roles.send_modify(|info| (info.epoch, info.role) = (info.epoch.next(), role));
+        fixture.node.tick_leases().await;
+    }
+}
+
+#[tokio::test]
+async fn lease_expires_exactly_on_time_across_standby_changes() {
+    let fixture = Fixture::new();
+    fixture.grant(7, 10).await.unwrap();
+    assert_eq!(fixture.keep_alive(7).await, 10);
+    for second in 1..=10 {
+        fixture.advance(1);
+        change_standby(&fixture).await;
+        assert_eq!(fixture.node.view().leases().is_empty(), second == 10);
+    }
+}
+
+#[tokio::test]
+async fn leases_do_not_run_down_while_the_primary_waits_for_a_standby() {
+    let fixture = Fixture::new();
+    fixture.grant(7, 10).await.unwrap();
+    fixture.node.tick_leases().await;
+    fixture.pause(60);
+    change_standby(&fixture).await;
+    assert_eq!(fixture.keep_alive(7).await, 10);
+}
+
+#[tokio::test]
+async fn expiry_in_flight_is_reissued_in_the_next_epoch() {
+    let fixture = Fixture::new();
+    fixture.grant(7, 10).await.unwrap();
+    fixture.node.tick_leases().await;
+    fixture.advance(60);
+    let all = u32::try_from(PERMITS).unwrap();
+    let permits = fixture.replication.permits.acquire_many(all).await.unwrap();
+    let (expiry, renewal) = (fixture.node.tick_leases(), fixture.keep_alive(7));
+    tokio::pin!(expiry, renewal);
+    assert!(futures::poll!(&mut expiry).is_pending());
+    let roles = &fixture.replication.role;
+    roles.send_modify(|info| info.epoch = info.epoch.next());
+    assert!(futures::poll!(&mut renewal).is_pending());
+    drop(permits);
+    expiry.await;
+    assert_eq!(fixture.node.view().leases().len(), 1, "its epoch is over");
+    fixture.node.tick_leases().await;
+    assert_eq!(renewal.await, 0);
 }
