@@ -17,6 +17,7 @@ pub mod peers;
 pub mod probe;
 pub mod replication;
 pub mod run;
+mod scrub;
 mod state;
 #[cfg(test)]
 mod tests;

@@ -253,3 +253,30 @@ pub const LOCAL_GREETINGS_MAX: u32 = 60;
 
 /// `OPEN_MAX` of macOS, which reports no hard limit on open files but may refuse a higher soft one.
 pub const MACOS_OPEN_FILES_MAX: u64 = 10_240;
+
+/// The running time between two scrubs, until the operator configures it.
+pub const SCRUB_INTERVAL_S: u64 = 7 * 24 * 3_600;
+/// The default read rate of a scrub.
+pub const SCRUB_BYTES_PER_S: u64 = 8 << 20;
+/// The lowest read rate of a scrub.
+pub const SCRUB_BYTES_PER_S_MIN: u64 = 64 << 10;
+/// A smaller read counts as this much, so that small blobs do not use up the disk's operations.
+pub const SCRUB_READ_COST_BYTES: u64 = 64 << 10;
+/// The lowest rate of hashing, which pins the state's files and must end before a compaction.
+pub const SCRUB_HASH_BYTES_PER_S: u64 = 32 << 20;
+/// The first scrub is early by a random part of the interval, up to this one.
+pub const SCRUB_HEAD_START_PERCENT_MAX: u64 = 90;
+/// Interval at which an idle scrub thread checks for work.
+pub const SCRUB_POLL_MS: u64 = 1_000;
+/// Interval at which a pass stores its cursor, and retries after a failure.
+pub const SCRUB_SAVE_MS: u64 = 30_000;
+/// Longest interval at which the time since the last pass is stored.
+pub const SCRUB_IDLE_SAVE_MS: u64 = 600_000;
+/// How long after a pass a node proposes its revision for a comparison of hashes.
+pub const SCRUB_PROPOSAL_MS: u64 = 600_000;
+/// Maximum number of damaged files that a node records.
+pub const SCRUB_FINDINGS_MAX: usize = 16;
+/// Maximum number of scrub requests in one command. Twice as many answered ones are kept.
+pub const SCRUB_REQUESTS_MAX: usize = 8;
+/// Maximum size of a scrub request.
+pub const SCRUB_REQUEST_BYTES_MAX: usize = 256;

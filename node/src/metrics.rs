@@ -3,6 +3,7 @@
 mod feed;
 mod gauges;
 pub mod meters;
+mod scrub;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -34,6 +35,7 @@ pub(crate) fn register(
         role.clone(),
     )?))?;
     shared.meters.register(registry)?;
+    scrub::register(registry, &shared.scrub)?;
     registry.register(Box::new(PullingGauge::new(
         "etcd_server_has_leader",
         "1 while a live primary is known.",

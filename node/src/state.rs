@@ -14,10 +14,11 @@ use standby_interface::{DamageHandler, Interface, MachineError, StateDir, StateM
 use standby_store::engine::{Engine, EngineError, FjallEngine, FjallOptions};
 use standby_store::volume::Volume;
 
+pub(crate) use self::checked::tolerate_damage_on_this_thread;
 use self::checked::{Checked, DamagePolicy};
 use self::quarantine::Quarantine;
 use crate::disk_watch::retry_while_disk_full;
-use crate::replication::{Fatal, LogSpace, Rebuildable, exit_fatally};
+use crate::replication::{Fatal, LogSpace, Rebuildable, ScrubShared, exit_fatally};
 
 /// A file in the state's directory that records damage found at run time, for an interface that
 /// would not find it again at startup. It is quarantined along with the state.
@@ -30,6 +31,8 @@ pub(crate) struct EngineFlags {
     pub rebuildable: Arc<Rebuildable>,
     /// The log space that the state may reclaim.
     pub log_space: Arc<LogSpace>,
+    /// Is notified of damage that does not end the process.
+    pub scrub: Arc<ScrubShared>,
 }
 
 /// Opens the state on `volume`.
@@ -47,6 +50,7 @@ pub(crate) fn open<I: Interface>(
     let state_dir = Directory {
         policy: Arc::new(DamagePolicy {
             rebuildable: Arc::clone(&flags.rebuildable),
+            scrub: Arc::clone(&flags.scrub),
             marker: (!I::VERIFIES_AT_OPEN).then(|| dir.join(DAMAGE_MARKER)),
         }),
         path: dir.clone(),

@@ -13,7 +13,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use standby_interface::{Interface, MachineError, Replication, ServeError, ServeParts, StateDir};
+use standby_interface::{
+    Interface, KvHash, MachineError, Replication, ServeError, ServeParts, StateDir,
+};
+use standby_store::scrub::Scrubbable;
 
 use crate::limits::{DEFAULT_QUOTA_BYTES, FORWARD_BEFORE_EXIT_MS};
 use crate::memory::Memory;
@@ -153,6 +156,27 @@ impl Interface for Etcd {
             let result = server.serve_with(endpoints, ha_port, shutdown).await;
             drop(reserved);
             result
+        })
+    }
+
+    fn files(&self) -> Vec<Box<dyn Scrubbable>> {
+        Vec::from_iter(self.view.files())
+    }
+
+    fn revision(&self) -> Option<i64> {
+        Some(self.view.current_revision())
+    }
+
+    fn hash(
+        &self,
+        revision: i64,
+        pace: &mut dyn FnMut(u64) -> bool,
+    ) -> Result<KvHash, MachineError> {
+        let hashed = self.view.hash_kv_paced(revision, pace);
+        let hashed = hashed.map_err(|error| MachineError::Storage(error.into()))?;
+        Ok(KvHash {
+            compacted: hashed.compact_revision,
+            hash: hashed.hash,
         })
     }
 

@@ -11,6 +11,7 @@ use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 use standby_core::NodeId;
 use standby_store::engine::{Engine, FjallOptions};
+use standby_store::scrub::Scrubbable;
 use tokio_util::sync::CancellationToken;
 
 use crate::{ListenAddress, MachineError, OrderedReplication, Port, StateMachine, Stream};
@@ -68,6 +69,24 @@ pub trait Interface: Sized + Send + Sync + 'static {
         parts: ServeParts<OutcomeOf<Self>>,
     ) -> Result<impl Future<Output = Result<(), ServeError>> + Send + 'static, ServeError>;
 
+    /// The state's files for a scrub, in an order that never changes.
+    fn files(&self) -> Vec<Box<dyn Scrubbable>>;
+
+    /// The applied revision, if the state has a hash that nodes can compare.
+    fn revision(&self) -> Option<i64> {
+        None
+    }
+
+    /// Hashes the history up to an applied revision. `pace` gets the size of each record, and
+    /// returns whether to continue.
+    fn hash(
+        &self,
+        _revision: i64,
+        _pace: &mut dyn FnMut(u64) -> bool,
+    ) -> Result<KvHash, MachineError> {
+        Err(MachineError::Storage("the state has no hash".into()))
+    }
+
     /// Finishes the work in progress before the primary steps down. The caller stops waiting after
     /// a few tens of milliseconds.
     fn quiesce(&self) -> impl Future<Output = ()> + Send {
@@ -82,6 +101,15 @@ pub trait Interface: Sized + Send + Sync + 'static {
     fn before_exit(&self) -> impl Future<Output = ()> + Send {
         async {}
     }
+}
+
+/// A hash that is the same on all nodes with the same compacted revision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KvHash {
+    /// The compacted revision.
+    pub compacted: i64,
+    /// The hash.
+    pub hash: u32,
 }
 
 /// What the node's configuration needs from an interface's flags.

@@ -14,8 +14,8 @@ mod writer;
 
 pub use connections::{ConnectionLimits, ConnectionSlots};
 pub use interface::{
-    ClientIdentity, Connecting, DamageHandler, Host, Interface, InterfaceOptions, OutcomeOf,
-    ServeError, ServeParts, StateDir, TlsSource, ZeoStatus, warn_if_exposed,
+    ClientIdentity, Connecting, DamageHandler, Host, Interface, InterfaceOptions, KvHash,
+    OutcomeOf, ServeError, ServeParts, StateDir, TlsSource, ZeoStatus, warn_if_exposed,
 };
 pub use machine::{Jump, MachineError, Rebase, SnapshotChunk, SnapshotSource, StateMachine};
 pub use memory::cgroup_memory_limit;

@@ -15,7 +15,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 use super::feed::InvalidFeed;
-use crate::limits::{CONTROL_SILENT_MS, STATUS_TIMEOUT_MS};
+use crate::limits::{
+    CONTROL_SILENT_MS, SCRUB_REQUEST_BYTES_MAX, SCRUB_REQUESTS_MAX, STATUS_TIMEOUT_MS,
+};
 use crate::replication::{Clock, Command, Notification, Shared, UnsupportedLevel};
 
 /// The node state that control sessions use.
@@ -55,6 +57,11 @@ enum Refusal {
     Feed(#[from] InvalidFeed),
     #[error("the view needs this node, but it was started with --never-promote (V12)")]
     NeverPromoted,
+    #[error(
+        "scrub.requests may have at most {SCRUB_REQUESTS_MAX} values of at most \
+         {SCRUB_REQUEST_BYTES_MAX} bytes"
+    )]
+    ScrubRequests,
 }
 
 /// Why this node closed a session.
@@ -119,6 +126,7 @@ impl Session {
             Some(v1::order::Order::PushView(push)) => {
                 let raised = self.raise_level(push.level);
                 let taken = raised.and(self.configure_feed(&push));
+                let taken = taken.and(self.configure_scrub(&push));
                 // The view is taken regardless, because it may fence this node (V2).
                 self.push_view(push)?;
                 return Ok(taken.err());
@@ -157,6 +165,18 @@ impl Session {
         if is_needed && self.shared.feed.never_promoted {
             return Err(Refusal::NeverPromoted);
         }
+        Ok(())
+    }
+
+    fn configure_scrub(&self, push: &v1::PushView) -> Result<(), Refusal> {
+        let Some(config) = &push.scrub else {
+            return Ok(());
+        };
+        let is_long = |request: &String| request.len() > SCRUB_REQUEST_BYTES_MAX;
+        if config.requests.len() > SCRUB_REQUESTS_MAX || config.requests.iter().any(is_long) {
+            return Err(Refusal::ScrubRequests);
+        }
+        self.shared.scrub.configure(config.clone());
         Ok(())
     }
 

@@ -34,6 +34,7 @@ impl Capabilities {
             features::FEED,
             features::ARCHIVE,
             features::FORWARD,
+            features::SCRUB,
         ];
         Self {
             features: features.map(str::to_owned).into(),

@@ -17,6 +17,7 @@ mod messages;
 mod ordered;
 mod pending;
 mod proposals;
+mod scrub_shared;
 mod shared;
 mod spin_wait;
 mod tail;
@@ -35,6 +36,7 @@ pub(crate) use log_thread::bytes_of as log_thread_bytes;
 pub use log_thread::{LogJob, LogThread};
 pub use messages::{Command, Cursor, Notification, PeerLink};
 pub use proposals::{Proposal, Proposals};
+pub use scrub_shared::ScrubShared;
 pub use shared::{LogBacklog, LogSpace, Rebuildable, Shared};
 pub use tail::{Tail, TailFrames};
 #[cfg(test)]

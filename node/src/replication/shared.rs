@@ -13,7 +13,7 @@ use standby_store::volume::FIRST_LEVEL;
 use tokio::sync::{Notify, watch};
 
 use super::ordered::OrderedQueue;
-use super::{Capabilities, FeedShared};
+use super::{Capabilities, FeedShared, ScrubShared};
 use crate::metrics::meters::Meters;
 
 /// Lets the state reclaim the disk space of the log retained for returning nodes, which can resync
@@ -167,6 +167,8 @@ pub struct Shared {
     pub forwards: AtomicBool,
     /// The feed's state.
     pub feed: FeedShared,
+    /// The scrub's state.
+    pub scrub: Arc<ScrubShared>,
 }
 
 impl Shared {
@@ -216,6 +218,7 @@ impl Shared {
             serves_clients: AtomicBool::new(false),
             forwards: AtomicBool::new(false),
             feed: FeedShared::default(),
+            scrub: Arc::default(),
         }
     }
 

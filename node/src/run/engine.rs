@@ -90,6 +90,8 @@ pub(super) fn start<I: Interface>(
     if is_intact {
         Quarantine::of(&volume).remove_when_replaced(Arc::clone(&shared), reader.clone())?;
     }
+    let interface = Arc::new(interface);
+    crate::scrub::start(&volume, &reader, &interface, &shared.scrub)?;
     let stored_epoch = replica.epoch().max(replica.log().last().epoch);
     let recovered_commit = replica.commit();
     let parts = Parts {
@@ -101,7 +103,6 @@ pub(super) fn start<I: Interface>(
         reader: reader.clone(),
         retain_bytes: retain_bytes(config, &shared),
     };
-    let interface = Arc::new(interface);
     let client_url = config.client_url();
     let handles = start_threads(parts, &shared, (clock, &client_url, &interface), servers)?;
     disk_watch::start(
@@ -164,6 +165,7 @@ fn shared(
     let mut shared = Shared::new(state.applied().index);
     shared.disk = Some(volume.log_dir());
     (shared.log_space, shared.rebuildable) = (flags.log_space, flags.rebuildable);
+    shared.scrub = flags.scrub;
     shared.feed.never_promoted = replica.is_never_promoted();
     shared.feed.subscription = replica.subscription(Micros(0)).into();
     shared.feed.settings = watch::Sender::new(volume.load_feed()?.settings);

@@ -1,10 +1,12 @@
 //! Handles damage that is found in the state at run time, and frees disk space for the engine.
 
+use std::cell::Cell;
 use std::error::Error;
 use std::io::Write as _;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -14,23 +16,35 @@ use standby_store::engine::{
     Batch, Engine, EngineError, EngineSnapshot, FjallEngine, Pair, PairIter, Reclaimed,
 };
 use standby_store::limits::ENGINE_RESYNC_RESERVE_BYTES;
+use standby_store::scrub::Scrubbable;
 
 use crate::limits::{DISK_CHECK_MS, LOG_RELEASE_POLLS_MAX};
-use crate::replication::{Fatal, LogSpace, Rebuildable, exit_fatally};
+use crate::replication::{Fatal, LogSpace, Rebuildable, ScrubShared, exit_fatally};
+
+thread_local! {
+    static TOLERATES_DAMAGE: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Makes this thread's reads of damaged data fail without ending the process.
+pub(crate) fn tolerate_damage_on_this_thread() {
+    TOLERATES_DAMAGE.set(true);
+}
 
 /// Exits the process on damage if the state can be rebuilt, so that the next start quarantines the
 /// state. Otherwise this node, and every node resynced from it, would serve wrong or missing data.
 #[derive(Default)]
 pub(super) struct DamagePolicy {
     pub(super) rebuildable: Arc<Rebuildable>,
+    pub(super) scrub: Arc<ScrubShared>,
     /// The file in which to record the damage for the next start.
     pub(super) marker: Option<PathBuf>,
 }
 
 impl DamagePolicy {
-    /// Returns only if the state cannot be rebuilt.
+    /// Returns only if the state cannot be rebuilt, or the thread tolerates damage.
     pub(super) fn report(&self, damage: &dyn Error) {
-        if !self.rebuildable.holds() {
+        if !self.rebuildable.holds() || TOLERATES_DAMAGE.get() {
+            self.scrub.read_failed.store(true, Ordering::Relaxed);
             return;
         }
         let error = damage.to_string();
@@ -146,6 +160,10 @@ impl Engine for Checked {
             snapshot: self.engine.image(),
             policy: Arc::clone(&self.policy),
         })
+    }
+
+    fn files(&self) -> Option<Box<dyn Scrubbable>> {
+        self.engine.files()
     }
 
     fn begin_resync(&self) -> Result<(), EngineError> {

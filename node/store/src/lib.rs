@@ -9,6 +9,7 @@ pub mod disk;
 pub mod engine;
 pub mod limits;
 pub mod log;
+pub mod scrub;
 pub mod volume;
 
 pub use disk::{DiskSpace, disk_space};

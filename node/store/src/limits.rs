@@ -128,3 +128,6 @@ pub const ENGINE_IDLE_POLL_MS: u64 = 100;
 /// Maximum number of polls for the engine's workers to go idle. After that the merge runs
 /// concurrently with them.
 pub const ENGINE_IDLE_POLLS_MAX: u32 = 600;
+
+/// Size of one read of a scrub. It may delay a write to the same file.
+pub const SCRUB_READ_BYTES: usize = 128 * 1024;

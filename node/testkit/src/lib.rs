@@ -14,6 +14,7 @@ mod feed;
 mod process;
 mod relay;
 pub mod s3;
+mod scrub;
 mod session;
 mod tmpfs;
 
@@ -78,6 +79,7 @@ pub struct LoopbackCluster {
     feeds: BTreeMap<usize, v1::FeedConfig>,
     /// The format level to push; 0 leaves it unchanged.
     level: u32,
+    scrub: Option<v1::ScrubConfig>,
 }
 
 impl LoopbackCluster {
@@ -159,6 +161,7 @@ impl LoopbackCluster {
             proxies: BTreeMap::new(),
             feeds: BTreeMap::new(),
             level: 0,
+            scrub: None,
         })
     }
 
@@ -518,7 +521,7 @@ impl LoopbackCluster {
             peers,
             level: self.level,
             feed: None,
-            scrub: None,
+            scrub: self.scrub.clone(),
         };
         for (at, session) in self.sessions.iter().enumerate() {
             let Some(session) = session else { continue };

@@ -20,7 +20,7 @@ for_each_interface!(
 );
 
 /// Flips a bit in the first entry of the oldest segment.
-fn damage_log(data_dir: &Path) {
+pub fn damage_log(data_dir: &Path) {
     let segments = std::fs::read_dir(data_dir.join("log")).expect("open the log directory");
     let oldest = segments
         .map(|file| file.expect("list the log directory").path())
@@ -160,7 +160,7 @@ async fn only_copy_replays_a_torn_journal_but_refuses_a_damaged_one<W: Workload>
 }
 
 /// A file below `dir` with exactly this content.
-fn find_file(dir: &Path, content: &[u8]) -> Option<PathBuf> {
+pub fn find_file(dir: &Path, content: &[u8]) -> Option<PathBuf> {
     std::fs::read_dir(dir).ok()?.find_map(|entry| {
         let path = entry.ok()?.path();
         let matches = std::fs::read(&path).is_ok_and(|found| found == content);
@@ -169,7 +169,7 @@ fn find_file(dir: &Path, content: &[u8]) -> Option<PathBuf> {
 }
 
 /// Commits the objects 0 and 1, each with its [`value`] as a blob.
-async fn commit_blobs(cluster: &LoopbackCluster) -> Tid {
+pub async fn commit_blobs(cluster: &LoopbackCluster) -> Tid {
     let Zeo(mut writer) = client(cluster, 0).await;
     let id = writer.begin();
     for key in 0..2 {
@@ -224,6 +224,8 @@ async fn different_damaged_blobs_on_two_nodes_leave_an_intact_copy_of_each() {
         failed.await.expect("the primary finds its damage");
         cluster.kill(1).expect("the node was started");
     }
+    let reported = cluster.wait_scrub(0, |scrub| !scrub.findings.is_empty());
+    reported.await.expect("the failed read starts a scrub");
     assert!(find_file(&blobs[0], &value(1)).is_some());
     let kept = find_file(&quarantine(&cluster, 1).join("blobs"), &value(0));
 

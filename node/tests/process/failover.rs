@@ -90,3 +90,21 @@ async fn etcd_follower_refuses_writes_and_linearizable_reads_like_a_learner() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lease_expires_while_the_standby_keeps_changing() {
+    let mut cluster = start::<etcd_client::Client>(3).await;
+    let mut client = cluster.client(0).await;
+    let started = std::time::Instant::now();
+    client.lease_grant(2, None).await.expect("grant");
+    for standby in [2, 1].into_iter().cycle() {
+        cluster.pair_with(standby).await.expect("swap");
+        cluster.wait_serving(0).await.expect("the primary serves");
+        if client.leases().await.expect("list").leases().is_empty() {
+            break;
+        }
+        assert!(started.elapsed().as_secs() < 60, "the lease never expires");
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+    assert!(started.elapsed().as_secs() >= 2, "the lease expired early");
+}

@@ -31,6 +31,7 @@ mod lifecycle;
 mod metrics;
 mod relay;
 mod resources;
+mod scrub;
 mod snapshot;
 mod support;
 mod switchover;

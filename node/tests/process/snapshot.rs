@@ -1,6 +1,7 @@
 //! A node that falls behind the retained log resyncs from a snapshot, even if either side is killed
 //! during the transfer.
 
+use standby_control::v1::ScrubConfig;
 use standby_testkit::LoopbackCluster;
 
 use crate::support::{SMALL_SEGMENTS, catch_up, client, start_with, take_over};
@@ -67,6 +68,11 @@ async fn assert_all_keys<W: Workload>(cluster: &LoopbackCluster, at: usize) {
 
 async fn lagging_node_resyncs_even_if_killed_mid_snapshot<W: Workload>() {
     let mut cluster = far_behind::<W>().await;
+    let scrub = ScrubConfig {
+        requests: vec!["during the resync".into()],
+        ..ScrubConfig::default()
+    };
+    cluster.configure_scrub(scrub).await.expect("push");
     cluster.start_node(2).await.expect("restart");
     in_snapshot(&cluster).await;
     cluster.kill(2).expect("the node is running");
@@ -80,6 +86,11 @@ async fn lagging_node_resyncs_even_if_killed_mid_snapshot<W: Workload>() {
     cluster.kill(0).expect("the node is running");
     take_over(&mut cluster, 2, 1).await;
     assert_all_keys::<W>(&cluster, 2).await;
+    cluster.scrub("after it", u64::MAX).await.expect("scrub");
+    for at in 0..3 {
+        let log = cluster.node(at).log();
+        assert!(!log.contains("the scrub found"), "{log}");
+    }
 }
 
 async fn new_primary_resends_a_snapshot_whose_sender_was_killed<W: Workload>() {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use standby_testkit::{ClusterSpec, LoopbackCluster};
@@ -70,11 +71,12 @@ pub fn shut_down(cluster: &mut LoopbackCluster, at: usize) {
     assert!(exit.success(), "{exit}: {}", cluster.node(at).log_tail());
 }
 
-/// Inverts the bits of one byte of a file.
+/// Inverts the bits of one byte of a file, which may be in use.
 pub fn flip_bits(file: &Path, offset: usize, bits: u8) {
-    let mut bytes = std::fs::read(file).expect("read the file");
-    bytes[offset] ^= bits;
-    std::fs::write(file, bytes).expect("write the file");
+    let byte = std::fs::read(file).expect("read the file")[offset] ^ bits;
+    let file = std::fs::File::options().write(true).open(file);
+    let written = file.and_then(|file| file.write_all_at(&[byte], offset as u64));
+    written.expect("write the file");
 }
 
 pub fn value(key: u64) -> Vec<u8> {

@@ -18,6 +18,7 @@ use standby_interface::{
 };
 use standby_store::disk::disk_space;
 use standby_store::engine::FjallOptions;
+use standby_store::scrub::Scrubbable;
 use standby_zeo_store::{Directory, HOT_KEYS_FROM, Reader, StoreOptions, ZeoState};
 
 use crate::{Access, Invalidations, Server, ServerParts};
@@ -34,6 +35,7 @@ pub struct Zeo {
     state_dir: PathBuf,
     blob_dir: PathBuf,
     reader: Reader,
+    directory: Arc<Directory>,
     invalidations: Arc<Invalidations>,
     server: OnceLock<Server>,
     /// Whether a cluster node listens on its read-write port.
@@ -50,7 +52,9 @@ impl Interface for Zeo {
 
     fn open(options: &ZeoOptions, dir: &dyn StateDir) -> Result<(Self, ZeoState), MachineError> {
         let budget = Budget::new(options.memory_limit);
-        let mut state = open_store(options, budget, dir)?;
+        let directory = Directory::open(dir.path(), options.blob_dir.as_deref());
+        let directory = Arc::new(directory.map_err(storage_error)?);
+        let mut state = open_store(options, budget, dir, Arc::clone(&directory))?;
         let invalidations = Arc::new(Invalidations::default());
         state.set_observer(invalidations.clone());
         let spawned = state.maintenance().spawn(dir.failure_handler());
@@ -68,6 +72,7 @@ impl Interface for Zeo {
             state_dir: dir.path().to_owned(),
             blob_dir: options.blob_dir.clone().unwrap_or_else(default_blob_dir),
             reader,
+            directory,
             invalidations,
             server: OnceLock::new(),
             listening: AtomicBool::new(false),
@@ -142,6 +147,10 @@ impl Interface for Zeo {
         })
     }
 
+    fn files(&self) -> Vec<Box<dyn Scrubbable>> {
+        self.reader.files(Arc::clone(&self.directory))
+    }
+
     async fn quiesce(&self) {
         if let Some(server) = self.server.get() {
             server.quiesce().await;
@@ -173,8 +182,8 @@ fn open_store(
     options: &ZeoOptions,
     budget: Budget,
     dir: &dyn StateDir,
+    files: Arc<Directory>,
 ) -> Result<ZeoState, MachineError> {
-    let files = Directory::open(dir.path(), options.blob_dir.as_deref()).map_err(storage_error)?;
     let disk = disk_space(dir.path()).map_err(storage_error)?;
     let index = FjallOptions {
         cache_bytes: budget.index_cache,
@@ -190,7 +199,7 @@ fn open_store(
         on_damage: Some(Arc::new(move |damage| report_damage(damage))),
         ..StoreOptions::default()
     };
-    ZeoState::open(index, Arc::new(files), store)
+    ZeoState::open(index, files, store)
 }
 
 fn storage_error(error: std::io::Error) -> MachineError {

@@ -27,6 +27,15 @@ impl ReadView {
     /// # Errors
     /// etcd's errors for a compacted or future revision, and storage failures.
     pub fn hash_kv(&self, revision: i64) -> Result<HashKvResponse, EtcdError> {
+        self.hash_kv_paced(revision, &mut |_| true)
+    }
+
+    /// Like [`ReadView::hash_kv`]. `pace` gets each record's size, and returns whether to continue.
+    pub(crate) fn hash_kv_paced(
+        &self,
+        revision: i64,
+        pace: &mut dyn FnMut(u64) -> bool,
+    ) -> Result<HashKvResponse, EtcdError> {
         for _ in 0..READ_ATTEMPTS {
             let image = self.image()?;
             let head = image.head;
@@ -36,7 +45,7 @@ impl ReadView {
                 1.. if revision < head.compacted => return Err(EtcdError::Compacted),
                 _ => revision,
             };
-            let hash = image.hash_kv(revision)?;
+            let hash = image.hash_kv(revision, pace)?;
             if image.index_covers(revision.max(head.compacted)) {
                 return Ok(HashKvResponse {
                     header: super::txn::header(head.revision),
@@ -58,13 +67,16 @@ impl Image {
 
     /// etcd hashes a record up to the compacted revision only if it is its key's version at
     /// `revision`, or if no key exists then. It never hashes a deletion at the compacted revision.
-    fn hash_kv(&self, revision: i64) -> Result<u32, EtcdError> {
+    fn hash_kv(&self, revision: i64, pace: &mut dyn FnMut(u64) -> bool) -> Result<u32, EtcdError> {
         let compacted = self.head.compacted;
         let mut hash = crc32c(KEY_BUCKET);
         // The hash for the case that no key exists, until one is found.
         let mut unfiltered = Some(hash);
         for record in self.records(revision) {
             let Record { rev, kv, encoded } = record?;
+            if !pace(encoded.len() as u64) {
+                return Err(EtcdError::Timeout);
+            }
             let is_tombstone = records::is_tombstone(&kv);
             if is_tombstone && rev.main == compacted {
                 continue;

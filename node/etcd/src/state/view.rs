@@ -46,6 +46,11 @@ impl ReadView {
         Self { shared }
     }
 
+    /// The engine's files, for a scrub.
+    pub(crate) fn files(&self) -> Option<Box<dyn standby_store::scrub::Scrubbable>> {
+        self.shared.engine.files()
+    }
+
     /// The newest readable revision.
     #[must_use]
     pub fn current_revision(&self) -> i64 {

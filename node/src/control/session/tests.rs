@@ -112,6 +112,7 @@ async fn report_lists_capabilities_and_lag() {
         features::FEED,
         features::ARCHIVE,
         features::FORWARD,
+        features::SCRUB,
     ];
     assert_eq!(report.features, expected);
     assert_eq!((report.level, report.level_max), (1, 2));
@@ -157,5 +158,21 @@ async fn only_a_higher_supported_level_is_stored_and_the_view_is_always_taken() 
             commands.last(),
             Some(Command::Input(Input::View { .. }))
         ));
+    }
+}
+
+#[tokio::test]
+async fn too_many_or_too_long_scrub_requests_are_refused() {
+    for (count, bytes, is_refused) in [(8, 256, false), (9, 1, true), (1, 257, true)] {
+        let scrub = Some(v1::ScrubConfig {
+            requests: vec!["x".repeat(bytes); count],
+            ..v1::ScrubConfig::default()
+        });
+        let push = v1::PushView {
+            scrub,
+            ..v1::PushView::default()
+        };
+        let (report, _) = execute(Some(v1::order::Order::PushView(push))).await;
+        assert_eq!(report.refused.contains("scrub.requests"), is_refused);
     }
 }

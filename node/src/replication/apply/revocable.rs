@@ -14,11 +14,12 @@ type Slot = Mutex<Option<Box<dyn SnapshotSource>>>;
 pub(super) struct Outgoing(Vec<Weak<Slot>>);
 
 impl Outgoing {
-    /// Wraps `source`, so that [`Outgoing::revoke_all`] can close it.
+    /// Wraps `source`, so that [`Outgoing::revoke_all`] can close it. The wrapper holds `sending`.
     pub(super) fn track(
         &mut self,
         source: Box<dyn SnapshotSource>,
         mark: u64,
+        sending: Arc<()>,
     ) -> Box<dyn SnapshotSource> {
         let position = source.position();
         let slot = Arc::new(Mutex::new(Some(source)));
@@ -28,6 +29,7 @@ impl Outgoing {
             position,
             mark,
             slot,
+            _sending: sending,
         })
     }
 
@@ -43,6 +45,7 @@ struct Revocable {
     position: Position,
     mark: u64,
     slot: Arc<Slot>,
+    _sending: Arc<()>,
 }
 
 impl SnapshotSource for Revocable {

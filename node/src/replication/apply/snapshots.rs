@@ -1,5 +1,6 @@
 //! The apply thread's part in a resync: opening snapshots for other nodes, and restoring one.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
@@ -63,8 +64,9 @@ impl<M: StateMachine> ApplyThread<M> {
                     }
                 }
             };
+            let (mark, sending) = (self.machine.mark(), Arc::clone(&self.shared.scrub.sending));
             // The follower may have disconnected.
-            let _ = reply.send(snapshots.outgoing.track(source, self.machine.mark()));
+            let _ = reply.send(snapshots.outgoing.track(source, mark, sending));
         }
     }
 
@@ -99,6 +101,7 @@ impl<M: StateMachine> ApplyThread<M> {
     }
 
     fn begin_restore(&mut self) -> Restore {
+        self.shared.scrub.restoring.store(true, Ordering::Relaxed);
         let restore = Restore {
             began_at: self.machine.applied(),
             readable: !self.machine.snapshot_cursor().is_empty(),
@@ -117,6 +120,7 @@ impl<M: StateMachine> ApplyThread<M> {
         let finished = self.machine.finish_restore(position);
         finished.unwrap_or_else(|error| fatal("finishing a snapshot restore", &error));
         self.shared.set_applied(position.index);
+        self.shared.scrub.restoring.store(false, Ordering::Relaxed);
         self.publish_holes();
         // The log thread stops only when the process exits.
         let _ = self.log_jobs.send(LogJob::Reset(position));
@@ -140,6 +144,7 @@ impl<M: StateMachine> ApplyThread<M> {
             tracing::info!(applied = %restore.began_at, "suspended an interrupted snapshot restore");
             self.shared.set_applied(restore.began_at.index);
         }
+        self.shared.scrub.restoring.store(false, Ordering::Relaxed);
         let interrupted = &self.shared.restore_interrupted;
         interrupted.store(false, Ordering::Relaxed);
         self.notify(Notification::RestoreSuspended);

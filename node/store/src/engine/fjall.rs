@@ -25,6 +25,7 @@ mod image;
 mod journals;
 mod reclaim;
 mod resync;
+mod scrub;
 mod store;
 mod unmarked;
 
@@ -41,6 +42,7 @@ use parking_lot::{Mutex, RwLock};
 use super::{Batch, Engine, EngineError, EngineSnapshot, Pair, PairIter, Reclaimed};
 use crate::disk::sync_directory;
 use crate::limits::{ENGINE_CACHE_BYTES, ENGINE_MEMTABLE_BYTES, ENGINE_WORKERS};
+use crate::scrub::Scrubbable;
 
 use image::Image;
 use resync::Resync;
@@ -258,6 +260,10 @@ impl Engine for FjallEngine {
 
     fn image(&self) -> Box<dyn EngineSnapshot> {
         Box::new(Image::of(self.store()))
+    }
+
+    fn files(&self) -> Option<Box<dyn Scrubbable>> {
+        Some(Box::new(scrub::Tables(self.store())))
     }
 
     fn begin_resync(&self) -> Result<(), EngineError> {

@@ -16,6 +16,8 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use crate::scrub::Scrubbable;
+
 /// An engine failure. The caller must exit the process or rebuild the engine.
 #[derive(Debug, thiserror::Error)]
 #[error("engine: {0}")]
@@ -105,6 +107,12 @@ pub trait Engine: Send + Sync + 'static {
     /// Takes an image: a snapshot that may be held for as long as it takes to resync another node.
     fn image(&self) -> Box<dyn EngineSnapshot> {
         self.snapshot()
+    }
+
+    /// The files of the current contents, if there are any. Holding them delays the removal of
+    /// contents that a resync has replaced.
+    fn files(&self) -> Option<Box<dyn Scrubbable>> {
+        None
     }
 
     /// Starts a resync, which builds new contents alongside the current ones. Discards any

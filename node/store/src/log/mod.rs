@@ -12,6 +12,7 @@ mod cache;
 mod frame;
 mod reader;
 mod recovery;
+mod scrub;
 mod segment;
 mod segment_pool;
 mod writer;
@@ -21,6 +22,7 @@ pub use frame::{
     encode_frame, frame_bytes,
 };
 pub use reader::LogReader;
+pub use scrub::LogFiles;
 pub use segment::FRAMES_START;
 pub use writer::LogWriter;
 

@@ -109,6 +109,13 @@ impl Header {
         })
     }
 
+    /// Whether a file that begins with the [`FRAMES_START`] bytes `start` has a copy of this header.
+    pub fn is_in(&self, start: &[u8]) -> bool {
+        let bytes = self.encode();
+        let is_at = |at: u64| usize::try_from(at).is_ok_and(|at| start[at..].starts_with(&bytes));
+        HEADER_COPIES_AT.into_iter().any(is_at)
+    }
+
     /// Writes both copies. They are durable after the file is synced.
     pub fn write(&self, file: &dyn DiskFile) -> io::Result<()> {
         let bytes = self.encode();

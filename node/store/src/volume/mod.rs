@@ -8,12 +8,14 @@ mod checksummed;
 mod feed;
 mod identity;
 mod restore;
+mod scrub;
 mod slots;
 mod state;
 
 pub use feed::{Committed, FeedSettings, Site, StoredFeed};
 pub use identity::Identity;
 pub use restore::Restore;
+pub use scrub::{ScrubFile, ScrubFinding, ScrubPass, ScrubPlace, StoredScrub};
 pub use state::{FIRST_LEVEL, PeerAddress, StoredView};
 
 use std::fmt;

@@ -2,7 +2,10 @@
 //! frame per record. Each frame ends in a CRC-32C. A record's checksum also covers its tid, which
 //! detects an index entry that points to another revision.
 
-use bytes::{BufMut, Bytes};
+use std::io;
+
+use bytes::{Buf, BufMut, Bytes};
+use standby_store::scrub::{ScrubReader, damage};
 use standby_zeo_protocol::{Oid, Tid};
 
 use crate::command::Metadata;
@@ -150,14 +153,51 @@ pub(crate) fn frame_len(prefix: &[u8]) -> Option<usize> {
     let len_at = |at: usize| Some(u32::from_be_bytes(*prefix.get(at..)?.first_chunk()?) as usize);
     let len = match *prefix.first()? {
         TRANSACTION => PREFIX_BYTES + len_at(10)? + len_at(14)? + len_at(18)?,
-        RECORD => {
-            let flags = *prefix.get(9)?;
-            let optional = |flag: u8, bytes: usize| if flags & flag == 0 { 0 } else { bytes };
-            RECORD_HEADER_BYTES + optional(HAS_DATA_TXN, 8) + optional(HAS_BLOB, 12) + len_at(10)?
-        }
+        RECORD => record_head_bytes(*prefix.get(9)?) + len_at(10)?,
         _ => return None,
     };
     Some(len + CHECKSUM_BYTES)
+}
+
+/// Verifies the next frame, which must lie before `end`, and returns its blob. A header sets `tid`.
+/// The frame is not buffered, because a damaged length could exhaust the memory.
+pub(crate) fn verify_next(
+    file: &mut ScrubReader<'_>,
+    end: u64,
+    tid: &mut Tid,
+) -> io::Result<Option<(Oid, BlobInfo)>> {
+    let (at, mut head) = (file.offset(), Vec::new());
+    let invalid = |what| damage(format!("the frame at byte {at} has a wrong {what}"));
+    file.fill(&mut head, RECORD_HEADER_BYTES)?;
+    let (is_record, id, flags) = (head[0] == RECORD, (&head[1..]).get_u64(), head[9]);
+    let (head_bytes, seed) = if is_record {
+        (record_head_bytes(flags), *tid)
+    } else {
+        (PREFIX_BYTES, Tid::ZERO)
+    };
+    file.fill(&mut head, head_bytes)?;
+    let len = frame_len(&head).filter(|len| at + *len as u64 <= end);
+    let rest = len.ok_or_else(|| invalid("tag or length"))? - head_bytes - CHECKSUM_BYTES;
+    let mut sum = checksum(seed, &head);
+    file.stream(rest as u64, |piece| sum = crc32c::crc32c_append(sum, piece))?;
+    file.fill(&mut head, head_bytes + CHECKSUM_BYTES)?;
+    if !head.ends_with(&sum.to_be_bytes()) {
+        return Err(invalid("checksum"));
+    }
+    if !is_record {
+        *tid = Tid(id);
+    }
+    Ok((is_record && flags & HAS_BLOB != 0).then(|| {
+        let mut blob = &head[record_head_bytes(flags & !HAS_BLOB)..];
+        let (size, checksum) = (blob.get_u64(), blob.get_u32());
+        (Oid(id), BlobInfo { size, checksum })
+    }))
+}
+
+/// The size of what precedes a record's data.
+fn record_head_bytes(flags: u8) -> usize {
+    let optional = |flag: u8, bytes: usize| if flags & flag == 0 { 0 } else { bytes };
+    RECORD_HEADER_BYTES + optional(HAS_DATA_TXN, 8) + optional(HAS_BLOB, 12)
 }
 
 fn checksum(tid: Tid, body: &[u8]) -> u32 {

@@ -2,6 +2,7 @@
 //! its replies with its invalidations without holding a lock.
 
 mod blob;
+mod scrub;
 mod transactions;
 
 use std::sync::Arc;

@@ -204,6 +204,8 @@ impl Store {
             changes.put_file(id, &file.info);
             index.write_durably(&mut changes)?;
             file.handle.truncate(end)?;
+            // A new handle shows a scrub that the file has changed under it.
+            file.handle = files.open(FileName::Records(id))?;
             self.shared.view.write().set_file(id, file);
         } else {
             changes.remove_file(id);

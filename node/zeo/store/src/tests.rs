@@ -8,4 +8,5 @@ mod on_disk;
 mod pack;
 mod property;
 mod resync;
+mod scrub;
 mod transactions;

@@ -23,6 +23,7 @@ fn a_revoked_snapshot_releases_its_files_and_fails_instead_of_ending() {
             _files: Arc::clone(&files),
         }),
         0,
+        Arc::default(),
     );
     assert!(matches!(snapshot.next_chunk(), Ok(Some(_))));
     outgoing.revoke_all();

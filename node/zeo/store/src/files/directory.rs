@@ -107,6 +107,12 @@ impl Directory {
         }
     }
 
+    /// Where a file is now, or where it belongs if it is missing.
+    pub(crate) fn locate(&self, name: FileName) -> PathBuf {
+        let flat = self.flat_path(name).filter(|path| path.exists());
+        flat.unwrap_or_else(|| self.path(name))
+    }
+
     fn remove_flat(&self, name: FileName) -> io::Result<()> {
         if let Some(path) = self.flat_path(name) {
             ignore_missing(fs::remove_file(&path)).map_err(at(&path))?;
