@@ -11,13 +11,15 @@ pub const LEASE_HEDGE_DELAY_MS: u64 = 500;
 
 /// How long a leader may reach nodes on only one of several hosts before it resigns.
 pub const ISOLATION_TIMEOUT_MS: u64 = 10_000;
-/// How often consecutive resignations double that timeout. The result, 640 s, exceeds the duration of
-/// anything a leader does.
+/// The timeout before a first resignation if the primary on that host has lost every follower too.
+pub const ISOLATION_CONFIRMED_TIMEOUT_MS: u64 = 1_500;
+/// How often consecutive resignations double the longer timeout. The result, 640 s, exceeds the
+/// duration of anything a leader does.
 pub const ISOLATION_DOUBLINGS_MAX: u32 = 6;
 /// Minimum number of other hosts with running nodes. With only one, either side could be isolated.
 pub const ISOLATION_OTHER_HOSTS_MIN: usize = 2;
 /// Interval between isolation checks.
-pub const ISOLATION_POLL_MS: u64 = 1_000;
+pub const ISOLATION_POLL_MS: u64 = 250;
 /// How long a leader that resigned stays out of the election, so that another replica can win it.
 pub const ISOLATION_REJOIN_DELAY_MS: u64 = 3_000;
 

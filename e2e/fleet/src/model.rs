@@ -207,6 +207,7 @@ impl Cluster {
                 complete: primary.complete.contains(&node.id),
                 in_snapshot: false,
                 lag_bytes: 0,
+                latency: None,
             })
             .collect()
     }

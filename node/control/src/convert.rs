@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use standby_core::{ClusterId, Epoch, Loss, NodeId, View};
+use standby_core::{ClusterId, Epoch, Latency, Loss, Micros, NodeId, View};
 
 use crate::v1;
 
@@ -113,6 +113,26 @@ impl TryFrom<v1::Loss> for Loss {
 
 fn nodes(nodes: Vec<v1::NodeId>) -> Result<BTreeSet<NodeId>, ConvertError> {
     nodes.into_iter().map(TryInto::try_into).collect()
+}
+
+impl From<Latency> for v1::Latency {
+    fn from(latency: Latency) -> Self {
+        Self {
+            mean_us: latency.mean.0,
+            slow_for_us: latency.slow_for.0,
+            stalled: latency.stalled,
+        }
+    }
+}
+
+impl From<v1::Latency> for Latency {
+    fn from(latency: v1::Latency) -> Self {
+        Self {
+            mean: Micros(latency.mean_us),
+            slow_for: Micros(latency.slow_for_us),
+            stalled: latency.stalled,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ pub mod entry;
 pub mod feed;
 pub mod forward;
 pub mod ids;
+mod latency;
 pub mod log_index;
 pub mod message;
 pub mod replica;
@@ -27,6 +28,7 @@ pub use ids::{
     ClusterId, Epoch, FOREIGN_VOLUME_MESSAGE, Index, Micros, NodeId, OTHER_INTERFACE_MESSAGE,
     ParseNodeIdError, VolumeId,
 };
+pub use latency::Latency;
 pub use log_index::{LogIndex, LogOutline};
 pub use message::{Hello, Message, RejectReason};
 pub use view::{Loss, View, ViewChange, ViewError};

@@ -59,6 +59,7 @@ impl Session {
                 local_disk: stall.local_disk,
                 nodes: stall.nodes.iter().map(Into::into).collect(),
             }),
+            sync_latency: status.sync_latency.map(Into::into),
             doubt: refusal.map(ToString::to_string).unwrap_or_default(),
             disk_total_bytes: number(&self.shared.disk_total),
             disk_free_bytes: number(&self.shared.disk_free),
@@ -140,5 +141,6 @@ fn peer_report(peer: &PeerStatus, log: &LogReader) -> v1::PeerReport {
         complete: peer.complete,
         in_snapshot: peer.in_snapshot,
         lag_bytes: log.bytes_after(peer.durable),
+        latency: peer.latency.map(Into::into),
     }
 }

@@ -22,7 +22,9 @@ pub struct Digest {
     complete: BTreeSet<NodeId>,
     connected: BTreeSet<NodeId>,
     link: Option<(LinkState, bool)>,
-    stalled: bool,
+    /// The followers that a long write stall is waiting for.
+    stalled_on: Option<Vec<NodeId>>,
+    stalled: BTreeSet<NodeId>,
     refusal: bool,
     disk_full: bool,
 }
@@ -48,10 +50,12 @@ impl Digest {
                 .primary_link
                 .as_ref()
                 .map(|link| (link.state, link.lost)),
-            stalled: status
+            stalled: names(|peer| peer.latency.is_some_and(|latency| latency.stalled)),
+            stalled_on: status
                 .write_stall
                 .as_ref()
-                .is_some_and(|stall| stall.waiting >= Micros::from_millis(WRITE_STALL_REPORT_MS)),
+                .filter(|stall| stall.waiting >= Micros::from_millis(WRITE_STALL_REPORT_MS))
+                .map(|stall| stall.nodes.clone()),
             refusal: status.refusal.is_some(),
             disk_full,
         }

@@ -72,6 +72,31 @@ pub const BETTER_ISOLATION_AFTER_MS: u64 = 600_000;
 pub const APPLY_TIMEOUT_FACTOR: u64 = 10;
 /// How long a pending standby may block writes before it is dropped.
 pub const PENDING_STANDBY_STALL_MS: u64 = 1_500;
+/// How long blocked writes wait for a full set of sound standbys before they resume with less.
+pub const BEST_STANDBYS_WAIT_MS: u64 = 200;
+/// How long a node must have been slow before it is reported, and replaced as the standby.
+pub const SLOW_AFTER_MS: u64 = 5_000;
+/// How long the primary must have been slow before it switches over, which disconnects clients.
+pub const SLOW_PRIMARY_AFTER_MS: u64 = 15_000;
+/// A node that has been slow for longer than this replaces no other slow node.
+pub const SLOW_SUSPECTED_MS: u64 = 2_000;
+/// Requeue interval while a slow node holds a role.
+pub const SLOW_POLL_MS: u64 = 1_000;
+/// The wait after a role has left a slow node before it may move again for that reason.
+pub const SLOW_MOVE_WAIT_MS: u64 = 60_000;
+/// How often consecutive moves double that wait.
+pub const SLOW_MOVE_DOUBLINGS_MAX: u32 = 6;
+/// For this many waits, no preference returns a role to the slow node. After twice as many without
+/// a move, the doubling starts over.
+pub const SLOW_NODE_AVOIDED_WAITS: u64 = 10;
+/// A node that has been silent this long does not replace a stalled standby.
+pub const STALL_REPLACEMENT_SILENT_MS: u64 = 250;
+/// How much slower than a stalled standby usually is its replacement may be.
+pub const STALL_REPLACEMENT_SLOWER_MS: u64 = 10;
+/// A role leaves a slow node only if the API server has just answered within this time.
+pub const API_RESPONSIVE_MS: u64 = 500;
+/// How long the result of that check is valid.
+pub const API_CHECK_VALID_MS: u64 = 1_000;
 /// How long a pod may be terminating on an unreachable host before it is force-deleted.
 pub const POD_TERMINATING_MAX_MS: u64 = 60_000;
 /// Maximum interval between reconciles when nothing changes.

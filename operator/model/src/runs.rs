@@ -23,7 +23,7 @@ const SMALL: Bounds = Bounds {
     subscribers: 0,
     epochs: 3,
     budget: NO_BUDGET,
-    paired: false,
+    standbys: 0,
     reads: false,
     acts_on_stale_view: false,
 };
@@ -60,7 +60,7 @@ pub const REPEATED_FAILOVER: Bounds = Bounds {
         losses: 1,
         ..NO_BUDGET
     },
-    paired: true,
+    standbys: 1,
     ..SMALL
 };
 
@@ -75,7 +75,7 @@ pub const ROLLBACK: Bounds = Bounds {
         rollbacks: 1,
         ..NO_BUDGET
     },
-    paired: true,
+    standbys: 1,
     ..SMALL
 };
 
@@ -87,7 +87,7 @@ pub const READS: Bounds = Bounds {
         writes: 1,
         ..NO_BUDGET
     },
-    paired: true,
+    standbys: 1,
     reads: true,
     ..SMALL
 };
@@ -142,12 +142,32 @@ pub const FEED: Bounds = Bounds {
         restores: 1,
         ..NO_BUDGET
     },
-    paired: true,
+    standbys: 1,
     ..SMALL
 };
 
+/// Four nodes with two standbys, around a failover and the loss of any two volumes.
+pub const TWO_STANDBYS: Bounds = Bounds {
+    name: "two standbys",
+    nodes: 4,
+    standbys: 2,
+    budget: Budget {
+        writes: 1,
+        losses: 2,
+        ..NO_BUDGET
+    },
+    ..SMALL
+};
+
+/// Leases and reads around a failover, where the standby that is not promoted still grants leases.
+pub const TWO_STANDBY_READS: Bounds = Bounds {
+    name: "two standby reads",
+    standbys: 2,
+    ..READS
+};
+
 /// The default runs. Together they take under two minutes.
-pub const QUICK: [Bounds; 8] = [
+pub const QUICK: [Bounds; 10] = [
     FAILOVER,
     FAULTS,
     REPEATED_FAILOVER,
@@ -156,6 +176,8 @@ pub const QUICK: [Bounds; 8] = [
     SWITCHOVER,
     TAIL_LOSS,
     FEED,
+    TWO_STANDBYS,
+    TWO_STANDBY_READS,
 ];
 
 /// [`FAILOVER`] with two writes.

@@ -60,6 +60,7 @@ pub fn report(
             .collect::<Result<_, _>>()?,
         link: report.primary_link.as_ref().map(link),
         stall: report.write_stall.map(stall).transpose()?,
+        sync_latency: report.sync_latency.map(Into::into),
         refusal: report.doubt,
         refuses_view: report.doubts_view,
         log_unconfirmed: report.log_unconfirmed,
@@ -196,6 +197,7 @@ fn peer(peer: v1::PeerReport) -> Result<Peer, ReportError> {
         complete: peer.complete,
         in_snapshot: peer.in_snapshot,
         lag_bytes: peer.lag_bytes,
+        latency: peer.latency.map(Into::into),
     })
 }
 

@@ -117,7 +117,7 @@ impl<W: Workload> World<W> {
         self.change_spec(|spec| spec.hibernated = hibernated);
     }
 
-    fn change_spec(&mut self, change: impl FnOnce(&mut StandbyClusterSpec)) {
+    pub(crate) fn change_spec(&mut self, change: impl FnOnce(&mut StandbyClusterSpec)) {
         let cluster = Rc::make_mut(&mut self.api.objects.cluster);
         change(&mut cluster.spec);
         let generation = cluster.metadata.generation.unwrap_or(1);
@@ -149,7 +149,7 @@ impl<W: Workload> World<W> {
         } else {
             current - 1
         };
-        let to = to.clamp(2, 5);
+        let to = to.clamp(self.profile.standbys + 1, 5);
         if to == current {
             return;
         }

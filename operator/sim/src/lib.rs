@@ -19,6 +19,7 @@ mod faults;
 mod history;
 mod invariants;
 mod kube;
+mod managed;
 mod mutant;
 mod net;
 mod operator;
@@ -35,6 +36,7 @@ mod workload;
 mod world;
 
 pub use failure::{Failure, Invariant};
+pub use managed::{Layout, Managed};
 pub use mutant::{AnyMutant, OperatorMutant, ZeoMutant};
 pub use report::{Coverage, FaultKind, Report};
 pub use run::{Interface, RunOptions, run};

@@ -29,6 +29,8 @@ pub struct Profile {
     pub cluster_id: String,
     /// `spec.instances`.
     pub instances: usize,
+    /// `spec.synchronousStandbys`.
+    pub standbys: usize,
     /// Number of hosts. Those of the home come first, then those of each group.
     pub hosts: usize,
     /// Number of zones that the home's hosts are spread over.
@@ -166,6 +168,7 @@ impl Profile {
         Self {
             cluster_id: format!("{seed:08x}-0000-4000-8000-000000000000"),
             instances,
+            standbys: 1,
             hosts,
             zones: rng.index(hosts.min(3)) + 1,
             clients: rng.index(4) + 2,

@@ -20,6 +20,8 @@ const STARTUP_TIME: Time = 12 * SECOND;
 const SEEDS_PER_GROUP_SEED: u64 = 4;
 /// In one of this many seeds, a follower may take the Lease early.
 const SEEDS_PER_TAKEOVER_SEED: u64 = 5;
+/// One in this many seeds has two synchronous standbys, if it has enough nodes.
+const SEEDS_PER_TWO_STANDBY_SEED: u64 = 3;
 /// Number of storms in a run.
 const STORMS: u64 = 5;
 /// Time for all nodes to catch up after the clients stop.
@@ -70,6 +72,10 @@ fn simulate<W: Workload>(seed: u64, options: RunOptions) -> Report {
     }
     profile.forwarding = has_forwarding(seed, options);
     profile.early_takeover = options.mutant.is_none() && seed % SEEDS_PER_TAKEOVER_SEED == 4;
+    let is_drawn = seed % SEEDS_PER_TWO_STANDBY_SEED == 2;
+    if is_drawn && profile.instances > 2 && options.mutant.is_none() && options.scenario.is_none() {
+        profile.standbys = 2;
+    }
     let mut world = World::<W>::new(seed, rng, profile, options.mutant);
     world.start();
     world.verbose = options.verbose;

@@ -128,6 +128,7 @@ impl Script {
         let version = stored.map(|object| object.version);
         let write = ViewWrite {
             spec: StandbyViewSpec::from(view),
+            annotations: None,
             losses: Vec::new(),
             is_switchover: false,
         };

@@ -11,12 +11,14 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use standby_core::detect::Loss;
+use standby_operator_core::health::primary_lost_all_followers;
 use standby_operator_core::model::{HostFacts, NodeFacts, Observation, PodFacts, Stream};
 use tokio::time::{Instant, sleep};
 
 use crate::key::Key;
 use crate::limits::{
-    ISOLATION_DOUBLINGS_MAX, ISOLATION_OTHER_HOSTS_MIN, ISOLATION_POLL_MS, ISOLATION_TIMEOUT_MS, ms,
+    ISOLATION_CONFIRMED_TIMEOUT_MS, ISOLATION_DOUBLINGS_MAX, ISOLATION_OTHER_HOSTS_MIN,
+    ISOLATION_POLL_MS, ISOLATION_TIMEOUT_MS, ms,
 };
 
 /// Hosts with running nodes, and whether at least one node on each is reachable.
@@ -25,9 +27,17 @@ type Hosts = BTreeMap<String, bool>;
 /// Stands for all hosts of nodes that never take over. No host has this name.
 const REPLICA_HOSTS: &str = "";
 
+/// What one cluster shows of the network.
+#[derive(Debug)]
+struct Evidence {
+    hosts: Hosts,
+    /// The primary confirms a partition, and its writes wait for a failover.
+    is_confirmed: bool,
+}
+
 /// Host reachability as observed by each cluster's actor.
 #[derive(Debug, Default)]
-pub struct Reachability(Mutex<HashMap<Key, Hosts>>);
+pub struct Reachability(Mutex<HashMap<Key, Evidence>>);
 
 impl Reachability {
     /// Records on which hosts a cluster's nodes are reachable.
@@ -44,7 +54,14 @@ impl Reachability {
         if observation.replicas.values().any(|it| it.live().is_some()) {
             hosts.insert(REPLICA_HOSTS.to_owned(), true);
         }
-        self.0.lock().insert(key.clone(), hosts);
+        let is_confirmed = primary_lost_all_followers(observation);
+        self.0.lock().insert(
+            key.clone(),
+            Evidence {
+                hosts,
+                is_confirmed,
+            },
+        );
     }
 
     /// Removes a cluster's entry.
@@ -55,7 +72,7 @@ impl Reachability {
     /// Returns the number of hosts with running nodes, and how many of them are reachable.
     fn hosts(&self) -> (usize, usize) {
         let mut all = BTreeMap::<String, bool>::new();
-        for (host, reachable) in self.0.lock().values().flatten() {
+        for (host, reachable) in self.0.lock().values().flat_map(|it| &it.hosts) {
             *all.entry(host.clone()).or_default() |= reachable;
         }
         let reaches_replicas = all.remove(REPLICA_HOSTS).is_some();
@@ -73,6 +90,10 @@ impl Reachability {
         reachable == 1 && all > ISOLATION_OTHER_HOSTS_MIN
     }
 
+    fn is_confirmed(&self) -> bool {
+        self.0.lock().values().any(|it| it.is_confirmed)
+    }
+
     /// Resolves once this replica has been isolated for the current timeout.
     pub async fn wait_until_isolated(&self, resignations: &Resignations) {
         let mut since = None;
@@ -83,7 +104,9 @@ impl Reachability {
                 if self.hosts().1 > 1 {
                     resignations.0.store(0, Ordering::Relaxed);
                 }
-            } else if since.get_or_insert_with(Instant::now).elapsed() >= resignations.timeout() {
+            } else if since.get_or_insert_with(Instant::now).elapsed()
+                >= resignations.timeout(self.is_confirmed())
+            {
                 resignations.0.fetch_add(1, Ordering::Relaxed);
                 return;
             }
@@ -97,8 +120,12 @@ impl Reachability {
 pub struct Resignations(Arc<AtomicU32>);
 
 impl Resignations {
-    fn timeout(&self) -> Duration {
+    /// Only the first resignation is quick. If the leadership returns, it has not helped.
+    fn timeout(&self, is_confirmed: bool) -> Duration {
         let doublings = self.0.load(Ordering::Relaxed).min(ISOLATION_DOUBLINGS_MAX);
+        if is_confirmed && doublings == 0 {
+            return ms(ISOLATION_CONFIRMED_TIMEOUT_MS);
+        }
         ms(ISOLATION_TIMEOUT_MS << doublings)
     }
 }

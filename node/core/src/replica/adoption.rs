@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::ids::{Epoch, NodeId};
+use crate::latency::Latencies;
 use crate::view::View;
 
 use super::follower::Follower;
@@ -88,9 +89,11 @@ impl Replica {
     /// Takes the role that the stored view assigns to this node.
     pub(super) fn take_role(&mut self) {
         let before = self.role_kind();
-        let reads = match &mut self.role {
-            Role::Primary(primary) => primary.take_reads(),
-            _ => BTreeSet::new(),
+        let reads = if let Role::Primary(primary) = &mut self.role {
+            primary.take_reads()
+        } else {
+            self.latencies = Latencies::new(self.timing.heartbeat);
+            BTreeSet::new()
         };
         self.stop_streams();
         let leads = self

@@ -32,6 +32,7 @@ use crate::forward::inbox::Sender;
 use crate::forward::{self, origin};
 use crate::ids::{ClusterId, Epoch, Index, Micros, NodeId};
 pub use crate::ids::{ReadTicket, SessionId};
+use crate::latency::Latencies;
 use crate::log_index::{LogIndex, LogOutline};
 use crate::message::{Hello, Message};
 use crate::view::View;
@@ -263,6 +264,8 @@ pub struct Replica {
     /// The last epoch for which two different views were received (V10).
     conflict: Option<Epoch>,
     freshness: Freshness,
+    /// Measured while this node is primary.
+    latencies: Latencies,
     /// The epoch of this run's last clock entry, and when it was appended.
     last_clock: Option<(Epoch, Micros)>,
     /// The requests that this node forwards. They outlive its roles.
@@ -314,6 +317,7 @@ impl Replica {
             refusal_set_at: now,
             conflict: None,
             freshness: Freshness::default(),
+            latencies: Latencies::new(start.timing.heartbeat),
             last_clock: None,
             role: Role::Idle,
             outputs: Vec::new(),

@@ -243,6 +243,7 @@ impl Replica {
         let Some(sent) = primary.heartbeats_sent.get(&sequence) else {
             return;
         };
+        self.latencies.replied(&peer.node, *sent, now);
         let until = sent.plus(lease);
         let granted = primary.leases.entry(peer.node.clone()).or_default();
         *granted = until.max(*granted);
@@ -357,6 +358,10 @@ impl Replica {
         let Role::Primary(primary) = &mut self.role else {
             return;
         };
+        let streaming = primary.peers.values().filter(|peer| !peer.in_snapshot);
+        let followers = streaming.map(|peer| (&peer.node, peer.limit.0, peer.durable));
+        self.latencies
+            .observe((last, self.log.durable()), followers, now);
         if last <= commit {
             primary.progress_at = now;
         }

@@ -33,6 +33,7 @@ impl Replica {
         }
         let first = self.log.last().index.next();
         for payload in payloads {
+            self.latencies.appended(payload.len(), self.now);
             entries.push(Entry::data(self.append_position(), payload));
         }
         self.outbox.appended(&entries);

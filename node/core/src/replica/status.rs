@@ -6,6 +6,7 @@ use std::fmt;
 use crate::detect::{Detector, Thresholds};
 use crate::entry::Position;
 use crate::ids::{ClusterId, Epoch, Index, Micros, NodeId};
+use crate::latency::Latency;
 use crate::view::View;
 
 use super::primary::Peer;
@@ -210,6 +211,8 @@ pub struct PeerStatus {
     pub in_snapshot: bool,
     /// Its log lost acknowledged entries (V11).
     pub rolled_back: bool,
+    /// How fast it acknowledges entries, once it has caught up.
+    pub latency: Option<Latency>,
 }
 
 /// Writes that are waiting to commit.
@@ -252,6 +255,8 @@ pub struct Status {
     pub primary_link: Option<PrimaryLink>,
     /// Waiting writes, on a primary.
     pub write_stall: Option<WriteStall>,
+    /// How fast a primary syncs its own log.
+    pub sync_latency: Option<Latency>,
     /// Why the node refuses to participate fully.
     pub refusal: Option<RefusalReason>,
     /// This process run has neither led nor had its log matched by a recent primary, so a loss of
@@ -293,12 +298,13 @@ impl Replica {
     }
 
     /// Whether any acknowledgement may change what the operator sees: an awaited node is not in
-    /// sync yet, or the primary has stepped down. The simulator paces its reports by this.
+    /// sync yet or is pending, or the primary has stepped down. The simulator paces its reports by
+    /// this.
     #[cfg(feature = "mutants")]
     #[must_use]
     pub fn has_pending_progress(&self) -> bool {
         matches!(&self.role, Role::Primary(primary)
-            if !primary.wait_for.is_subset(&primary.complete) || primary.stepped_down)
+            if !primary.wait_for.is_subset(&primary.complete) || !self.await_nodes.is_empty() || primary.stepped_down)
     }
 
     /// The replica's status as of the last step.
@@ -319,6 +325,7 @@ impl Replica {
             peers: Vec::new(),
             primary_link: None,
             write_stall: None,
+            sync_latency: None,
             refusal: self.reported_refusal(),
             log_unconfirmed: !self.log_confirmed,
         };
@@ -338,8 +345,10 @@ impl Replica {
                         .view
                         .as_ref()
                         .is_some_and(|view| primary.drained(last, view));
-                status.peers = self.peer_statuses(now);
                 status.write_stall = self.write_stall(now);
+                let stall = status.write_stall.as_ref().filter(|_| status.serving);
+                status.peers = self.peer_statuses(stall, now);
+                status.sync_latency = self.latencies.own();
             }
             Role::Follower(follower) => {
                 status.primary_link = Some(PrimaryLink {
@@ -358,9 +367,13 @@ impl Replica {
         status
     }
 
-    fn peer_statuses(&self, now: Micros) -> Vec<PeerStatus> {
+    fn peer_statuses(&self, stall: Option<&WriteStall>, now: Micros) -> Vec<PeerStatus> {
         let Role::Primary(primary) = &self.role else {
             return Vec::new();
+        };
+        let blocked_on = |node: &NodeId| {
+            let stall = stall.filter(|stall| !stall.local_disk && stall.nodes.contains(node));
+            stall.map_or(Micros(0), |stall| stall.waiting)
         };
         let describe = |node: &NodeId, known: Option<(SessionId, &Peer)>| PeerStatus {
             node: node.clone(),
@@ -372,6 +385,7 @@ impl Replica {
             complete: primary.complete.contains(node),
             in_snapshot: known.is_some_and(|(_, peer)| peer.in_snapshot),
             rolled_back: primary.rolled_back.contains(node),
+            latency: known.and(self.latencies.of(node, blocked_on(node), now)),
         };
         let mut peers: Vec<_> = primary
             .peers

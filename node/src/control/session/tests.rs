@@ -25,6 +25,7 @@ fn status() -> Status {
         complete: false,
         in_snapshot: false,
         rolled_back: false,
+        latency: None,
     };
     Status {
         peers: vec![follower],

@@ -2,7 +2,7 @@
 //! is wanted.
 
 use standby_api::reasons::Phase;
-use standby_core::View;
+use standby_core::{NodeId, View};
 
 use super::situation::Situation;
 use super::standby_targets;
@@ -11,7 +11,8 @@ use crate::limits;
 use crate::model::{NodeReport, NodeRole, Observation};
 use crate::rules::switchover::{self, Readiness, Trigger};
 use crate::rules::sync_standby::{self, Swap};
-use crate::rules::{Context, rollout};
+use crate::rules::{Context, rollout, slow_nodes};
+use crate::tracker::Role;
 
 pub(super) fn assess(ctx: Context<'_>, view: &View) -> Situation {
     let observation = ctx.observation;
@@ -20,7 +21,7 @@ pub(super) fn assess(ctx: Context<'_>, view: &View) -> Situation {
     };
     let current = assess_durability(observation, view, primary);
     let Some(wanted) = switchover::wanted(ctx, view) else {
-        return improve_standby(ctx, view, current);
+        return improve_standbys(ctx, view, primary, current);
     };
     let is_healthy = current.phase == Phase::Healthy;
     // A fenced primary steps down even without a successor, unless a node is about to become one.
@@ -29,7 +30,11 @@ pub(super) fn assess(ctx: Context<'_>, view: &View) -> Situation {
             && standby_targets::targets(observation, &current, view, primary).is_empty()
     };
     let situation = match switchover::readiness(ctx, view, primary, &wanted, is_healthy) {
-        Readiness::Ready => Situation::new(Phase::SwitchingOver, wanted.why),
+        Readiness::Ready => Situation {
+            slow_move: slow_nodes::current_move(ctx, view, Role::Primary)
+                .filter(|_| wanted.trigger == Trigger::Slow),
+            ..Situation::new(Phase::SwitchingOver, wanted.why)
+        },
         Readiness::NeedsStandby(target) => Situation {
             phase: Phase::PreparingSwitchover,
             why: format!(
@@ -44,7 +49,9 @@ pub(super) fn assess(ctx: Context<'_>, view: &View) -> Situation {
             Situation::new(Phase::SwitchingOver, why)
         }
         // The obstacle is reported with the request or rollout that wants the switchover.
-        Readiness::Blocked(_) if wanted.trigger.can_wait() => improve_standby(ctx, view, current),
+        Readiness::Blocked(_) if wanted.trigger.can_wait() => {
+            improve_standbys(ctx, view, primary, current)
+        }
         Readiness::Blocked(obstacle) => {
             let note = format!("{}, but {obstacle}", wanted.why);
             Situation {
@@ -60,29 +67,74 @@ pub(super) fn assess(ctx: Context<'_>, view: &View) -> Situation {
     }
 }
 
-/// Replaces a working standby if a better one is available.
-///
-/// A standby with a full disk is replaced at once. One that shares a host or zone with the primary,
-/// as happens after an outage, or that has holes in its history, is replaced only after the
-/// alternative has stayed caught up for a long time. A flapping node would interrupt writes each
-/// time.
-fn improve_standby(ctx: Context<'_>, view: &View, current: Situation) -> Situation {
+/// Changes the standbys of a healthy cluster, if that makes it faster or safer.
+fn improve_standbys(
+    ctx: Context<'_>,
+    view: &View,
+    primary: &NodeReport,
+    current: Situation,
+) -> Situation {
     let observation = ctx.observation;
     if current.phase != Phase::Healthy || observation.cluster.requests.paused {
         return current;
     }
+    adjust_standby_count(observation, view, primary, &current)
+        .or_else(|| swap_slow_standby(ctx, view))
+        .or_else(|| swap_working_standby(ctx, view))
+        .unwrap_or(current)
+}
+
+/// Approaches `spec.synchronousStandbys`. A shortfall that no node can fill leaves the phase as it is.
+fn adjust_standby_count(
+    observation: &Observation,
+    view: &View,
+    primary: &NodeReport,
+    current: &Situation,
+) -> Option<Situation> {
+    if let Some(old) = sync_standby::dispensable_damaged_standby(observation, view) {
+        let why = format!("{} has damaged files", old.name);
+        return Some(Situation {
+            standbys_to_replace: vec![old.clone()],
+            ..Situation::new(Phase::ReplacingSynchronous, why)
+        });
+    }
+    let (count, wanted) = (
+        view.synchronous.len(),
+        observation.cluster.synchronous_standbys,
+    );
+    let has_target = || !standby_targets::targets(observation, current, view, primary).is_empty();
+    (count > wanted || (count < wanted && has_target())).then(|| {
+        let why = format!("spec.synchronousStandbys is {wanted}, and the view has {count}");
+        Situation::new(Phase::ReplacingSynchronous, why)
+    })
+}
+
+fn swap_slow_standby(ctx: Context<'_>, view: &View) -> Option<Situation> {
+    let swap = slow_nodes::current_move(ctx, view, Role::Standby)?;
+    Some(Situation {
+        slow_move: Some(swap.clone()),
+        ..swapping(swap.old, swap.new, swap.why)
+    })
+}
+
+/// A standby with a full or damaged disk is replaced at once. One that shares a host or zone with
+/// the primary, as happens after an outage, or that has holes in its history, is replaced only after
+/// the alternative has stayed caught up for a long time. A flapping node would interrupt writes each
+/// time.
+fn swap_working_standby(ctx: Context<'_>, view: &View) -> Option<Situation> {
     let timer = ctx.tracker.timers.better_standby;
-    let (Swap { old, new }, advantage) =
-        if let Some(swap) = sync_standby::swap_for_disk_space(observation, view) {
-            (swap, "has more free disk space".to_owned())
-        } else if ctx.has_lasted(timer, limits::BETTER_ISOLATION_AFTER_MS)
-            && let Some(swap) = sync_standby::swap_for_better_standby(observation, view)
-        {
-            swap
-        } else {
-            return current;
-        };
+    let is_due = ctx.has_lasted(timer, limits::BETTER_ISOLATION_AFTER_MS);
+    let Swap {
+        old,
+        new,
+        advantage,
+    } = sync_standby::swap_for_sound_disk(ctx.observation, view)
+        .or_else(|| is_due.then(|| sync_standby::swap_for_better_standby(ctx, view))?)?;
     let why = format!("{} {advantage} than {} and replaces it", new.name, old.name);
+    Some(swapping(old, new, why))
+}
+
+fn swapping(old: NodeId, new: NodeId, why: String) -> Situation {
     Situation {
         standbys_to_replace: vec![old],
         next_standby: Some(new),
@@ -121,7 +173,7 @@ fn assess_standbys(observation: &Observation, view: &View, primary: &NodeReport)
         let reason_to_replace = match standby::evaluate(observation, primary, node) {
             StandbyHealth::Healthy => rollout::standby_leaving_reason(observation, &node.name),
             StandbyHealth::Silent { why }
-                if !sync_standby::has_replacement(observation, view, primary) =>
+                if !sync_standby::has_replacement(observation, view, primary, node) =>
             {
                 suspicion = Some(why);
                 None

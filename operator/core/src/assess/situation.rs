@@ -10,6 +10,7 @@ use crate::model::{Observation, Recovery};
 use crate::rules::data_loss::ApprovedLoss;
 use crate::rules::site::Promotion;
 use crate::spec::sites::Closure;
+use crate::tracker::SlowMove;
 
 /// A cluster's phase, and the findings that the planner needs to act on it.
 #[allow(clippy::struct_excessive_bools, reason = "independent findings")]
@@ -41,12 +42,14 @@ pub(crate) struct Situation {
     /// Set while the site changes its role.
     pub site: Option<SiteStep>,
 
-    /// The view should have a standby, but none is acknowledging writes.
+    /// Writes are blocked, because the view has no standby or one that does not acknowledge.
     pub standby_missing: bool,
     /// The standbys that have failed or are leaving.
     pub standbys_to_replace: Vec<NodeId>,
     /// The only node that may become the standby: a switchover's target, or a better-placed node.
     pub next_standby: Option<NodeId>,
+    /// Set if the change of standby or the switchover is due to a slow node.
+    pub slow_move: Option<SlowMove>,
 
     /// Writes have stopped for hibernation, so all pods can be deleted.
     pub may_delete_all_pods: bool,
@@ -101,6 +104,7 @@ impl Situation {
             standby_missing: false,
             standbys_to_replace: Vec::new(),
             next_standby: None,
+            slow_move: None,
             may_delete_all_pods: false,
             unused_volumes: BTreeSet::new(),
             // These two default to the safe values until the phase is final.

@@ -6,12 +6,14 @@ use standby_api::reasons::Phase;
 use standby_core::{NodeId, View};
 
 use super::situation::Situation;
+use crate::health::degraded::is_damaged;
+use crate::health::disk;
 use crate::limits;
 use crate::model::{NodeReport, Observation};
-use crate::rules::switchover::is_caught_up;
+use crate::rules::sync_standby::is_caught_up;
 use crate::rules::{rollout, sync_standby};
 
-/// The nodes that should become the standby, best first.
+/// The nodes that should become a standby and are none yet, best first.
 pub(crate) fn targets(
     observation: &Observation,
     situation: &Situation,
@@ -22,15 +24,22 @@ pub(crate) fn targets(
         return vec![node.clone()];
     }
     // While writes are blocked, any node is better than none, even one that lags or is about to be
-    // removed.
-    let writes_blocked = situation.standby_missing;
+    // removed. With a second standby, they resume on that one.
+    let is_kept = |node| !situation.standbys_to_replace.contains(node);
+    let has_standby = view.synchronous.iter().any(is_kept);
+    let writes_blocked = situation.standby_missing && !has_standby;
+    // A damaged node is rebuilt only while it has no role.
+    let shuns_damage = has_standby && sync_standby::has_undamaged_pair(observation, view);
     let accepts_surplus =
         !sync_standby::primary_suffices(observation, view) && (writes_blocked || view.alone);
     let mut targets = sync_standby::ranked_candidates(observation, view, Some(primary));
     targets.retain(|node| {
         let is_sound =
             is_caught_up(observation, primary, node) && observation.is_active(&node.name);
-        !situation.standbys_to_replace.contains(node)
+        let is_shunned = (shuns_damage && is_damaged(observation, node))
+            || (has_standby && disk::is_full_or_hung(observation, &node.name));
+        !view.synchronous.contains(node)
+            && !is_shunned
             && (writes_blocked || is_sound)
             && (accepts_surplus || observation.wanted(&node.name))
     });

@@ -20,6 +20,22 @@ pub(crate) fn primary_reaches(observation: &Observation, name: &str) -> bool {
         .is_some_and(|primary| primary.peers.iter().any(is_reached))
 }
 
+/// Whether the operator reaches a primary that needs a follower to acknowledge writes, and that has
+/// none left. In manual mode or during a pause, no other operator would fail over either.
+#[must_use]
+pub fn primary_lost_all_followers(observation: &Observation) -> bool {
+    let cluster = &observation.cluster;
+    let is_reached = |peer: &Peer| peer_alive(observation, peer);
+    cluster.automatic
+        && !cluster.requests.paused
+        && observation
+            .view()
+            .is_some_and(|view| !view.synchronous.is_empty())
+        && observation
+            .live_primary()
+            .is_some_and(|primary| !primary.peers.iter().any(is_reached))
+}
+
 /// Whether the primary is sending the node `name` a snapshot, which can take hours. The node may be
 /// silent meanwhile.
 pub(crate) fn is_resyncing(observation: &Observation, name: &str) -> bool {

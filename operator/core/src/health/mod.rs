@@ -3,10 +3,12 @@
 
 pub(crate) mod compatibility;
 pub(crate) mod connectivity;
+pub(crate) mod degraded;
 pub(crate) mod disk;
 pub(crate) mod eligibility;
 pub(crate) mod primary;
 mod readers;
 pub(crate) mod standby;
 
+pub use connectivity::primary_lost_all_followers;
 pub use readers::may_read;

@@ -1,6 +1,6 @@
 //! The status report that a node sends to the operator.
 
-use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
+use standby_core::{ClusterId, Epoch, Index, Latency, Micros, NodeId, Position, View};
 
 use super::feed::FeedReport;
 use super::scrub_report::ScrubReport;
@@ -48,6 +48,8 @@ pub struct Peer {
     pub in_snapshot: bool,
     /// The size of the entries that the follower lacks. Zero if the primary does not report it.
     pub lag_bytes: u64,
+    /// How fast the follower acknowledges entries, if the primary has measured that.
+    pub latency: Option<Latency>,
 }
 
 /// The state of a follower's connection to the primary.
@@ -140,6 +142,8 @@ pub struct NodeReport {
     pub link: Option<PrimaryLink>,
     /// What is blocking commits, if anything.
     pub stall: Option<WriteStall>,
+    /// How fast the node syncs its own log, if it is primary and has measured that.
+    pub sync_latency: Option<Latency>,
     /// How long the state machine has been applying the same entries. Zero unless that is unusually
     /// long.
     pub applying: Micros,
@@ -299,7 +303,14 @@ impl NodeReport {
             state: link.state,
             ..Default::default()
         });
+        // Only crossing the threshold is significant.
+        let verdict = |latency: Option<Latency>| {
+            let slow = latency.filter(|it| it.slow_for.as_millis() >= limits::SLOW_AFTER_MS);
+            slow.map(|_| Latency::default())
+        };
+        report.sync_latency = verdict(report.sync_latency);
         for peer in &mut report.peers {
+            peer.latency = verdict(peer.latency);
             peer.durable = Index(0);
             peer.silent = Micros(0);
             peer.phi = 0.0;
@@ -312,6 +323,13 @@ impl NodeReport {
     #[must_use]
     pub fn peer(&self, node: &NodeId) -> Option<&Peer> {
         self.peers.iter().find(|peer| peer.node == *node)
+    }
+
+    /// The latencies that this primary has measured: its followers', then its own.
+    pub(crate) fn latencies(&self) -> impl Iterator<Item = (&NodeId, Latency)> {
+        let peers = self.peers.iter().map(|peer| (&peer.node, peer.latency));
+        let all = peers.chain([(&self.node, self.sync_latency)]);
+        all.filter_map(|(node, latency)| Some((node, latency?)))
     }
 
     /// How many committed entries `peer` has not yet made durable.

@@ -14,6 +14,8 @@ mod restore;
 mod resyncs;
 mod rollout;
 mod site;
+mod slow_nodes;
+mod standbys;
 mod stuck_pods;
 mod timers;
 mod views;
@@ -47,6 +49,7 @@ pub fn plan(observation: &Observation, tracker: &mut Tracker, now: Micros) -> Pl
     let mut planner = Planner::new(Context::new(observation, tracker, now), &situation);
     // The failover path comes first, because actions are applied in order.
     planner.plan_view();
+    planner.assess_slow_nodes();
     planner.warn_about_primary();
     planner.warn_about_compatibility();
     planner.defer_view_changes_after_takeover();

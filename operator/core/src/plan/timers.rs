@@ -6,7 +6,7 @@ use standby_core::{Micros, View};
 use crate::assess::{Situation, failover};
 use crate::model::{LinkState, NodeReport, Observation};
 use crate::rules::rollout::{self, RolloutStep};
-use crate::rules::{Context, sync_standby};
+use crate::rules::{Context, slow_nodes, sync_standby};
 use crate::tracker::{BlockedRollout, Failover, Tracker};
 
 pub(super) fn update(
@@ -28,9 +28,16 @@ pub(super) fn update(
         || situation.primary_stepped_down
         || matches!(phase, Phase::Suspected | Phase::SwitchingOver);
     let adopting = situation.primary_adopting || phase == Phase::Adopting;
-    let better_standby = sync_standby::swap_for_better_standby(observation, view).is_some();
+    let better_standby = sync_standby::swap_for_better_standby(ctx, view).is_some();
     let awaiting_longer_log =
         failure.is_some_and(|failure| failover::is_awaiting_longer_log(ctx, view, failure));
+
+    tracker.slow_moves.needs_api_check = phase == Phase::Healthy
+        && tracker.slow_moves.api_responds(now).is_none()
+        && slow_nodes::due_move(ctx, view).is_some();
+    if situation.slow_move.is_some() {
+        tracker.slow_moves.started.clone_from(&situation.slow_move);
+    }
 
     let timers = &mut tracker.timers;
     for (timer, holds) in [
@@ -74,7 +81,12 @@ fn track_failover(
     };
     let (reason, why) = match &situation.failure {
         Some(failure) => (failure.fault, failure.why.clone()),
-        None => (Fault::Switchover, situation.why.clone()),
+        None => match &tracker.slow_moves.started {
+            Some(slow) if slow.epoch == view.epoch && slow.old == view.primary => {
+                (Fault::Switchover, slow.why.clone())
+            }
+            _ => (Fault::Switchover, situation.why.clone()),
+        },
     };
     let timers = &tracker.timers;
     let noticed = timers.primary_disrupted.started_at().unwrap_or(now);

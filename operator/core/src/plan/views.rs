@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use standby_api::v1alpha1::reasons::{EventReason, EventType, Phase};
+use standby_api::v1alpha1::reasons::{EventReason, Phase};
 use standby_core::{Epoch, NodeId, View};
 
 use super::planner::Planner;
 use crate::assess::{ViewRecovery, standby_targets};
-use crate::health::{disk, primary};
+use crate::health::primary;
 use crate::limits;
-use crate::model::{Action, Event, PhaseExt, PlannedAction, Precondition, check_record};
+use crate::model::{Action, PhaseExt, PlannedAction, Precondition, check_record};
 use crate::rules::data_loss::{self, ApprovedLoss};
-use crate::rules::{sync_standby, takeover_grace};
+use crate::rules::takeover_grace;
 use crate::tracker::Timer;
 
 const PUSH_REASON: &str = "every node must know the recorded view";
@@ -41,7 +41,7 @@ impl<'a> Planner<'a> {
             Phase::Establishing
             | Phase::ReplacingSynchronous
             | Phase::Alone
-            | Phase::PreparingSwitchover => self.establish_standby(view),
+            | Phase::PreparingSwitchover => self.establish_standbys(view),
             Phase::DroppingPendingStandby => self.drop_pending_standbys(view),
             Phase::Adopting => {
                 self.wait_for_timer(timers.adopting, limits::ADOPT_MAX_MS);
@@ -341,68 +341,6 @@ impl<'a> Planner<'a> {
             Precondition::DataLoss { view, record },
             &self.situation.why,
         );
-    }
-
-    /// Records the best in-sync target as the standby (V4). Without one, lets the primary
-    /// acknowledge alone if the spec allows that (V7).
-    fn establish_standby(&mut self, view: &View) {
-        let (observation, situation) = (self.ctx.observation, self.situation);
-        let Some(primary) = observation.live(&view.primary) else {
-            return;
-        };
-        let targets = standby_targets::targets(observation, situation, view, primary);
-        let is_in_sync = |node: &&NodeId| {
-            primary
-                .peer(node)
-                .is_some_and(|peer| peer.complete && peer.connected)
-        };
-        if let Some(node) = targets.iter().find(is_in_sync) {
-            let next = view.with_synchronous(BTreeSet::from([node.clone()]));
-            let why = format!(
-                "{} reports that {} is in sync",
-                primary.node.name, node.name
-            );
-            self.plan.emit(
-                EventReason::Synchronous,
-                format!("{} is the synchronous standby: {why}", node.name),
-            );
-            return self.record(next, Precondition::View(view.clone()), &why);
-        }
-        let wants_single_copy =
-            sync_standby::primary_suffices(observation, view) && targets.is_empty();
-        let may_go_alone = observation.cluster.may_go_alone
-&& !view.alone
-&& (situation.standby_missing || wants_single_copy)
-// With a hung disk the primary could acknowledge nothing, and the absent standby could no longer
-// take over from it.
-&& !disk::is_hung(observation, primary);
-        if !may_go_alone {
-            return;
-        }
-        if targets.is_empty() {
-            self.go_alone(view, "no other node is left");
-        } else if self.wait_for_timer(
-            self.ctx.tracker.timers.standby_missing,
-            limits::ALONE_AFTER_MS,
-        ) {
-            self.go_alone(view, "no other node is in sync yet");
-        }
-    }
-
-    fn go_alone(&mut self, view: &View, cause: &str) {
-        let why = format!(
-            "durability is Available, and {cause} ({})",
-            self.situation.why
-        );
-        let message = format!("{} acknowledges writes alone: {why}", view.primary.name);
-        let kind = match self.ctx.observation.cluster.wanted.len() {
-            1 => EventType::Normal,
-            _ => EventType::Warning,
-        };
-        self.plan
-            .events
-            .push(Event::new(EventReason::Alone, message).with_kind(kind));
-        self.record(view.go_alone(), Precondition::View(view.clone()), &why);
     }
 
     /// Records the same nodes in a new epoch, which is the only way to stop the primary from

@@ -25,6 +25,7 @@ mod retry;
 mod round;
 mod session;
 mod site;
+mod slow_moves;
 mod spec;
 mod view_freshness;
 

@@ -98,7 +98,9 @@ impl Reconciler {
         hints
             .adopted_epoch
             .take_if(|_| self.record.closure().is_some());
-        if view_freshness::needs_live_read(&self.recorded, hints, self.confirmed_at, now) {
+        if self.tracker.slow_moves.needs_api_check
+            || view_freshness::needs_live_read(&self.recorded, hints, self.confirmed_at, now)
+        {
             let urgency = if self.confirmed_at.is_some() || self.was_monitored {
                 Urgency::Failover
             } else {
@@ -127,6 +129,7 @@ impl Reconciler {
         let object = result.map_err(ViewFailure::Api)?.map(|object| *object);
         if let Some(object) = &object {
             self.recover_failover(object, moment);
+            self.load_slow_moves(object);
         }
         self.recorded = self.record.on_read(object, moment.wall)?;
         Ok(())
@@ -139,6 +142,8 @@ impl Reconciler {
         started: Micros,
         moment: Moment,
     ) {
+        let took = result.is_ok().then(|| moment.now.since(started));
+        self.tracker.slow_moves.api_checked(took, moment.now);
         if let Err(failure) = self.accept_view(result, moment) {
             return self.abort(failure.to_string());
         }
@@ -280,6 +285,7 @@ impl Reconciler {
             Ok((mut write, change)) => {
                 write.raise_level(round.plan.raised_level.unwrap_or(round.observation.level()));
                 self.store_failover(&mut write, planned.0, moment);
+                self.store_slow_moves(&mut write, planned.0, moment.wall);
                 self.stage = Stage::Writing(round, change);
                 self.effects.push(Effect::WriteView(write));
             }
@@ -307,6 +313,7 @@ impl Reconciler {
                 };
             }
         };
+        self.load_slow_moves(&stored);
         let view = match self.record.on_written(stored, moment.wall) {
             Ok(view) => view,
             Err(error) => return self.on_write_failed(error.into(), now),
@@ -353,6 +360,9 @@ impl Reconciler {
     fn finish(&mut self, round: Arc<Round>, now: Micros) {
         if !self.write_failed {
             self.tracker.refusals.clear(Writer::View);
+        }
+        if self.tracker.slow_moves.needs_api_check {
+            self.effects.push(Effect::Wake);
         }
         self.report_completed_failover();
         self.emit_plan_events(&round.plan);

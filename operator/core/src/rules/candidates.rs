@@ -7,7 +7,10 @@ use standby_core::{Epoch, NodeId, View};
 
 use super::context::Context;
 use super::longest_log::{self, Exemption};
+use super::rollout;
 use crate::health::connectivity::no_report_reason;
+use crate::health::degraded::{is_damaged, is_slow};
+use crate::health::disk;
 use crate::health::eligibility::{Obstacle, first_obstacle};
 use crate::health::primary::refusing_complete_nodes;
 use crate::model::{NodeFacts, NodeReport, NodeRole};
@@ -44,6 +47,7 @@ pub(crate) fn successors(ctx: Context<'_>, view: &View, vacancy: Vacancy) -> Vec
         Vacancy::PrimaryFailed => nodes.retain(|node| *node != view.primary),
         Vacancy::Restart => {
             longest_log::drop_shorter_logs(ctx, view, &mut nodes, Exemption::IntactRun);
+            nodes.sort_by_key(|node| is_damaged(ctx.observation, node));
         }
         Vacancy::SteppedDown => {
             longest_log::drop_shorter_logs(ctx, view, &mut nodes, Exemption::ConfirmedLog);
@@ -83,9 +87,15 @@ pub(crate) fn promotable(ctx: Context<'_>, view: &View) -> Vec<NodeId> {
         .filter(|report| disqualification(ctx, view, report).is_none())
         .collect();
     reports.sort_by_key(|report| {
-        let preference = observation.preference_rank(&report.node.name);
+        let name = &report.node.name;
+        let preference = observation.preference_rank(name);
         (
             tier(report),
+            report.is_damaged(),
+            disk::is_full_or_hung(observation, name),
+            // Such a node would soon have to switch over again.
+            !observation.wanted(name) || rollout::is_due(observation, name),
+            is_slow(observation, &report.node),
             report.has_holes,
             preference,
             Reverse(report.last),

@@ -1,8 +1,8 @@
 //! Side-effect-free queries about a cluster, shared by the assessment and the planner.
 //!
 //! The modules depend on each other in this order: `context`; `groups`, `longest_log`, `rollout`,
-//! `takeover_grace`; `candidates`; `switchover`; `sync_standby`, `data_loss`; `site`,
-//! `volume_discard`; `routes`.
+//! `takeover_grace`; `candidates`, `sync_standby`; `slow_nodes`; `switchover`; `data_loss`;
+//! `site`, `volume_discard`; `routes`.
 
 pub(crate) mod candidates;
 mod context;
@@ -13,6 +13,7 @@ pub(crate) mod restore;
 pub(crate) mod rollout;
 pub(crate) mod routes;
 pub(crate) mod site;
+pub(crate) mod slow_nodes;
 pub(crate) mod switchover;
 pub(crate) mod sync_standby;
 pub(crate) mod takeover_grace;

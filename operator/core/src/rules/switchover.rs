@@ -1,21 +1,23 @@
 //! Switchovers (V8): why a healthy primary should hand off its role, to which node, and whether
-//! that is possible now. Requests, fences, shutdowns, rolling updates and placement preferences are
-//! all weighed here.
+//! that is possible now. Requests, fences, shutdowns, rolling updates, damage, latency and
+//! placement preferences are all weighed here.
 
 use standby_api::names;
 use standby_core::{NodeId, View};
 
 use super::candidates::{self, Vacancy};
 use super::context::Context;
-use super::rollout;
-use crate::health::connectivity::{no_report_reason, peer_alive};
-use crate::health::disk;
+use super::sync_standby::{can_relieve, is_caught_up, is_degraded};
+use super::{rollout, slow_nodes};
+use crate::health::connectivity::no_report_reason;
+use crate::health::degraded::is_damaged;
 use crate::health::eligibility::{Obstacle, first_obstacle};
 use crate::health::standby::{self, StandbyHealth};
 use crate::limits;
 use crate::model::{NodeFacts, NodeReport, NodeRole, Observation};
 use crate::spec::policy::MayMove;
 use crate::spec::requests::NodeRequest;
+use crate::tracker::Role;
 
 /// What triggers a switchover, in order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +30,10 @@ pub(crate) enum Trigger {
     Requested,
     /// The primary's pod is the next to be replaced, by a restart, a rolling update or a drain.
     Rollout,
+    /// The primary has damaged files.
+    Damaged,
+    /// The primary's disk is much slower than the other nodes.
+    Slow,
     /// `failover.preference` ranks another node higher.
     Preference,
 }
@@ -79,7 +85,32 @@ pub(crate) fn wanted(ctx: Context<'_>, view: &View) -> Option<Switchover> {
         .or_else(|| {
             rollout::demotion_reason(observation, name).map(|why| to_any(Trigger::Rollout, why))
         })
+        .or_else(|| to_undamaged_node(ctx, view))
+        .or_else(|| to_faster_node(ctx, view))
         .or_else(|| to_preferred_node(ctx, view))
+}
+
+/// If the standby is damaged too, it is replaced first.
+fn to_undamaged_node(ctx: Context<'_>, view: &View) -> Option<Switchover> {
+    let observation = ctx.observation;
+    if !observation.cluster.automatic || !is_damaged(observation, &view.primary) {
+        return None;
+    }
+    let mut standbys = candidates::promotable(ctx, view).into_iter();
+    let target = standbys.find(|node| can_relieve(observation, node, &view.primary))?;
+    Some(Switchover {
+        trigger: Trigger::Damaged,
+        why: format!("{} has damaged files", view.primary.name),
+        target: Some(target.name),
+    })
+}
+
+fn to_faster_node(ctx: Context<'_>, view: &View) -> Option<Switchover> {
+    slow_nodes::current_move(ctx, view, Role::Primary).map(|slow_move| Switchover {
+        trigger: Trigger::Slow,
+        why: slow_move.why,
+        target: Some(slow_move.new.name),
+    })
 }
 
 fn primary_leaving_reason(
@@ -260,9 +291,12 @@ pub(crate) fn preference_delay(ctx: Context<'_>, name: &str) -> Option<String> {
     // A node that failed recently may fail again, and each round interrupts writes twice.
     let last_failed = tracker.last_failed.get(name);
     let failed_recently = last_failed.is_some_and(|at| now.since(*at) < policy.limit.within);
+    let report = observation.live_by_name(name);
+    let degraded = report.is_some_and(|report| is_degraded(ctx, &report.node));
     Some(match policy.may_move(observation.wall) {
         MayMove::NotBefore(Some(at)) => format!("the next maintenance window opens at {at}"),
         MayMove::NotBefore(None) => "no maintenance window ever opens".into(),
+        MayMove::Yes if degraded => format!("{name} is damaged, or was recently slow"),
         MayMove::Yes if failed_recently => format!("{name} recently failed as primary"),
         MayMove::Yes
             if tracker.recent_suspicion_failovers(observation, now) >= policy.limit.count =>
@@ -279,19 +313,6 @@ pub(crate) fn preference_delay(ctx: Context<'_>, name: &str) -> Option<String> {
     })
 }
 
-/// Whether a follower is close enough to the primary to be waited for without stalling writes.
-pub(crate) fn is_caught_up(observation: &Observation, primary: &NodeReport, node: &NodeId) -> bool {
-    if observation
-        .live(node)
-        .is_some_and(|report| disk::is_hung(observation, report))
-    {
-        return false;
-    }
-    primary
-        .peer(node)
-        .is_some_and(|peer| peer_alive(observation, peer) && primary.excessive_lag(peer).is_none())
-}
-
 /// Whether `switchover` can start now. `is_healthy` means that nothing else is wrong with the
 /// cluster.
 pub(crate) fn readiness(
@@ -306,6 +327,19 @@ pub(crate) fn readiness(
         && let Some(why) = reason_to_postpone(ctx, view, primary, switchover)
     {
         return Readiness::Blocked(why);
+    }
+    // The primary could not drain to a failed standby, and dropping that one is quick.
+    let has_failed = |node: &&NodeId| {
+        let health = standby::evaluate(observation, primary, node);
+        matches!(
+            health,
+            StandbyHealth::Failed { .. } | StandbyHealth::Silent { .. }
+        )
+    };
+    if view.synchronous.len() > 1
+        && let Some(node) = view.synchronous.iter().find(has_failed)
+    {
+        return Readiness::Blocked(format!("{} is not a healthy standby", node.name));
     }
     let can_take_over = |node: &NodeId| {
         standby::evaluate(observation, primary, node) == StandbyHealth::Healthy
@@ -351,16 +385,22 @@ fn reason_to_postpone(
     primary: &NodeReport,
     switchover: &Switchover,
 ) -> Option<String> {
-    let standby = view.synchronous.first().map(|node| &node.name);
-    if let Some(name) = switchover.target.as_ref().or(standby)
-        && ctx
-            .observation
-            .live_by_name(name)
-            .is_some_and(|target| target.disk_full)
-        && !primary.disk_full
+    let observation = ctx.observation;
+    let best = candidates::promotable(ctx, view)
+        .into_iter()
+        .find(|node| view.synchronous.contains(node));
+    let name = switchover.target.clone().or(best.map(|node| node.name));
+    if let Some(name) = name
+        && let Some(target) = observation.live_by_name(&name)
     {
-        // The target would reject the writes that this primary accepts.
-        return Some(format!("the disk of {name} is full"));
+        if target.disk_full && !primary.disk_full {
+            // The target would reject the writes that this primary accepts.
+            return Some(format!("the disk of {name} is full"));
+        }
+        // A rolling update cannot wait, because a cluster of two never repairs the damage.
+        if target.is_damaged() && !primary.is_damaged() && switchover.trigger != Trigger::Rollout {
+            return Some(format!("{name} has damaged files"));
+        }
     }
     // The standby has no more than a rolled-back primary, so no node could be promoted after a
     // step-down.

@@ -9,6 +9,7 @@ mod read_leases;
 mod refusals;
 mod replicas;
 mod resyncs;
+mod slow_moves;
 mod timers;
 
 use std::collections::BTreeMap;
@@ -26,6 +27,8 @@ pub(crate) use self::refusals::Refusal;
 pub use self::refusals::{Impact, Refusals, Route, Writer};
 use self::replicas::Replicas;
 use self::resyncs::Resyncs;
+use self::slow_moves::SlowMoves;
+pub(crate) use self::slow_moves::{Role, SlowMove};
 pub(crate) use self::timers::Timer;
 use self::timers::Timers;
 use crate::health::connectivity::peer_alive;
@@ -83,6 +86,7 @@ pub struct Tracker {
     pub(crate) read_leases: ReadLeases,
     pub(crate) replicas: Replicas,
     pub(crate) resyncs: Resyncs,
+    pub(crate) slow_moves: SlowMoves,
     pub(crate) timers: Timers,
 }
 

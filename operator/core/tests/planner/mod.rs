@@ -2,6 +2,7 @@
 
 mod catching_up;
 mod compatibility;
+mod damage_roles;
 mod data_loss;
 mod disks;
 mod first_view;
@@ -17,13 +18,15 @@ mod restored;
 mod rolled_back;
 mod safety;
 mod scale_down;
+mod slow_nodes;
 mod standby;
 mod switchover;
 mod takeover_grace;
+mod two_standbys;
 mod view_recovery;
 mod volume_discard;
 
-use standby_core::Micros;
+use standby_core::{Micros, NodeId};
 use standby_operator_core::model::{Action, Observation};
 use standby_operator_core::plan::{Outcome, Plan, plan};
 use standby_operator_core::tracker::Tracker;
@@ -51,6 +54,16 @@ fn steady_plan(observation: &Observation) -> Plan {
         let _ = plan(observation, &mut tracker, at);
     }
     plan(observation, &mut tracker, LATE)
+}
+
+/// The standbys of the view that is planned once the primary reports every follower as in sync.
+fn next_standbys(observation: &mut Observation) -> Option<Vec<NodeId>> {
+    for peer in &mut observation.report_of(1).peers {
+        peer.complete = true;
+    }
+    let plan = steady_plan(observation);
+    let (next, _) = plan.view_to_record()?;
+    Some(next.synchronous.iter().cloned().collect())
 }
 
 fn has_action(plan: &Plan, wanted: impl Fn(&Action) -> bool) -> bool {

@@ -106,6 +106,7 @@ pub fn report(serial: u32, view: Option<&View>) -> NodeReport {
         link: None,
         stall: None,
         applying: Micros(0),
+        sync_latency: None,
         syncing: Micros(0),
         refusal: String::new(),
         refuses_view: false,
@@ -140,6 +141,7 @@ pub fn peer(serial: u32) -> Peer {
         complete: false,
         in_snapshot: false,
         lag_bytes: 0,
+        latency: None,
     }
 }
 

@@ -229,6 +229,7 @@ impl Operator {
             link: (!is_primary).then_some(link),
             stall: None,
             applying: Micros(0),
+            sync_latency: None,
             syncing: Micros(0),
             refusal: String::new(),
             refuses_view: false,
@@ -263,6 +264,7 @@ impl Operator {
             complete: is_synchronous,
             in_snapshot: false,
             lag_bytes: 0,
+            latency: None,
         }
     }
 }

@@ -42,8 +42,8 @@ pub struct Bounds {
     pub epochs: Epoch,
     /// How often each bounded event may happen.
     pub budget: Budget,
-    /// Whether to start with a primary and standby in epoch 2, instead of without a view.
-    pub paired: bool,
+    /// The number of standbys to start with, in epoch 2. With none, the start is without a view.
+    pub standbys: u8,
     /// Whether to model leases and reads (V5).
     pub reads: bool,
     /// Whether operators may act on a restored view object before a node reveals that it is stale.
@@ -52,10 +52,10 @@ pub struct Bounds {
 
 impl fmt::Display for Bounds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let begin = if self.paired {
-            "from a pair in epoch 2"
-        } else {
-            "from no view"
+        let begin = match self.standbys {
+            0 => "from no view",
+            1 => "from a pair in epoch 2",
+            _ => "from several standbys in epoch 2",
         };
         let budget = self.budget;
         write!(
@@ -227,32 +227,36 @@ impl Model {
         for id in 0..self.bounds.subscribers {
             state.node_mut(self.bounds.nodes + id).presence = Presence::Subscriber;
         }
-        if self.bounds.paired {
-            self.pair(&mut state);
+        if self.bounds.standbys > 0 {
+            self.establish(&mut state);
         }
         state
     }
 
-    /// Sets up epoch 2 with `db-1` as primary and `db-2` as standby. Both have the opening entries
-    /// of both epochs, and nothing is committed.
-    fn pair(&self, state: &mut State) {
-        let pair = Change::Synchronous(NodeSet::of(1));
-        let view = self.views.next(self.views.first(0), pair);
+    /// Sets up epoch 2 with `db-1` as primary and the next nodes as standbys. All have the opening
+    /// entries of both epochs, and nothing is committed.
+    fn establish(&self, state: &mut State) {
+        let standbys = (1..=self.bounds.standbys).fold(NodeSet::NONE, NodeSet::with);
+        let view = self
+            .views
+            .next(self.views.first(0), Change::Synchronous(standbys));
         let view = view.expect("a complete node may become synchronous");
         let log = Log::default().with(1, 1).with(2, 1);
-        for id in [0, 1] {
+        for id in standbys.with(0).iter() {
             *state.node_mut(id) = Node {
                 presence: Presence::Present,
                 epoch: 2,
                 leads: id == 0,
                 log,
-                acked: if id == 0 { 1 << 2 } else { 0 },
                 ..Node::default()
             };
         }
+        for id in standbys.iter() {
+            state.node_mut(0).record_ack(id, 1);
+        }
         state.views[1] = self.views.first(0);
         state.views[2] = view;
-        (state.recorded, state.reported, state.opened) = (2, NodeSet::of(1), 0b110);
+        (state.recorded, state.reported, state.opened) = (2, standbys, 0b110);
     }
 
     /// Every step from `state`.

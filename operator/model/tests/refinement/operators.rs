@@ -72,6 +72,7 @@ fn convert_peer(peer: &replica::PeerStatus) -> Peer {
         complete: peer.complete,
         in_snapshot: peer.in_snapshot,
         lag_bytes: 0,
+        latency: None,
     }
 }
 
@@ -137,6 +138,7 @@ fn report(world: &World, at: usize, status: Status) -> NodeReport {
         refused_command: None,
         feed: FeedReport::default(),
         applying: Micros(0),
+        sync_latency: None,
         syncing: Micros(0),
         version: String::new(),
     }

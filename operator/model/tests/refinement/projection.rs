@@ -58,7 +58,7 @@ impl Projection {
             subscribers: 0,
             epochs: 7,
             budget: BUDGET,
-            paired: false,
+            standbys: 0,
             reads: false,
             acts_on_stale_view: false,
         });

@@ -1,6 +1,8 @@
 //! API server requests and responses: optimistic concurrency, the view's validation rules, lost
 //! requests and responses, and writes that arrive after the caller has timed out.
 
+use std::collections::BTreeMap;
+
 use standby_api::{ConsentKind, StandbyViewSpec, view::check_change};
 use standby_core::{Micros, View};
 
@@ -15,6 +17,7 @@ use crate::world::{Event, World};
 #[derive(Clone, Debug)]
 pub struct ViewWrite {
     pub spec: StandbyViewSpec,
+    pub annotations: Option<BTreeMap<String, String>>,
     /// The approved data losses stored with the view.
     pub losses: Losses,
     /// The view completes a switchover.
@@ -105,7 +108,7 @@ pub struct Call {
 /// A response from the API server.
 #[derive(Clone, Debug)]
 pub enum Response {
-    View(Option<(View, u64)>),
+    View(Option<(View, Box<ViewObject>)>),
     /// The Lease's holder, duration and resourceVersion.
     Lease(Option<(String, Micros, u64)>),
     /// Success, with the new resourceVersion.
@@ -201,7 +204,7 @@ impl<W: Workload> World<W> {
     pub(super) fn execute(&mut self, which: usize, request: ApiRequest) -> Response {
         let response = match request {
             ApiRequest::ReadView => {
-                let object = self.api.objects.view.as_ref().map(|object| object.version);
+                let object = self.api.objects.view.clone().map(Box::new);
                 return Response::View(self.api.recorded().zip(object));
             }
             ApiRequest::ReadLease => return Response::Lease(self.api.objects.lease.clone()),
@@ -309,6 +312,7 @@ impl<W: Workload> World<W> {
     ) -> Response {
         let ViewWrite {
             spec,
+            annotations,
             losses,
             is_switchover,
         } = write;
@@ -337,7 +341,11 @@ impl<W: Workload> World<W> {
         }
         self.api.losses = losses;
         let version = self.api.bump();
-        self.api.objects.view = Some(ViewObject { spec, version });
+        self.api.objects.view = Some(ViewObject {
+            spec,
+            annotations,
+            version,
+        });
         let now = self.now;
         let earlier = self.api.views.insert(view.epoch, (view.clone(), now));
         let earlier = earlier.map(|(earlier, _)| earlier);

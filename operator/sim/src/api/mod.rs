@@ -65,6 +65,7 @@ pub struct HostObject {
 #[derive(Clone, Debug)]
 pub struct ViewObject {
     pub spec: StandbyViewSpec,
+    pub annotations: Option<BTreeMap<String, String>>,
     /// The resourceVersion.
     pub version: u64,
 }
@@ -164,6 +165,7 @@ fn resource(profile: &Profile, interface: &str) -> StandbyCluster {
         "spec": {
             "interface": interface,
             "instances": profile.instances,
+            "synchronousStandbys": profile.standbys,
             "durability": durability,
             "failover": {"mode": mode},
             "storage": {"size": "1Gi"},

@@ -126,6 +126,13 @@ fn missing(world: &World<impl Workload>, scope: Scope) -> Option<String> {
     if !settled {
         return Some(format!("{phase}: {reason}"));
     }
+    let standbys = world
+        .api
+        .recorded()
+        .map_or(0, |view| view.synchronous.len());
+    if phase == Phase::Healthy && standbys != world.profile.standbys {
+        return Some(format!("the view has {standbys} standbys"));
+    }
     if world.now < since + SECOND {
         return Some(format!("{phase} for less than a second"));
     }

@@ -9,7 +9,7 @@ use standby_operator_core::reconciler::{self, ApiFailure, EndpointWrite, Failure
 use standby_operator_core::resources::view;
 
 use super::actor::Done;
-use crate::api::{ActorCall, ApiRequest, Purpose, Response, ViewWrite};
+use crate::api::{ActorCall, ApiRequest, Purpose, Response, ViewObject, ViewWrite};
 use crate::invariants::Invariant;
 use crate::workload::Workload;
 use crate::world::World;
@@ -45,6 +45,7 @@ impl<W: Workload> World<W> {
             .map(parse_version);
         let write = ViewWrite {
             spec: object.spec.clone(),
+            annotations: object.metadata.annotations.clone(),
             losses: view::losses(&object).expect("the reconciler wrote the annotation"),
             is_switchover: round.plan.phase == Phase::SwitchingOver
                 && matches!(precondition, Precondition::View(_)),
@@ -111,9 +112,10 @@ impl<W: Workload> World<W> {
     }
 }
 
-fn view_object((view, version): &(View, u64)) -> Box<StandbyView> {
+fn view_object((view, stored): &(View, Box<ViewObject>)) -> Box<StandbyView> {
     let mut object = StandbyView::new("db", StandbyViewSpec::from(view));
-    object.metadata.resource_version = Some(version.to_string());
+    object.metadata.resource_version = Some(stored.version.to_string());
+    object.metadata.annotations.clone_from(&stored.annotations);
     Box::new(object)
 }
 

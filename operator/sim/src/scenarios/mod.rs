@@ -107,7 +107,7 @@ struct Roles {
 }
 
 impl Roles {
-    /// Returns `None` unless the cluster is healthy, idle and has at least three candidates.
+    /// Returns `None` unless the cluster is healthy and idle, with one standby and a replica.
     fn find(world: &World<impl Workload>) -> Option<Self> {
         let pods = world.api.objects.pods.keys();
         let pods = pods.filter(|name| !world.profile.is_never_promoted(name));
@@ -125,7 +125,7 @@ impl Roles {
         let others: Vec<ProcRef> = running
             .filter(|proc| *proc != primary && *proc != standby)
             .collect();
-        (quiet && !others.is_empty()).then_some(Self {
+        (quiet && world.profile.standbys == 1 && !others.is_empty()).then_some(Self {
             primary,
             standby,
             others,

@@ -212,6 +212,7 @@ impl<W: Workload> World<W> {
                 subscription: process.reported_subscription(self.now),
                 ..FeedReport::default()
             },
+            sync_latency: status.sync_latency,
             applying: Micros(0),
             syncing: Micros(0),
             version: String::new(),
@@ -252,6 +253,7 @@ fn peer(peer: &PeerStatus) -> Peer {
         complete: peer.complete,
         in_snapshot: peer.in_snapshot,
         lag_bytes: 0,
+        latency: peer.latency,
     }
 }
 
@@ -283,6 +285,7 @@ fn digest(status: &Status, subscription: Option<Subscription>, terminating: bool
                 &peer.node.volume.0,
                 peer.complete,
                 peer.session.is_some(),
+                peer.latency.is_some_and(|latency| latency.stalled),
             )
                 .hash(&mut hash);
         }
@@ -293,7 +296,8 @@ fn digest(status: &Status, subscription: Option<Subscription>, terminating: bool
     }
     let stalled = status.write_stall.as_ref();
     stalled
-        .is_some_and(|stall| stall.waiting >= STALL_REPORT_THRESHOLD)
+        .filter(|stall| stall.waiting >= STALL_REPORT_THRESHOLD)
+        .map(|stall| &stall.nodes)
         .hash(&mut hash);
     hash.finish()
 }

@@ -7,6 +7,13 @@ fn key(name: &str) -> Key {
     }
 }
 
+fn unconfirmed(hosts: Hosts) -> Evidence {
+    Evidence {
+        hosts,
+        is_confirmed: false,
+    }
+}
+
 fn reachability(clusters: &[&[(&str, bool)]]) -> Reachability {
     let reachability = Reachability::default();
     for (at, hosts) in clusters.iter().enumerate() {
@@ -14,7 +21,10 @@ fn reachability(clusters: &[&[(&str, bool)]]) -> Reachability {
             .iter()
             .map(|(host, reachable)| ((*host).into(), *reachable));
         let name = format!("db-{at}");
-        reachability.0.lock().insert(key(&name), hosts.collect());
+        reachability
+            .0
+            .lock()
+            .insert(key(&name), unconfirmed(hosts.collect()));
     }
     reachability
 }
@@ -50,7 +60,10 @@ async fn isolation_must_last_for_the_whole_timeout() {
         sleep(Duration::from_secs(6)).await;
         let hosts = [("a", true), ("b", false), ("c", false)];
         let hosts = hosts.map(|(host, reachable)| (host.to_owned(), reachable));
-        reachability.0.lock().insert(key("db-0"), hosts.into());
+        reachability
+            .0
+            .lock()
+            .insert(key("db-0"), unconfirmed(hosts.into()));
     });
     let after = started.elapsed();
     assert!(
@@ -78,4 +91,23 @@ fn replica_groups_count_only_as_proof_that_the_certificates_work() {
     assert!(reachability(&[&[("a", false), ("b", false), group]]).is_isolated());
     assert!(reachability(&[&[("a", true), ("b", false), ("c", false), group]]).is_isolated());
     assert!(!reachability(&[&[("a", true), ("b", false), group]]).is_isolated());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_that_the_primary_confirms_causes_one_quick_resignation() {
+    let reachability = reachability(&[&[("a", true), ("b", false), ("c", false)]]);
+    reachability
+        .0
+        .lock()
+        .get_mut(&key("db-0"))
+        .unwrap()
+        .is_confirmed = true;
+    let resignations = Resignations::default();
+    let mut durations = Vec::new();
+    for _ in 0..3 {
+        let started = Instant::now();
+        reachability.wait_until_isolated(&resignations).await;
+        durations.push(started.elapsed().as_secs());
+    }
+    assert_eq!(durations, [1, 20, 40]);
 }

@@ -1,0 +1,52 @@
+//! Lists the slow nodes, and what the operator does about each.
+
+use standby_core::Micros;
+
+use super::planner::Planner;
+use crate::health::degraded::is_slow;
+use crate::limits;
+use crate::model::SlowNode;
+use crate::rules::slow_nodes;
+
+impl Planner<'_> {
+    /// A stall is listed only while it causes a swap. Otherwise it ends, or becomes a failure.
+    pub(super) fn assess_slow_nodes(&mut self) {
+        let (ctx, observation) = (self.ctx, self.ctx.observation);
+        let Some((view, primary)) = observation.view().zip(observation.live_primary()) else {
+            return;
+        };
+        for (node, own) in slow_nodes::slow_nodes(primary) {
+            let running = self
+                .situation
+                .slow_move
+                .as_ref()
+                .filter(|it| it.old == *node);
+            let outlook = match (
+                running,
+                slow_nodes::move_from(ctx, view, primary, node, own),
+            ) {
+                (Some(running), _) => format!("{} replaces it", running.new.name),
+                _ if !is_slow(observation, node) => continue,
+                (None, Ok(_)) if ctx.tracker.slow_moves.api_responds(ctx.now) == Some(false) => {
+                    "it keeps its role while the API server is slow".to_owned()
+                }
+                (None, Ok(due)) => format!("{} replaces it", due.new.name),
+                (None, Err(obstacle)) => obstacle,
+            };
+            let stall = primary.stall.as_ref().filter(|_| own.stalled);
+            let peers = primary.latencies().filter(|(peer, _)| *peer != node);
+            self.plan.slow_nodes.push(SlowNode {
+                name: node.name.clone(),
+                latency: stall.map_or(own.mean, |stall| stall.waiting),
+                peers: peers
+                    .map(|(peer, it)| (peer.name.clone(), it.mean))
+                    .collect(),
+                outlook,
+            });
+            if view.complete.contains(node) {
+                self.plan
+                    .requeue_within(Micros::from_millis(limits::SLOW_POLL_MS));
+            }
+        }
+    }
+}
