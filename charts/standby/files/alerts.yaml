@@ -106,6 +106,57 @@ groups:
         annotations:
           summary: "{{ $labels.cluster_node }} of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} lags."
           description: The node is more than 10,000 log entries behind the primary, so its reads are stale.
+      - alert: StandbyNodeSlow
+        expr: |
+          max by (cluster_namespace, cluster_name, cluster_node) (
+            standby_operator_cluster_slow_node_latency_seconds{of="node"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster_node }} of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} is slow."
+          description: >-
+            It takes {{ $value | humanizeDuration }} to store a write
+            {{- with printf "standby_operator_cluster_slow_node_latency_seconds{of='peer',cluster_namespace=%q,cluster_node=%q}"
+            $labels.cluster_namespace $labels.cluster_node | query }}, and its fastest peer
+            {{ . | first | value | humanizeDuration }}{{ end }}.
+      # It outlasts the repair, because the disk may be failing.
+      - alert: StandbyNodeDamaged
+        expr: |
+          time() - max by (cluster_namespace, cluster_name, cluster_node) (
+            standby_operator_cluster_node_last_damage_timestamp_seconds) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A scrub found damage on {{ $labels.cluster_node }} of
+            {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }}.
+          description: The operator rebuilds the node if it safely can. Check the disk.
+      - alert: StandbyDataAtRisk
+        expr: |
+          max by (cluster_namespace, cluster_name) (
+            standby_operator_cluster_condition{condition="DataDamaged", reason!="Repairing"})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} has damage that is not repaired."
+          description: A damaged node cannot be rebuilt safely, or two nodes hold different data.
+      - alert: StandbyRepairOverdue
+        expr: |
+          max by (cluster_namespace, cluster_name) (
+            standby_operator_cluster_condition{condition="DataDamaged", reason="Repairing"})
+        for: 12h
+        labels: {severity: warning}
+        annotations:
+          summary: A repair in {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} has not finished.
+          description: A damaged node has waited for 12 hours to be rebuilt.
+      - alert: StandbyStorageNeedsAttention
+        expr: |
+          max by (cluster_namespace, cluster_name) (standby_operator_cluster_condition{
+            condition="StorageWarning", reason=~"CannotGrow|VolumeReplacementBlocked|ScrubFailing"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The volumes of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} need attention.
+          description: A volume cannot be expanded, moved to its storage class, or verified.
       - alert: StandbyGroupOutOfSync
         expr: |
           max by (cluster_namespace, cluster_name, group) (standby_operator_group_in_sync) == 0

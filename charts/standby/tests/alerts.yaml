@@ -454,3 +454,56 @@ tests:
       - eval_time: 8m
         expr: count by (cluster_name) (ALERTS{alertname="StandbyBackupUnverified", alertstate="firing"})
         exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+
+  - name: a slow node is named with both latencies
+    interval: 1m
+    input_series:
+      - series: >-
+          standby_operator_cluster_slow_node_latency_seconds{cluster_namespace="shop", cluster_name="bad",
+          cluster_node="bad-2", of="node"}
+        values: 0.066x6
+      - series: >-
+          standby_operator_cluster_slow_node_latency_seconds{cluster_namespace="shop", cluster_name="bad",
+          cluster_node="bad-2", of="peer"}
+        values: 0.004x6
+    alert_rule_test:
+      - {eval_time: 4m, alertname: StandbyNodeSlow}
+      - eval_time: 6m
+        alertname: StandbyNodeSlow
+        exp_alerts:
+          - exp_labels: {cluster_namespace: shop, cluster_name: bad, cluster_node: bad-2, severity: warning}
+            exp_annotations:
+              summary: bad-2 of shop/bad is slow.
+              description: It takes 66ms to store a write, and its fastest peer 4ms.
+              runbook_url: docs/runbook.md#standbynodeslow
+
+  - name: damage, repairs and volumes
+    interval: 1m
+    input_series:
+      - {series: 'standby_operator_cluster_node_last_damage_timestamp_seconds{cluster_name="bad"}', values: 0x20}
+      - {series: 'standby_operator_cluster_node_last_damage_timestamp_seconds{cluster_name="old"}', values: -3600x20}
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="bad", condition="DataDamaged", reason="HashMismatch"}
+        values: 1x20
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="large", condition="DataDamaged", reason="Repairing"}
+        values: 1x720
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="bad", condition="StorageWarning", reason="CannotGrow"}
+        values: 1x20
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="pack", condition="StorageWarning", reason="PackFailed"}
+        values: 1x20
+    promql_expr_test:
+      - eval_time: 16m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyNodeDamaged", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+      - eval_time: 16m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyDataAtRisk", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+      - eval_time: 16m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyStorageNeedsAttention", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+      - eval_time: 12h
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyRepairOverdue", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="large"}', value: 1}]

@@ -3,7 +3,8 @@
 
 use crate::{backup, names, site};
 
-/// The requests that act within one site. [`all`] adds those for a site as a whole, and for backups.
+/// The requests that act within one site. [`all`] adds those for a site as a whole, for backups
+/// and for scrubs.
 pub const ALL: [&str; 7] = [
     names::ANNOTATION_ACCEPT_DATA_LOSS,
     names::ANNOTATION_ACCEPT_RECOVERY,
@@ -25,7 +26,7 @@ const BACKUP: [&str; 2] = [backup::ANNOTATION_BACKUP, backup::ANNOTATION_VERIFY_
 
 /// Every request annotation, in alphabetical order.
 pub fn all() -> impl Iterator<Item = &'static str> {
-    let mut all = [&ALL[..], &SITE, &BACKUP].concat();
+    let mut all = [&ALL[..], &SITE, &BACKUP, &[names::ANNOTATION_SCRUB]].concat();
     all.sort_unstable();
     all.into_iter()
 }

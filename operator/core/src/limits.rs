@@ -114,6 +114,19 @@ pub const RESYNC_GRACE_MS: u64 = 3_600_000;
 /// How long to wait for an online file system resize before recreating the pod to remount the
 /// volume. Most drivers resize on the kubelet's next pod sync.
 pub const FILE_SYSTEM_RESIZE_MS: u64 = 300_000;
+/// How full a volume, or the etcd quota that follows its size, may get before it is expanded.
+pub const GROW_AT_PERCENT: u64 = 80;
+/// How long a volume's size must be unchanged before it is expanded. The node's free space and quota
+/// follow a resize with a delay.
+pub const GROW_SETTLE_MS: u64 = 5_000;
+/// Requeue interval while a volume that can grow is over half full, since free space wakes nothing.
+pub const GROW_POLL_MS: u64 = 2_000;
+/// How long a node may wait for a volume of a new storage class before that is reported.
+pub const PROVISIONING_MAX_MS: u64 = 60_000;
+/// Requeue interval during a requested scrub, since its progress wakes nothing.
+pub const SCRUB_POLL_MS: u64 = 1_000;
+/// Maximum number of scrub requests that a node accepts in one command.
+pub const SCRUB_REQUESTS_MAX: usize = 8;
 /// How long the pods of complete nodes may take to start before manual intervention is requested.
 pub const STARTING_MAX_MS: u64 = 60_000;
 /// Minimum timeout of one read or write of the election lease, including its retry.

@@ -1,8 +1,10 @@
 //! The status that users see in each situation.
 
+mod degraded;
 mod outage;
 mod refusals;
 mod resync;
+mod scrubs;
 mod storage;
 
 use jiff::Timestamp;

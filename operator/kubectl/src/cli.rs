@@ -110,6 +110,8 @@ pub enum Verb {
     Hibernate(ClusterOnly),
     /// Start the nodes of a hibernated cluster.
     Wake(ClusterOnly),
+    /// Verify every copy of the data now. The operator rebuilds damaged nodes.
+    Scrub(Scrub),
     /// Take a base backup now, or verify the newest one.
     Backup(Backup),
     /// List the base backups, and the times to which a cluster can be restored.
@@ -201,6 +203,17 @@ pub struct ApplyFlags {
 /// Arguments of a modifying verb that takes only a cluster.
 #[derive(Debug, Args)]
 pub struct ClusterOnly {
+    /// The cluster. Optional if the namespace has exactly one.
+    pub cluster: Option<String>,
+    /// Dry-run and wait flags.
+    #[command(flatten)]
+    pub flags: ApplyFlags,
+}
+
+/// Arguments of `scrub`.
+#[derive(Debug, Args)]
+#[command(mut_arg("timeout", |timeout| timeout.default_value(limits::WAIT_SCRUB_DEFAULT)))]
+pub struct Scrub {
     /// The cluster. Optional if the namespace has exactly one.
     pub cluster: Option<String>,
     /// Dry-run and wait flags.

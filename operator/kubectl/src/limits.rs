@@ -27,6 +27,8 @@ pub const STALE_OUTCOME_MS: u64 = 5_000;
 pub const WAIT_DEFAULT: &str = "60s";
 /// Default of `--timeout` for backups and restores.
 pub const WAIT_BACKUP_DEFAULT: &str = "1h";
+/// Default of `--timeout` for scrubs, which read 28 GiB an hour by default.
+pub const WAIT_SCRUB_DEFAULT: &str = "24h";
 /// Maximum of `--timeout`: one day.
 pub const WAIT_MAX_MS: u64 = 86_400_000;
 /// Maximum number of attempts to patch a cluster when writes conflict.

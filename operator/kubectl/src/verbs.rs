@@ -165,6 +165,7 @@ async fn parse_request(
         Verb::Resume(args) => (args.cluster, Request::Pause(false), args.flags),
         Verb::Hibernate(args) => (args.cluster, Request::Hibernate(true), args.flags),
         Verb::Wake(args) => (args.cluster, Request::Hibernate(false), args.flags),
+        Verb::Scrub(args) => (args.cluster, Request::Scrub(Timestamp::now()), args.flags),
         Verb::Backup(args) => {
             let (verify, at) = (args.verify, Timestamp::now());
             (args.cluster, Request::Backup { verify, at }, args.flags)
@@ -299,7 +300,7 @@ async fn submit<W: Write>(
             | Request::ForcePromoteSite(_)
             | Request::Rejoin(_)
     );
-    let is_slow = matches!(request, Request::Backup { .. });
+    let is_slow = matches!(request, Request::Backup { .. } | Request::Scrub(_));
     let before_write = |change: &Change| {
         if text && is_risky {
             warn(change);

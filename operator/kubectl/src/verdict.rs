@@ -3,7 +3,7 @@
 
 use serde::Serialize;
 use standby_api::names;
-use standby_api::reasons::{ConditionReason, Phase};
+use standby_api::v1alpha1::reasons::{ConditionReason, HealthReason, Phase};
 use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus};
 
 use crate::cluster::{condition, is_paused, reason, replica_status, true_condition};
@@ -102,8 +102,13 @@ pub fn verdict(cluster: &StandbyCluster) -> Verdict {
     {
         return Verdict::new(Failover::Suspected, why);
     }
+    // With these reasons a failover is possible, but not safe.
+    let risks = [
+        ConditionReason::SingleHost.as_str(),
+        HealthReason::DataDamaged.as_str(),
+    ];
     match condition(status, names::CONDITION_SAFE) {
-        Some(safe) if safe.reason == ConditionReason::SingleHost.as_str() => Verdict::new(
+        Some(safe) if risks.contains(&safe.reason.as_str()) => Verdict::new(
             Failover::NotNeeded,
             format!("the primary has not failed. {}", sentence(&safe.message)),
         ),

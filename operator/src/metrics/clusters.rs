@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
@@ -29,6 +30,8 @@ struct Cluster {
     /// The type, status and reason of each condition.
     conditions: Vec<[String; 3]>,
     nodes: Vec<Node>,
+    /// The Unix time of the last damage on each node. A repair can be over between two scrapes.
+    damaged: Vec<(String, i64)>,
     /// The epoch up to which changes of the primary are counted. `None` before the first status.
     counted_epoch: Option<i64>,
     failovers: u64,
@@ -44,6 +47,8 @@ struct Node {
     role: NodeRole,
     healthy: bool,
     lag: Option<i64>,
+    /// While the node is slow, its latency and that of its fastest peer.
+    latency_micros: [Option<i64>; 2],
 }
 
 struct Certificate {
@@ -127,8 +132,16 @@ impl Cluster {
             role: node.role,
             healthy: node.healthy,
             lag: node.lag,
+            latency_micros: [node.slow_latency_micros, node.peer_latency_micros],
         });
         self.nodes = nodes.collect();
+        let damaged = status.scrubs.iter().filter_map(|row| {
+            Some((
+                row.name.clone(),
+                row.last_damage_time.as_ref()?.0.as_second(),
+            ))
+        });
+        self.damaged = damaged.collect();
 
         let is_failover = |change: &&FailoverStatus| change.fault != Fault::Switchover.as_str();
         let changes = &status.failovers;
@@ -156,6 +169,8 @@ struct Series {
     conditions: IntGaugeVec,
     node_healthy: IntGaugeVec,
     node_lag: IntGaugeVec,
+    node_damaged: IntGaugeVec,
+    slow_latency: GaugeVec,
     failovers: IntCounterVec,
     failover_time: IntGaugeVec,
     failover_duration: GaugeVec,
@@ -186,6 +201,18 @@ impl Series {
                 "standby_operator_cluster_node_lag_entries",
                 "Log entries by which the node is behind the primary",
                 &["cluster_namespace", "cluster_name", "cluster_node"],
+            )?,
+            node_damaged: gauge(
+                "standby_operator_cluster_node_last_damage_timestamp_seconds",
+                "When a scrub last found new damage on the node",
+                &["cluster_namespace", "cluster_name", "cluster_node"],
+            )?,
+            slow_latency: GaugeVec::new(
+                Opts::new(
+                    "standby_operator_cluster_slow_node_latency_seconds",
+                    "Time that a slow node, and its fastest peer, take to make a write durable",
+                ),
+                &["cluster_namespace", "cluster_name", "cluster_node", "of"],
             )?,
             failovers: IntCounterVec::new(
                 Opts::new(
@@ -229,6 +256,15 @@ impl Series {
             if let Some(lag) = node.lag {
                 set(&self.node_lag, &[&node.name], lag);
             }
+            for (of, micros) in ["node", "peer"].into_iter().zip(node.latency_micros) {
+                let Some(micros) = micros else { continue };
+                let labels = [of_cluster[0], of_cluster[1], &node.name, of];
+                let seconds = Duration::from_micros(micros.unsigned_abs()).as_secs_f64();
+                self.slow_latency.with_label_values(&labels).set(seconds);
+            }
+        }
+        for (node, time) in &cluster.damaged {
+            set(&self.node_damaged, &[node], *time);
         }
         for (kind, count) in [
             ("failover", cluster.failovers),
@@ -250,11 +286,13 @@ impl Series {
         }
     }
 
-    fn all(&self) -> [&dyn Collector; 7] {
+    fn all(&self) -> [&dyn Collector; 9] {
         [
             &self.conditions,
             &self.node_healthy,
             &self.node_lag,
+            &self.node_damaged,
+            &self.slow_latency,
             &self.failovers,
             &self.failover_time,
             &self.failover_duration,

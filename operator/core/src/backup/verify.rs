@@ -39,7 +39,9 @@ impl Pass<'_> {
         // While the archiver cannot use the store, a verification would only repeat its error.
         let store_works = inputs.report().is_some_and(|it| it.failure.is_none());
         if let Some(due) = due.filter(|_| store_works && inputs.pod(Task::Verify).is_none()) {
-            let objects = backup::verification(inputs.cluster, archive, due);
+            let observation = inputs.observation;
+            let bytes = observation.volume_bytes(&observation.cluster.desired);
+            let objects = backup::verification(inputs.cluster, archive, due, bytes);
             self.create(Task::Verify, objects);
         }
     }

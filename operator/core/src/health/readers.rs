@@ -23,7 +23,10 @@ pub fn may_read(observation: &Observation, name: &str) -> bool {
         // its old state for hours. The primary cannot be stale.
         let is_stale = report.role == NodeRole::Follower
             && (disk::is_hung(observation, report) || is_resyncing(observation, name));
-        return serves_reads(report) && !is_stale;
+        // Reading a damaged record fails, and stops the node.
+        let is_worse = report.is_damaged()
+            && (observation.live_primary()).is_some_and(|primary| !primary.is_damaged());
+        return serves_reads(report) && !is_stale && !is_worse;
     }
     let reaches_others = observation.live_reports().next().is_some();
     let is_lost = reaches_others && matches!(facts.stream, Stream::Lost(_));

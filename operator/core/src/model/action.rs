@@ -47,6 +47,8 @@ pub enum Action {
     CreatePvc {
         /// The node name.
         node: String,
+        /// The size.
+        bytes: u64,
     },
     /// Create a node's pod.
     CreatePod {
@@ -116,6 +118,13 @@ impl Action {
         }
     }
 
+    pub(crate) fn create_pvc(observation: &Observation, name: &str) -> Self {
+        Self::CreatePvc {
+            node: name.to_owned(),
+            bytes: observation.volume_bytes(observation.cluster.desired_for(name)),
+        }
+    }
+
     pub(crate) fn delete_pvc(name: &str, pvc: &PvcFacts) -> Self {
         Self::DeletePvc {
             node: name.to_owned(),
@@ -127,7 +136,7 @@ impl Action {
     #[must_use]
     pub fn node(&self) -> Option<&str> {
         match self {
-            Self::CreatePvc { node }
+            Self::CreatePvc { node, .. }
             | Self::CreatePod { node }
             | Self::DeletePod { node, .. }
             | Self::DeletePvc { node, .. }
@@ -193,7 +202,7 @@ impl fmt::Display for Action {
             Self::StepDown { node, epoch } => write!(f, "step down {node} in epoch {epoch}"),
             Self::PublishEndpoint { node, address } => write!(f, "publish {node} at {address}"),
             Self::WithdrawEndpoint => f.write_str("withdraw the read-write endpoint"),
-            Self::CreatePvc { node } => write!(f, "create PVC {node}"),
+            Self::CreatePvc { node, .. } => write!(f, "create PVC {node}"),
             Self::CreatePod { node } => write!(f, "create pod {node}"),
             Self::DeletePod { node, force, .. } => {
                 let how = if *force { " by force" } else { "" };

@@ -129,6 +129,8 @@ pub struct DesiredResources {
     pub storage_max_bytes: Option<u64>,
     /// The storage class, if the spec names one.
     pub storage_class: Option<String>,
+    /// Whether that class exists. `None` until it has been read.
+    pub storage_class_exists: Option<bool>,
     /// The interface that nodes serve and volumes hold.
     pub interface: Interface,
     /// The format level that the spec needs.
@@ -225,6 +227,7 @@ fn desired(cluster: &ValidatedCluster) -> DesiredResources {
         storage_bytes: cluster.storage.size_bytes,
         storage_max_bytes: cluster.storage.max_bytes,
         storage_class: cluster.storage.storage_class_name.clone(),
+        storage_class_exists: None,
         interface: cluster.interface,
         level: if cluster.backups == Backups::default() {
             limits::LEVEL_FIRST

@@ -130,6 +130,12 @@ pub struct PvcFacts {
     pub lost: bool,
     /// The requested size, or zero if unknown.
     pub requested_bytes: u64,
+    /// The size of the bound volume, or zero. It is below the request during an expansion.
+    pub capacity_bytes: u64,
+    /// The storage class.
+    pub class: Option<String>,
+    /// The storage class that the spec named (annotation `standby.dev/storage-class`).
+    pub created_for_class: Option<String>,
     /// Whether the storage class allows volume expansion. `None` until the class has been read.
     pub expandable: Option<bool>,
     /// Since when, by Kubernetes' clock, the expanded volume has waited for a remount to resize its
@@ -138,6 +144,20 @@ pub struct PvcFacts {
 }
 
 impl PvcFacts {
+    /// Whether the PVC has no volume yet.
+    pub(crate) fn is_pending(&self) -> bool {
+        self.volume.is_none() && self.capacity_bytes == 0
+    }
+
+    /// Whether the PVC must be replaced to get `class`. If the spec names none, any volume will do,
+    /// but not a PVC that still waits for a class that it once named.
+    #[must_use]
+    pub fn lacks_class(&self, class: Option<&str>) -> bool {
+        self.created_for_class.as_deref() != class
+            && self.class.as_deref() != class
+            && (class.is_some() || self.is_pending())
+    }
+
     /// Whether the PVC is neither being deleted nor lost.
     pub(crate) fn is_usable(&self) -> bool {
         !self.deleting && !self.lost

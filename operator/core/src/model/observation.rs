@@ -7,10 +7,11 @@ use standby_api::DataLoss;
 use standby_core::detect::Loss;
 use standby_core::{Micros, NodeId, View};
 
-use super::cluster::{ClusterFacts, GroupFacts};
+use super::cluster::{ClusterFacts, DesiredResources, GroupFacts};
 use super::feed::Subscription;
 use super::kubernetes::{HostFacts, PodFacts, PvcFacts};
 use super::report::NodeReport;
+use super::scrub_report::ScrubReport;
 use crate::limits;
 
 /// The state of the view object in the API server.
@@ -70,6 +71,16 @@ impl NodeFacts {
     #[must_use]
     pub fn subscription(&self) -> Option<&Subscription> {
         self.report.as_ref()?.feed.subscription.as_ref()
+    }
+
+    /// The scrubs as the node last reported them, if its build has them.
+    pub(crate) fn scrub(&self) -> Option<&ScrubReport> {
+        self.report.as_ref()?.storage.scrub.as_ref()
+    }
+
+    /// Whether the node's last report named damaged files.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.report.as_ref().is_some_and(NodeReport::is_damaged)
     }
 
     /// The pod, unless it is being deleted.
@@ -181,11 +192,13 @@ impl Observation {
     pub(crate) fn of_group(&self, group: &GroupFacts) -> Self {
         let replicas = self.replicas.iter();
         let nodes = replicas.filter(|(name, _)| self.cluster.group_name_of(name) == group.name);
+        let mut cluster = self.cluster.clone();
+        cluster.wanted.clone_from(&group.members);
+        for group in &mut cluster.groups {
+            group.desired.storage_bytes = self.volume_bytes(&group.desired);
+        }
         Self {
-            cluster: ClusterFacts {
-                wanted: group.members.clone(),
-                ..self.cluster.clone()
-            },
+            cluster,
             wall: self.wall,
             recorded: self.recorded.clone(),
             losses: Vec::new(),
@@ -193,6 +206,20 @@ impl Observation {
             nodes: nodes.map(|(name, it)| (name.clone(), it.clone())).collect(),
             replicas: BTreeMap::new(),
         }
+    }
+
+    /// The size that volumes with these settings should have. Every node holds the same data, so
+    /// under `storage.maxSize` all follow the one that has grown most.
+    #[must_use]
+    pub fn volume_bytes(&self, desired: &DesiredResources) -> u64 {
+        let Some(max) = desired.storage_max_bytes else {
+            return desired.storage_bytes;
+        };
+        let grown = self.all_nodes().filter_map(|(name, facts)| {
+            let bytes = facts.pvc.as_ref()?.requested_bytes;
+            (bytes > self.cluster.desired_for(name).storage_bytes).then_some(bytes.min(max))
+        });
+        grown.fold(desired.storage_bytes, u64::max)
     }
 
     /// The node with this pod name, whether or not it may take over.

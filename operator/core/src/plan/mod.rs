@@ -4,11 +4,13 @@
 mod compatibility;
 mod endpoint;
 mod groups;
+mod growth;
 mod lost_host;
 mod options;
 mod output;
 mod planner;
 mod pods;
+mod rebuilds;
 mod requests;
 mod restore;
 mod resyncs;
@@ -25,7 +27,7 @@ use standby_core::Micros;
 
 pub use self::groups::GroupPlan;
 pub use self::options::{ManualAction, ManualOption};
-pub use self::output::Plan;
+pub use self::output::{Plan, StoragePlan};
 use self::planner::Planner;
 pub use self::requests::{Outcome, RequestVerdict};
 use crate::assess::assess;
@@ -33,6 +35,7 @@ use crate::model::Observation;
 use crate::rules::Context;
 pub use crate::rules::candidates::CandidateVerdict;
 pub use crate::rules::groups::Member;
+pub use crate::rules::repair::{Delay, scrub_requests};
 pub use crate::rules::rollout::RolloutStep;
 pub use crate::rules::routes::{forwarders, named_nodes};
 use crate::tracker::Tracker;
@@ -59,10 +62,12 @@ pub fn plan(observation: &Observation, tracker: &mut Tracker, now: Micros) -> Pl
     planner.report_resyncs();
     planner.plan_groups();
     planner.plan_sites();
+    planner.plan_rebuilds();
     planner.watch_forwarders();
     planner.withhold_actions_if_paused();
     // The remaining steps only report.
     planner.emit_action_events();
+    planner.warn_about_slow_nodes();
     planner.report_requests();
     planner.report_deferred_promotion();
     planner.finish()

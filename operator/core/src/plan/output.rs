@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use standby_api::v1alpha1::reasons::{EventReason, Phase};
-use standby_core::{Micros, View};
+use standby_api::v1alpha1::reasons::{EventReason, Phase, StorageReason};
+use standby_core::{Micros, NodeId, View};
 
 use super::groups::GroupPlan;
 use super::options::ManualOption;
@@ -12,6 +12,7 @@ use super::requests::RequestVerdict;
 use crate::limits;
 use crate::model::{Action, Deferred, Event, GroupName, PlannedAction, Precondition, SlowNode};
 use crate::rules::candidates::CandidateVerdict;
+use crate::rules::repair::Delay;
 use crate::rules::rollout::RolloutStep;
 
 /// What to do about one cluster, and why.
@@ -34,6 +35,8 @@ pub struct Plan {
     pub deferred: Vec<Deferred>,
     /// For each node, whether it could be promoted now.
     pub candidates: Vec<CandidateVerdict>,
+    /// The standbys that have failed or are being replaced.
+    pub leaving_standbys: Vec<NodeId>,
     /// The progress of each node that is resyncing, as a phrase that follows its name.
     pub resyncs: BTreeMap<String, String>,
     /// The nodes that are much slower than their peers.
@@ -44,12 +47,25 @@ pub struct Plan {
     pub options: Vec<ManualOption>,
     /// The next step of the rolling update.
     pub rollout: RolloutStep,
+    /// Repairs, and the growth and replacement of volumes.
+    pub storage: StoragePlan,
     /// The number of pods that a drain must leave ready. `None` means no limit.
     pub min_available: Option<usize>,
     /// The state of each replica group. Their actions are in `actions`.
     pub groups: Vec<GroupPlan>,
     /// Reconcile again after this long even if nothing changes.
     pub requeue_after: Micros,
+}
+
+/// What the status reports about the volumes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StoragePlan {
+    /// For each damaged node, its damage and what its repair waits for.
+    pub repairs: Vec<Delay>,
+    /// The progress of a change of the storage class, while it advances.
+    pub class_change: Option<String>,
+    /// Why volumes cannot be expanded or replaced.
+    pub warnings: Vec<(StorageReason, String)>,
 }
 
 impl Plan {
@@ -63,11 +79,13 @@ impl Plan {
             events: Vec::new(),
             deferred: Vec::new(),
             candidates: Vec::new(),
+            leaving_standbys: Vec::new(),
             resyncs: BTreeMap::new(),
             slow_nodes: Vec::new(),
             requests: Vec::new(),
             options: Vec::new(),
             rollout: RolloutStep::Done,
+            storage: StoragePlan::default(),
             min_available: None,
             groups: Vec::new(),
             requeue_after: Micros::from_millis(limits::REPLAN_MAX_MS),
@@ -93,6 +111,7 @@ impl Plan {
         self.actions.extend(group.actions);
         self.events.extend(group.events);
         self.deferred.extend(group.deferred);
+        self.storage.warnings.extend(group.storage.warnings);
         self.requeue_within(group.requeue_after);
     }
 

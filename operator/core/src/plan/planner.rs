@@ -61,8 +61,12 @@ impl<'a> Planner<'a> {
             }
         }
         // The other Events describe actions that are now withheld.
-        plan.events
-            .retain(|event| event.reason == EventReason::ActionNeeded);
+        plan.events.retain(|event| {
+            matches!(
+                event.reason,
+                EventReason::ActionNeeded | EventReason::DataDamaged | EventReason::HashMismatch
+            )
+        });
         plan.emit(
             EventReason::Paused,
             "the operator changes nothing: standby.dev/paused is true",
@@ -85,6 +89,12 @@ impl<'a> Planner<'a> {
                 _ => continue,
             });
         }
+    }
+
+    pub(super) fn warn_about_slow_nodes(&mut self) {
+        let slow = self.plan.slow_nodes.iter();
+        let events = slow.map(|it| Event::new(EventReason::NodeSlow, it.to_string()));
+        self.plan.events.extend(events);
     }
 
     /// Reports the outcome of each user request, and emits an Event for each refused one.
@@ -133,6 +143,7 @@ impl<'a> Planner<'a> {
     pub(super) fn finish(self) -> Plan {
         Plan {
             candidates: candidates::verdicts(self.ctx),
+            leaving_standbys: self.situation.standbys_to_replace.clone(),
             options: manual_options(self.ctx, self.situation),
             ..self.plan
         }

@@ -104,9 +104,8 @@ impl Planner<'_> {
 
     /// Creates the missing PVC of a node, and its pod if that is missing too.
     pub(super) fn create_node(&mut self, name: &str, facts: &NodeFacts) {
-        let node = name.to_owned();
-        self.plan
-            .act(Action::CreatePvc { node }, "the node has no PVC");
+        let create = Action::create_pvc(self.ctx.observation, name);
+        self.plan.act(create, "the node has no PVC");
         if facts.pod.is_none() {
             self.create_pod(name, "the node has no pod");
         }

@@ -25,9 +25,9 @@ impl Planner<'_> {
         } else if facts.pod.is_some() {
             self.await_termination(name, facts);
         } else if facts.pvc.is_none() {
-            let node = name.to_owned();
+            let create = Action::create_pvc(self.ctx.observation, name);
             let why = "spec.bootstrap needs a volume to fill";
-            self.plan.act(Action::CreatePvc { node }, why);
+            self.plan.act(create, why);
         }
         true
     }

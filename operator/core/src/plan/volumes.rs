@@ -1,4 +1,4 @@
-//! Handles volumes that are being deleted, lost, too small, or refused by their node.
+//! Handles volumes that are being deleted, lost, or refused by their node.
 
 use standby_api::v1alpha1::reasons::{EventReason, Phase};
 use standby_core::Micros;
@@ -113,35 +113,6 @@ impl Planner<'_> {
         } else if !self.plan.deletes_a_pod() {
             let why = format!("{problem}, and the pod still uses it");
             self.plan.act(Action::delete_pod(name, pod), why);
-        }
-    }
-
-    /// Expands a PVC that requests less than `storage.size`.
-    pub(super) fn expand_pvc(&mut self, name: &str, pvc: &PvcFacts) {
-        let (bytes, current) = (
-            self.ctx.observation.cluster.desired_for(name).storage_bytes,
-            pvc.requested_bytes,
-        );
-        if current == 0 || current >= bytes {
-            return;
-        }
-        match pvc.expandable {
-            Some(true) => {
-                let node = name.to_owned();
-                let why = format!("storage.size is {bytes} bytes, but the PVC requests {current}");
-                self.plan.act(Action::ExpandPvc { node, bytes }, why);
-            }
-            Some(false) => {
-                let message = format!(
-                    "the volume of {name} stays at {current} bytes: its storage class does not \
-                     allow expansion (allowVolumeExpansion); with at least three nodes, delete \
-                     its PVC, and once the other nodes are in sync the operator recreates its \
-                     pod with a volume of {bytes} bytes and resyncs it"
-                );
-                self.plan.emit(EventReason::CannotExpand, message);
-            }
-            // The storage class has not been read yet.
-            None => {}
         }
     }
 

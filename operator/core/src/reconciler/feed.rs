@@ -123,7 +123,7 @@ fn has_feed(facts: &NodeFacts) -> bool {
     report.is_some_and(|report| report.has_feature(FEATURE_FEED))
 }
 
-/// The cluster's own nodes, least busy first. One with holes in its history would pass them on, so it comes
+/// The cluster's own nodes, least busy first. One with damage, or with holes that it would pass on, comes
 /// last. One that has not reported is listed too: the subscriber may reach it.
 fn home_sources(observation: &Observation) -> Vec<Source> {
     let own = own_nodes(observation).filter(|_| observation.cluster.sites.is_replica());
@@ -145,6 +145,9 @@ fn home_sources(observation: &Observation) -> Vec<Source> {
             NodeRole::Primary => 2,
         };
         (
+            observation
+                .any_node(name)
+                .is_some_and(NodeFacts::is_damaged),
             observation.has_holes(name),
             observation.is_fenced(name),
             role,

@@ -9,6 +9,7 @@ use super::round::Round;
 use crate::limits::LEVEL_FIRST;
 use crate::model::Action;
 use crate::resources::view::loss_summary;
+use crate::rules::repair;
 use crate::rules::site::own_nodes;
 
 /// The commands that a plan has for the cluster's nodes.
@@ -26,6 +27,10 @@ pub struct NodeCommands {
     pub peers: Vec<(String, String)>,
     /// Each node's part in the feed. A node that is not listed closes its feed port.
     pub feed: BTreeMap<String, FeedConfig>,
+    /// The scrubs that every node must run, each once.
+    pub scrub_requests: Vec<String>,
+    /// The revision at which etcd nodes must hash their keys, or zero.
+    pub hash_revision: i64,
     /// The nodes that get no commands, because it is unknown whether they support the feed. A push
     /// without it would make them forget their sources.
     unreported: BTreeSet<String>,
@@ -65,6 +70,8 @@ impl NodeCommands {
             .filter(|(_, facts)| has_feed && facts.report.is_none());
         Some(Self {
             feed: feed::configs(round),
+            scrub_requests: repair::scrub_requests(observation),
+            hash_revision: repair::hash_revision(observation),
             unreported: unreported.map(|(name, _)| name.clone()).collect(),
             view,
             await_nodes,

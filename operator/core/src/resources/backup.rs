@@ -131,11 +131,16 @@ pub fn archiver(
 
 /// Builds the verification that is due at `due`. Its volume is deleted with the pod.
 #[must_use]
-pub fn verification(cluster: &ValidatedCluster, archive: &Archive, due: Timestamp) -> TaskObjects {
+pub fn verification(
+    cluster: &ValidatedCluster,
+    archive: &Archive,
+    due: Timestamp,
+    volume_bytes: u64,
+) -> TaskObjects {
     let mut command = Command::new("verify", cluster, &archive.store, &directory(cluster));
     command.flag("source-cluster-id", &cluster.id);
     command.switch("require-encryption", archive.store.require_encryption);
-    let claim = pvc::volume_claim(cluster, &first_node(cluster));
+    let claim = pvc::volume_claim(cluster, &first_node(cluster), volume_bytes);
     let mut claim = claim.spec.unwrap_or_default();
     claim.storage_class_name = archive.verify_class.clone().or(claim.storage_class_name);
     command.data(Volume {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::{
     PersistentVolumeClaim, PersistentVolumeClaimSpec, VolumeResourceRequirements,
 };
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use standby_api::names;
 
 use super::meta;
@@ -13,7 +14,7 @@ use crate::spec::validate::ValidatedCluster;
 /// Builds a node's PVC. With `deletionPolicy: Retain` it has no owner and outlives the cluster. Its
 /// cluster ID annotation lets a later cluster of the same name adopt it (V10).
 #[must_use]
-pub fn volume_claim(cluster: &ValidatedCluster, name: &str) -> PersistentVolumeClaim {
+pub fn volume_claim(cluster: &ValidatedCluster, name: &str, bytes: u64) -> PersistentVolumeClaim {
     let cluster = cluster.for_node(name);
     let mut metadata = meta::owned(
         cluster,
@@ -27,10 +28,14 @@ pub fn volume_claim(cluster: &ValidatedCluster, name: &str) -> PersistentVolumeC
     // and delete it.
     let labels = metadata.labels.get_or_insert_default();
     labels.remove(meta::LABEL_RELEASE);
-    metadata.annotations = Some(BTreeMap::from([(
+    let annotations = metadata.annotations.insert(BTreeMap::new());
+    annotations.insert(
         names::ANNOTATION_CLUSTER_ID.to_owned(),
         cluster.id.to_string(),
-    )]));
+    );
+    if let Some(class) = &cluster.storage.storage_class_name {
+        annotations.insert(names::ANNOTATION_STORAGE_CLASS.to_owned(), class.clone());
+    }
     PersistentVolumeClaim {
         metadata,
         spec: Some(PersistentVolumeClaimSpec {
@@ -38,7 +43,7 @@ pub fn volume_claim(cluster: &ValidatedCluster, name: &str) -> PersistentVolumeC
             resources: Some(VolumeResourceRequirements {
                 requests: Some(BTreeMap::from([(
                     "storage".to_owned(),
-                    cluster.storage.size.clone(),
+                    size(cluster, bytes),
                 )])),
                 limits: None,
             }),
@@ -47,5 +52,17 @@ pub fn volume_claim(cluster: &ValidatedCluster, name: &str) -> PersistentVolumeC
             ..PersistentVolumeClaimSpec::default()
         }),
         status: None,
+    }
+}
+
+/// `bytes` as a quantity, but at least `storage.size`.
+#[must_use]
+pub fn size(cluster: &ValidatedCluster, bytes: u64) -> Quantity {
+    if bytes <= cluster.storage.size_bytes {
+        cluster.storage.size.clone()
+    } else if bytes.is_multiple_of(1 << 30) {
+        Quantity(format!("{}Gi", bytes >> 30))
+    } else {
+        Quantity(bytes.to_string())
     }
 }

@@ -69,6 +69,7 @@ pub(crate) fn replicas(ctx: Context<'_>) -> Vec<Member> {
     let names = ctx.observation.wanted_or_running();
     let mut members: Vec<Member> = names.into_iter().map(member).collect();
     exclude_stale(&mut members);
+    exclude_damaged(ctx, &mut members);
     members
 }
 
@@ -185,6 +186,20 @@ fn exclude_stale(members: &mut [Member]) {
         // Without a known lag, a member may be anywhere in its first catch-up.
         let is_fresh = |lag: Micros| lag.since(freshest) <= margin;
         member.serving &= member.lag.map_or(freshest > margin, is_fresh);
+    }
+}
+
+/// Takes damaged members out of the Service while an intact one serves.
+fn exclude_damaged(ctx: Context<'_>, members: &mut [Member]) {
+    let is_intact =
+        |it: &Member| !(ctx.observation.node(&it.name)).is_some_and(NodeFacts::is_damaged);
+    if members
+        .iter()
+        .any(|it| it.serving && it.reachable && is_intact(it))
+    {
+        for member in members {
+            member.serving &= is_intact(member);
+        }
     }
 }
 

@@ -145,6 +145,8 @@ pub struct Requests {
     pub restart: BTreeSet<(String, String)>,
     /// The operator must not change the cluster.
     pub paused: bool,
+    /// Verify every copy, once for each value.
+    pub scrub: Option<String>,
     /// The requests that concern the site as a whole.
     pub site: SiteRequests,
     /// Every request annotation, including malformed ones, ordered by name.
@@ -209,10 +211,13 @@ impl Requests {
                     _ => return Err(RequestError::TrueOrFalse),
                 }
             }
-            ANNOTATION_BACKUP | ANNOTATION_VERIFY_BACKUP => {
+            ANNOTATION_BACKUP | ANNOTATION_VERIFY_BACKUP | names::ANNOTATION_SCRUB => {
                 if value.chars().count() > REQUEST_LENGTH_MAX {
                     let (field, max) = ("the value", REQUEST_LENGTH_MAX);
                     return Err(RequestError::Length { field, max });
+                }
+                if annotation == names::ANNOTATION_SCRUB {
+                    self.scrub = Some(value.to_owned());
                 }
             }
             _ => self.site.parse(annotation, value)?,

@@ -1,9 +1,12 @@
 //! The conditions `Ready`, `Available`, `Safe`, `Reconciling` and `Stalled`.
 
+use std::fmt::Display;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use standby_api::names;
 use standby_api::reasons::{ConditionReason as Reason, Phase};
 use standby_api::site::{CONDITION_REPLICATING, CONDITION_SITES_CONNECTED};
+use standby_api::v1alpha1::reasons::HealthReason;
 use standby_core::Micros;
 
 use super::fields::truncate_text;
@@ -13,7 +16,7 @@ use crate::health::compatibility::mismatches;
 use crate::health::disk;
 use crate::health::primary::refusing_complete_nodes;
 use crate::limits;
-use crate::model::{Observation, PhaseExt};
+use crate::model::{NodeFacts, Observation, PhaseExt};
 use crate::plan::{GroupPlan, ManualAction, Plan, RolloutStep};
 use crate::tracker::Impact;
 
@@ -33,17 +36,17 @@ impl Status {
         }
     }
 
-    fn because(self, reason: Reason, message: impl Into<String>) -> State {
+    fn because(self, reason: impl Display, message: impl Into<String>) -> State {
         State {
             status: self,
-            reason,
+            reason: reason.to_string(),
             message: message.into(),
         }
     }
 
     /// Uses the plan's phase as the reason and its explanation as the message.
     fn because_of_phase(self, plan: &Plan) -> State {
-        self.because(plan.phase.into(), &plan.why)
+        self.because(Reason::from(plan.phase), &plan.why)
     }
 }
 
@@ -51,7 +54,7 @@ impl Status {
 #[derive(Clone)]
 struct State {
     status: Status,
-    reason: Reason,
+    reason: String,
     message: String,
 }
 
@@ -288,7 +291,19 @@ fn safe(observation: &Observation, plan: &Plan) -> State {
         let message = format!("no node could take over from {primary}: {}", plan.why);
         return Status::False.because(Reason::NoCandidate, message);
     }
-    if plan.phase == Phase::ReplacingSynchronous {
+    let is_damaged = |name: &&str| observation.node(name).is_some_and(NodeFacts::is_damaged);
+    let (damaged, successors): (Vec<_>, Vec<_>) = successors.into_iter().partition(is_damaged);
+    if successors.is_empty() {
+        let names = damaged.join(", ");
+        let message = format!("only damaged copies could take over from {primary}: {names}");
+        return Status::False.because(HealthReason::DataDamaged, message);
+    }
+    if plan.phase == Phase::ReplacingSynchronous
+        && view
+            .synchronous
+            .iter()
+            .all(|it| plan.leaving_standbys.contains(it))
+    {
         return Status::False.because(Reason::SynchronousNodeFailed, &plan.why);
     }
     let shares_host = |name: &&str| observation.colocation(primary, name).same_host;
@@ -301,8 +316,20 @@ fn safe(observation: &Observation, plan: &Plan) -> State {
         );
         return Status::False.because(Reason::SingleHost, message);
     }
-    let message = format!("{names} has every acknowledged write");
+    let have = if successors.len() == 1 { "has" } else { "have" };
+    let shortfall = standby_shortfall(observation).map(|it| format!("; {it}"));
+    let shortfall = shortfall.unwrap_or_default();
+    let message = format!("{names} {have} every acknowledged write{shortfall}");
     Status::True.because(Reason::CanFailOver, message)
+}
+
+/// Describes a view that has a standby, but fewer than `spec.synchronousStandbys`.
+pub(super) fn standby_shortfall(observation: &Observation) -> Option<String> {
+    let current = observation.view()?.synchronous.len();
+    let wanted = observation.cluster.synchronous_standbys;
+    (1..wanted)
+        .contains(&current)
+        .then(|| format!("only {current} of {wanted} synchronous standbys"))
 }
 
 /// `Ready`: every node is healthy, and the cluster is available and as safe as its spec allows.
@@ -312,11 +339,16 @@ fn ready(observation: &Observation, available: &State, safe: &State, healthy: us
         return available.clone();
     }
     // A single-node cluster can never be safe, and neither can a trial on one host.
-    if wanted > 1 && !safe.is_true() && safe.reason != Reason::SingleHost {
-        return Status::False.because(safe.reason, &safe.message);
+    if wanted > 1 && !safe.is_true() && safe.reason != Reason::SingleHost.as_str() {
+        return Status::False.because(&safe.reason, &safe.message);
     }
     let message = format!("{healthy} of {wanted} nodes are healthy");
-    if healthy < wanted {
+    if let Some(shortfall) = standby_shortfall(observation) {
+        Status::False.because(
+            HealthReason::TooFewStandbys,
+            format!("{shortfall}; {message}"),
+        )
+    } else if healthy < wanted {
         Status::False.because(Reason::NodesNotHealthy, message)
     } else {
         Status::True.because(Reason::ClusterIsReady, message)
@@ -351,8 +383,8 @@ fn with_refusal(state: State, refusal: Option<&str>) -> State {
 /// Makes `Ready` name a refusal that clients notice, or that may be why nodes are missing.
 fn ready_with_refusals(inputs: Inputs<'_>, ready: State) -> State {
     let lacks_nodes = matches!(
-        ready.reason,
-        Reason::NodesNotHealthy | Reason::Phase(Phase::AwaitingNodes | Phase::Starting)
+        ready.reason.parse(),
+        Ok(Reason::NodesNotHealthy | Reason::Phase(Phase::AwaitingNodes | Phase::Starting))
     );
     match refusals::of_nodes(inputs) {
         Some(refusal) if lacks_nodes => {
@@ -429,6 +461,11 @@ fn reconciling(observation: &Observation, plan: &Plan, stalled: &State, ready: &
         } = &plan.rollout
     {
         return Status::True.because(Reason::RollingUpdate, why);
+    }
+    if matches!(plan.phase, Phase::Healthy | Phase::Replica)
+        && let Some(progress) = &plan.storage.class_change
+    {
+        return Status::True.because(HealthReason::ReplacingVolumes, progress);
     }
     let is_settled = matches!(plan.phase, Phase::Healthy | Phase::Alone)
         && (ready.is_true() || out_of_space(observation).is_some());

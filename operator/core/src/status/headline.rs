@@ -1,14 +1,15 @@
 //! The one-line summary in `status.phase`.
 
-use standby_api::reasons::Phase;
+use standby_api::v1alpha1::reasons::{Phase, StorageReason};
 
-use super::conditions::out_of_space;
+use super::conditions::{out_of_space, standby_shortfall};
 use super::fields::truncate;
 use super::inputs::Inputs;
 use super::{refusals, site, storage};
 use crate::health::compatibility::mismatches;
 use crate::model::PhaseExt;
 use crate::plan::RolloutStep;
+use crate::rules::repair;
 
 /// The length limit of the summary, in characters.
 const HEADLINE_LENGTH_MAX: usize = 250;
@@ -22,7 +23,9 @@ pub(super) fn headline(inputs: Inputs<'_>, unhealthy: &[&str]) -> String {
     if refusals::stalling(inputs).is_some() && !plan.phase.is_stalled() {
         return "Waiting for user action: the API server refuses an object".into();
     }
-    let progress = rollout_progress(&plan.rollout);
+    let progress = damage(inputs)
+        .or_else(|| class_change(inputs))
+        .or_else(|| rollout_progress(&plan.rollout));
     let summary = match plan.phase {
         Phase::Healthy if out_of_space(inputs.observation).is_some() => {
             "Writes are refused: out of space"
@@ -65,7 +68,7 @@ pub(super) fn headline(inputs: Inputs<'_>, unhealthy: &[&str]) -> String {
             Some(link) if !link.works => {
                 format!("Replica cluster, not replicating: {}", link.reason)
             }
-            _ => "Replica cluster".to_owned(),
+            _ => progress.unwrap_or_else(|| "Replica cluster".to_owned()),
         },
         Phase::Demoting => "Stopping writes for a site switchover",
         Phase::PromotingSite => "Becoming the home site",
@@ -76,11 +79,42 @@ pub(super) fn headline(inputs: Inputs<'_>, unhealthy: &[&str]) -> String {
 
 /// The summary of a cluster whose nodes are all healthy and up to date.
 fn settled(inputs: Inputs<'_>) -> String {
-    match storage::warnings(inputs.observation).first() {
+    if let Some(shortfall) = standby_shortfall(inputs.observation) {
+        return format!("Degraded: {shortfall}");
+    }
+    let slow = inputs.plan.slow_nodes.iter();
+    let slow: Vec<String> = slow
+        .map(|it| format!("{} is slow ({} ms)", it.name, it.latency.as_millis()))
+        .collect();
+    if !slow.is_empty() {
+        return slow.join(", ");
+    }
+    match storage::warnings(inputs).first() {
         Some((reason, _)) => format!("The database needs attention: {reason}"),
         None if storage::is_importing(inputs) => "Import in progress".to_owned(),
         None => "Cluster in healthy state".to_owned(),
     }
+}
+
+fn damage(inputs: Inputs<'_>) -> Option<String> {
+    let damaged = repair::damaged(inputs.observation);
+    let names: Vec<&str> = damaged.map(|(name, _)| name.as_str()).collect();
+    if names.is_empty() {
+        return repair::hash_mismatch(inputs.observation).map(|_| "The nodes' data differs".into());
+    }
+    Some(format!("Damaged data on {}", names.join(", ")))
+}
+
+fn class_change(inputs: Inputs<'_>) -> Option<String> {
+    let storage = &inputs.plan.storage;
+    let mut warnings = storage.warnings.iter();
+    if warnings.any(|(reason, _)| *reason == StorageReason::VolumeReplacementBlocked) {
+        return Some("Waiting for user action: the volumes cannot change their class".into());
+    }
+    Some(format!(
+        "Replacing volumes: {}",
+        storage.class_change.as_ref()?
+    ))
 }
 
 /// The progress of a rolling update. `None` if there is none, or if it is not waiting for a

@@ -16,6 +16,7 @@ mod normalize;
 mod refusals;
 mod requests;
 mod routes;
+mod scrubs;
 mod site;
 mod storage;
 
@@ -81,6 +82,8 @@ pub fn status(
     conditions.extend(conditions::site_condition(inputs));
     conditions.extend(routes::conditions(inputs));
     conditions.extend(storage::conditions(inputs));
+    conditions.extend(scrubs::condition(inputs));
+    conditions.extend(nodes::slow_condition(inputs));
     let mut status = StandbyClusterStatus::default();
     status.conditions = conditions;
     status.observed_generation = Some(cluster.generation);
@@ -88,7 +91,8 @@ pub fn status(
     status.why = Some(truncate_text(&plan.why));
     status.next = requests::next_steps(plan);
     status.options = requests::options(plan);
-    status.orders = requests::rows(inputs);
+    status.scrubs = scrubs::rows(inputs);
+    status.orders = requests::rows(inputs, scrubs::verdict(inputs, &status.scrubs).as_ref());
     status.data_loss.clone_from(&observation.losses);
     // The epoch of a lost view is kept, because a first view is created only if there never was
     // one (V10).

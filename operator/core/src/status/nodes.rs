@@ -1,14 +1,18 @@
-//! The per-node rows in `status.nodes`.
+//! The per-node rows in `status.nodes`, and the condition `SlowNodes`.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use standby_api::names;
 use standby_api::v1alpha1::NodeStatus;
+use standby_api::v1alpha1::reasons::HealthReason;
 
+use super::conditions::build_condition;
 use super::fields::{saturating_i64, truncate_text};
 use super::inputs::Inputs;
 use crate::health::compatibility::Mismatch;
 use crate::health::connectivity::is_resyncing;
 use crate::health::disk;
 use crate::model::{LinkState, NodeFacts, NodeRole, Stream, role_in};
+use crate::rules::repair;
 
 pub(super) fn rows(inputs: Inputs<'_>) -> Vec<NodeStatus> {
     inputs
@@ -29,7 +33,9 @@ fn row(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> NodeStatus {
         .candidates
         .iter()
         .find(|verdict| verdict.name == name);
+    let slow = inputs.plan.slow_nodes.iter().find(|it| it.name == name);
     let (healthy, reason) = match check_health(inputs, name, facts) {
+        Ok(activity) if slow.is_some() => (true, format!("{activity}, but is slow")),
         Ok(activity) if observation.has_holes(name) => {
             (true, format!("{activity}; its history has holes"))
         }
@@ -59,7 +65,26 @@ fn row(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> NodeStatus {
     row.promotable = verdict.is_some_and(|verdict| verdict.promotable);
     row.promotable_reason = truncate_text(verdict.map_or("not evaluated", |verdict| &verdict.why));
     row.has_holes = observation.has_holes(name);
+    row.slow_latency_micros = slow.map(|it| saturating_i64(it.latency.0));
+    let peers = slow.into_iter().flat_map(|it| &it.peers);
+    row.peer_latency_micros = peers.map(|(_, it)| saturating_i64(it.0)).min();
     row
+}
+
+/// `SlowNodes`, while there is one.
+pub(super) fn slow_condition(inputs: Inputs<'_>) -> Option<Condition> {
+    let slow = &inputs.plan.slow_nodes;
+    let reason = if slow
+        .iter()
+        .any(|it| inputs.observation.view_needs(&it.name))
+    {
+        HealthReason::WritesDelayed
+    } else {
+        HealthReason::ReplicaSlow
+    };
+    let parts: Vec<String> = slow.iter().map(ToString::to_string).collect();
+    let (kind, message) = (names::CONDITION_SLOW_NODES, parts.join("; "));
+    (!slow.is_empty()).then(|| build_condition(inputs, kind, "True", reason.as_str(), &message))
 }
 
 /// Describes what a healthy node is doing (`Ok`), or what is wrong with it (`Err`).
@@ -88,6 +113,9 @@ fn check_health(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> Result<&'s
     }
     if let Some(why) = &report.refused_command {
         return Err(format!("it refused a command: {why}"));
+    }
+    if let Some(scrub) = facts.scrub().filter(|_| report.is_damaged()) {
+        return Err(format!("it is damaged ({})", repair::summary(scrub)));
     }
     if report.disk_full && report.storage.inodes_low {
         return Err("its disk is out of inodes".to_owned());

@@ -35,8 +35,12 @@ fn without_progress(status: &StandbyClusterStatus) -> StandbyClusterStatus {
         row.applied_index = None;
         row.commit_index = None;
         row.lag = None;
+        (row.slow_latency_micros, row.peer_latency_micros) = (None, None);
         row.reason = strip_numbers(&row.reason);
         row.promotable_reason = strip_numbers(&row.promotable_reason);
+    }
+    for row in &mut status.scrubs {
+        row.progress_percent = row.progress_percent.and(Some(0));
     }
     for group in &mut status.replica_groups {
         (group.lag_ms, group.lag_bytes) = (None, None);

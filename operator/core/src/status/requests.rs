@@ -13,12 +13,12 @@ use crate::plan::{Outcome, Plan, RequestVerdict};
 
 /// The stored rows merged with the current requests, newest first. A withdrawn request keeps its
 /// last row.
-pub(super) fn rows(inputs: Inputs<'_>) -> Vec<OrderStatus> {
+pub(super) fn rows(inputs: Inputs<'_>, scrub: Option<&RequestVerdict>) -> Vec<OrderStatus> {
     let mut rows = inputs
         .previous
         .map(|status| status.orders.clone())
         .unwrap_or_default();
-    for verdict in &inputs.plan.requests {
+    for verdict in inputs.plan.requests.iter().chain(scrub) {
         let value = truncate_text(&verdict.value);
         let position = rows
             .iter()

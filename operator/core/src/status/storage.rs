@@ -6,7 +6,6 @@ use standby_api::v1alpha1::reasons::StorageReason as Reason;
 
 use super::conditions::build_condition;
 use super::inputs::Inputs;
-use crate::model::Observation;
 
 /// Those of the two conditions that apply.
 pub(super) fn conditions(inputs: Inputs<'_>) -> impl Iterator<Item = Condition> {
@@ -18,7 +17,7 @@ pub(super) fn conditions(inputs: Inputs<'_>) -> impl Iterator<Item = Condition> 
                        interrupted, run it again, or abandon it with `kubectl standby end-import`";
         holds(CONDITION_IMPORTING, Reason::ImportInProgress, message)
     });
-    let (reasons, messages): (Vec<_>, Vec<_>) = warnings(inputs.observation).into_iter().unzip();
+    let (reasons, messages): (Vec<_>, Vec<_>) = warnings(inputs).into_iter().unzip();
     let warning = reasons
         .first()
         .map(|reason| holds(CONDITION_STORAGE_WARNING, *reason, &messages.join("; ")));
@@ -35,7 +34,8 @@ pub(super) fn is_importing(inputs: Inputs<'_>) -> bool {
 }
 
 /// The warnings, the most urgent first.
-pub(super) fn warnings(observation: &Observation) -> Vec<(Reason, String)> {
+pub(super) fn warnings(inputs: Inputs<'_>) -> Vec<(Reason, String)> {
+    let observation = inputs.observation;
     let mut warnings = Vec::new();
     let reports = observation
         .nodes
@@ -51,6 +51,14 @@ pub(super) fn warnings(observation: &Observation) -> Vec<(Reason, String)> {
         );
         warnings.push((Reason::InodesLow, message));
     }
+    warnings.extend_from_slice(&inputs.plan.storage.warnings);
+    warnings.extend(observation.all_nodes().filter_map(|(name, facts)| {
+        let why = facts.scrub()?.failure.as_ref()?;
+        Some((
+            Reason::ScrubFailing,
+            format!("{name} cannot verify its data: {why}"),
+        ))
+    }));
     let Some(primary) = observation.live_primary() else {
         return warnings;
     };

@@ -11,6 +11,7 @@ mod replicas;
 mod resyncs;
 mod slow_moves;
 mod timers;
+mod volume_sizes;
 
 use std::collections::BTreeMap;
 
@@ -31,6 +32,7 @@ use self::slow_moves::SlowMoves;
 pub(crate) use self::slow_moves::{Role, SlowMove};
 pub(crate) use self::timers::Timer;
 use self::timers::Timers;
+use self::volume_sizes::VolumeSizes;
 use crate::health::connectivity::peer_alive;
 use crate::health::primary::is_suspicion;
 use crate::limits;
@@ -88,6 +90,7 @@ pub struct Tracker {
     pub(crate) resyncs: Resyncs,
     pub(crate) slow_moves: SlowMoves,
     pub(crate) timers: Timers,
+    pub(crate) volume_sizes: VolumeSizes,
 }
 
 impl Tracker {
@@ -95,6 +98,7 @@ impl Tracker {
     pub fn observe(&mut self, observation: &Observation, now: Micros) {
         self.observe_adopted_views(observation);
         self.forwarders.observe(observation);
+        self.volume_sizes.observe(observation, now);
         self.replicas.observe(observation, now);
         self.resyncs.observe(observation, now);
         let Some(view) = observation.view() else {

@@ -184,9 +184,10 @@ fn store_options_and_the_verification_class_reach_their_pods() {
     let verify = json!({"storageClassName": "scratch"});
     let cluster = validated(json!({"backup": {"store": store, "verify": verify}}));
     let archive = cluster.backups.archive.as_ref().unwrap();
-    let verification = backup::verification(&cluster, archive, time(START));
+    let verification = backup::verification(&cluster, archive, time(START), 99 << 30);
     let pod = json!(verification.pod).to_string();
     assert!(pod.contains(r#""storageClassName":"scratch""#), "{pod}");
+    assert!(pod.contains(r#""storage":"99Gi""#), "{pod}");
     for (objects, reads) in [
         (archiver(&store), false),
         (verification, true),

@@ -32,7 +32,7 @@ impl Sim {
         }
     }
 
-    fn with_group() -> Self {
+    pub(super) fn with_group() -> Self {
         let mut sim = Self::create(3, 8);
         sim.local_volumes = true;
         sim.settle();

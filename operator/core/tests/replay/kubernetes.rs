@@ -12,11 +12,12 @@ impl Sim {
     pub(super) fn apply(&mut self, action: &Action) -> bool {
         let number = self.next_number();
         match action {
-            Action::CreatePvc { node } => {
+            Action::CreatePvc { node, bytes } => {
                 let pvc = Pvc {
                     uid: format!("pvc-{number}"),
                     owned: !self.cluster.retain_volumes,
-                    bytes: self.cluster.desired_for(node).storage_bytes,
+                    bytes: *bytes,
+                    class: self.cluster.desired_for(node).storage_class.clone(),
                     incarnation: self.incarnation,
                     ..Pvc::default()
                 };
@@ -140,6 +141,7 @@ impl Sim {
             && !self.refuses_to_start(name)
             && !self.broken.contains(&pod.built_from);
         let pvc = self.pvcs.get(name).filter(|c| !c.deleting && !c.lost);
+        let pvc = pvc.filter(|pvc| !pvc.class.iter().any(|it| self.broken.contains(it)));
         let (true, Some(pvc)) = (startable, pvc) else {
             return false;
         };

@@ -12,15 +12,17 @@ mod kubernetes;
 mod lifecycle;
 mod nodes;
 mod observation;
+mod repairs;
 mod rollouts;
 mod scenarios;
+mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use standby_api::reasons::Phase;
 use standby_core::{Micros, NodeId, View};
-use standby_operator_core::model::{Action, ClusterFacts, check_record};
+use standby_operator_core::model::{Action, ClusterFacts, ScrubReport, check_record};
 use standby_operator_core::plan::{Plan, RolloutStep, plan};
 use standby_operator_core::tracker::Tracker;
 
@@ -69,6 +71,7 @@ struct Pvc {
     lost: bool,
     owned: bool,
     bytes: u64,
+    class: Option<String>,
     /// The incarnation of the cluster that it was created for.
     incarnation: u32,
 }
@@ -80,6 +83,10 @@ struct Volume {
     /// The number of acknowledged writes that it holds.
     entries: u64,
     cluster: String,
+    used_bytes: u64,
+    /// It has damage, which only a scrub finds.
+    corrupt: bool,
+    scrub: ScrubReport,
     /// The only host that can attach it, for a local volume.
     host: Option<String>,
 }
@@ -101,7 +108,7 @@ struct Sim {
     pvcs: BTreeMap<String, Pvc>,
     volumes: BTreeMap<String, Volume>,
     hosts: BTreeMap<String, Host>,
-    /// Pods with these spec hashes never start.
+    /// Pods with these spec hashes or storage classes never start.
     broken: BTreeSet<String>,
     /// The nodes whose messages do not reach the primary, and since when. The other direction
     /// works.
@@ -202,7 +209,8 @@ impl Sim {
         let (phase, reconciled) = self.reconcile();
         let pods_changed = self.run_kubelets();
         self.write();
-        (phase, reconciled || pods_changed)
+        let scrubbed = self.run_scrubs();
+        (phase, reconciled || pods_changed || scrubbed)
     }
 
     /// Advances time, then plans and executes the plan. Returns the phase and whether anything

@@ -8,7 +8,7 @@ use standby_core::{
 };
 use standby_operator_core::model::{
     Container, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts,
-    PrimaryLink, PvcFacts, Recorded, Stream,
+    PrimaryLink, PvcFacts, Recorded, StorageReport, Stream,
 };
 
 use super::groups::is_member;
@@ -75,6 +75,9 @@ impl Sim {
             bound_to_host: bound,
             lost: pvc.lost,
             requested_bytes: pvc.bytes,
+            capacity_bytes: volume.map_or(0, |_| pvc.bytes),
+            class: pvc.class.clone(),
+            created_for_class: pvc.class.clone(),
             expandable: Some(true),
             resize_pending_since: None,
         }
@@ -159,6 +162,12 @@ impl Sim {
             wants_switchover: pod.deleting.is_some() && role == NodeRole::Primary,
             peers: if leads { self.peers(&node) } else { Vec::new() },
             link,
+            disk_total_bytes: self.pvcs[name].bytes,
+            disk_free_bytes: self.pvcs[name].bytes - disk.used_bytes,
+            storage: StorageReport {
+                scrub: Some(disk.scrub.clone()),
+                ..StorageReport::default()
+            },
             node,
             ..fixtures::report(1, view)
         }

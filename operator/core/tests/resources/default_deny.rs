@@ -47,7 +47,7 @@ impl Network {
         let archive = cluster.backups.archive.as_ref().expect("backups");
         let bootstrap = cluster.backups.bootstrap.as_ref().expect("a bootstrap");
         let restore = backup::restore(cluster, bootstrap, "pvc").expect("a source");
-        let verify = backup::verification(cluster, archive, Timestamp::UNIX_EPOCH);
+        let verify = backup::verification(cluster, archive, Timestamp::UNIX_EPOCH, 0);
         let relay = json!(relay::daemon_set(cluster))["spec"]["template"].take();
         let nodes =
             ["db-1", "db-near-1", "db-eu-1"].map(|it| (it, json!(pod::pod(cluster, it, None))));

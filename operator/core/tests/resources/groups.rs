@@ -47,7 +47,7 @@ fn objects_of_a_group_match_their_snapshot() {
     let objects = group_objects(&cluster.groups[0], &[Family::V4], &[target], Some(2));
     let documents = [
         yaml(&pod::pod(&cluster, "db-eu-1", None)),
-        yaml(&pvc::volume_claim(&cluster, "db-eu-1")),
+        yaml(&pvc::volume_claim(&cluster, "db-eu-1", 0)),
         yaml(&objects.service),
         yaml(&objects.slices[0]),
         yaml(&objects.budget),

@@ -10,6 +10,7 @@ mod pod_template;
 mod pods;
 mod relay;
 mod routes;
+mod storage;
 mod user_tls;
 mod zeo;
 mod zeo_clients;

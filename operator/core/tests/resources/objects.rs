@@ -49,7 +49,7 @@ pub(super) fn valid(spec: &Value) -> ValidatedCluster {
 /// A minimal spec with the fields of `more`.
 pub(super) fn spec_with(more: &Value) -> Value {
     let mut spec = more.clone();
-    spec["storage"] = json!({ "size": "10Gi" });
+    spec["storage"]["size"] = json!("10Gi");
     spec
 }
 
@@ -142,7 +142,7 @@ fn addresses(slice: &k8s_openapi::api::discovery::v1::EndpointSlice) -> Vec<&str
 fn objects_of_a_minimal_cluster() {
     let cluster = minimal();
     assert_yaml("pod", &pod::pod(&cluster, "db-1", Some(NodeRole::Primary)));
-    assert_yaml("pvc", &pvc::volume_claim(&cluster, "db-1"));
+    assert_yaml("pvc", &pvc::volume_claim(&cluster, "db-1", 0));
     assert_yaml("service_rw", &service::service(&cluster, Access::ReadWrite));
     assert_yaml("pdb", &pdb::pod_disruption_budget(&cluster, 2));
     assert_yaml("network_policy", &network_policy::network_policy(&cluster));
@@ -164,7 +164,7 @@ fn objects_of_a_minimal_cluster() {
 fn objects_of_a_cluster_with_every_field_set() {
     let cluster = full();
     assert_yaml("full_pod", &pod::pod(&cluster, "db-2", None));
-    assert_yaml("full_pvc", &pvc::volume_claim(&cluster, "db-2"));
+    assert_yaml("full_pvc", &pvc::volume_claim(&cluster, "db-2", 0));
     assert_yaml(
         "full_network_policy",
         &network_policy::network_policy(&cluster),
@@ -377,7 +377,7 @@ fn retained_pvc_has_no_owner_and_keeps_its_cluster_id() {
         Some(ClusterId("an-earlier-one".into())),
     )
     .expect("the resource is valid");
-    let pvc = pvc::volume_claim(&adopted, "db-1");
+    let pvc = pvc::volume_claim(&adopted, "db-1", 0);
     assert_eq!(pvc.metadata.owner_references, None);
     assert_eq!(
         pvc.metadata.annotations.unwrap()["standby.dev/cluster-id"],

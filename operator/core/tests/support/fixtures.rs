@@ -9,7 +9,7 @@ use standby_core::detect::{Loss, Thresholds};
 use standby_operator_core::model::{
     Action, Capabilities, ClusterFacts, Container, DesiredResources, FeedReport, HostFacts,
     LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts, PrimaryLink, PvcFacts,
-    Recorded, StorageReport, Stream,
+    Recorded, ScrubFinding, ScrubReport, StorageReport, Stream,
 };
 use standby_operator_core::plan::{Plan, plan};
 use standby_operator_core::spec::policy::Policy;
@@ -142,6 +142,18 @@ pub fn peer(serial: u32) -> Peer {
         in_snapshot: false,
         lag_bytes: 0,
         latency: None,
+    }
+}
+
+/// The scrub report of a node with one damaged table.
+pub fn damaged(damage_id: &str) -> ScrubReport {
+    ScrubReport {
+        findings: vec![ScrubFinding {
+            file: "tables/7".into(),
+            problem: "bad checksum".into(),
+        }],
+        damage_id: damage_id.into(),
+        ..ScrubReport::default()
     }
 }
 

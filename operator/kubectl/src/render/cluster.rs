@@ -1,11 +1,13 @@
 //! Renders `status`: one cluster in full, or one line per cluster.
 
 use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use standby_api::names;
 use standby_api::profile::Snippet;
 use standby_api::site::SiteRole;
 use standby_api::v1alpha1::{
-    DataLoss, FailoverStatus, NodeStatus, OptionStatus, OrderStatus, StandbyClusterStatus,
+    DataLoss, FailoverStatus, NodeStatus, OptionStatus, OrderStatus, ScrubStatus,
+    StandbyClusterStatus,
 };
 
 use super::table::{NONE, one_line, or_none, pairs, table, yes_no};
@@ -32,6 +34,7 @@ pub(super) fn status(document: &StatusDocument, now: Timestamp) -> String {
             .as_ref()
             .and_then(|site| locations::sites(&site.sites)),
     );
+    sections.extend(scrubs(&status.scrubs, now));
     sections.extend(document.clients.iter().map(snippet));
     sections.extend(options(&document.header, &status.options));
     sections.extend(failovers(&status.failovers, now));
@@ -229,6 +232,33 @@ fn nodes(document: &StatusDocument, now: Timestamp) -> String {
         "REASON",
     ];
     table(&columns, document.status.nodes.iter().map(row))
+}
+
+fn scrubs(scrubs: &[ScrubStatus], now: Timestamp) -> Option<String> {
+    let ago = |time: &Option<Time>| match time {
+        Some(time) => format!("{} ago", age(time.0, now)),
+        None => "never".to_owned(),
+    };
+    let rows = scrubs.iter().map(|scrub| {
+        let progress = scrub.progress_percent.map(|it| format!("{it}%"));
+        vec![
+            scrub.name.clone(),
+            or_none(progress.as_deref()),
+            ago(&scrub.last_clean_time),
+            yes_no(scrub.damaged),
+            ago(&scrub.last_damage_time),
+            scrub.findings.join("; "),
+        ]
+    });
+    let columns = [
+        "SCRUB",
+        "PROGRESS",
+        "LAST-CLEAN",
+        "DAMAGED",
+        "LAST-DAMAGE",
+        "FINDINGS",
+    ];
+    (!scrubs.is_empty()).then(|| table(&columns, rows))
 }
 
 fn snippet(snippet: &Snippet) -> String {

@@ -71,6 +71,8 @@ pub enum Request {
     Pause(bool),
     /// Hibernate (`true`) or wake (`false`).
     Hibernate(bool),
+    /// Verify every copy. The current time tells the request from the last one.
+    Scrub(Timestamp),
     /// Take a base backup.
     Backup {
         /// Verify the newest base backup instead.
@@ -195,12 +197,19 @@ pub fn change(cluster: &StandbyCluster, request: &Request) -> Result<Change> {
         Request::Restart { nodes, pods } => restart(cluster, nodes.as_deref(), pods),
         Request::Pause(on) => Ok(pause(cluster, *on)),
         Request::Hibernate(on) => Ok(hibernate(cluster, *on)),
+        Request::Scrub(at) => Ok(scrub(*at)),
         Request::Backup { verify, at } => backup::backup(cluster, *verify, *at),
         Request::Demote(to) => site::demote(cluster, to),
         Request::PromoteSite(token) => site::promote(cluster, token),
         Request::ForcePromoteSite(approval) => site::force(cluster, approval),
         Request::Rejoin(confirm) => site::rejoin(cluster, confirm),
     }
+}
+
+fn scrub(at: Timestamp) -> Change {
+    let (annotation, value) = (names::ANNOTATION_SCRUB, at.to_string());
+    let goal = Goal::outcome(annotation, &value);
+    Change::new("scrub", "verifying every copy".to_owned(), goal).annotate(annotation, Some(value))
 }
 
 /// Derives the cluster's name from pod names, which have the form `<cluster>-<serial>`.

@@ -7,6 +7,7 @@ mod fixtures;
 mod operator;
 mod output;
 mod report;
+mod scrubs;
 mod server;
 mod sites;
 mod transfer;

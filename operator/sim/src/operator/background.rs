@@ -119,10 +119,9 @@ fn request_for(
     world: &mut World<impl Workload>,
 ) -> Option<ApiRequest> {
     Some(match action {
-        Action::CreatePvc { node } => {
-            let cluster = cluster_of(world, which)?.for_node(node);
-            let (retain, bytes) = (cluster.storage.retain, cluster.storage.size_bytes);
-            ApiRequest::CreatePvc(node.clone(), !retain, bytes)
+        Action::CreatePvc { node, bytes } => {
+            let retain = cluster_of(world, which)?.storage.retain;
+            ApiRequest::CreatePvc(node.clone(), !retain, *bytes)
         }
         Action::ExpandPvc { node, bytes } => ApiRequest::ExpandPvc(node.clone(), *bytes),
         Action::CreatePod { node } => {

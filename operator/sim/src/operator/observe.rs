@@ -76,7 +76,7 @@ impl<W: Workload> World<W> {
                 lost: false,
                 requested_bytes: pvc.bytes,
                 expandable: Some(true),
-                resize_pending_since: None,
+                ..PvcFacts::default()
             });
         }
         for (name, pod) in cache.pods.1.iter() {

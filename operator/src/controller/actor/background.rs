@@ -22,7 +22,7 @@ use tracing::info;
 use super::work::{self, Budget, Work, WorkDone};
 use super::{Actor, Done};
 use crate::controller::apply::endpoints;
-use crate::controller::observe::{self, Orphan, class_of};
+use crate::controller::observe::{self, Orphan};
 use crate::limits::{
     ADOPT_RETRY_MS, REAPPLY_PER_CLUSTER_MS, SANDBOX_LOOKUP_AFTER_MS, STATUS_INTERVAL_MS,
     STATUS_INTERVAL_RESYNC_MS,
@@ -235,24 +235,25 @@ impl Actor {
             .collect()
     }
 
-    /// Unknown storage classes of PVCs that need to expand. With `recheck`, also classes that did not allow
-    /// expansion, since an administrator may have changed that.
+    /// Unknown storage classes that PVCs may expand in or must move to. With `recheck`, also classes that were
+    /// missing or did not allow expansion, since an administrator may have changed that.
     fn classes_to_look_up(&self, observation: &Observation, recheck: bool) -> Vec<String> {
-        let too_small = |name: &str, facts: &NodeFacts| {
-            let desired = observation.cluster.desired_for(name).storage_bytes;
-            let pvc = facts.pvc.as_ref();
-            pvc.is_some_and(|pvc| pvc.requested_bytes < desired)
-        };
-        let classes: BTreeSet<String> = self
-            .pvcs_where(observation, too_small)
-            .iter()
-            .filter_map(|pvc| class_of(pvc).map(ToOwned::to_owned))
-            .filter(|class| match self.volumes.expandable.get(class) {
-                None => true,
-                Some(expandable) => recheck && !expandable,
-            })
-            .collect();
-        classes.into_iter().collect()
+        let mut classes = BTreeSet::new();
+        for (name, facts) in observation.all_nodes() {
+            let Some(pvc) = &facts.pvc else { continue };
+            let desired = observation.cluster.desired_for(name);
+            if pvc.requested_bytes < desired.storage_bytes || desired.storage_max_bytes.is_some() {
+                classes.extend(&pvc.class);
+            }
+            if pvc.lacks_class(desired.storage_class.as_deref()) {
+                classes.extend(&desired.storage_class);
+            }
+        }
+        classes.retain(|class| {
+            let known = self.volumes.expandable.get(*class);
+            known.is_none_or(|expandable| recheck && *expandable != Some(true))
+        });
+        classes.into_iter().cloned().collect()
     }
 
     /// The PVCs of the nodes that satisfy `predicate`.

@@ -145,6 +145,7 @@ impl Actor {
         let (cluster, now) = (self.cluster(), self.context.clock.now());
         let mut facts = cluster_facts(&cluster, resource);
         self.observe_backups(resource, &mut facts);
+        self.volumes.mark_classes(&mut facts);
         if let Some(relay) = &mut facts.relay {
             relay.hosts = self.context.caches.relays.hosts(&self.key);
         }

@@ -92,7 +92,12 @@ fn push_view(cluster: &ValidatedCluster, commands: &NodeCommands, node: &str) ->
         client_url: client_url(&format!("{service}.{}.svc", cluster.namespace)),
         level: commands.level.unwrap_or_default(),
         feed: commands.feed.get(node).map(feed_config),
-        scrub: None,
+        scrub: Some(v1::ScrubConfig {
+            interval_seconds: cluster.scrub.interval_seconds,
+            bytes_per_second: cluster.scrub.bytes_per_second,
+            requests: commands.scrub_requests.clone(),
+            hash_revision: commands.hash_revision,
+        }),
     }
 }
 

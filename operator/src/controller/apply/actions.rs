@@ -162,7 +162,7 @@ pub async fn actions(
             continue;
         }
         let failed = execute(context, cluster, action).await.err();
-        if let (Action::CreatePvc { node }, Some(_)) = (action, &failed) {
+        if let (Action::CreatePvc { node, .. }, Some(_)) = (action, &failed) {
             without_pvc.insert(node);
         }
         if first.is_none() {
@@ -178,7 +178,15 @@ async fn execute(
     action: &Action,
 ) -> Result<(), StepError> {
     match action {
-        Action::CreatePvc { node } => create_pvc(context, cluster, node).await?,
+        Action::CreatePvc { node, bytes } => {
+            create(
+                context,
+                cluster,
+                node,
+                &pvc::volume_claim(cluster, node, *bytes),
+            )
+            .await?;
+        }
         Action::OwnPvc { node } => set_pvc_owner(context, cluster, node, true).await?,
         Action::RetainPvcs { nodes } => {
             for node in nodes {
@@ -201,7 +209,7 @@ async fn execute(
             delete_pod(context, cluster, node, uid, *force).await?;
         }
         Action::DeletePvc { node, uid } => delete_pvc(context, cluster, node, uid).await?,
-        Action::ExpandPvc { node, .. } => expand_pvc(context, cluster, node).await?,
+        Action::ExpandPvc { node, bytes } => expand_pvc(context, cluster, node, *bytes).await?,
         Action::LabelPod { node, role } => label_pod(context, cluster, node, role).await?,
         Action::Release => finalizers::release(context, cluster).await?,
         Action::RecordView { .. }
@@ -211,15 +219,6 @@ async fn execute(
         | Action::WithdrawEndpoint => {}
     }
     Ok(())
-}
-
-async fn create_pvc(
-    context: &Context,
-    cluster: &ValidatedCluster,
-    node: &str,
-) -> Result<(), StepError> {
-    let pvc = pvc::volume_claim(cluster, node);
-    create(context, cluster, node, &pvc).await
 }
 
 /// Sets or clears a PVC's owner reference, which decides whether it is deleted with the cluster.
@@ -250,11 +249,12 @@ async fn expand_pvc(
     context: &Context,
     cluster: &ValidatedCluster,
     node: &str,
+    bytes: u64,
 ) -> Result<(), ApiError> {
     let pvcs: Api<PersistentVolumeClaim> =
         Api::namespaced(context.client.clone(), &cluster.namespace);
     let patch = Patch::Merge(json!({"spec": {"resources": {"requests": {
-        "storage": cluster.for_node(node).storage.size
+        "storage": pvc::size(cluster.for_node(node), bytes)
     }}}}));
     let params = PatchParams {
         field_manager: Some(MANAGER.into()),
@@ -320,26 +320,31 @@ async fn view_needs_volume(
     })
 }
 
-/// Deletes a PVC unless the recorded view needs its volume.
+/// Deletes a PVC unless the recorded view needs its volume. Without a view, it must have no volume.
 async fn delete_pvc(
     context: &Context,
     cluster: &ValidatedCluster,
     node: &str,
     uid: &str,
 ) -> Result<(), StepError> {
-    if view_needs_volume(context, cluster, node).await? != Some(false) {
+    let pvcs: Api<PersistentVolumeClaim> =
+        Api::namespaced(context.client.clone(), &cluster.namespace);
+    let mut preconditions = exactly(uid);
+    let needed = view_needs_volume(context, cluster, node).await?;
+    if needed.is_none() {
+        let live = call_api(BACKGROUND, format!("read PVC {node}"), pvcs.get_opt(node)).await?;
+        let unbound =
+            live.filter(|pvc| pvc.spec.as_ref().is_some_and(|it| it.volume_name.is_none()));
+        preconditions.resource_version = unbound.and_then(|pvc| pvc.resource_version());
+    }
+    if needed.unwrap_or(preconditions.resource_version.is_none()) {
         warn!(
             node,
             "not deleting the PVC: the recorded view needs its volume"
         );
         return Ok(());
     }
-    let pvcs: Api<PersistentVolumeClaim> =
-        Api::namespaced(context.client.clone(), &cluster.namespace);
-    let params = DeleteParams {
-        preconditions: Some(exactly(uid)),
-        ..DeleteParams::default()
-    };
+    let params = DeleteParams::default().preconditions(preconditions);
     let call = pvcs.delete(node, &params);
     Ok(ignore_gone(
         call_api(BACKGROUND, format!("delete PVC {node}"), call).await,

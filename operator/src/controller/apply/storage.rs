@@ -19,10 +19,10 @@ pub async fn volume_affinity(
     Ok(found.and_then(|volume| volume.spec?.node_affinity?.required))
 }
 
-/// Whether a storage class allows volume expansion. False if the class does not exist.
-pub async fn expandable(context: &Context, class: &str) -> Result<bool, ApiError> {
+/// Whether a storage class allows volume expansion. `None` if the class does not exist.
+pub async fn expandable(context: &Context, class: &str) -> Result<Option<bool>, ApiError> {
     let found = storage_class(context, class).await?;
-    Ok(found.is_some_and(|class| class.allow_volume_expansion == Some(true)))
+    Ok(found.map(|class| class.allow_volume_expansion == Some(true)))
 }
 
 pub(super) async fn storage_class(

@@ -304,6 +304,25 @@ async fn pvc_deletion_is_conditional_on_its_uid() {
 }
 
 #[tokio::test]
+async fn without_a_view_only_a_pvc_that_is_still_unbound_is_deleted() {
+    for volume in [None, Some("pv-3")] {
+        let (context, mut server) = context();
+        let (node, uid) = ("db-3".into(), "pvc-3".into());
+        let delete = Action::DeletePvc { node, uid };
+        let run = tokio::spawn(async move { execute(&context, &[delete]).await });
+        serve(&mut server, 404, failure(404, "NotFound")).await;
+        let pvc = json!({"metadata": {"resourceVersion": "7"}, "spec": {"volumeName": volume}});
+        serve(&mut server, 200, pvc).await;
+        if volume.is_none() {
+            let (_, body) = serve(&mut server, 409, failure(409, "Conflict")).await;
+            assert_eq!(body["preconditions"]["resourceVersion"], "7");
+        }
+        run.await.expect("task finishes").expect("no error");
+        assert!(server.next_request().await.is_none());
+    }
+}
+
+#[tokio::test]
 async fn cluster_is_not_released_if_retaining_pvcs_failed() {
     let (context, mut server) = context();
     let ensure_all = Action::RetainPvcs {
@@ -369,7 +388,10 @@ async fn foreign_pvc_is_neither_modified_nor_mounted() {
     let (context, mut server) = context();
     let node = || "db-1".to_owned();
     let make = [
-        Action::CreatePvc { node: node() },
+        Action::CreatePvc {
+            node: node(),
+            bytes: 1 << 30,
+        },
         Action::CreatePod { node: node() },
     ];
     let run = tokio::spawn(async move { execute(&context, &make).await });
@@ -389,7 +411,10 @@ async fn foreign_pvc_is_neither_modified_nor_mounted() {
 async fn recently_created_pvc_is_not_an_error() {
     let (context, mut server) = context();
     let node = "db-1".to_owned();
-    let make = Action::CreatePvc { node };
+    let make = Action::CreatePvc {
+        node,
+        bytes: 1 << 30,
+    };
     let run = tokio::spawn(async move { execute(&context, &[make]).await });
     serve(&mut server, 409, failure(409, "AlreadyExists")).await;
     let ours = json!({"metadata": {"name": "db-1", "labels": {"standby.dev/cluster": "db"}}});
@@ -443,16 +468,16 @@ async fn foreign_pod_is_not_adopted() {
 }
 
 #[tokio::test]
-async fn pvc_expands_to_the_size_in_the_spec() {
+async fn pvc_expands_to_the_planned_size() {
     let (context, mut server) = context();
     let grow = Action::ExpandPvc {
         node: "db-1".into(),
-        bytes: 1 << 30,
+        bytes: 3 << 30,
     };
     let run = tokio::spawn(async move { execute(&context, &[grow]).await });
     let (method, body) = serve(&mut server, 200, json!({"metadata": {"name": "db-1"}})).await;
     assert_eq!(method, Method::PATCH);
-    assert_eq!(body["spec"]["resources"]["requests"]["storage"], "1Gi");
+    assert_eq!(body["spec"]["resources"]["requests"]["storage"], "3Gi");
     run.await.expect("task finishes").expect("no error");
 }
 
@@ -515,8 +540,8 @@ async fn missing_storage_class_is_not_expandable() {
     serve(&mut server, 200, class).await;
     serve(&mut server, 404, failure(404, "NotFound")).await;
     let (grows, missing) = run.await.expect("task finishes");
-    assert!(grows.expect("read succeeds"));
-    assert!(!missing.expect("a missing class is not an error"));
+    assert_eq!(grows.expect("read succeeds"), Some(true));
+    assert_eq!(missing.expect("a missing class is not an error"), None);
 }
 
 #[tokio::test]

@@ -217,8 +217,15 @@ fn pvc_facts(pvc: &PersistentVolumeClaim, uid: &str, volumes: &Volumes) -> PvcFa
             .as_ref()
             .is_some_and(|status| status.phase.as_deref() == Some("Lost")),
         requested_bytes: requested_bytes(pvc).unwrap_or_default(),
-        expandable: class_of(pvc)
-            .map_or(Some(false), |class| volumes.expandable.get(class).copied()),
+        capacity_bytes: capacity_bytes(pvc).unwrap_or_default(),
+        class: class_of(pvc).map(str::to_owned),
+        created_for_class: pvc
+            .annotations()
+            .get(names::ANNOTATION_STORAGE_CLASS)
+            .cloned(),
+        expandable: class_of(pvc).map_or(Some(false), |class| {
+            Some(*volumes.expandable.get(class)? == Some(true))
+        }),
         resize_pending_since: since(pvc, "FileSystemResizePending"),
     }
 }
@@ -233,6 +240,10 @@ pub fn class_of(pvc: &PersistentVolumeClaim) -> Option<&str> {
 fn requested_bytes(pvc: &PersistentVolumeClaim) -> Option<u64> {
     let resources = pvc.spec.as_ref()?.resources.as_ref()?;
     bytes(resources.requests.as_ref()?.get("storage")?)
+}
+
+fn capacity_bytes(pvc: &PersistentVolumeClaim) -> Option<u64> {
+    bytes(pvc.status.as_ref()?.capacity.as_ref()?.get("storage")?)
 }
 
 /// Since when a PVC condition has been true.

@@ -215,9 +215,9 @@ fn waiting_reason_is_copied_from_kubernetes() {
 #[test]
 fn pvc_facts_include_size_expandability_and_loss() {
     let pvc: PersistentVolumeClaim = serde_json::from_value(json!({
-        "metadata": {"name": "db-1", "uid": "c"},
+        "metadata": {"name": "db-1", "uid": "c", "annotations": {"standby.dev/storage-class": "ssd"}},
         "spec": {"storageClassName": "fast", "resources": {"requests": {"storage": "2Gi"}}},
-        "status": {"phase": "Lost", "conditions": [
+        "status": {"phase": "Lost", "capacity": {"storage": "1Gi"}, "conditions": [
             {"type": "FileSystemResizePending", "status": "True",
              "lastTransitionTime": "2026-01-01T00:00:00Z"}
         ]}
@@ -226,9 +226,12 @@ fn pvc_facts_include_size_expandability_and_loss() {
     let mut volumes = Volumes::default();
     let facts = pvc_facts(&pvc, "", &volumes);
     assert_eq!((facts.requested_bytes, facts.expandable), (2 << 30, None));
+    assert_eq!(facts.capacity_bytes, 1 << 30);
+    let lacks = [Some("fast"), Some("ssd"), None, Some("hdd")].map(|it| facts.lacks_class(it));
+    assert_eq!(lacks, [false, false, false, true]);
     let grown = "2026-01-01T00:00:00Z".parse().expect("a time");
     assert!(facts.lost && facts.resize_pending_since == Some(grown));
-    volumes.expandable.insert("fast".into(), true);
+    volumes.expandable.insert("fast".into(), Some(true));
     assert_eq!(pvc_facts(&pvc, "", &volumes).expandable, Some(true));
     let manual = PersistentVolumeClaim::default();
     assert_eq!(pvc_facts(&manual, "", &volumes).expandable, Some(false));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm};
 use kube::ResourceExt;
+use standby_operator_core::model::ClusterFacts;
 
 /// The label used by Kubernetes' built-in local volumes. Its value may differ from the host's name.
 const LABEL_HOSTNAME: &str = "kubernetes.io/hostname";
@@ -16,8 +17,8 @@ const LABEL_HOSTNAME: &str = "kubernetes.io/hostname";
 pub struct Volumes {
     /// Each volume's required node affinity, or `None` if it can be used on any host.
     affinities: BTreeMap<String, Option<NodeSelector>>,
-    /// Whether each storage class allows volume expansion.
-    pub expandable: BTreeMap<String, bool>,
+    /// Whether each storage class allows volume expansion, or `None` if it does not exist.
+    pub expandable: BTreeMap<String, Option<bool>>,
     /// Where each volume can be used, computed for the host version in `placed`.
     places: BTreeMap<String, Place>,
     placed: Option<u64>,
@@ -39,6 +40,16 @@ impl Volumes {
     pub fn set_affinity(&mut self, volume: String, affinity: Option<NodeSelector>) {
         self.affinities.insert(volume, affinity);
         self.placed = None;
+    }
+
+    /// Notes in `cluster` whether the storage classes that it names exist.
+    pub fn mark_classes(&self, cluster: &mut ClusterFacts) {
+        let groups = cluster.groups.iter_mut().map(|group| &mut group.desired);
+        for desired in groups.chain([&mut cluster.desired]) {
+            let class = desired.storage_class.as_ref();
+            let found = class.and_then(|class| self.expandable.get(class));
+            desired.storage_class_exists = found.map(Option::is_some);
+        }
     }
 
     /// Merges in the results of other lookups.

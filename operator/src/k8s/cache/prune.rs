@@ -38,6 +38,7 @@ impl Prune for PersistentVolumeClaim {
             .take()
             .map(|status| PersistentVolumeClaimStatus {
                 phase: status.phase,
+                capacity: status.capacity,
                 conditions: status.conditions,
                 ..PersistentVolumeClaimStatus::default()
             });

@@ -44,7 +44,9 @@ pub(in crate::metrics) fn status(reason: &str, changes: &[(i64, Fault)]) -> Stan
         "nodes": [{
             "name": "db-3", "role": "replica", "lag": 7, "healthy": true, "reason": "",
             "promotable": false, "promotableReason": "",
+            "slowLatencyMicros": 66_000, "peerLatencyMicros": 4_000,
         }],
+        "scrubs": [{"name": "db-3"}, {"name": "db-eu-1", "lastDamageTime": "1970-01-01T00:01:40Z"}],
         "failovers": failovers.collect::<Vec<_>>(),
     });
     serde_json::from_value(status).unwrap()
@@ -61,6 +63,9 @@ fn only_the_latest_status_has_series() {
         "failovers_total{kind=switchover} 0",
         "node_healthy{cluster_node=db-3,role=replica} 1",
         "node_lag_entries{cluster_node=db-3} 7",
+        "node_last_damage_timestamp_seconds{cluster_node=db-eu-1} 100",
+        "slow_node_latency_seconds{cluster_node=db-3,of=node} 0.066",
+        "slow_node_latency_seconds{cluster_node=db-3,of=peer} 0.004",
     ];
     assert_eq!(samples(&clusters, ""), expected);
 }

@@ -97,6 +97,16 @@ pub(crate) fn check_may_disrupt(observation: &Observation, name: &str) -> Result
     Ok(())
 }
 
+/// Checks that every candidate but `name` works and keeps its volume.
+pub(crate) fn check_others_stable(observation: &Observation, name: &str) -> Result<(), String> {
+    let wanted = observation.cluster.wanted.iter();
+    wanted.filter(|other| *other != name).try_for_each(|other| {
+        let serving = Serving::of(observation).ok_or("the primary is not in its role")?;
+        let stable = serving.check_stable(other);
+        stable.map_err(|why| format!("{other}: {why}"))
+    })
+}
+
 /// The `minAvailable` of the cluster's `PodDisruptionBudget`, or `None` for a single node.
 ///
 /// One pod may be evicted while the cluster `is_steady` and every node is stable. While a pod is
@@ -123,8 +133,8 @@ pub(crate) fn min_available(observation: &Observation, is_steady: bool) -> Optio
         .copied()
         .filter(|name| !observation.node(name).is_some_and(waits_for_volume_host))
         .collect();
-    // Two nodes must remain after one more eviction.
-    let counted = if schedulable.len() < 3 {
+    // The primary and its standbys must remain after one more eviction.
+    let counted = if schedulable.len() < observation.cluster.synchronous_standbys + 2 {
         &wanted
     } else {
         &schedulable

@@ -8,8 +8,10 @@
 mod availability;
 mod due;
 mod step;
+mod volumes;
 
-pub(crate) use availability::{check_may_disrupt, min_available};
+pub(crate) use availability::{check_may_disrupt, check_others_stable, min_available};
 pub(crate) use due::{Due, due, is_due, is_outdated};
 pub use step::RolloutStep;
 pub(crate) use step::{demotion_reason, leaving_reason, next_step, standby_leaving_reason};
+pub(crate) use volumes::{check_class_change, in_other_class};

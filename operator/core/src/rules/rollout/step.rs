@@ -4,6 +4,7 @@ use standby_core::View;
 
 use super::availability::Serving;
 use super::due::{Cause, Due, due, is_due};
+use super::volumes;
 use crate::model::Observation;
 use crate::spec::policy::MayMove;
 
@@ -199,7 +200,8 @@ fn choose_by_role(
 pub(crate) fn demotion_reason(observation: &Observation, name: &str) -> Option<String> {
     match next_step(observation) {
         RolloutStep::Demote { node, why, .. } if node == name => Some(why),
-        _ => None,
+        step if step.is_disruptive() => None,
+        _ => volumes::demotion_reason(observation, name),
     }
 }
 

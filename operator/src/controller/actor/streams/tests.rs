@@ -100,3 +100,19 @@ fn sources_are_pushed_with_the_feed_port() {
     ];
     assert_eq!(pushed, expected);
 }
+
+#[test]
+fn nodes_scrub_weekly_by_default_and_on_request() {
+    let mut commands = NodeCommands::default();
+    (commands.scrub_requests, commands.hash_revision) = (vec!["now".into()], 7);
+    let expected = v1::ScrubConfig {
+        interval_seconds: 7 * 86_400,
+        bytes_per_second: 8 << 20,
+        requests: vec!["now".into()],
+        hash_revision: 7,
+    };
+    assert_eq!(
+        push_view(&with_heartbeat(250), &commands, "db-1").scrub,
+        Some(expected)
+    );
+}

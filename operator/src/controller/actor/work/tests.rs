@@ -73,6 +73,7 @@ async fn name_conflict_does_not_block_later_steps() {
     let work = Work {
         volumes: vec!["pv-2".into()],
         ..work([Action::CreatePvc {
+            bytes: 1 << 30,
             node: "db-1".into(),
         }])
     };

@@ -1,0 +1,107 @@
+//! Expands volumes: to `storage.size`, and toward `storage.maxSize` as they fill.
+
+use standby_api::v1alpha1::reasons::{EventReason, StorageReason};
+use standby_core::Micros;
+
+use super::planner::Planner;
+use crate::limits;
+use crate::model::{Action, NodeReport, PvcFacts};
+
+impl Planner<'_> {
+    /// Expands a PVC that is smaller than it should be, or filling up.
+    pub(super) fn expand_pvc(&mut self, name: &str, pvc: &PvcFacts) {
+        let observation = self.ctx.observation;
+        let desired = observation.cluster.desired_for(name);
+        let (bytes, current) = (observation.volume_bytes(desired), pvc.requested_bytes);
+        if current == 0 {
+            return;
+        }
+        if current >= bytes || pvc.expandable == Some(false) {
+            self.grow_if_filling(name, pvc);
+        }
+        match pvc.expandable.filter(|_| current < bytes) {
+            Some(true) => {
+                let size = match desired.storage_max_bytes {
+                    Some(_) => "the cluster's volume size",
+                    None => "storage.size",
+                };
+                let node = name.to_owned();
+                let why = format!("{size} is {bytes} bytes, but the PVC requests {current}");
+                self.plan.act(Action::ExpandPvc { node, bytes }, why);
+            }
+            Some(false) => {
+                let message = format!(
+                    "the volume of {name} stays at {current} bytes: its storage class does not \
+                     allow expansion (allowVolumeExpansion); with at least three nodes, delete \
+                     its PVC, and once the other nodes are in sync the operator recreates its \
+                     pod with a volume of {bytes} bytes and resyncs it"
+                );
+                self.plan.emit(EventReason::CannotExpand, message);
+            }
+            // It is large enough, or the storage class has not been read yet.
+            None => {}
+        }
+    }
+
+    /// Steps are large and never overlap, because providers limit how often a volume is resized.
+    fn grow_if_filling(&mut self, name: &str, pvc: &PvcFacts) {
+        let (observation, tracker) = (self.ctx.observation, self.ctx.tracker);
+        let (Some(max), Some(report), Some(since), Some(is_expandable)) = (
+            observation.cluster.desired_for(name).storage_max_bytes,
+            observation.live_by_name(name),
+            tracker.volume_sizes.unchanged_since(name),
+            pvc.expandable,
+        ) else {
+            return;
+        };
+        let size = pvc.requested_bytes.max(pvc.capacity_bytes);
+        let (percent, resource) = usage(report);
+        if percent > 50 && size < max && is_expandable {
+            self.plan
+                .requeue_within(Micros::from_millis(limits::GROW_POLL_MS));
+        }
+        if percent < limits::GROW_AT_PERCENT || !self.wait_since(since, limits::GROW_SETTLE_MS) {
+            return;
+        }
+        let why = format!("{name} has used {percent} % of {resource}");
+        // A file system is a little smaller than its volume.
+        let is_resized = pvc.capacity_bytes >= size && report.disk_total_bytes >= size / 5 * 4;
+        let obstacle = if !is_expandable {
+            "its storage class does not allow expansion (allowVolumeExpansion)".to_owned()
+        } else if !is_resized {
+            if !self.wait_since(since, limits::FILE_SYSTEM_RESIZE_MS) {
+                return;
+            }
+            format!("its last expansion has not finished: see `kubectl describe pvc {name}`")
+        } else if report.disk_total_bytes / 2 > size {
+            "it shares a larger file system, which an expansion would not change".to_owned()
+        } else if size >= max {
+            "its volume has reached storage.maxSize".to_owned()
+        } else {
+            let grown = size
+                .saturating_add(size / 2)
+                .checked_next_multiple_of(1 << 30);
+            let (node, bytes) = (name.to_owned(), grown.unwrap_or(max).min(max));
+            return self.plan.act(Action::ExpandPvc { node, bytes }, why);
+        };
+        let message = format!("{why}, and {obstacle}");
+        self.plan.emit(EventReason::CannotExpand, &message);
+        let warnings = &mut self.plan.storage.warnings;
+        warnings.push((StorageReason::CannotExpand, message));
+    }
+}
+
+/// The scarcest resource that grows with the volume, and the percentage of it that is used. etcd's
+/// default quota is reached when about half of the volume is still free.
+fn usage(report: &NodeReport) -> (u64, &'static str) {
+    let total = report.disk_total_bytes;
+    let used = total.saturating_sub(report.disk_free_bytes);
+    let space = used.saturating_mul(100).checked_div(total).unwrap_or(0);
+    if report.storage.inodes_low {
+        (100, "its usable inodes")
+    } else if report.disk_full {
+        (100, "its usable space")
+    } else {
+        (space, "its volume").max((report.storage.quota_used_percent.into(), "its etcd quota"))
+    }
+}

@@ -1,0 +1,226 @@
+//! Replaces volumes that work, but are damaged or in the wrong storage class. This only deletes one
+//! PVC; the node is then rebuilt like any other whose PVC was deleted.
+
+use standby_api::v1alpha1::reasons::{EventReason, GroupReason, Phase, StorageReason};
+use standby_core::Micros;
+
+use super::planner::Planner;
+use crate::limits;
+use crate::model::{Action, NodeFacts, PodFacts};
+use crate::rules::repair::{self, Delay};
+use crate::rules::rollout;
+use crate::spec::policy::MayMove;
+
+impl Planner<'_> {
+    /// Runs after all other steps that delete pods or PVCs.
+    pub(super) fn plan_rebuilds(&mut self) {
+        let observation = self.ctx.observation;
+        if observation.cluster.deleting || observation.cluster.hibernated {
+            return;
+        }
+        if let Some(mismatch) = repair::hash_mismatch(observation) {
+            self.plan.emit(EventReason::HashMismatch, mismatch);
+        }
+        let mut scrubs = observation.all_nodes().filter_map(|(_, it)| it.scrub());
+        if let Some(token) = &observation.cluster.requests.scrub
+            && scrubs.any(|it| it.pass.is_some() && !it.has_answered(token))
+        {
+            self.plan
+                .requeue_within(Micros::from_millis(limits::SCRUB_POLL_MS));
+        }
+        self.repair_damaged_nodes();
+        self.change_storage_class();
+    }
+
+    fn repair_damaged_nodes(&mut self) {
+        let observation = self.ctx.observation;
+        for (name, scrub) in repair::damaged(observation) {
+            let damage = format!("{name} is damaged ({})", repair::summary(scrub));
+            self.plan.emit(EventReason::DataDamaged, &damage);
+            let result = match observation.any_node(name) {
+                Some(facts) if facts.is_losing_volume() => Ok(()),
+                // It may have restarted and resynced since its last report.
+                Some(facts) if facts.live().is_some() => repair::check(observation, name, scrub)
+                    .and_then(|()| {
+                        self.discard(name, &format!("{damage}, and its source is verified"))
+                    }),
+                _ => Err(Delay::Waiting("it does not report".into())),
+            };
+            if let Err(delay) = &result {
+                self.plan
+                    .defer(format!("rebuild {name}"), delay.why().to_owned());
+            }
+            self.plan.storage.repairs.push(match result {
+                Ok(()) => Delay::Waiting(format!("{damage} and is being rebuilt")),
+                Err(Delay::Waiting(why)) => {
+                    Delay::Waiting(format!("{damage} and waits to be rebuilt: {why}"))
+                }
+                Err(Delay::Blocked(why)) => Delay::Blocked(format!("{damage} and is kept: {why}")),
+            });
+        }
+    }
+
+    fn change_storage_class(&mut self) {
+        let observation = self.ctx.observation;
+        let mut left = rollout::in_other_class(observation);
+        left.retain(|name| !self.replace_pending_pvc(name));
+        let Some(&name) = left.first() else { return };
+        let Some(class) = &observation.cluster.desired_for(name).storage_class else {
+            return;
+        };
+        let result = self
+            .check_provisioned(name, class)
+            .and_then(|()| rollout::check_class_change(observation, name))
+            .and_then(|()| self.discard(name, &format!("it moves to storage class {class}")));
+        if let Err(delay) = &result {
+            let what = format!("move the volume of {name} to storage class {class}");
+            self.plan.defer(what, delay.why().to_owned());
+        }
+        if let Err(Delay::Blocked(why)) = result {
+            let message = format!("the volumes cannot move to storage class {class}: {why}");
+            self.plan
+                .emit(EventReason::VolumeReplacementBlocked, &message);
+            let warnings = &mut self.plan.storage.warnings;
+            warnings.push((StorageReason::VolumeReplacementBlocked, message));
+        } else if observation.cluster.policy.may_move(observation.wall) == MayMove::Yes {
+            let progress = format!("{} left to move to storage class {class}", left.len());
+            self.plan.storage.class_change = Some(progress);
+        }
+    }
+
+    /// Deletes a PVC that never got a volume of its former class, and returns whether it is one. It
+    /// holds nothing, so this waits for neither other nodes nor a maintenance window.
+    fn replace_pending_pvc(&mut self, name: &str) -> bool {
+        let observation = self.ctx.observation;
+        let Some(
+            facts @ NodeFacts {
+                pvc: Some(pvc),
+                report: None,
+                ..
+            },
+        ) = observation.any_node(name)
+        else {
+            return false;
+        };
+        // A backup tool may be about to bind a PVC that it has restored.
+        let is_ours = (facts.pvc_created_for_cluster || pvc.created_for_class.is_some())
+            && !facts.pod.as_ref().is_some_and(PodFacts::may_be_restoring);
+        let is_unused = observation.is_never_promoted(name)
+            || self.situation.unused_volumes.contains(name)
+            || !self.volume_may_be_needed(name);
+        let is_empty = pvc.is_pending() && is_ours && is_unused;
+        if is_empty && !pvc.deleting {
+            let why = "it has no volume, and the spec no longer names its storage class";
+            self.plan.act(Action::delete_pvc(name, pvc), why);
+        }
+        is_empty
+    }
+
+    /// Checks that no node that `next` must wait for is still without a working volume of `class`.
+    fn check_provisioned(&mut self, next: &str, class: &str) -> Result<(), Delay> {
+        let observation = self.ctx.observation;
+        let group = |name| observation.cluster.group_name_of(name);
+        for (name, facts) in observation.all_nodes() {
+            let (Some(pvc), Some(pod)) = (&facts.pvc, facts.active_pod()) else {
+                continue;
+            };
+            let is_awaited = observation.wanted(name) || group(name) == group(next);
+            if !is_awaited || pvc.lacks_class(Some(class)) || pod.container.has_started() {
+                continue;
+            }
+            let (problem, object) = if pvc.is_pending() {
+                ("has no volume yet", "pvc")
+            } else {
+                ("has not started on its new volume", "pod")
+            };
+            let why = match pod.waiting_reason.as_str() {
+                "" => format!("{name} {problem}"),
+                reason => format!("{name} {problem} ({reason})"),
+            };
+            return Err(if self.wait_since(pod.since, limits::PROVISIONING_MAX_MS) {
+                Delay::Blocked(format!(
+                    "{why}; see `kubectl describe {object} {name}`, or change storageClassName back"
+                ))
+            } else {
+                Delay::Waiting(why)
+            });
+        }
+        Ok(())
+    }
+
+    /// Deletes the PVC of `name` if the cluster can spare that node now.
+    fn discard(&mut self, name: &str, why: &str) -> Result<(), Delay> {
+        let facts = self.ctx.observation.any_node(name);
+        let pvc = facts.and_then(|facts| facts.pvc.as_ref());
+        if let Some(pvc) = pvc.filter(|pvc| pvc.is_usable()) {
+            self.check_may_rebuild(name).map_err(Delay::Waiting)?;
+            self.plan.act(Action::delete_pvc(name, pvc), why);
+        }
+        Ok(())
+    }
+
+    fn check_may_rebuild(&self, name: &str) -> Result<(), String> {
+        let (observation, situation, plan) = (self.ctx.observation, self.situation, &self.plan);
+        if let Some(why) = situation
+            .keep_all_volumes
+            .as_ref()
+            .or(situation.suspicion.as_ref())
+        {
+            return Err(why.clone());
+        }
+        if observation.is_never_promoted(name) {
+            self.check_group_in_sync(name)?;
+        } else if situation.phase != Phase::Healthy {
+            return Err(situation.why.clone());
+        } else {
+            // A pending standby may become complete at any moment (V4).
+            let mut peers = observation
+                .live_primary()
+                .into_iter()
+                .flat_map(|it| &it.peers);
+            if self.volume_may_be_needed(name) || peers.any(|it| it.awaited && it.node.name == name)
+            {
+                return Err("another node must take its role first".into());
+            }
+        }
+        rollout::check_others_stable(observation, name)?;
+        if let Some((other, progress)) = plan.resyncs.iter().find(|(other, _)| *other != name) {
+            return Err(format!("{other} {progress}"));
+        }
+        let interferes = |action: &Action| match action {
+            Action::DeletePod { .. } | Action::DeletePvc { .. } | Action::RecordView { .. } => true,
+            Action::PushView { await_nodes, .. } => await_nodes.iter().any(|it| it.name == name),
+            _ => false,
+        };
+        match plan.actions.iter().find(|it| interferes(&it.action)) {
+            Some(planned) => Err(format!("another step comes first: {}", planned.action)),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that the group of `name` is reachable, and that its other members are caught up.
+    fn check_group_in_sync(&self, name: &str) -> Result<(), String> {
+        let observation = self.ctx.observation;
+        let own = observation.cluster.group_name_of(name);
+        let group = self.plan.groups.iter().find(|group| group.name == own);
+        let group = group.ok_or("its group is being removed")?;
+        if matches!(
+            group.state,
+            GroupReason::Unreachable | GroupReason::Disconnected
+        ) {
+            return Err(format!("{own}: {}", group.why));
+        }
+        for other in group.members.iter().filter(|it| it.name != name) {
+            if other.state != GroupReason::InSync {
+                return Err(format!("{}: {}", other.name, other.why));
+            }
+            if !observation
+                .any_node(&other.name)
+                .is_some_and(NodeFacts::is_active)
+            {
+                return Err(format!("{} is being rebuilt", other.name));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,158 @@
+//! `status.scrubs`, the condition `DataDamaged`, and the outcome of a requested scrub.
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use standby_api::names;
+use standby_api::orders::short;
+use standby_api::v1alpha1::reasons::HealthReason;
+use standby_api::v1alpha1::{OrderOutcome, ScrubStatus};
+
+use super::conditions::build_condition;
+use super::fields::{saturating_i64, truncate_text};
+use super::inputs::Inputs;
+use crate::model::{NodeFacts, Observation, ScrubReport};
+use crate::plan::{Delay, Outcome, RequestVerdict};
+use crate::rules::repair;
+
+/// Every node in the spec, whether or not it exists now.
+fn wanted(observation: &Observation) -> impl Iterator<Item = &String> {
+    let cluster = &observation.cluster;
+    let groups = cluster.groups.iter().filter(|group| group.never_promoted);
+    cluster
+        .wanted
+        .iter()
+        .chain(groups.flat_map(|it| &it.members))
+}
+
+fn percent(scrub: &ScrubReport) -> Option<u64> {
+    let pass = scrub.pass.as_ref()?;
+    Some((pass.verified_bytes.saturating_mul(100) / pass.total_bytes.max(1)).min(99))
+}
+
+pub(super) fn rows(inputs: Inputs<'_>) -> Vec<ScrubStatus> {
+    let rows = wanted(inputs.observation).filter_map(|name| row(inputs, name));
+    rows.take(names::SCRUB_ROWS_MAX).collect()
+}
+
+/// A node that does not report keeps its row, and findings outlive their repair.
+fn row(inputs: Inputs<'_>, name: &str) -> Option<ScrubStatus> {
+    let mut previous = inputs.previous.into_iter().flat_map(|it| &it.scrubs);
+    let mut row = previous
+        .find(|row| row.name == name)
+        .cloned()
+        .unwrap_or_default();
+    let facts = inputs.observation.any_node(name);
+    let scrub = facts.and_then(NodeFacts::scrub);
+    row.progress_percent = scrub.and_then(percent).map(saturating_i64);
+    if let Some(scrub) = scrub {
+        // The API server stores whole seconds.
+        let clean = scrub.last_clean.map(Timestamp::as_second);
+        row.last_clean_time = clean
+            .and_then(|it| Timestamp::from_second(it).ok())
+            .map(Time);
+        let was_damaged = std::mem::replace(&mut row.damaged, !scrub.findings.is_empty());
+        if row.damaged {
+            let findings = repair::findings(scrub).take(names::FINDINGS_MAX);
+            row.findings = findings.map(|it| truncate_text(&it)).collect();
+        }
+        if row.damaged && !was_damaged {
+            row.last_damage_time = Some(Time(inputs.moment.wall));
+        }
+    } else if facts.is_none_or(|it| it.pvc.is_none() || it.report.is_some()) {
+        (row.damaged, row.last_clean_time) = (false, None);
+    }
+    (row != ScrubStatus::default()).then(|| {
+        name.clone_into(&mut row.name);
+        row
+    })
+}
+
+/// `DataDamaged`, while a copy is damaged or two differ.
+pub(super) fn condition(inputs: Inputs<'_>) -> Option<Condition> {
+    let repairs = &inputs.plan.storage.repairs;
+    let mismatch = repair::hash_mismatch(inputs.observation);
+    let reason = if mismatch.is_some() {
+        HealthReason::HashMismatch
+    } else if repairs.iter().any(|it| matches!(it, Delay::Blocked(_))) {
+        HealthReason::RepairBlocked
+    } else if repairs.is_empty() {
+        return None;
+    } else {
+        HealthReason::Repairing
+    };
+    let parts = mismatch
+        .as_deref()
+        .into_iter()
+        .chain(repairs.iter().map(Delay::why));
+    let (kind, message) = (
+        names::CONDITION_DATA_DAMAGED,
+        parts.collect::<Vec<_>>().join("; "),
+    );
+    Some(build_condition(
+        inputs,
+        kind,
+        "True",
+        reason.as_str(),
+        &message,
+    ))
+}
+
+/// The state of the requested scrub, until it has an outcome. It fails if it found damage, even if
+/// that is repaired by then, or if a node could not be verified.
+pub(super) fn verdict(inputs: Inputs<'_>, rows: &[ScrubStatus]) -> Option<RequestVerdict> {
+    let (observation, name) = (inputs.observation, short(names::ANNOTATION_SCRUB));
+    let value = observation.cluster.requests.scrub.as_ref()?;
+    let mut orders = inputs.previous.into_iter().flat_map(|it| &it.orders);
+    let accepted = match orders.find(|row| row.order == name && row.value == *value) {
+        Some(row) if row.outcome != OrderOutcome::Accepted => return None,
+        row => row.map(|row| &row.time),
+    };
+    let is_new =
+        |row: &ScrubStatus| accepted.is_some() && row.last_damage_time.as_ref() >= accepted;
+    let mut problems: Vec<String> = rows
+        .iter()
+        .filter(|row| row.damaged || is_new(row))
+        .map(|row| format!("found damage on {} ({})", row.name, row.findings.join(", ")))
+        .collect();
+    let (mut nodes, mut remaining, mut pending) = (0, 0, Vec::new());
+    for node in wanted(observation) {
+        nodes += 1;
+        let facts = observation.any_node(node).filter(|it| it.report.is_some());
+        match facts.map(NodeFacts::scrub) {
+            Some(Some(scrub)) if scrub.has_answered(value) => {}
+            Some(None) => problems.push(format!("{node} runs an image that cannot scrub")),
+            Some(Some(ScrubReport {
+                failure: Some(why), ..
+            })) => {
+                problems.push(format!("{node} cannot verify its data: {why}"));
+            }
+            scrub => {
+                remaining += 100 - scrub.flatten().and_then(percent).unwrap_or(0);
+                pending.push(match facts.and_then(NodeFacts::live) {
+                    Some(_) => node.clone(),
+                    None => format!("{node} (unreachable)"),
+                });
+            }
+        }
+    }
+    let (outcome, reason) = if observation.cluster.hibernated {
+        (Outcome::Refused, "the cluster is hibernated".to_owned())
+    } else if !pending.is_empty() {
+        let (done, pending) = (100 - remaining.div_ceil(nodes), pending.join(", "));
+        problems.insert(0, format!("{done} % verified, waiting for {pending}"));
+        (Outcome::Accepted, problems.join("; "))
+    } else if problems.is_empty() {
+        (
+            Outcome::Done,
+            format!("{nodes} of {nodes} copies are intact"),
+        )
+    } else {
+        (Outcome::Refused, problems.join("; "))
+    };
+    Some(RequestVerdict {
+        name: name.to_owned(),
+        value: value.clone(),
+        outcome,
+        reason,
+    })
+}
