@@ -141,9 +141,10 @@ groups:
           description: A damaged node cannot be rebuilt safely, or two nodes hold different data.
       - alert: StandbyRepairOverdue
         expr: |
-          max by (cluster_namespace, cluster_name) (
-            standby_operator_cluster_condition{condition="DataDamaged", reason="Repairing"})
-        for: 12h
+          time() - max by (cluster_namespace, cluster_name) (
+            standby_operator_cluster_node_last_damage_timestamp_seconds) > 12 * 3600
+          and on (cluster_namespace, cluster_name)
+            standby_operator_cluster_condition{condition="DataDamaged", reason="Repairing"}
         labels: {severity: warning}
         annotations:
           summary: A repair in {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} has not finished.

@@ -481,13 +481,14 @@ tests:
     interval: 1m
     input_series:
       - {series: 'standby_operator_cluster_node_last_damage_timestamp_seconds{cluster_name="bad"}', values: 0x20}
-      - {series: 'standby_operator_cluster_node_last_damage_timestamp_seconds{cluster_name="old"}', values: -3600x20}
+      - {series: 'standby_operator_cluster_node_last_damage_timestamp_seconds{cluster_name="old"}', values: -43200x20}
+      - {series: 'standby_operator_cluster_node_last_damage_timestamp_seconds{cluster_name="large"}', values: -43200x20}
       - series: >-
           standby_operator_cluster_condition{cluster_name="bad", condition="DataDamaged", reason="HashMismatch"}
         values: 1x20
       - series: >-
           standby_operator_cluster_condition{cluster_name="large", condition="DataDamaged", reason="Repairing"}
-        values: 1x720
+        values: 1x20
       - series: >-
           standby_operator_cluster_condition{cluster_name="bad", condition="StorageWarning", reason="CannotGrow"}
         values: 1x20
@@ -504,6 +505,6 @@ tests:
       - eval_time: 16m
         expr: count by (cluster_name) (ALERTS{alertname="StandbyStorageNeedsAttention", alertstate="firing"})
         exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
-      - eval_time: 12h
+      - eval_time: 16m
         expr: count by (cluster_name) (ALERTS{alertname="StandbyRepairOverdue", alertstate="firing"})
         exp_samples: [{labels: '{cluster_name="large"}', value: 1}]

@@ -6,7 +6,7 @@ use standby_core::Micros;
 
 use super::planner::Planner;
 use crate::limits;
-use crate::model::{Action, NodeFacts, PodFacts};
+use crate::model::{Action, NodeFacts, PodFacts, Precondition};
 use crate::rules::repair::{self, Delay};
 use crate::rules::rollout;
 use crate::spec::policy::MayMove;
@@ -154,9 +154,30 @@ impl Planner<'_> {
         let pvc = facts.and_then(|facts| facts.pvc.as_ref());
         if let Some(pvc) = pvc.filter(|pvc| pvc.is_usable()) {
             self.check_may_rebuild(name).map_err(Delay::Waiting)?;
+            self.drop_if_pending_standby(name)?;
             self.plan.act(Action::delete_pvc(name, pvc), why);
         }
         Ok(())
+    }
+
+    /// Writes wait for a pending standby until the epoch ends (V4), even if the standby that it was
+    /// to replace has returned.
+    fn drop_if_pending_standby(&mut self, name: &str) -> Result<(), Delay> {
+        let observation = self.ctx.observation;
+        let mut peers = observation
+            .live_primary()
+            .into_iter()
+            .flat_map(|it| &it.peers);
+        if !peers.any(|it| it.awaited && it.node.name == name) {
+            return Ok(());
+        }
+        let why = format!("writes must stop waiting for the pending standby {name} first");
+        if let Some(view) = observation.view()
+            && let Some(next) = self.unchanged_successor(view)
+        {
+            self.record(next, Precondition::View(view.clone()), &why);
+        }
+        Err(Delay::Waiting(why))
     }
 
     fn check_may_rebuild(&self, name: &str) -> Result<(), String> {
@@ -172,16 +193,8 @@ impl Planner<'_> {
             self.check_group_in_sync(name)?;
         } else if situation.phase != Phase::Healthy {
             return Err(situation.why.clone());
-        } else {
-            // A pending standby may become complete at any moment (V4).
-            let mut peers = observation
-                .live_primary()
-                .into_iter()
-                .flat_map(|it| &it.peers);
-            if self.volume_may_be_needed(name) || peers.any(|it| it.awaited && it.node.name == name)
-            {
-                return Err("another node must take its role first".into());
-            }
+        } else if self.volume_may_be_needed(name) {
+            return Err("another node must take its role first".into());
         }
         rollout::check_others_stable(observation, name)?;
         if let Some((other, progress)) = plan.resyncs.iter().find(|(other, _)| *other != name) {

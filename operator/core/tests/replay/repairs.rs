@@ -21,14 +21,16 @@ impl Sim {
             let id = &report.node.volume.0;
             let volume = self.volumes.get_mut(id).expect("the node is running");
             let scrub = &mut volume.scrub;
-            let Some(token) = requests.iter().find(|it| !scrub.has_answered(it)) else {
+            let token = requests.iter().find(|it| !scrub.has_answered(it));
+            // A pass runs to its end even if its request is withdrawn.
+            if token.is_none() && scrub.pass.is_none() {
                 continue;
-            };
+            }
             ran = true;
             scrub.pass.get_or_insert_default().verified_bytes += 1;
             let is_over = |pass: &mut ScrubPass| pass.verified_bytes == SCRUB_STEPS;
             if scrub.pass.take_if(is_over).is_some() {
-                scrub.answered.push(token.clone());
+                scrub.answered.extend(token.cloned());
                 if volume.corrupt {
                     (scrub.findings, scrub.damage_id) = (damaged(id).findings, id.clone());
                 }

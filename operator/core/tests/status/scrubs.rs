@@ -58,7 +58,7 @@ fn a_damaged_replica_is_kept_unless_all_evidence_is_there() {
         (
             |it| it.report_of(1).peers[1].awaited = true,
             "Repairing",
-            "take its role",
+            "pending standby db-3",
         ),
         (
             |it| it.report_of(1).storage.scrub = None,
