@@ -29,6 +29,9 @@ pub const NODE_CONTAINER: &str = "node";
 /// Appended to a [`manifest`], runs a relay on every host.
 pub const RELAY: &str = "  relay: {}\n";
 
+/// Appended to a [`manifest`], keeps slow nodes in their roles.
+pub const KEEP_SLOW_NODES: &str = "  failover: {replaceSlowNodes: false}\n";
+
 /// A `StandbyCluster` on the local Kubernetes.
 #[derive(Clone)]
 pub struct Database<'a> {

@@ -28,6 +28,8 @@ pub struct Options {
     pub runs: usize,
     /// The total duration of the false-positive runs, in minutes.
     pub minutes: u64,
+    /// Whether to run only the combination of all degraded conditions.
+    pub combined: bool,
     /// Where to write the results as JSON.
     pub json: Option<PathBuf>,
     /// Where to write the chart as SVG.
@@ -89,8 +91,17 @@ pub async fn run(options: &Options) -> Result<()> {
         );
         std::fs::write(file, svg).map_err(Error::file("write", file))?;
     }
-    let each = Duration::from_mins(options.minutes) / false_positives::COUNT;
-    for one in false_positives::ALL.iter().filter(|_| !each.is_zero()) {
+    let count = if options.combined {
+        1
+    } else {
+        false_positives::COUNT
+    };
+    let each = Duration::from_mins(options.minutes) / count;
+    for one in false_positives::ALL
+        .iter()
+        .take(count as usize)
+        .filter(|_| !each.is_zero())
+    {
         let step = progress.step(one.name);
         let tolerated = one.run(&cluster, each).await?;
         step.done();

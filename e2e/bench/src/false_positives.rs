@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
+use standby_api::reasons::Fault;
 use standby_e2e::cluster::Cluster;
 use standby_e2e::database::{Database, NODE_CONTAINER};
 use standby_e2e::error::{Result, ensure};
@@ -68,6 +69,8 @@ pub(super) struct Outcome {
     name: &'static str,
     minutes: f64,
     pub failovers: usize,
+    /// Planned moves of the primary, away from a slow node.
+    switchovers: usize,
     /// Includes views that only replaced the standby.
     new_views: i64,
     acknowledged: usize,
@@ -78,10 +81,11 @@ impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{:<32} {:>5.1} min  {} failovers  {} new views  {} writes  longest gap {:.0} ms",
+            "{:<32} {:>5.1} min  {} failovers  {} switchovers  {} new views  {} writes  longest gap {:.0} ms",
             self.name,
             self.minutes,
             self.failovers,
+            self.switchovers,
             self.new_views,
             self.acknowledged,
             self.longest_gap_ms
@@ -115,11 +119,14 @@ impl DegradedConditions {
         let (_, verdict) = load.finish().await?;
         ensure(verdict.is_clean(), || format!("{:?}", verdict.examples))?;
         let status = db.status().await?;
-        let failovers = status.failovers.iter().filter(|one| one.epoch > epoch);
+        let moves = status.failovers.iter().filter(|one| one.epoch > epoch);
+        let (switchovers, failovers): (Vec<_>, Vec<_>) =
+            moves.partition(|one| one.fault == Fault::Switchover.as_str());
         Ok(Outcome {
             name: self.name,
             minutes: elapsed.as_secs_f64() / 60.0,
-            failovers: failovers.count(),
+            failovers: failovers.len(),
+            switchovers: switchovers.len(),
             new_views: status.epoch.unwrap_or(0) - epoch,
             acknowledged,
             longest_gap_ms: longest.map_or(0.0, |gap| gap.millis()),

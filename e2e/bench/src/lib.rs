@@ -4,6 +4,7 @@
 
 pub mod backup;
 pub mod chart;
+pub mod degraded;
 pub mod demo;
 pub mod detection;
 pub mod etcd;

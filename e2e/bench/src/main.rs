@@ -104,6 +104,8 @@ enum Bench {
     /// Measure what archiving costs the writers, how fast a restore is, the archiver's memory, and
     /// the recovery point.
     Backup(bench::backup::Options),
+    /// Measure how writes recover from a slow disk and from packet loss, and compare with etcd.
+    Degraded(bench::degraded::Options),
     /// Compare the commit log with plain synced appends.
     Log,
     /// Measure the memory and CPU usage of an idle cluster, and the image sizes.
@@ -116,6 +118,9 @@ enum Bench {
         /// The total duration of the runs with jitter, pauses and CPU starvation, in minutes.
         #[arg(long, default_value_t = 60)]
         minutes: u64,
+        /// Spend all of --minutes on the run that combines jitter, pauses and CPU starvation.
+        #[arg(long)]
+        combined: bool,
         /// Write a chart to this file as SVG.
         #[arg(long, value_name = "FILE", value_parser = parse_output_path)]
         figure: Option<PathBuf>,
@@ -197,16 +202,19 @@ async fn measure(number: u8, what: Bench, json: Option<&Path>) -> Result<()> {
         Bench::Zeo(options) => bench::zeo::run(&options, number, json).await?,
         Bench::Backup(options) => bench::backup::run(&options, json).await?,
         Bench::Groups(options) => bench::groups::run(&options, json).await?,
+        Bench::Degraded(options) => bench::degraded::run(&options, number, json).await?,
         Bench::Log => bench::log::run(json).await?,
         Bench::Detection {
             runs,
             minutes,
+            combined,
             figure,
         } => {
             let options = bench::detection::Options {
                 number,
                 runs,
                 minutes,
+                combined,
                 json: json.map(Into::into),
                 figure,
             };

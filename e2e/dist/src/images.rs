@@ -65,8 +65,8 @@ pub async fn build(profile: Profile, progress: &Progress) -> Result<Vec<PathBuf>
         .collect()
 }
 
-/// Packs one of the project's binaries as the image `NAME:TAG`.
-pub(crate) fn pack(binary: &Path, name: &str, tag: &str, archive: &Path) -> Result<()> {
+/// Packs a static binary as the image `NAME:TAG`.
+pub fn pack(binary: &Path, name: &str, tag: &str, archive: &Path) -> Result<()> {
     let reference = format!("docker.io/library/{name}:{tag}");
     pack_as(binary, name, &reference, archive)
 }

@@ -180,7 +180,7 @@ impl FaultKind {
                     cluster,
                     (&primary, NODE_CONTAINER),
                     &pvc,
-                    SLOW_DISK_BYTES_PER_SECOND,
+                    faults::Throttle::BytesPerSecond(SLOW_DISK_BYTES_PER_SECOND),
                 )?
             }
             _ => return Ok(None),

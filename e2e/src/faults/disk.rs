@@ -1,6 +1,6 @@
 //! Disk faults: frozen, failing, slow, full, lost, corrupted and rolled-back volumes.
 
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
@@ -42,12 +42,21 @@ pub async fn fail_disk(cluster: &Cluster, pod: &Pod, pvc: &PersistentVolumeClaim
         .map(drop)
 }
 
+/// A limit on the writes to a disk.
+#[derive(Clone, Copy, Debug)]
+pub enum Throttle {
+    /// A limit on the bandwidth.
+    BytesPerSecond(u64),
+    /// A limit on the number of requests.
+    WritesPerSecond(u64),
+}
+
 /// Throttles a container's direct and synchronous writes to its volume.
 pub fn throttle(
     cluster: &Cluster,
     (pod, container): (&Pod, &str),
     pvc: &PersistentVolumeClaim,
-    bytes_per_second: u64,
+    limit: Throttle,
 ) -> Result<FaultGuard> {
     let host = host_of(cluster, pod)?;
     let id = container_id(pod, container)?;
@@ -62,17 +71,20 @@ pub fn throttle(
     );
     let directory = cgroup::of_container(&host.node(), "blkio", &id)
         .ok_or_else(|| Error::Unexpected(format!("{} has no blkio cgroup", pod.name_any())))?;
+    let (unit, rate) = match limit {
+        Throttle::BytesPerSecond(rate) => ("bps", rate),
+        Throttle::WritesPerSecond(rate) => ("iops", rate),
+    };
     let (file, on, off) = if cgroup::is_unified() {
         (
-            "io.max",
-            format!("{device} wbps={bytes_per_second}"),
-            format!("{device} wbps=max"),
+            "io.max".to_owned(),
+            format!("{device} w{unit}={rate}"),
+            format!("{device} w{unit}=max"),
         )
     } else {
-        let file = "blkio.throttle.write_bps_device";
         (
-            file,
-            format!("{device} {bytes_per_second}"),
+            format!("blkio.throttle.write_{unit}_device"),
+            format!("{device} {rate}"),
             format!("{device} 0"),
         )
     };
@@ -86,6 +98,28 @@ pub fn throttle(
 
 /// The file that consumes the free space. It is on the volume, so it is removed with it.
 const FILLER: &str = "filler";
+
+/// Consumes space on a volume until `percent` of it is in use.
+pub fn fill_disk_to(
+    cluster: &Cluster,
+    pod: &Pod,
+    pvc: &PersistentVolumeClaim,
+    percent: u64,
+) -> Result<FaultGuard> {
+    let path = mounted_path(host_of(cluster, pod)?, pvc)?.join(FILLER);
+    let file = std::fs::File::create(&path).map_err(Error::file("create", &path))?;
+    let space = rustix::fs::fstatvfs(&file)?;
+    let blocks = space
+        .f_bavail
+        .saturating_sub(space.f_blocks * (100 - percent) / 100);
+    rustix::fs::fallocate(
+        &file,
+        rustix::fs::FallocateFlags::empty(),
+        0,
+        blocks * space.f_frsize,
+    )?;
+    Ok(FaultGuard::new(move || drop(std::fs::remove_file(path))))
+}
 
 /// The smallest allocation to attempt: one block.
 const MIN_CHUNK_BYTES: u64 = 4096;
@@ -267,6 +301,29 @@ pub async fn flip_bits(
     std::fs::remove_dir(&directory).map_err(Error::file("remove", &directory))?;
     flipped?;
     host.power_on().await
+}
+
+/// Flips bits in the middle of the largest file that has `part` in its path, while the node runs.
+pub fn damage_file(
+    cluster: &Cluster,
+    pod: &Pod,
+    pvc: &PersistentVolumeClaim,
+    part: &str,
+) -> Result<()> {
+    let files = files_under(&mounted_path(host_of(cluster, pod)?, pvc)?)?;
+    let matching = files
+        .iter()
+        .filter(|file| file.to_string_lossy().contains(part));
+    let largest = matching
+        .filter_map(|file| Some((file.metadata().ok()?.len(), file)))
+        .max();
+    let (size, path) =
+        largest.ok_or_else(|| Error::Unexpected(format!("no {part} among {files:?}")))?;
+    let file = std::fs::File::options().read(true).write(true).open(path)?;
+    let mut bytes = [0; FLIPPED_BYTES];
+    file.read_exact_at(&mut bytes, size / 2)?;
+    file.write_all_at(&bytes.map(|byte| !byte), size / 2)?;
+    Ok(file.sync_all()?)
 }
 
 fn files_under(volume: &Path) -> Result<Vec<PathBuf>> {

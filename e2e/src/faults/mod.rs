@@ -6,6 +6,7 @@
 mod api_store;
 pub mod catalog;
 mod clock;
+mod degradation;
 mod delay;
 mod disk;
 mod guard;
@@ -28,10 +29,12 @@ use crate::limits::NODE_READY_TIMEOUT;
 
 pub use self::api_store::{StoreBackup, back_up_store};
 pub use self::clock::jump_clock;
+pub use self::degradation::Degradation;
 pub use self::delay::{Delay, delay_packets};
 pub use self::disk::{
-    VolumeFile, VolumeSnapshot, delete_volume, expand_volume, fail_disk, fill_disk, flip_bits,
-    freeze, remove_files, snapshot_volume, throttle, wipe_volume,
+    Throttle, VolumeFile, VolumeSnapshot, damage_file, delete_volume, expand_volume, fail_disk,
+    fill_disk, fill_disk_to, flip_bits, freeze, remove_files, snapshot_volume, throttle,
+    wipe_volume,
 };
 pub use self::guard::FaultGuard;
 pub use self::locate::{container_processes, host_of};

@@ -149,8 +149,14 @@ impl Scenario {
     }
 
     /// Repeats this test against ZEO in its own tier.
-    pub const fn both_interfaces(mut self) -> Self {
-        self.zeo_tier = Some(self.tier);
+    pub const fn both_interfaces(self) -> Self {
+        let tier = self.tier;
+        self.zeo_in(tier)
+    }
+
+    /// Repeats this test against ZEO in `tier`.
+    pub const fn zeo_in(mut self, tier: Tier) -> Self {
+        self.zeo_tier = Some(tier);
         self
     }
 

@@ -1,13 +1,13 @@
-//! The standby's disk and then the primary's are throttled. Writes slow down but continue, and no
-//! failover happens.
+//! The standby's disk and then the primary's are throttled, with `replaceSlowNodes: false`. Writes
+//! slow down but continue, and no role moves.
 
 use std::time::{Duration, Instant};
 
 use etcd_client::Client;
 use k8s_openapi::api::core::v1::Pod;
-use standby_e2e::database::{Database, NODE_CONTAINER};
+use standby_e2e::database::{Database, KEEP_SLOW_NODES, NODE_CONTAINER, manifest};
 use standby_e2e::error::{Result, ensure};
-use standby_e2e::faults::{self, FaultGuard};
+use standby_e2e::faults::{self, FaultGuard, Throttle};
 use standby_e2e::interface::Interface;
 
 use crate::runner::TestEnv;
@@ -25,7 +25,9 @@ const THROTTLED_PROBE_MIN: Duration =
     Duration::from_millis(PROBE_PUTS * PROBE_VALUE_BYTES * 1_000 / BYTES_PER_SECOND / 2);
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let mut fixture = env.fixture().await?;
+    let mut fixture = env
+        .fixture_with(&(manifest("db") + KEEP_SLOW_NODES))
+        .await?;
     for role in ["standby", "primary"] {
         let slow = throttle(&fixture.db, &pod_with_role(&fixture.db, role).await?).await?;
         let title = format!("{role}'s disk throttled");
@@ -91,5 +93,10 @@ async fn pod_with_role(db: &Database<'_>, role: &str) -> Result<Pod> {
 
 async fn throttle(db: &Database<'_>, pod: &Pod) -> Result<FaultGuard> {
     let pvc = db.pvc(pod).await?;
-    faults::throttle(db.cluster, (pod, NODE_CONTAINER), &pvc, BYTES_PER_SECOND)
+    faults::throttle(
+        db.cluster,
+        (pod, NODE_CONTAINER),
+        &pvc,
+        Throttle::BytesPerSecond(BYTES_PER_SECOND),
+    )
 }

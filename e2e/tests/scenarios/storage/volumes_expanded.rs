@@ -12,7 +12,7 @@ use standby_e2e::limits::FAILOVER_TIMEOUT;
 
 use crate::runner::TestEnv;
 
-const SIZE: &str = "2Gi";
+pub const SIZE: &str = "2Gi";
 const SIZE_IN_BYTES: &str = "2147483648";
 
 pub async fn run(env: &TestEnv) -> Result<()> {
@@ -46,7 +46,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     fixture.finish().await.map(drop)
 }
 
-fn requests_new_size(
+pub fn requests_new_size(
     pvc: &PersistentVolumeClaim,
 ) -> std::result::Result<PersistentVolumeClaim, String> {
     match &json!(pvc.spec)["resources"]["requests"]["storage"] {

@@ -5,3 +5,4 @@ pub mod client_pod;
 pub mod forced_promotion;
 pub mod groups;
 pub mod sites;
+pub mod slow_nodes;

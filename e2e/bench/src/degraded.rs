@@ -1,0 +1,173 @@
+//! `bench degraded`: the put rate of one writer before and after a node becomes slow, for Standby and
+//! for three members of etcd. Both run as pods with the same volumes, and with TLS.
+
+mod etcd_pods;
+mod figure;
+mod recovery;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::Pod;
+use serde::Serialize;
+use standby_e2e::cargo::Profile;
+use standby_e2e::cluster::Cluster;
+use standby_e2e::database::Database;
+use standby_e2e::error::{Error, Result, ensure};
+use standby_e2e::failover::WRITES_AROUND;
+use standby_e2e::faults::Degradation;
+use standby_e2e::operator;
+use standby_e2e::progress::Progress;
+use standby_workload::{Load, Plan, Target, Workload, now_us};
+use tokio::time::sleep;
+
+use self::recovery::{BASELINE_SECONDS, Recovery};
+use crate::{parse_output_path, save, select_by_name};
+
+/// The options of `bench degraded`.
+#[derive(clap::Args)]
+pub struct Options {
+    /// Measure only these faults (comma-separated).
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    only: Vec<String>,
+    /// How long each fault lasts.
+    #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u32).range(10..=600))]
+    seconds: u32,
+    /// Write a chart to this file as SVG.
+    #[arg(long, value_name = "FILE", value_parser = parse_output_path)]
+    figure: Option<PathBuf>,
+}
+
+struct Fault {
+    /// The names of Standby's case and of etcd's.
+    names: [&'static str; 2],
+    title: &'static str,
+    degradation: Degradation,
+    on_primary: bool,
+}
+
+const FAULTS: [Fault; 4] = [
+    Fault {
+        names: ["standby-slow-disk", "etcd-follower-slow-disk"],
+        title: "Slow disk on the standby, or on a follower",
+        degradation: Degradation::SlowDisk,
+        on_primary: false,
+    },
+    Fault {
+        names: ["primary-slow-disk", "etcd-leader-slow-disk"],
+        title: "Slow disk on the primary, or on the leader",
+        degradation: Degradation::SlowDisk,
+        on_primary: true,
+    },
+    Fault {
+        names: ["standby-packet-loss", "etcd-follower-packet-loss"],
+        title: "5% packet loss at the standby, or at a follower",
+        degradation: Degradation::PacketLoss,
+        on_primary: false,
+    },
+    Fault {
+        names: ["primary-packet-loss", "etcd-leader-packet-loss"],
+        title: "5% packet loss at the primary, or at the leader",
+        degradation: Degradation::PacketLoss,
+        on_primary: true,
+    },
+];
+
+#[derive(Serialize)]
+struct Results {
+    cases: Vec<Recovery>,
+}
+
+/// A cluster of either system.
+struct Subject {
+    /// Leads to the primary or leader.
+    target: Target,
+    primary: Pod,
+    follower: Pod,
+}
+
+/// Runs the benchmark. Each case gets a new cluster, so that no earlier move limits the next.
+pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<()> {
+    let faults = select_by_name(&FAULTS, |fault| fault.names[0], &options.only)?;
+    let progress = Progress::new();
+    let cluster = Cluster::attach_or_up(number, &progress).await?;
+    operator::install(&cluster, 2, Profile::Release, &progress).await?;
+    etcd_pods::load_image(&cluster, &progress).await?;
+    let mut results = Results { cases: Vec::new() };
+    for fault in &faults {
+        for (name, is_etcd) in fault.names.into_iter().zip([false, true]) {
+            let namespace = cluster.api.namespace(&format!("bench-{name}")).await?;
+            let outcome = Box::pin(async {
+                let subject = if is_etcd {
+                    etcd_pods::start(&cluster, &namespace.name).await?
+                } else {
+                    start_standby(&cluster, &namespace.name).await?
+                };
+                measure(&cluster, subject, fault, options.seconds).await
+            })
+            .await;
+            namespace.remove().await?;
+            let case = Recovery::of(name, outcome?);
+            progress.println(&case.to_string());
+            results.cases.push(case);
+            save(&results, json)?;
+        }
+    }
+    if let Some(file) = &options.figure {
+        let panels = faults
+            .iter()
+            .map(|it| it.title)
+            .zip(results.cases.chunks(2));
+        std::fs::write(
+            file,
+            figure::draw(&panels.collect::<Vec<_>>(), options.seconds),
+        )
+        .map_err(Error::file("write", file))?;
+    }
+    Ok(())
+}
+
+async fn start_standby(cluster: &Cluster, namespace: &str) -> Result<Subject> {
+    let db = Database::create(cluster, namespace, "db").await?;
+    Ok(Subject {
+        target: db.target().await?,
+        primary: db.primary().await?,
+        follower: db.standby().await?,
+    })
+}
+
+/// Returns the number of acknowledged puts in each second, starting with the baseline.
+async fn measure(
+    cluster: &Cluster,
+    subject: Subject,
+    fault: &Fault,
+    seconds: u32,
+) -> Result<Vec<u32>> {
+    let load = Workload::start(Plan {
+        writers: 1,
+        long_timeouts: true,
+        ..Plan::new(subject.target, "load")
+    })
+    .await?;
+    load.wait_for_acks(WRITES_AROUND).await?;
+    sleep(Duration::from_secs(BASELINE_SECONDS.into())).await;
+    let start_us = now_us() - i64::from(BASELINE_SECONDS) * 1_000_000;
+    let victim = if fault.on_primary {
+        &subject.primary
+    } else {
+        &subject.follower
+    };
+    let guard = fault.degradation.inject(cluster, victim).await?;
+    sleep(Duration::from_secs(seconds.into())).await;
+    guard.undo();
+    let (history, verdict) = load.finish().await?;
+    ensure(verdict.is_clean(), || format!("{:?}", verdict.examples))?;
+    let mut rates = vec![0; (BASELINE_SECONDS + seconds) as usize];
+    for put in history.puts.iter().filter(|put| put.revision.is_some()) {
+        let second = usize::try_from((put.ended_us - start_us).div_euclid(1_000_000));
+        if let Some(rate) = second.ok().and_then(|second| rates.get_mut(second)) {
+            *rate += 1;
+        }
+    }
+    Ok(rates)
+}

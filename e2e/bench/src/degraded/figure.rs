@@ -1,0 +1,62 @@
+//! Draws the put rates over time as SVG, with a panel for each fault.
+
+use super::recovery::{BASELINE_SECONDS, Recovery};
+
+const WIDTH: u32 = 400;
+const HEIGHT: u32 = 150;
+/// The distance between two panels, which holds their labels.
+const MARGIN: u32 = 70;
+const COLORS: [&str; 2] = ["#1f6feb", "#d1570b"];
+
+/// Each panel has a title, and the cases of Standby and etcd. All share one scale.
+pub fn draw(panels: &[(&str, &[Recovery])], seconds: u32) -> String {
+    let rates = panels
+        .iter()
+        .flat_map(|(_, cases)| *cases)
+        .flat_map(|it| &it.puts_per_second);
+    let top = rates.copied().fold(1, u32::max).next_multiple_of(100);
+    let x = |second: u32| second * WIDTH / (BASELINE_SECONDS + seconds);
+    let y = |rate: u32| HEIGHT - rate * HEIGHT / top;
+    let (mut parts, mut height) = (Vec::new(), 0);
+    for (number, (title, cases)) in (0..).zip(panels) {
+        let [left, above] = [(number % 2, WIDTH), (number / 2, HEIGHT)]
+            .map(|(at, size)| MARGIN + at * (size + MARGIN));
+        height = above + HEIGHT + MARGIN / 2;
+        parts.push(format!(r#"<g transform="translate({left},{above})"><text y="-12" font-weight="bold">{title}</text>"#));
+        for rate in [0, top / 2, top] {
+            parts.push(format!(r#"<path d="M0 {0}H{WIDTH}" stroke="lightgray"/><text x="-8" y="{0}" dy="4" text-anchor="end">{rate}</text>"#, y(rate)));
+        }
+        for second in (0..=4).map(|tick| tick * seconds / 4) {
+            parts.push(format!(
+                r#"<text x="{}" y="{HEIGHT}" dy="18" text-anchor="middle">{second} s</text>"#,
+                x(BASELINE_SECONDS + second)
+            ));
+        }
+        parts.push(format!(
+            r#"<path d="M{} 0V{HEIGHT}" stroke="gray" stroke-dasharray="4"/>"#,
+            x(BASELINE_SECONDS)
+        ));
+        for (case, color) in cases.iter().zip(COLORS) {
+            let points: Vec<_> = (1..)
+                .zip(&case.puts_per_second)
+                .map(|(second, rate)| format!("{},{}", x(second), y(*rate)))
+                .collect();
+            parts.push(format!(
+                r#"<polyline points="{}" fill="none" stroke="{color}" stroke-width="2"/>"#,
+                points.join(" ")
+            ));
+        }
+        parts.push("</g>".to_owned());
+    }
+    let ([ours, theirs], width, parts) =
+        (COLORS, 2 * (WIDTH + MARGIN) + MARGIN / 2, parts.join("\n"));
+    format!(
+        r#"<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" font-family="sans-serif" font-size="13">
+<rect width="100%" height="100%" fill="white"/>
+<text x="20" y="28" font-size="16">Puts per second of one writer, with a fault from 0 s on:
+<tspan fill="{ours}">Standby</tspan> and <tspan fill="{theirs}">three-member etcd</tspan></text>
+{parts}
+</svg>
+"#
+    )
+}
