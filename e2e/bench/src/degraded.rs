@@ -97,14 +97,14 @@ pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<(
     for fault in &faults {
         for (name, is_etcd) in fault.names.into_iter().zip([false, true]) {
             let namespace = cluster.api.namespace(&format!("bench-{name}")).await?;
-            let outcome = Box::pin(async {
+            let outcome = async {
                 let subject = if is_etcd {
                     etcd_pods::start(&cluster, &namespace.name).await?
                 } else {
                     start_standby(&cluster, &namespace.name).await?
                 };
-                measure(&cluster, subject, fault, options.seconds).await
-            })
+                Box::pin(measure(&cluster, subject, fault, options.seconds)).await
+            }
             .await;
             namespace.remove().await?;
             let case = Recovery::of(name, outcome?);

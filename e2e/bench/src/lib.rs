@@ -15,13 +15,18 @@ pub mod groups;
 pub mod log;
 pub mod operator;
 pub mod processes;
+pub mod scrub;
 pub mod soak;
 pub mod zeo;
+
+use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 use standby_e2e_base::output::{existing_file, parse_output_path, save};
 
+use standby_e2e::cargo::{self, Profile};
 use standby_e2e::error::{Error, Result};
+use standby_e2e::progress::Progress;
 
 /// Latency percentiles of a repeated operation.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -77,6 +82,16 @@ pub fn percentile(values: &[f64], percent: usize) -> Option<f64> {
     sorted.sort_by(f64::total_cmp);
     let rank = (sorted.len() * percent).div_ceil(100).max(1);
     sorted.get(rank - 1).copied()
+}
+
+/// The given `standby-node`, or else a release build.
+async fn node_or_release(node: Option<&Path>, progress: &Progress) -> Result<PathBuf> {
+    if let Some(node) = node {
+        return Ok(node.to_owned());
+    }
+    let names = ["standby-node"];
+    cargo::compile(Profile::Release, &names, &names, progress).await?;
+    Ok(Profile::Release.binary(names[0]))
 }
 
 #[cfg(test)]

@@ -72,6 +72,7 @@ impl Managed {
         };
         let mut world = World::<Etcd>::new(seed, rng, profile, None);
         world.clients.stopped = true;
+        world.verbose = std::env::var_os("SIM_VERBOSE").is_some();
         for operator in &mut world.operators {
             operator.host = layout.nodes;
         }

@@ -80,7 +80,7 @@ pub(super) async fn start(cluster: &Cluster, namespace: &str) -> Result<Subject>
     poll_until(
         "three healthy members of etcd",
         CLUSTER_READY_TIMEOUT,
-        async || find().await.map_err(|error| error.to_string()),
+        async || Box::pin(find()).await.map_err(|error| error.to_string()),
     )
     .await
 }

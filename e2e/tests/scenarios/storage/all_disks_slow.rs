@@ -1,14 +1,10 @@
 //! Every disk is equally slow, so no role moves.
 
-use standby_e2e::error::{Result, ensure};
+use standby_e2e::error::Result;
 use standby_e2e::faults::Degradation;
 
 use crate::runner::TestEnv;
-
-/// Longer than a slow primary keeps its role.
-const DURATION_US: i64 = 35_000_000;
-/// Below the threshold at which writes count as stuck.
-const GAP_MAX_MS: f64 = 3_000.0;
+use crate::support::slow_nodes::expect_no_move;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let fixture = env.fixture().await?;
@@ -20,13 +16,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     ] {
         faults.push(Degradation::SlowDisk.inject(&env.cluster, pod).await?);
     }
-    fixture
-        .expect_steady_writes("all disks slow", DURATION_US, GAP_MAX_MS)
-        .await?;
-    let status = fixture.db.status().await?;
-    ensure(status.epoch == fixture.before.epoch, || {
-        format!("the view changed: {status:?}")
-    })?;
+    expect_no_move(&fixture, "all disks slow").await?;
     drop(faults);
     fixture.finish().await.map(drop)
 }

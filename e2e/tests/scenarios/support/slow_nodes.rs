@@ -4,11 +4,31 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use standby_api::v1alpha1::reasons::EventReason;
 use standby_e2e::database::Database;
-use standby_e2e::error::Result;
+use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults::{Degradation, FaultGuard};
 use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::FAILOVER_TIMEOUT;
 use standby_workload::now_us;
+
+/// Longer than a slow primary keeps its role.
+const DURATION_US: i64 = 35_000_000;
+/// Below the threshold at which writes count as stuck.
+const GAP_MAX_MS: f64 = 3_000.0;
+
+/// Keeps writing for long enough that a slow node would lose its role, and checks that none did.
+pub async fn expect_no_move(fixture: &Fixture<'_>, title: &str) -> Result<()> {
+    fixture
+        .expect_steady_writes(title, DURATION_US, GAP_MAX_MS)
+        .await?;
+    expect_same_view(fixture).await
+}
+
+pub async fn expect_same_view(fixture: &Fixture<'_>) -> Result<()> {
+    let status = fixture.db.status().await?;
+    ensure(status.epoch == fixture.before.epoch, || {
+        format!("the view changed: {status:?}")
+    })
+}
 
 /// Waits until the condition `kind` is true and names `pod`.
 pub async fn wait_until_named(db: &Database<'_>, kind: &str, pod: &Pod) -> Result<()> {

@@ -3,7 +3,7 @@
 use standby_core::{Micros, NodeId};
 
 use super::connectivity::{describe_link, link_lost, peer_alive, unreachable_reason};
-use crate::model::{NodeFacts, NodeReport, Observation, Peer};
+use crate::model::{LinkState, NodeFacts, NodeReport, Observation, Peer};
 
 /// The health of a synchronous standby.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,6 +77,8 @@ fn evaluate_lost(
     let silence_min = observation.cluster.thresholds.silence_min;
     if let Some(link) = facts.live().and_then(|report| report.link.as_ref())
         && link_lost(observation, link)
+        // The standby may merely have adopted the view before the primary did.
+        && (link.state != LinkState::NotPrimary || link.silent >= silence_min)
         && peer.is_some_and(|peer| peer.silent >= silence_min)
     {
         let why = format!("{lost}, and {name} has lost it: {}", describe_link(link));

@@ -83,6 +83,11 @@ pub enum Action {
         /// The node name.
         node: String,
     },
+    /// Annotate a PVC with the storage class that the spec names now.
+    RecordPvcClass {
+        /// The node name.
+        node: String,
+    },
     /// Set a pod's role label.
     LabelPod {
         /// The node name.
@@ -142,6 +147,7 @@ impl Action {
             | Self::DeletePvc { node, .. }
             | Self::ExpandPvc { node, .. }
             | Self::OwnPvc { node }
+            | Self::RecordPvcClass { node }
             | Self::LabelPod { node, .. } => Some(node),
             _ => None,
         }
@@ -211,6 +217,7 @@ impl fmt::Display for Action {
             Self::DeletePvc { node, .. } => write!(f, "delete PVC {node}"),
             Self::ExpandPvc { node, bytes } => write!(f, "expand PVC {node} to {bytes} bytes"),
             Self::OwnPvc { node } => write!(f, "own PVC {node}"),
+            Self::RecordPvcClass { node } => write!(f, "record the storage class of PVC {node}"),
             Self::LabelPod { node, role } => write!(f, "label pod {node} {role}"),
             Self::RetainPvcs { nodes } => write!(f, "retain PVCs {}", nodes.join(", ")),
             Self::Release => f.write_str("release the view and the cluster"),

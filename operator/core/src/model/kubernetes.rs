@@ -136,6 +136,8 @@ pub struct PvcFacts {
     pub class: Option<String>,
     /// The storage class that the spec named (annotation `standby.dev/storage-class`).
     pub created_for_class: Option<String>,
+    /// The PVC lacks that annotation, so a different class does not show that the spec has changed.
+    pub class_unrecorded: bool,
     /// Whether the storage class allows volume expansion. `None` until the class has been read.
     pub expandable: Option<bool>,
     /// Since when, by Kubernetes' clock, the expanded volume has waited for a remount to resize its
@@ -153,7 +155,8 @@ impl PvcFacts {
     /// but not a PVC that still waits for a class that it once named.
     #[must_use]
     pub fn lacks_class(&self, class: Option<&str>) -> bool {
-        self.created_for_class.as_deref() != class
+        !self.class_unrecorded
+            && self.created_for_class.as_deref() != class
             && self.class.as_deref() != class
             && (class.is_some() || self.is_pending())
     }

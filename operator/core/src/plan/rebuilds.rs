@@ -62,6 +62,21 @@ impl Planner<'_> {
 
     fn change_storage_class(&mut self) {
         let observation = self.ctx.observation;
+        for (name, facts) in observation.all_nodes() {
+            if facts
+                .pvc
+                .as_ref()
+                .is_some_and(|pvc| pvc.class_unrecorded && pvc.is_usable())
+            {
+                let why = "only a later change of storageClassName replaces an existing volume";
+                self.plan.act(
+                    Action::RecordPvcClass {
+                        node: name.to_owned(),
+                    },
+                    why,
+                );
+            }
+        }
         let mut left = rollout::in_other_class(observation);
         left.retain(|name| !self.replace_pending_pvc(name));
         let Some(&name) = left.first() else { return };

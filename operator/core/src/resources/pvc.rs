@@ -33,9 +33,7 @@ pub fn volume_claim(cluster: &ValidatedCluster, name: &str, bytes: u64) -> Persi
         names::ANNOTATION_CLUSTER_ID.to_owned(),
         cluster.id.to_string(),
     );
-    if let Some(class) = &cluster.storage.storage_class_name {
-        annotations.insert(names::ANNOTATION_STORAGE_CLASS.to_owned(), class.clone());
-    }
+    annotations.extend(class_annotation(cluster));
     PersistentVolumeClaim {
         metadata,
         spec: Some(PersistentVolumeClaimSpec {
@@ -53,6 +51,17 @@ pub fn volume_claim(cluster: &ValidatedCluster, name: &str, bytes: u64) -> Persi
         }),
         status: None,
     }
+}
+
+/// Records the storage class that the spec names. The value is empty if it names none.
+#[must_use]
+pub fn class_annotation(cluster: &ValidatedCluster) -> BTreeMap<String, String> {
+    let class = cluster.storage.storage_class_name.clone();
+    [(
+        names::ANNOTATION_STORAGE_CLASS.to_owned(),
+        class.unwrap_or_default(),
+    )]
+    .into()
 }
 
 /// `bytes` as a quantity, but at least `storage.size`.

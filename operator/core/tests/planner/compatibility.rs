@@ -159,3 +159,23 @@ fn node_below_the_recorded_level_is_reported() {
     observation.report_of(3).capabilities.level_max = 1;
     assert!(emits(&planned(&observation), EventReason::UnsupportedImage));
 }
+
+#[test]
+fn an_upgrade_keeps_a_volume_whose_class_differs_from_an_unchanged_spec() {
+    let mut observation = observed(Some(healthy_view()));
+    observation.cluster.desired.storage_class = Some("fast".into());
+    observation.cluster.desired.storage_class_exists = Some(true);
+    for is_from_earlier_release in [true, false] {
+        for number in 1..=3 {
+            let pvc = observation.pvc_of(number);
+            (pvc.class, pvc.class_unrecorded) = (Some("slow".into()), is_from_earlier_release);
+        }
+        let plan = planned(&observation);
+        let records = has_action(&plan, |it| matches!(it, Action::RecordPvcClass { .. }));
+        let deletes = has_action(&plan, |it| matches!(it, Action::DeletePvc { .. }));
+        assert_eq!(
+            (records, deletes),
+            (is_from_earlier_release, !is_from_earlier_release)
+        );
+    }
+}

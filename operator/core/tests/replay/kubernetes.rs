@@ -58,6 +58,7 @@ impl Sim {
                     .expect("the planner observed this PVC")
                     .bytes = *bytes;
             }
+            Action::RecordPvcClass { .. } => unreachable!("every PVC here has its annotation"),
             Action::OwnPvc { node } => {
                 self.pvcs
                     .get_mut(node)

@@ -78,6 +78,7 @@ impl Sim {
             capacity_bytes: volume.map_or(0, |_| pvc.bytes),
             class: pvc.class.clone(),
             created_for_class: pvc.class.clone(),
+            class_unrecorded: false,
             expandable: Some(true),
             resize_pending_since: None,
         }

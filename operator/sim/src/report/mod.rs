@@ -305,6 +305,7 @@ fn action_name(action: &Action) -> &'static str {
         Action::DeletePvc { .. } => "DeleteClaim",
         Action::ExpandPvc { .. } => "GrowClaim",
         Action::OwnPvc { .. } => "OwnClaim",
+        Action::RecordPvcClass { .. } => "RecordPvcClass",
         Action::LabelPod { .. } => "LabelPod",
         Action::RetainPvcs { .. } => "RetainClaims",
         Action::Release => "Release",

@@ -1,6 +1,6 @@
 //! Which node holds which role, in scripted runs with the real operators. Times are simulated.
 //!
-//! `SIM_SEEDS=N` sets the number of seeds of each test.
+//! `SIM_SEEDS=N` sets the number of seeds of each test, and `SIM_VERBOSE=1` prints every event.
 
 mod slow_nodes;
 mod two_standbys;

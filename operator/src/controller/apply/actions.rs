@@ -188,6 +188,10 @@ async fn execute(
             .await?;
         }
         Action::OwnPvc { node } => set_pvc_owner(context, cluster, node, true).await?,
+        Action::RecordPvcClass { node } => {
+            let metadata = json!({"annotations": pvc::class_annotation(cluster.for_node(node))});
+            patch_pvc_metadata(context, cluster, node, "annotate", metadata).await?;
+        }
         Action::RetainPvcs { nodes } => {
             for node in nodes {
                 let kept = set_pvc_owner(context, cluster, node, false).await;
@@ -229,15 +233,26 @@ async fn set_pvc_owner(
     node: &str,
     own: bool,
 ) -> Result<(), ApiError> {
+    let metadata = json!({"ownerReferences": own.then(|| vec![meta::owner(cluster)])});
+    let verb = if own { "own" } else { "retain" };
+    patch_pvc_metadata(context, cluster, node, verb, metadata).await
+}
+
+async fn patch_pvc_metadata(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    node: &str,
+    verb: &str,
+    metadata: serde_json::Value,
+) -> Result<(), ApiError> {
     let pvcs: Api<PersistentVolumeClaim> =
         Api::namespaced(context.client.clone(), &cluster.namespace);
-    let owners = own.then(|| vec![meta::owner(cluster)]);
-    let patch = Patch::Merge(json!({"metadata": {"ownerReferences": owners}}));
+    let patch = Patch::Merge(json!({"metadata": metadata}));
     let params = PatchParams {
         field_manager: Some(MANAGER.into()),
         ..PatchParams::default()
     };
-    let what = format!("{} PVC {node}", if own { "own" } else { "retain" });
+    let what = format!("{verb} PVC {node}");
     match call_api(BACKGROUND, what, pvcs.patch_metadata(node, &params, &patch)).await {
         Err(error) if error.is_not_found() => Ok(()),
         other => other.map(|_| ()),

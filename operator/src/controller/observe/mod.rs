@@ -222,7 +222,11 @@ fn pvc_facts(pvc: &PersistentVolumeClaim, uid: &str, volumes: &Volumes) -> PvcFa
         created_for_class: pvc
             .annotations()
             .get(names::ANNOTATION_STORAGE_CLASS)
+            .filter(|class| !class.is_empty())
             .cloned(),
+        class_unrecorded: !pvc
+            .annotations()
+            .contains_key(names::ANNOTATION_STORAGE_CLASS),
         expandable: class_of(pvc).map_or(Some(false), |class| {
             Some(*volumes.expandable.get(class)? == Some(true))
         }),

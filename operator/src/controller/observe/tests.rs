@@ -229,6 +229,9 @@ fn pvc_facts_include_size_expandability_and_loss() {
     assert_eq!(facts.capacity_bytes, 1 << 30);
     let lacks = [Some("fast"), Some("ssd"), None, Some("hdd")].map(|it| facts.lacks_class(it));
     assert_eq!(lacks, [false, false, false, true]);
+    let mut adopted = pvc.clone();
+    adopted.metadata.annotations = None;
+    assert!(pvc_facts(&adopted, "", &volumes).class_unrecorded);
     let grown = "2026-01-01T00:00:00Z".parse().expect("a time");
     assert!(facts.lost && facts.resize_pending_since == Some(grown));
     volumes.expandable.insert("fast".into(), Some(true));
