@@ -87,9 +87,9 @@ class Load:
         with closing(self._open(f"fresh-{uuid.uuid4().hex}", target, **options)) as client:
             yield client
 
-    def _write(self, client: Client, permanent: bool) -> None:
+    def _write(self, client: Client, permanent: bool, pauses: bool = True) -> None:
         started = time.monotonic()
-        while not self._stopping.wait(WRITE_PAUSE_SECONDS):
+        while not self._stopping.wait(WRITE_PAUSE_SECONDS if pauses else 0):
             if not permanent and self._permanent_acknowledged > started:
                 client.close()
                 return
@@ -106,7 +106,7 @@ class Load:
         def stay_connected() -> None:
             client = self._open_planned(planned)
             if planned["role"] == "writer":
-                self._writers.append(spawn(self._write, client, True))
+                self._writers.append(spawn(self._write, client, True, planned["pauses"]))
             repeat(READ_PAUSE_SECONDS, client.observe)
 
         restarts = planned["role"] == "restarting"

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
 use serde::Serialize;
-use standby_e2e::cargo::Profile;
 use standby_e2e::cluster::Cluster;
 use standby_e2e::database::Database;
 use standby_e2e::error::{Error, Result, ensure};
@@ -22,7 +21,7 @@ use standby_workload::{Load, Plan, Target, Workload, now_us};
 use tokio::time::sleep;
 
 use self::recovery::{BASELINE_SECONDS, Recovery};
-use crate::{parse_output_path, save, select_by_name};
+use crate::{parse_output_path, profile, save, select_by_name};
 
 /// The options of `bench degraded`.
 #[derive(clap::Args)]
@@ -33,6 +32,9 @@ pub struct Options {
     /// How long each fault lasts.
     #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u32).range(10..=600))]
     seconds: u32,
+    /// Use the quickly compiling images of the e2e tests instead of release builds.
+    #[arg(long)]
+    fast: bool,
     /// Write a chart to this file as SVG.
     #[arg(long, value_name = "FILE", value_parser = parse_output_path)]
     figure: Option<PathBuf>,
@@ -91,7 +93,7 @@ pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<(
     let faults = select_by_name(&FAULTS, |fault| fault.names[0], &options.only)?;
     let progress = Progress::new();
     let cluster = Cluster::attach_or_up(number, &progress).await?;
-    operator::install(&cluster, 2, Profile::Release, &progress).await?;
+    operator::install(&cluster, 2, profile(options.fast), &progress).await?;
     etcd_pods::load_image(&cluster, &progress).await?;
     let mut results = Results { cases: Vec::new() };
     for fault in &faults {
@@ -145,6 +147,7 @@ async fn measure(
 ) -> Result<Vec<u32>> {
     let load = Workload::start(Plan {
         writers: 1,
+        pause_ms: 0,
         long_timeouts: true,
         ..Plan::new(subject.target, "load")
     })

@@ -9,7 +9,6 @@ use serde::Serialize;
 
 use super::false_positives::{self, Outcome};
 use super::{Case, chart, save};
-use standby_e2e::cargo::Profile;
 use standby_e2e::cluster::Cluster;
 use standby_e2e::database::{Database, unthrottled_manifest};
 use standby_e2e::error::{Error, Result, ensure};
@@ -30,6 +29,8 @@ pub struct Options {
     pub minutes: u64,
     /// Whether to run only the combination of all degraded conditions.
     pub combined: bool,
+    /// Whether to use the images of the e2e tests.
+    pub fast: bool,
     /// Where to write the results as JSON.
     pub json: Option<PathBuf>,
     /// Where to write the chart as SVG.
@@ -61,7 +62,7 @@ struct Results {
 pub async fn run(options: &Options) -> Result<()> {
     let progress = Progress::new();
     let cluster = Cluster::attach_or_up(options.number, &progress).await?;
-    operator::install(&cluster, 2, Profile::Release, &progress).await?;
+    operator::install(&cluster, 2, crate::profile(options.fast), &progress).await?;
     let namespace = cluster.api.namespace("bench-detection").await?;
     let outcome = measure(&cluster, &namespace.name, options, &progress).await;
     faults::heal(&cluster).await?;

@@ -84,6 +84,15 @@ pub fn percentile(values: &[f64], percent: usize) -> Option<f64> {
     sorted.get(rank - 1).copied()
 }
 
+/// The profile that `--fast` selects.
+fn profile(fast: bool) -> Profile {
+    if fast {
+        Profile::Fast
+    } else {
+        Profile::Release
+    }
+}
+
 /// The given `standby-node`, or else a release build.
 async fn node_or_release(node: Option<&Path>, progress: &Progress) -> Result<PathBuf> {
     if let Some(node) = node {

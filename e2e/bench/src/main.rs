@@ -123,6 +123,9 @@ enum Bench {
         /// Spend all of --minutes on the run that combines jitter, pauses and CPU starvation.
         #[arg(long)]
         combined: bool,
+        /// Use the quickly compiling images of the e2e tests instead of release builds.
+        #[arg(long)]
+        fast: bool,
         /// Write a chart to this file as SVG.
         #[arg(long, value_name = "FILE", value_parser = parse_output_path)]
         figure: Option<PathBuf>,
@@ -211,6 +214,7 @@ async fn measure(number: u8, what: Bench, json: Option<&Path>) -> Result<()> {
             runs,
             minutes,
             combined,
+            fast,
             figure,
         } => {
             let options = bench::detection::Options {
@@ -218,6 +222,7 @@ async fn measure(number: u8, what: Bench, json: Option<&Path>) -> Result<()> {
                 runs,
                 minutes,
                 combined,
+                fast,
                 json: json.map(Into::into),
                 figure,
             };

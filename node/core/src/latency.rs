@@ -16,8 +16,10 @@ const ABSENCE_MAX: Micros = Micros::from_millis(3_000);
 /// A node is slow above both this latency and [`SLOW_FACTOR`] times the fastest node's.
 const SLOW_MIN: Micros = Micros::from_millis(10);
 const SLOW_FACTOR: u64 = 4;
-/// The least extra latency for which a follower is blamed for the time that writes wait.
-const EXCESS_MIN: Micros = Micros::from_millis(2);
+/// A follower is blamed if its outliers cost writes this much of a period.
+const LOST_SLOW: Micros = Micros::from_millis(125);
+/// Below this cost, the period counts in its favor.
+const LOST_HEALTHY: Micros = Micros::from_millis(50);
 /// A follower has stalled after both this time and [`STALL_FACTOR`] times its mean latency.
 const STALL_MIN: Micros = Micros::from_millis(300);
 const STALL_FACTOR: u64 = 10;
@@ -49,6 +51,10 @@ struct Gauge {
     /// The sum and the number of this period's samples.
     waited: u64,
     count: u64,
+    /// The same for the samples that exceed the distance by more than `outlier_above`.
+    outliers_waited: u64,
+    outliers: u64,
+    outlier_above: Option<u64>,
     mean: u64,
     /// The longest sample, decaying.
     peak: u64,
@@ -76,6 +82,11 @@ impl Gauge {
         if self.is_warm {
             self.waited += took.0;
             self.count += 1;
+            let net = took.since(self.distance.unwrap_or_default()).0;
+            if self.outlier_above.is_some_and(|limit| net > limit) {
+                self.outliers_waited += net;
+                self.outliers += 1;
+            }
             self.peak = self.peak.max(took.0);
             self.sampled_at = now;
         }
@@ -93,19 +104,18 @@ impl Gauge {
         Some(mean.saturating_sub(self.distance.unwrap_or_default().0))
     }
 
-    /// Ends a period. `fastest` is the lowest mean of any node, and `achievable` what writes would
-    /// wait with the fastest other follower in this node's place.
-    fn end_period(&mut self, fastest: u64, achievable: u64, now: Micros) {
+    /// Ends a period. `fastest` is the lowest mean of any node, and `unavoidable` the time that
+    /// outliers would cost with the best other follower in this node's place.
+    fn end_period(&mut self, fastest: u64, unavoidable: u64, now: Micros) {
         if let Some((mean, net)) = self.waited.checked_div(self.count).zip(self.net_mean()) {
-            let excess = net.saturating_sub(achievable);
-            let lost = excess * self.count;
+            let lost = self.outliers_waited.saturating_sub(2 * unavoidable);
             if net > SLOW_MIN.0.max(SLOW_FACTOR * fastest) {
                 self.slow_for = self.slow_for.plus(PERIOD);
-            } else if excess >= EXCESS_MIN.0.max(achievable) && lost >= PERIOD.0 / 3 {
+            } else if lost >= LOST_SLOW.0 && self.outliers > 1 {
                 // Packet loss delays few writes, but for long. So does a busy host, which is why
                 // this evidence counts half.
                 self.slow_for = self.slow_for.plus(Micros(PERIOD.0 / 2));
-            } else if excess < EXCESS_MIN.0.max(achievable) / 2 || lost < PERIOD.0 / 4 {
+            } else if lost < LOST_HEALTHY.0 {
                 self.slow_for = self.slow_for.since(PERIOD);
             }
             self.mean = match self.mean {
@@ -118,6 +128,7 @@ impl Gauge {
         self.slow_for = self.slow_for.min(SLOW_FOR_MAX);
         self.peak -= self.peak / 8;
         (self.waited, self.count) = (0, 0);
+        (self.outliers_waited, self.outliers) = (0, 0);
     }
 
     fn latency(&self) -> Option<Latency> {
@@ -213,14 +224,27 @@ impl Latencies {
             gauge.sample(gauge.waiting(now), now);
         }
         let own = self.own.net_mean().unwrap_or(PERIOD.0);
-        let means: Vec<_> = self.followers.values().map(Gauge::net_mean).collect();
-        let fastest = means.iter().flatten().copied().fold(own, u64::min);
+        let best = self
+            .followers
+            .values()
+            .filter_map(Gauge::net_mean)
+            .min()
+            .unwrap_or(own);
+        let (fastest, own_cost) = (own.min(best), self.own.outliers_waited);
+        let costs: Vec<_> = self
+            .followers
+            .values()
+            .map(|it| it.outliers_waited)
+            .collect();
         for (at, gauge) in self.followers.values_mut().enumerate() {
-            let others = means.iter().enumerate().filter(|(other, _)| *other != at);
-            let alternative = others.filter_map(|(_, mean)| *mean).min();
-            gauge.end_period(fastest, own.max(alternative.unwrap_or(0)), now);
+            let others = costs.iter().enumerate().filter(|(other, _)| *other != at);
+            let alternative = others.map(|(_, cost)| *cost).min();
+            gauge.end_period(fastest, own_cost.max(alternative.unwrap_or(0)), now);
         }
-        self.own.end_period(fastest, own, now);
+        self.own.end_period(fastest, own_cost, now);
+        let limit = SLOW_MIN.0.max(SLOW_FACTOR * own.max(best));
+        self.gauges()
+            .for_each(|gauge| gauge.outlier_above = Some(limit));
     }
 
     /// The latency of the primary's own disk.

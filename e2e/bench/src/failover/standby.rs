@@ -7,7 +7,6 @@ use tokio::time::sleep;
 use super::Setup;
 use super::cases::{Client, FAULTS, FailoverCase};
 use super::results::{Requests, Results};
-use standby_e2e::cargo::Profile;
 use standby_e2e::cluster::Cluster;
 use standby_e2e::database::{self, Database};
 use standby_e2e::error::Result;
@@ -29,11 +28,7 @@ pub(super) async fn measure(setup: &Setup<'_>, results: &mut Results) -> Result<
     if etcd.is_empty() && zeo.is_empty() {
         return Ok(());
     }
-    let profile = if setup.options.fast {
-        Profile::Fast
-    } else {
-        Profile::Release
-    };
+    let profile = crate::profile(setup.options.fast);
     let cluster = Cluster::attach_or_up(setup.number, &setup.progress).await?;
     operator::install(&cluster, OPERATORS, profile, &setup.progress).await?;
     let namespace = cluster.api.namespace("bench-failover").await?;

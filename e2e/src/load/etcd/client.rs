@@ -16,8 +16,8 @@ use tokio::time::{interval, sleep};
 
 use super::record::{Answer, Kind, Operation, PREFIX, PREFIX_END, Pair, Recorder, Route};
 use crate::limits::{
-    CHECKED_LOAD_KEYS, CHECKED_LOAD_PAUSE, FORWARDED_PAUSE, PINNED_INTERVAL, PINNED_OUTSTANDING,
-    PINNED_TIMEOUT, PUT_TIMEOUT, RECONNECT_PAUSE,
+    CHECKED_LOAD_KEYS, FORWARDED_PAUSE, PINNED_INTERVAL, PINNED_OUTSTANDING, PINNED_TIMEOUT,
+    PUT_TIMEOUT, RECONNECT_PAUSE,
 };
 use standby_workload::Target;
 
@@ -160,13 +160,14 @@ impl Sender {
 pub(super) async fn mixed(
     target: Target,
     route: Route,
+    pause: Duration,
     recorder: Arc<Recorder>,
     stop: signal::Receiver<bool>,
 ) {
     // A forwarded request waits through a failover, so that the checker sees how it is settled.
-    let (limit, pause, reconnect_pause) = match route {
-        Route::Direct => (PUT_TIMEOUT, CHECKED_LOAD_PAUSE, RECONNECT_PAUSE),
-        Route::Forwarded => (PINNED_TIMEOUT, FORWARDED_PAUSE, FORWARDED_PAUSE),
+    let (limit, reconnect_pause) = match route {
+        Route::Direct => (PUT_TIMEOUT, RECONNECT_PAUSE),
+        Route::Forwarded => (PINNED_TIMEOUT, FORWARDED_PAUSE),
     };
     let mut sender = Sender::new(recorder.clone(), route);
     let mut known: BTreeMap<String, i64> = BTreeMap::new();

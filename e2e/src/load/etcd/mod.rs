@@ -13,6 +13,7 @@ mod watcher;
 use std::collections::BTreeMap;
 use std::iter::repeat_n;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
 use tokio::sync::watch as signal;
@@ -29,8 +30,8 @@ use crate::command::poll_until;
 use crate::database::Database;
 use crate::error::Result;
 use crate::limits::{
-    CHECK_TIMEOUT, CHECKED_LOAD_CLIENTS, FAILOVER_TIMEOUT, FORWARDED_CLIENTS, LOOKUP_INTERVAL,
-    PUT_TIMEOUT, WATCH_SETTLE,
+    CHECK_TIMEOUT, CHECKED_LOAD_CLIENTS, CHECKED_LOAD_PAUSE, FAILOVER_TIMEOUT, FORWARDED_CLIENTS,
+    FORWARDED_PAUSE, LOOKUP_INTERVAL, PUT_TIMEOUT, WATCH_SETTLE,
 };
 use crate::load::checked::{CheckedWorkload, Outcome};
 use standby_workload::{Gap, Load, Target, local_revision};
@@ -65,6 +66,23 @@ impl CheckedLoad {
     /// Like [`CheckedLoad::start`], for the last release, which has no `-ha`.
     pub async fn start_without_forwarding(db: &Database<'_>) -> Result<Self> {
         Self::start_with(db, None).await
+    }
+
+    /// Replaces the clients with one that uses `-rw` and does not pause. The watches go on.
+    pub async fn use_single_client(&mut self) {
+        self.stop_clients.send_replace(true);
+        while self.clients.join_next().await.is_some() {}
+        self.stop_clients.send_replace(false);
+        self.forwards = false;
+
+        let (recorder, stop) = (self.recorder.clone(), self.stop_clients.subscribe());
+        self.clients.spawn(client::mixed(
+            self.service.clone(),
+            Route::Direct,
+            Duration::ZERO,
+            recorder,
+            stop,
+        ));
     }
 
     async fn start_with(db: &Database<'_>, forwarding: Option<Target>) -> Result<Self> {
@@ -122,13 +140,19 @@ impl CheckedLoad {
             watcher_ids.push((client, node));
             watches.spawn(watcher::run(at, client, recorder.clone(), end.clone()));
         }
-        let direct = repeat_n((&service, Route::Direct), CHECKED_LOAD_CLIENTS);
-        let forwarded = forwarding
-            .iter()
-            .flat_map(|target| repeat_n((target, Route::Forwarded), FORWARDED_CLIENTS));
-        for (target, route) in direct.chain(forwarded) {
+        let direct = repeat_n(
+            (&service, Route::Direct, CHECKED_LOAD_PAUSE),
+            CHECKED_LOAD_CLIENTS,
+        );
+        let forwarded = forwarding.iter().flat_map(|target| {
+            repeat_n(
+                (target, Route::Forwarded, FORWARDED_PAUSE),
+                FORWARDED_CLIENTS,
+            )
+        });
+        for (target, route, pause) in direct.chain(forwarded) {
             let (recorder, stop) = (recorder.clone(), clients_stop.clone());
-            clients.spawn(client::mixed(target.clone(), route, recorder, stop));
+            clients.spawn(client::mixed(target.clone(), route, pause, recorder, stop));
         }
         for name in names {
             clients.spawn(client::pinned(

@@ -34,15 +34,10 @@ impl RecordClient {
         let Some(address) = url.and_then(|url| url.strip_prefix("zeo://")) else {
             return Ok(Self::Etcd(Box::new(target.long_timeout_client().await?)));
         };
-        let tls = target.tls.as_ref().map(|tls| {
-            let identity = (tls.certificate.as_bytes(), tls.key.as_bytes());
-            Tls::from_pem(tls.authority.as_bytes(), Some(identity), &tls.server_name)
-        });
         let options = ClientOptions {
             read_only,
             timeout: RECORD_TIMEOUT,
-            tls: tls.transpose()?,
-            ..ClientOptions::default()
+            ..zeo_options(target)?
         };
         let client = standby_zeo_transfer::Client::connect(address, &options).await?;
         Ok(Self::Zeo(Box::new(client)))
@@ -111,4 +106,16 @@ async fn in_time<T>(
         waited: RECORD_TIMEOUT,
         last: String::new(),
     })??)
+}
+
+/// The default options of a ZEO client, with the certificates of `target`.
+pub fn zeo_options(target: &Target) -> Result<ClientOptions> {
+    let tls = target.tls.as_ref().map(|tls| {
+        let identity = (tls.certificate.as_bytes(), tls.key.as_bytes());
+        Tls::from_pem(tls.authority.as_bytes(), Some(identity), &tls.server_name)
+    });
+    Ok(ClientOptions {
+        tls: tls.transpose()?,
+        ..ClientOptions::default()
+    })
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use tokio::time::sleep;
 
-pub use self::client::{RecordClient, position};
+pub use self::client::{RecordClient, position, zeo_options};
 pub use self::reader::Reader;
 use crate::command::poll_until;
 use crate::error::{Error, Result, ensure};

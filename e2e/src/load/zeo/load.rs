@@ -40,6 +40,17 @@ impl BankLoad {
         Ok(load)
     }
 
+    /// Starts the readers, and a single writer that does not pause.
+    pub async fn start_single_writer(db: &Database<'_>) -> Result<Self> {
+        let (python, service) = (Python::zeo(db.cluster.layout)?, db.target().await?);
+        let mut clients = plan::clients(&service, &service, ServerSync::Off);
+        clients[0].pauses = false;
+        clients.retain(|client| client.role != Role::Writer || !client.pauses);
+        let mut load = Self::start_clients(&python, &db.namespace, service, clients).await?;
+        load.nodes = Some(db.node_lookup());
+        Ok(load)
+    }
+
     /// Starts clients with default settings, which all connect through the relay of the host with
     /// the Node name `host`.
     pub async fn start_through_relay(db: &Database<'_>, host: &str) -> Result<Self> {

@@ -51,6 +51,8 @@ pub struct Client {
     target: Target,
     persistent_cache: bool,
     server_sync: bool,
+    /// Whether a writer pauses between commits.
+    pub pauses: bool,
 }
 
 /// Three writers and a restarting client on `read_write`, and two readers on `read_only`.
@@ -71,6 +73,7 @@ pub(super) fn clients(read_write: &Target, read_only: &Target, sync: ServerSync)
             target: target.clone(),
             persistent_cache,
             server_sync,
+            pauses: true,
         },
     )
     .into()

@@ -1,23 +1,27 @@
 //! Writers use all of the machine, and no role moves.
 
 use standby_e2e::error::{Result, ensure};
-use standby_workload::{Plan, Workload};
+use standby_workload::{Load, Plan, Workload, now_us};
 
 use crate::runner::TestEnv;
-use crate::support::slow_nodes::expect_no_move;
+use crate::support::slow_nodes::{DURATION_US, expect_same_view};
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let fixture = env.fixture().await?;
+    let db = env.database("db").await?;
+    let before = db.status().await?;
     let plan = Plan {
         writers: 100,
         pause_ms: 0,
         long_timeouts: true,
         value_bytes: 512,
-        ..Plan::new(fixture.db.target().await?, "busy")
+        ..Plan::new(db.target().await?, "busy")
     };
     let writers = Workload::start(plan).await?;
-    expect_no_move(&fixture, "saturated").await?;
+    let end_us = now_us() + DURATION_US;
+    while now_us() < end_us {
+        writers.wait_for_acks(1_000).await?;
+    }
     let (_, verdict) = writers.finish().await?;
     ensure(verdict.is_clean(), || format!("{:?}", verdict.examples))?;
-    fixture.finish().await.map(drop)
+    expect_same_view(&db, &before).await
 }

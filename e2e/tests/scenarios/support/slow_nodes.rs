@@ -2,6 +2,7 @@
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
+use standby_api::v1alpha1::StandbyClusterStatus;
 use standby_api::v1alpha1::reasons::EventReason;
 use standby_e2e::database::Database;
 use standby_e2e::error::{Result, ensure};
@@ -11,7 +12,7 @@ use standby_e2e::limits::FAILOVER_TIMEOUT;
 use standby_workload::now_us;
 
 /// Longer than a slow primary keeps its role.
-const DURATION_US: i64 = 35_000_000;
+pub const DURATION_US: i64 = 35_000_000;
 /// Below the threshold at which writes count as stuck.
 const GAP_MAX_MS: f64 = 3_000.0;
 
@@ -20,12 +21,12 @@ pub async fn expect_no_move(fixture: &Fixture<'_>, title: &str) -> Result<()> {
     fixture
         .expect_steady_writes(title, DURATION_US, GAP_MAX_MS)
         .await?;
-    expect_same_view(fixture).await
+    expect_same_view(&fixture.db, &fixture.before).await
 }
 
-pub async fn expect_same_view(fixture: &Fixture<'_>) -> Result<()> {
-    let status = fixture.db.status().await?;
-    ensure(status.epoch == fixture.before.epoch, || {
+pub async fn expect_same_view(db: &Database<'_>, before: &StandbyClusterStatus) -> Result<()> {
+    let status = db.status().await?;
+    ensure(status.epoch == before.epoch, || {
         format!("the view changed: {status:?}")
     })
 }

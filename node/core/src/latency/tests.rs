@@ -90,6 +90,16 @@ fn rare_long_waits_count_although_the_mean_is_low() {
 }
 
 #[test]
+fn packet_loss_that_costs_a_fifth_of_the_rate_counts_unless_both_followers_have_it() {
+    let lossy = |index| if index % 50 == 0 { 40 * MS } else { 2 * MS };
+    let (mut one, mut both) = (Cluster::healthy(), Cluster::healthy());
+    one.run(12, |index| [MS, lossy(index), 2 * MS]);
+    assert!(matches!(one.slow_seconds(), [0, 5 | 6, 0]));
+    both.run(12, |index| [MS, lossy(index), lossy(index + 7)]);
+    assert_eq!(both.slow_seconds(), [0; 3]);
+}
+
+#[test]
 fn occasional_hiccups_do_not_add_up() {
     let mut cluster = Cluster::healthy();
     cluster.run(60, |index| {

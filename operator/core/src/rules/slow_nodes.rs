@@ -132,7 +132,9 @@ fn faster_standby(
         if slow.stalled {
             !is_slow(observation, node) && can_end_stall(primary, node, slow)
         } else {
-            is_faster(observation, node, slow)
+            // Writes also wait for the primary's disk. If that is as slow, the replica may only
+            // look faster because it syncs less often.
+            is_faster(observation, node, slow) && is_faster(observation, &view.primary, slow)
         }
     };
     let mut nodes = lasting_replacements(observation, view, old).into_iter();

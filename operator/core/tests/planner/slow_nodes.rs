@@ -34,7 +34,7 @@ fn with_slow(slow: usize) -> Observation {
 #[test]
 fn a_slow_node_is_named_with_the_reason_why_it_keeps_its_role() {
     let none = "no faster node can take its role";
-    let cases: [(usize, Change, &str); 12] = [
+    let cases: [(usize, Change, &str); 13] = [
         (1, |_| {}, "db-2 replaces it"),
         (
             1,
@@ -60,6 +60,7 @@ fn a_slow_node_is_named_with_the_reason_why_it_keeps_its_role() {
         ),
         (2, |it| it.pod_of(3).host = Some("host-1".into()), none),
         (2, |it| set(it, 3, latency(60, 0)), none),
+        (2, |it| set(it, 1, latency(60, 4)), none),
         (2, |it| set(it, 3, latency(20, 4)), none),
         (2, |it| it.report_of(3).disk_full = true, none),
         (3, |_| {}, "writes do not wait for it"),
