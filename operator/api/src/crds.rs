@@ -64,6 +64,11 @@ pub fn definitions() -> Vec<Value> {
     // Flux takes a resource without `observedGeneration` for ready.
     let schema = &mut cluster["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
     schema["properties"]["status"]["default"] = json!({ "observedGeneration": -1 });
+    // The object's default stays as released. The API server adds the field's own default to it.
+    let failover = &mut schema["properties"]["spec"]["properties"]["failover"];
+    if let Value::Object(default) = &mut failover["default"] {
+        default.retain(|field, _| field != "replaceSlowNodes");
+    }
     vec![cluster, trimmed(&StandbyView::crd())]
 }
 

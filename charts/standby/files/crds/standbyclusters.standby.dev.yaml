@@ -638,7 +638,6 @@ spec:
                   mode: Automatic
                   preference: {}
                   replaceAfterMs: 60000
-                  replaceSlowNodes: true
                 description: Failover policy and failure detection.
                 properties:
                   detection:
