@@ -263,7 +263,7 @@ impl ControlPort {
                 self.shared
                     .change(|cluster| cluster.step_down(&self.pod, Epoch(command.epoch)));
             }
-            Some(v1::order::Order::Ping(_) | v1::order::Order::Archive(_)) | None => {}
+            _ => {}
         }
         Ok(())
     }

@@ -15,3 +15,5 @@ pub const ARCHIVE: &str = "archive";
 pub const FORWARD: &str = "forward";
 /// The node takes `PushView.scrub`, and reports `scrub`.
 pub const SCRUB: &str = "scrub";
+/// The node admits a mirror on its control port, and reports `mirroring`.
+pub const MIRROR: &str = "mirror";

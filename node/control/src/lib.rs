@@ -9,6 +9,7 @@ pub mod v1 {
 pub mod archive;
 mod convert;
 pub mod features;
+pub mod mirror;
 pub mod session;
 
 pub use convert::ConvertError;

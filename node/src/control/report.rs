@@ -85,6 +85,8 @@ impl Session {
             level: self.shared.level(),
             wants_level: self.shared.wanted_level(),
             archive: None,
+            mirror: None,
+            mirroring: false,
             scrub: Some(self.shared.scrub.report.lock().clone()),
             quota_used_percent: self.shared.quota_used_percent.load(Ordering::Relaxed),
             has_holes: self.shared.has_holes.load(Ordering::Relaxed),

@@ -136,7 +136,9 @@ impl Session {
                 self.send(Command::Input(Input::StepDown(Epoch(step_down.epoch))));
             }
             Some(v1::order::Order::Ping(_)) => {}
-            Some(v1::order::Order::Archive(_)) | None => return Ok(Some(Refusal::UnknownCommand)),
+            Some(v1::order::Order::Archive(_) | v1::order::Order::Mirror(_)) | None => {
+                return Ok(Some(Refusal::UnknownCommand));
+            }
         }
         Ok(None)
     }
