@@ -8,8 +8,9 @@ mod options;
 mod quota;
 mod retention;
 mod startup;
+mod unpack;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +35,7 @@ pub use options::{EtcdOptions, Quota};
 use quota::watch_quota;
 pub use retention::{CompactionMode, CompactionOptions};
 use startup::{await_ready, log_when_ready};
+pub use unpack::is_snapshot;
 
 /// The node's replication handle.
 type Log = Arc<dyn Replication<Outcome>>;
@@ -41,6 +43,8 @@ type Log = Arc<dyn Replication<Outcome>>;
 /// The etcd interface of a node.
 pub struct Etcd {
     options: EtcdOptions,
+    /// The state's directory, where a compressed snapshot is unpacked.
+    dir: PathBuf,
     view: ReadView,
     hub: WatchHub,
     /// Forwards client requests to the next primary.
@@ -68,6 +72,7 @@ impl Interface for Etcd {
         state.set_event_sink(Arc::new(hub.clone()));
         let etcd = Self {
             options: options.clone(),
+            dir: dir.path().to_owned(),
             view,
             hub,
             proxy: SwitchoverProxy::default(),
@@ -90,7 +95,7 @@ impl Interface for Etcd {
             0 => DEFAULT_QUOTA_BYTES,
             bytes => bytes,
         });
-        import::import(state, file, check_hash, quota_bytes)
+        import::import(state, file, &self.dir, check_hash, quota_bytes)
     }
 
     fn serve(

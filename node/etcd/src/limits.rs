@@ -128,6 +128,10 @@ pub const SNAPSHOT_BLOBS_READY: usize = 8;
 pub const SNAPSHOT_STALL_MS: u64 = 60_000;
 /// The highest revision or version that an imported file may have. Later writes cannot overflow.
 pub const IMPORT_REVISION_MAX: i64 = 1 << 62;
+/// How much of a compressed file is unpacked to recognize a snapshot: both meta pages of bbolt.
+pub const UNPACK_PREVIEW_BYTES: u64 = 128 << 10;
+/// Maximum number of files in a zip archive with a snapshot.
+pub const UNPACK_ENTRIES_MAX: usize = 64;
 /// Maximum number of activated alarms. This affects how logged entries apply, so it must never
 /// change.
 pub const ALARMS_MAX: usize = 1_024;

@@ -2,7 +2,10 @@
 
 pub mod certificate;
 mod pem;
+mod remedy;
 mod verifier;
+mod version_1;
 
 pub use pem::{PemError, PemFile};
+pub use remedy::handshake_remedy;
 pub use verifier::{ClientVerifier, NODE_IDENTITY};

@@ -112,7 +112,7 @@ impl Passwords {
     }
 }
 
-/// Reads the password of `--root-password-file`, without trailing line ends.
+/// Reads the password of `--root-password-file`, without a byte order mark and trailing line ends.
 pub(crate) fn read_password_file(path: &Path) -> Result<Bytes, String> {
     let fail =
         |why: &dyn std::fmt::Display| format!("--root-password-file: {}: {why}", path.display());
@@ -120,6 +120,9 @@ pub(crate) fn read_password_file(path: &Path) -> Result<Bytes, String> {
     let limit = 2 * PASSWORD_BYTES_MAX as u64;
     let read = std::fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut text));
     read.map_err(|error| fail(&error))?;
+    if let Some(rest) = text.strip_prefix("\u{feff}".as_bytes()) {
+        text = rest.to_vec();
+    }
     while matches!(text.last(), Some(b'\n' | b'\r')) {
         text.pop();
     }

@@ -6,12 +6,14 @@ use std::path::Path;
 use standby_core::Position;
 use standby_interface::MachineError;
 
+use super::unpack::unpack;
 use crate::state::{EtcdState, Import, ImportError};
 
 /// Checks the whole file, and then imports it. A refused file is [`MachineError::Undecodable`].
 pub(super) fn import(
     state: &mut EtcdState,
     path: &Path,
+    scratch: &Path,
     check_hash: bool,
     quota_bytes: Option<u64>,
 ) -> Result<(), MachineError> {
@@ -28,6 +30,7 @@ pub(super) fn import(
         return Err(refused("it is not a regular file".to_owned()));
     }
     let file = File::open(path).map_err(|error| refused(format!("cannot open it: {error}")))?;
+    let file = unpack(file, scratch).map_err(|error| refused(error.to_string()))?;
     let import = Import::check(file, check_hash).map_err(failed)?;
     let summary = import.summary();
     if let Some(quota) = quota_bytes.filter(|quota| summary.bytes >= *quota) {

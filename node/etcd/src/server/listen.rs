@@ -14,6 +14,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use parking_lot::Mutex;
 use rustls::CertificateError;
+use standby_interface::tls::handshake_remedy;
 use standby_interface::{ConnectionLimits, ConnectionSlots, MemberInfo, Stream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
 use tokio_util::sync::CancellationToken;
@@ -132,9 +133,10 @@ impl ClientServer {
                 ?peer,
                 "rejected a client whose certificate has expired; it must reload the Secret"
             ),
-            Some(_) if warned.is_none_or(|at| at.elapsed() >= interval) => {
+            Some(cause) if warned.is_none_or(|at| at.elapsed() >= interval) => {
                 *warned = Some(Instant::now());
-                tracing::warn!(?peer, %error, "rejected connection on client endpoint");
+                let remedy = handshake_remedy(cause);
+                tracing::warn!(?peer, %error, remedy, "rejected connection on client endpoint");
             }
             _ => tracing::debug!(?peer, %error, "a client's TLS handshake failed"),
         }

@@ -13,6 +13,9 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientCertVerifierBuilder, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 
+use super::remedy::KEY_TYPES;
+use super::version_1::Version1;
+
 pub(super) const NO_CERTIFICATE: &str = "no PEM certificate found";
 
 /// The flag and the path of an unusable file, and the cause.
@@ -36,7 +39,11 @@ pub struct PemFile {
 
 impl PemFile {
     /// A file that the caller has read.
-    pub fn new(flag: &'static str, path: PathBuf, bytes: Vec<u8>) -> Self {
+    pub fn new(flag: &'static str, path: PathBuf, mut bytes: Vec<u8>) -> Self {
+        // A byte order mark would hide the first section.
+        if let Some(rest) = bytes.strip_prefix("\u{feff}".as_bytes()) {
+            bytes = rest.to_vec();
+        }
         Self { flag, path, bytes }
     }
 
@@ -107,7 +114,16 @@ impl PemFile {
     /// This certificate chain with its private key.
     pub fn with_key(&self, key: &Self) -> Result<CertifiedKey, PemError> {
         let chain = self.certificates()?;
-        CertifiedKey::from_der(chain, key.private_key()?, &default_provider()).map_err(|error| {
+        let signer = default_provider()
+            .key_provider
+            .load_private_key(key.private_key()?);
+        let signer = signer.map_err(|error| key.error(format_args!("{error}: {KEY_TYPES}")))?;
+        let pair = CertifiedKey::new(chain, signer);
+        let matches = match Version1::parse(&pair.cert[0]) {
+            Some(old) => old.check_key(&*pair.key),
+            None => pair.keys_match(),
+        };
+        matches.map(|()| pair).map_err(|error| {
             let key = key.path.display();
             self.error(format_args!("cannot be used with the key {key}: {error}"))
         })

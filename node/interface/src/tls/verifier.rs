@@ -18,6 +18,7 @@ use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Certific
 
 use super::certificate::{check_validity, dns_names, parse};
 use super::pem::{NO_CERTIFICATE, PemError, PemFile, trusting};
+use super::version_1::Version1;
 
 /// The DNS name that marks a node's certificate.
 pub const NODE_IDENTITY: &str = "node.standby.dev";
@@ -35,6 +36,8 @@ pub struct ClientVerifier {
     /// The user's certificates. Go and OpenSSL accept a CA's as a client's own, but webpki does not.
     listed: Vec<CertificateDer<'static>>,
     revoked: HashSet<Revocation>,
+    /// Every CA needs a revocation list, which only webpki checks.
+    needs_crls: bool,
     hostnames: Option<Box<[ServerName<'static>]>>,
     /// The CAs that a handshake names to the client.
     hints: Vec<DistinguishedName>,
@@ -91,6 +94,7 @@ impl ClientVerifier {
         if this.listed.is_empty() {
             return Err(invalid(NO_CERTIFICATE.to_owned()));
         }
+        this.needs_crls = !crls.is_empty();
         this.clients = chains(roots, crls).map_err(|error| invalid(error.to_string()))?;
         Ok(this)
     }
@@ -116,6 +120,15 @@ impl ClientVerifier {
         let serial = certificate.serial.to_bytes_be();
         let mut issuers = [None, Some(certificate.issuer().as_raw().to_vec())].into_iter();
         issuers.any(|issuer| self.revoked.contains(&(issuer, serial.clone())))
+    }
+
+    /// Whether `leaf` has version 1, and one of the user's CAs has issued it.
+    fn trusts_version_1(&self, leaf: &[u8]) -> bool {
+        let leaf = Version1::parse(leaf).filter(|_| !self.needs_crls);
+        let mut issuers = self.listed.iter().filter_map(|der| parse(der).ok());
+        leaf.is_some_and(|leaf| {
+            issuers.any(|it| !self.is_revoked(&it) && leaf.is_issued_by(&it, &algorithms()))
+        })
     }
 
     /// Whether the cluster's CA has issued `chain` to a node.
@@ -189,7 +202,7 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if self.listed.iter().any(|listed| listed == leaf) {
+        if self.listed.iter().any(|listed| listed == leaf) || self.trusts_version_1(leaf) {
             check_validity(leaf, now)?;
         } else {
             let clients = self.clients.as_ref();
@@ -210,7 +223,10 @@ impl ClientCertVerifier for ClientVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        crypto::verify_tls12_signature(message, certificate, signature, &algorithms())
+        match Version1::parse(certificate) {
+            Some(old) => old.verify_tls12(message, signature, &algorithms()),
+            None => crypto::verify_tls12_signature(message, certificate, signature, &algorithms()),
+        }
     }
 
     fn verify_tls13_signature(
@@ -219,7 +235,10 @@ impl ClientCertVerifier for ClientVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        crypto::verify_tls13_signature(message, certificate, signature, &algorithms())
+        match Version1::parse(certificate) {
+            Some(old) => old.verify_tls13(message, signature, &algorithms()),
+            None => crypto::verify_tls13_signature(message, certificate, signature, &algorithms()),
+        }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use clap::{Args, FromArgMatches as _, Subcommand as _};
-use standby_etcd::state::Import;
+use standby_etcd::interface::is_snapshot;
 use standby_zeo_transfer::ImportOptions;
 
 use super::Database;
@@ -27,10 +27,10 @@ pub struct SnapshotOptions {
 }
 
 impl SnapshotOptions {
-    /// Whether `file` is meant as a snapshot: it has bbolt's format, or one of these flags is given.
+    /// Whether `file` is meant as a snapshot: it is or holds one, or one of these flags is given.
     pub(super) fn selects(&self, file: &Path) -> bool {
         // Opening a named pipe would block.
-        let is_snapshot = file.is_file() && File::open(file).is_ok_and(Import::recognizes);
+        let is_snapshot = file.is_file() && File::open(file).is_ok_and(is_snapshot);
         is_snapshot || self.skip_hash_check || self.revisions.is_some()
     }
 

@@ -41,6 +41,8 @@ fn a_password_file_loses_its_line_end_and_errors_do_not_quote_it() {
         read_password_file(file.path())
     };
     assert_eq!(read(" a b\r\n").unwrap(), " a b");
+    assert_eq!(read("\u{feff}a\r\n").unwrap(), "a");
+    assert!(read("\u{feff}").is_err());
     assert!(read("\n").unwrap_err().contains("1 to 72 bytes"));
     let error = read(&"secret".repeat(13)).unwrap_err();
     assert!(error.starts_with("--root-password-file") && !error.contains("secret"));

@@ -1,3 +1,5 @@
+mod openssl;
+
 use std::time::Duration;
 
 use rustls::pki_types::pem::PemObject as _;

@@ -1,0 +1,103 @@
+//! Certificates that only OpenSSL issues. The README next to them has the commands.
+
+use rustls::crypto::ring::{default_provider, sign};
+use rustls::pki_types::PrivateKeyDer;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{
+    ALL_VERSIONS, ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection,
+    SupportedProtocolVersion,
+};
+
+use super::*;
+use crate::tls::handshake_remedy;
+
+/// A file with a certificate and, if a test needs it, the key.
+fn fixture(name: &str) -> Pair {
+    let path = format!("{}/tests/fixtures/{name}.pem", env!("CARGO_MANIFEST_DIR"));
+    let text = std::fs::read_to_string(path).unwrap();
+    (text.clone(), text)
+}
+
+fn file(text: &str) -> PemFile {
+    PemFile::new("--flag", "file".into(), text.into())
+}
+
+/// Does not check that the key belongs to the certificate.
+fn identity((certificate, key): &Pair) -> Arc<SingleCertAndKey> {
+    let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
+    let chain = file(certificate).certificates().unwrap();
+    Arc::new(CertifiedKey::new(chain, sign::any_supported_type(&key).unwrap()).into())
+}
+
+fn handshake(client: &Pair, version: &'static SupportedProtocolVersion) -> Result<(), Error> {
+    let ([verifier, _], ca) = (verifiers(&[&fixture("ca")], &[]), Ca::new("servers"));
+    let server = ServerConfig::builder_with_provider(default_provider().into())
+        .with_protocol_versions(&[version])?
+        .with_client_cert_verifier(Arc::new(verifier))
+        .with_cert_resolver(identity(&ca.issue(1, "server", &["server"])));
+    let client = ClientConfig::builder_with_provider(default_provider().into())
+        .with_protocol_versions(&[version])?
+        .with_root_certificates(file(&ca.own.0).roots().unwrap())
+        .with_client_cert_resolver(identity(client));
+    let mut ends: [Connection; 2] = [
+        ClientConnection::new(client.into(), "server".try_into().unwrap())?.into(),
+        ServerConnection::new(server.into())?.into(),
+    ];
+    while ends.iter().any(|end| end.is_handshaking()) {
+        let mut flight = Vec::new();
+        assert_ne!(ends[0].write_tls(&mut flight).unwrap(), 0);
+        ends[1].read_tls(&mut &flight[..]).unwrap();
+        ends[1].process_new_packets()?;
+        ends.reverse();
+    }
+    Ok(())
+}
+
+#[test]
+fn version_1_client_connects_only_with_its_own_key() {
+    let client = fixture("version-1");
+    let other_key = (client.0.clone(), Ca::new("other").own.1);
+    assert!(file(&client.0).with_key(&file(&client.1)).is_ok());
+    assert!(file(&client.0).with_key(&file(&other_key.1)).is_err());
+    for version in ALL_VERSIONS {
+        assert_eq!(handshake(&client, version), Ok(()));
+        let refusal = Err(CertificateError::BadSignature.into());
+        assert_eq!(handshake(&other_key, version), refusal);
+    }
+}
+
+#[test]
+fn version_1_client_needs_a_valid_unrevoked_certificate_of_an_unconstrained_ca() {
+    let (client, same_name) = (fixture("version-1"), Ca::new("ca"));
+    for verifier in verifiers(&[&fixture("ca")], &[]) {
+        assert_eq!(verify(&verifier, &client), Ok(()));
+        let late = UnixTime::since_unix_epoch(Duration::from_secs(1 << 40));
+        let expired = Err(CertificateError::Expired.into());
+        assert_eq!(verify_at(&verifier, &client, late), expired);
+    }
+    let [etcd, zeo] = verifiers(&[&fixture("ca")], &[(&same_name, 7)]);
+    assert_eq!(verify(&etcd, &client), REVOKED);
+    assert!(verify(&zeo, &client).is_err());
+    for issuer in [&same_name.own, &fixture("no-ca"), &fixture("constrained")] {
+        for verifier in verifiers(&[issuer], &[]) {
+            let error = verify(&verifier, &client).unwrap_err();
+            assert!(handshake_remedy(&error).unwrap().contains("version 1"));
+        }
+    }
+}
+
+#[test]
+fn unsupported_algorithms_are_refused_with_a_remedy() {
+    let [verifier, _] = verifiers(&[&fixture("ca")], &[]);
+    let error = verify(&verifier, &fixture("sha-512")).unwrap_err();
+    assert!(handshake_remedy(&error).unwrap().contains("SHA-512"));
+    let server = file(&fixture("p-521").0);
+    let error = server.with_key(&server).unwrap_err().to_string();
+    assert!(error.contains("not P-521"), "{error}");
+}
+
+#[test]
+fn byte_order_mark_does_not_hide_a_certificate() {
+    let marked = file(&format!("\u{feff}{}", fixture("ca").0));
+    assert_eq!(marked.certificates().unwrap().len(), 1);
+}
