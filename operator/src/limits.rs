@@ -53,8 +53,8 @@ pub const WATCH_READ_TIMEOUT_MS: u64 = 40_000;
 /// just been created. After that the operator continues without the namespace.
 pub const NAMESPACE_FORBIDDEN_MS: u64 = 3_000;
 
-/// Interval between pings to an archiver.
-pub const ARCHIVER_PING_MS: u64 = 2_000;
+/// Interval between pings to an archiver or mirror.
+pub const TASK_PING_MS: u64 = 2_000;
 
 /// Time added to the reapply interval per cluster, once the total exceeds the default. A dozen requests for
 /// each of a thousand clusters would otherwise be a constant load.

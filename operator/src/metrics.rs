@@ -13,9 +13,9 @@ use prometheus::{
     Encoder, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
     Registry, TextEncoder,
 };
-use standby_api::v1alpha1::StandbyClusterStatus;
+use standby_api::v1alpha1::{BackupStatus, MirrorStatus, StandbyClusterStatus};
 
-use self::backups::BackupMetrics;
+use self::backups::{BACKUPS, MIRRORS, StatusMetrics};
 use self::clusters::Clusters;
 use self::groups::GroupMetrics;
 use crate::k8s::priority_limiter::Priority;
@@ -88,7 +88,9 @@ pub struct Metrics {
     /// The size and lag of replica groups.
     pub groups: GroupMetrics,
     /// The state of backups.
-    pub backups: BackupMetrics,
+    pub backups: StatusMetrics<BackupStatus>,
+    /// The state of mirrors.
+    pub mirrors: StatusMetrics<MirrorStatus>,
     failover_steps: HistogramVec,
     clusters: IntGaugeVec,
     conditions: Mutex<BTreeMap<Key, Vec<(String, String)>>>,
@@ -155,7 +157,8 @@ impl Metrics {
         Ok(Self {
             per_cluster,
             groups: GroupMetrics::new(&registry)?,
-            backups: BackupMetrics::new(&registry)?,
+            backups: StatusMetrics::new(&registry, BACKUPS)?,
+            mirrors: StatusMetrics::new(&registry, MIRRORS)?,
             registry,
             is_leader,
             monitored_clusters,
@@ -185,6 +188,7 @@ impl Metrics {
         self.per_cluster.forget(key);
         self.groups.record(key, &[]);
         self.backups.record(key, None);
+        self.mirrors.record(key, None);
     }
 
     /// Records when a failover step completed.
@@ -200,6 +204,7 @@ impl Metrics {
     pub fn text(&self) -> Result<String, prometheus::Error> {
         self.groups.refresh();
         self.backups.refresh();
+        self.mirrors.refresh();
         self.clusters.reset();
         for conditions in self.conditions.lock().values() {
             for (condition, status) in conditions {

@@ -25,7 +25,7 @@ groups:
       - alert: StandbyClusterUnavailable
         expr: |
           max by (cluster_namespace, cluster_name) (standby_operator_cluster_condition{
-            condition="Available", status!="True", reason!~"AwaitingNodes|Hibernating|Hibernated|Deleting|Replica"})
+            condition="Available", status!="True", reason!~"AwaitingNodes|Hibernating|Hibernated|Deleting|Replica|Mirroring"})
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -67,7 +67,7 @@ groups:
       - alert: StandbyClusterNotReady
         expr: |
           max by (cluster_namespace, cluster_name) (standby_operator_cluster_condition{
-            condition="Ready", status!="True", reason!~"Hibernated|Paused"})
+            condition="Ready", status!="True", reason!~"Hibernated|Paused|Mirroring"})
         for: 15m
         labels: {severity: warning}
         annotations:

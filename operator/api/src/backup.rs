@@ -31,7 +31,7 @@ pub const ANNOTATION_VERIFY_BACKUP: &str = "standby.dev/verify-backup";
 /// Maximum length of those requests.
 pub const REQUEST_LENGTH_MAX: usize = 64;
 
-/// Value of `app.kubernetes.io/component` on the pods that archive, verify and restore.
+/// Value of `app.kubernetes.io/component` on the pods that archive, verify, restore and mirror.
 pub const COMPONENT_BACKUP: &str = "backup";
 /// Maximum length of the lists in `status.backup`.
 pub const BACKUP_ROWS_MAX: usize = 20;
@@ -267,7 +267,7 @@ impl Default for VerifySchedule {
 }
 
 /// A `LocalObjectReference` whose name is required and bounded.
-fn secret_reference(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+pub(crate) fn secret_reference(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
     schemars::json_schema!({
         "type": "object",
         "required": ["name"],

@@ -9,17 +9,19 @@
 
 #![forbid(unsafe_code)]
 
+#[macro_use]
+pub mod reasons;
+
 pub mod addresses;
 pub mod backup;
 pub mod cluster;
 pub mod crds;
 pub mod group;
+pub mod migration;
 pub mod names;
 pub mod orders;
 pub mod placement;
 pub mod profile;
-#[macro_use]
-pub mod reasons;
 mod reference;
 mod schemas;
 pub mod site;

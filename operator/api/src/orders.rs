@@ -1,10 +1,10 @@
 //! User requests: the `StandbyCluster` annotations that ask the operator to act, reported in
 //! `status.orders`.
 
-use crate::{backup, names, site};
+use crate::{backup, migration, names, site};
 
-/// The requests that act within one site. [`all`] adds those for a site as a whole, for backups
-/// and for scrubs.
+/// The requests that act within one site. [`all`] adds those for a site as a whole, for backups,
+/// for scrubs and for a cutover.
 pub const ALL: [&str; 7] = [
     names::ANNOTATION_ACCEPT_DATA_LOSS,
     names::ANNOTATION_ACCEPT_RECOVERY,
@@ -26,7 +26,8 @@ const BACKUP: [&str; 2] = [backup::ANNOTATION_BACKUP, backup::ANNOTATION_VERIFY_
 
 /// Every request annotation, in alphabetical order.
 pub fn all() -> impl Iterator<Item = &'static str> {
-    let mut all = [&ALL[..], &SITE, &BACKUP, &[names::ANNOTATION_SCRUB]].concat();
+    let others = [names::ANNOTATION_SCRUB, migration::ANNOTATION_CUTOVER];
+    let mut all = [&ALL[..], &SITE, &BACKUP, &others].concat();
     all.sort_unstable();
     all.into_iter()
 }

@@ -33,6 +33,7 @@ pub use crate::cluster::{
     ServiceOptions, ServiceTemplate, ServiceType, Tls,
 };
 pub use crate::group::{GroupNodeStatus, GroupStatus, GroupStorage, Promotion, ReplicaGroup};
+pub use crate::migration::{EtcdSource, MirrorPhase, MirrorStatus};
 pub use crate::placement::{Placement, Spread, SpreadPolicy};
 pub use crate::site::{Feed, FeedSite, FeedSiteStatus, ReplicaOf, SiteRole, SiteStatus};
 pub use crate::status::{

@@ -472,6 +472,19 @@ fn bootstrap_cannot_be_added_changed_or_removed() {
 }
 
 #[test]
+fn etcd_source_needs_urls_and_is_followed_only_with_its_revisions() {
+    let with = |etcd| cluster(&json!({"storage": {"size": "1Gi"}, "bootstrap": {"etcd": etcd}}));
+    let endpoints = ["https://etcd-0.etcd:2379", "https://[fd00::1]:2379/"];
+    let following = json!({"endpoints": endpoints, "follow": true});
+    assert_eq!(validate(None, &with(following)), "");
+    let jumping = json!({"endpoints": endpoints, "follow": true, "revisions": "Jump"});
+    assert_rejected(None, &with(jumping), "follow needs revisions: Keep");
+    for url in ["etcd:2379", "http://etcd", "http://root:secret@etcd:2379"] {
+        assert_rejected(None, &with(json!({"endpoints": [url]})), "each endpoint");
+    }
+}
+
+#[test]
 fn bad_stores_and_targets_are_rejected() {
     let with_store =
         |store| cluster(&json!({ "storage": { "size": "1Gi" }, "backup": { "store": store } }));

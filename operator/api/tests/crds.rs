@@ -75,12 +75,13 @@ fn schemas_avoid_keywords_the_api_server_warns_about() {
 
 #[test]
 fn manifests_fit_a_client_side_apply() {
-    for (name, yaml) in standby_api::crds() {
-        assert!(
-            yaml.len() < APPLY_BYTES_MAX / 2,
-            "{name} has {} bytes",
-            yaml.len()
+    for definition in standby_api::crds::definitions() {
+        // kubectl stores compact JSON in its annotation.
+        let (name, bytes) = (
+            &definition["metadata"]["name"],
+            definition.to_string().len(),
         );
+        assert!(bytes < APPLY_BYTES_MAX / 2, "{name} has {bytes} bytes");
     }
 }
 

@@ -46,6 +46,8 @@ pub const REFUSAL_STALLS_AFTER_MS: u64 = 2_000;
 pub const LEVEL_FIRST: u32 = 1;
 /// The format level that backups and restores need.
 pub const LEVEL_BACKUPS: u32 = 2;
+/// The format level of a cluster that follows, or has followed, another etcd.
+pub const LEVEL_MIRROR: u32 = 3;
 /// The takeover grace period: how long a new operator waits for reports before failing over in a
 /// view that no node has confirmed.
 pub const TAKEOVER_GRACE_MS: u64 = 3_000;

@@ -118,6 +118,8 @@ pub enum Verb {
     Backups(Backups),
     /// Print or apply the manifest of a new cluster that starts from another's backups.
     Restore(Restore),
+    /// Make the etcd that a cluster follows refuse writes, and open the cluster to its clients.
+    Cutover(Cutover),
     /// Print the Secret and the manifest with which another Kubernetes cluster replicates this one.
     SiteManifest(SiteManifest),
     /// Stop writes at the home site, and issue the token that promotes another site.
@@ -219,6 +221,29 @@ pub struct Scrub {
     /// Dry-run and wait flags.
     #[command(flatten)]
     pub flags: ApplyFlags,
+}
+
+/// Arguments of `cutover`.
+#[derive(Debug, Args)]
+#[allow(clippy::struct_excessive_bools, reason = "command-line flags")]
+pub struct Cutover {
+    /// The cluster. Optional if the namespace has exactly one.
+    pub cluster: Option<String>,
+    /// Run every check, and leave etcd unchanged.
+    #[arg(long, group = "step")]
+    pub dry_run: bool,
+    /// Stop once etcd refuses writes and everything is copied. The next cutover continues from there.
+    #[arg(long, group = "step")]
+    pub freeze_only: bool,
+    /// Undo an unfinished cutover, so that etcd accepts writes again.
+    #[arg(long, group = "step")]
+    pub abort: bool,
+    /// Ask no questions. Until it is stopped, etcd serves stale reads and renews leases.
+    #[arg(short, long)]
+    pub yes: bool,
+    /// Maximum time to wait for each step, such as 90s or 5m. The cutover is then aborted.
+    #[arg(long, value_parser = duration, default_value = limits::WAIT_CUTOVER_DEFAULT, value_name = "TIME")]
+    pub timeout: Duration,
 }
 
 /// Arguments of `switchover`.

@@ -7,8 +7,6 @@ mod tunnel;
 
 use std::io::Write;
 
-use tokio::signal::unix::{SignalKind, signal};
-
 use self::credentials::Credentials;
 use self::directory::Directory;
 use self::document::ConnectionDocument;
@@ -17,6 +15,7 @@ use crate::cli::{Connect, Format};
 use crate::client::ApiClient;
 use crate::error::Result;
 use crate::output::{Output, ProgressLine};
+use crate::terminal::interrupted;
 
 /// Runs until a signal arrives or the cluster is deleted. Catching the signals lets it stop kubectl
 /// and remove the temporary directory.
@@ -25,12 +24,9 @@ pub(crate) async fn run<W: Write>(
     args: &Connect,
     output: &mut Output<W>,
 ) -> Result<()> {
-    let received = |kind| async move { signal(kind).ok()?.recv().await };
     tokio::select! {
         biased;
-        Some(()) = received(SignalKind::interrupt()) => Ok(()),
-        Some(()) = received(SignalKind::terminate()) => Ok(()),
-        Some(()) = received(SignalKind::hangup()) => Ok(()),
+        () = interrupted() => Ok(()),
         result = Box::pin(serve(api, args, output)) => result,
     }
 }

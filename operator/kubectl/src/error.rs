@@ -54,6 +54,14 @@ pub enum Error {
         /// The last progress message.
         last: String,
     },
+    /// A cutover did not complete.
+    #[error("{cause}")]
+    Cutover {
+        /// What stopped it.
+        cause: Box<Error>,
+        /// Whether the source accepts writes, or how to make it.
+        source_state: String,
+    },
     /// The user lacks an RBAC permission.
     #[error("not allowed to {verb} {resource}{}: {message}", in_namespace(.namespace.as_ref()))]
     Forbidden {
@@ -169,6 +177,7 @@ impl Error {
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self {
+            Self::Cutover { cause, .. } => cause.exit_code(),
             Self::Usage(_) => 2,
             Self::Cluster { .. } | Self::Node { .. } | Self::Deleted(_) => 3,
             Self::Refused { .. } | Self::Transfer(TransferError::OtherHistory(_)) => 4,
@@ -202,6 +211,7 @@ impl Error {
                 "no node has been reported yet: see `kubectl standby status`".to_owned()
             }
             Self::Node { found, .. } => format!("its nodes are {}", found.join(", ")),
+            Self::Cutover { source_state, .. } => source_state.clone(),
             Self::Refused { suggestion, .. } => return suggestion.clone(),
             Self::WaitTimeout { .. } => {
                 "the request remains in place and may still be executed: `kubectl standby \

@@ -29,6 +29,12 @@ pub const WAIT_DEFAULT: &str = "60s";
 pub const WAIT_BACKUP_DEFAULT: &str = "1h";
 /// Default of `--timeout` for scrubs, which read 28 GiB an hour by default.
 pub const WAIT_SCRUB_DEFAULT: &str = "24h";
+/// Default of `--timeout` for each step of a cutover, whose checks hash all data.
+pub const WAIT_CUTOVER_DEFAULT: &str = "10m";
+/// Polling interval during a cutover. Writes are paused meanwhile.
+pub const CUTOVER_POLL_MS: u64 = 100;
+/// How long an abort may take before the command that thaws the source is printed.
+pub const CUTOVER_ABORT_MS: u64 = 30_000;
 /// Maximum of `--timeout`: one day.
 pub const WAIT_MAX_MS: u64 = 86_400_000;
 /// Maximum number of attempts to patch a cluster when writes conflict.

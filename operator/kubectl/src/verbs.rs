@@ -19,7 +19,7 @@ use crate::output::{Output, ProgressLine};
 use crate::render::Render;
 use crate::request::{self, Approval, Change, DataLossApproval, Request};
 use crate::transfer::maintenance;
-use crate::{connect, restore, site_manifest, transfer};
+use crate::{connect, cutover, restore, site_manifest, transfer};
 
 /// Exit code for a request that the operator refused or that became void.
 const REFUSED: u8 = 4;
@@ -60,9 +60,12 @@ async fn dispatch<W: Write>(client: &ApiClient, verb: Verb, output: &mut Output<
             Ok(0)
         }
         Verb::Restore(args) => {
-            let outcome = restore::restore(client, &args, output).await?;
+            let outcome = Box::pin(restore::restore(client, &args, output)).await?;
             Ok(outcome.map_or(0, exit_code))
         }
+        Verb::Cutover(args) => output
+            .document(&cutover::run(client, &args, output.format()).await?)
+            .map(|()| 0),
         Verb::Import(args) => output
             .document(&transfer::import(client, &args).await?)
             .map(|()| 0),
@@ -181,6 +184,7 @@ async fn parse_request(
         | Verb::SiteManifest(_)
         | Verb::Backups(_)
         | Verb::Restore(_)
+        | Verb::Cutover(_)
         | Verb::Connect(_)
         | Verb::Plan(_)
         | Verb::Why(_)

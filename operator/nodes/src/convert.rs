@@ -93,6 +93,7 @@ fn take_storage(report: &mut v1::Report) -> StorageReport {
         inodes_low: report.inodes_low,
         quota_used_percent: report.quota_used_percent,
         importing: zeo.importing,
+        mirroring: report.mirroring,
         pack_failure: Some(zeo.pack_failure).filter(|why| !why.is_empty()),
         tid_ahead_seconds: zeo.tid_ahead_seconds,
         scrub: report.scrub.take().map(scrub),

@@ -1,7 +1,7 @@
 //! The heartbeat stream to one node: the I/O around the core's [`Session`] and [`NodeLink`].
 
-mod archiver;
 mod connection;
+mod task;
 #[cfg(test)]
 mod tests;
 
@@ -23,7 +23,7 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{Instrument, debug, info, info_span, warn};
 
-pub use self::archiver::ArchiverStream;
+pub use self::task::{TaskReport, TaskStream};
 use crate::clock::{Clock, duration, ms};
 use crate::convert;
 use crate::tls::{IdentityError, OperatorTls};

@@ -1,4 +1,4 @@
-//! The state of each cluster's backups.
+//! The state of each cluster's backups and mirror.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,15 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use parking_lot::Mutex;
 use prometheus::{GaugeVec, Opts, Registry};
 use standby_api::backup::BackupStatus;
+use standby_api::migration::MirrorStatus;
 
 use crate::key::Key;
 
 /// The name and help text of a metric, and its value if that is known.
-type Definition = (&'static str, &'static str, fn(&BackupStatus) -> Option<f64>);
+type Definition<S> = (&'static str, &'static str, fn(&S) -> Option<f64>);
 
 #[allow(clippy::cast_precision_loss, reason = "Prometheus values are floats")]
-const DEFINITIONS: [Definition; 7] = [
+pub(super) const BACKUPS: &[Definition<BackupStatus>] = &[
     (
         "standby_operator_backup_lag_seconds",
         "Age of the oldest committed write that is not archived",
@@ -52,34 +53,62 @@ const DEFINITIONS: [Definition; 7] = [
 ];
 
 #[allow(clippy::cast_precision_loss, reason = "Prometheus values are floats")]
+pub(super) const MIRRORS: &[Definition<MirrorStatus>] = &[
+    (
+        "standby_operator_mirror_lag_seconds",
+        "How far the cluster is behind the etcd that it follows",
+        |mirror| Some(mirror.lag_ms? as f64 / 1_000.0),
+    ),
+    (
+        "standby_operator_mirror_lag_revisions",
+        "Number of revisions of the followed etcd that are not copied yet",
+        |mirror| Some(mirror.lag_revisions()? as f64),
+    ),
+    (
+        "standby_operator_mirror_cutting_over",
+        "Whether a cutover is in progress, during which neither side accepts writes",
+        |mirror| Some(mirror.phase.is_cutting_over().into()),
+    ),
+];
+
+#[allow(clippy::cast_precision_loss, reason = "Prometheus values are floats")]
 fn seconds(time: &Time) -> f64 {
     time.0.as_second() as f64
 }
 
-/// Gauges by cluster.
-pub struct BackupMetrics {
+/// Gauges by cluster, for a part `S` of the status.
+pub struct StatusMetrics<S: 'static> {
+    definitions: &'static [Definition<S>],
     gauges: Vec<GaugeVec>,
-    values: Mutex<BTreeMap<Key, [Option<f64>; DEFINITIONS.len()]>>,
+    values: Mutex<BTreeMap<Key, Vec<Option<f64>>>>,
 }
 
-impl BackupMetrics {
-    pub(super) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
+impl<S> StatusMetrics<S> {
+    pub(super) fn new(
+        registry: &Registry,
+        definitions: &'static [Definition<S>],
+    ) -> Result<Self, prometheus::Error> {
         let mut gauges = Vec::new();
-        for (name, help, _) in DEFINITIONS {
+        for &(name, help, _) in definitions {
             let labels = ["cluster_namespace", "cluster_name"];
             let gauge = GaugeVec::new(Opts::new(name, help), &labels)?;
             registry.register(Box::new(gauge.clone()))?;
             gauges.push(gauge);
         }
         let values = Mutex::default();
-        Ok(Self { gauges, values })
+        Ok(Self {
+            definitions,
+            gauges,
+            values,
+        })
     }
 
     /// Replaces the values of a cluster.
-    pub fn record(&self, key: &Key, backup: Option<&BackupStatus>) {
+    pub fn record(&self, key: &Key, status: Option<&S>) {
+        let values = |status| self.definitions.iter().map(|it| it.2(status)).collect();
         let mut all = self.values.lock();
-        match backup {
-            Some(backup) => all.insert(key.clone(), DEFINITIONS.map(|it| it.2(backup))),
+        match status {
+            Some(status) => all.insert(key.clone(), values(status)),
             None => all.remove(key),
         };
     }

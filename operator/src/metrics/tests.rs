@@ -59,15 +59,24 @@ fn lagging_backup() -> standby_api::backup::BackupStatus {
     serde_json::from_value(status).expect("a status")
 }
 
+fn lagging_mirror() -> MirrorStatus {
+    let mut status = MirrorStatus::default();
+    (status.source_revision, status.revision, status.lag_ms) = (Some(9), Some(7), Some(250));
+    status
+}
+
 #[test]
-fn backup_series_last_as_long_as_their_cluster() {
+fn backup_and_mirror_series_last_as_long_as_their_cluster() {
     let metrics = Metrics::new().expect("metrics register");
     let key = crate::test_support::key();
     metrics.backups.record(&key, Some(&lagging_backup()));
+    metrics.mirrors.record(&key, Some(&lagging_mirror()));
     let labels = r#"{cluster_name="db",cluster_namespace="shop"}"#;
     let text = metrics.text().expect("text");
     assert!(text.contains(&format!("backup_lag_seconds{labels} 1.5")));
     assert!(text.contains(&format!("base_due_timestamp_seconds{labels} 100")));
+    assert!(text.contains(&format!("mirror_lag_seconds{labels} 0.25")));
+    assert!(text.contains(&format!("mirror_lag_revisions{labels} 2")));
     metrics.forget(&key);
     assert!(!metrics.text().expect("text").contains(labels));
 }
@@ -100,6 +109,8 @@ fn manual_lists_exactly_the_registered_metrics_and_the_chart_uses_no_others() {
     metrics.record_status(&key, &clusters::tests::status("", &[(2, Fault::PodGone)]));
     metrics.backups.record(&key, Some(&lagging_backup()));
     metrics.backups.refresh();
+    metrics.mirrors.record(&key, Some(&lagging_mirror()));
+    metrics.mirrors.refresh();
     let ca = Authority::new("db", "shop", jiff::Timestamp::now()).expect("a CA");
     per_cluster.record_certificate(&secret::authority(&crate::test_support::cluster(), &ca));
     CALLS.queued(Priority::Background, Duration::ZERO);

@@ -242,8 +242,49 @@ spec:
                 - store
                 type: object
               bootstrap:
-                description: Starts the cluster from a backup or from a snapshot of etcd instead of empty. Immutable.
+                description: Starts the cluster from a backup, a snapshot or a running etcd instead of empty. Immutable.
                 properties:
+                  etcd:
+                    description: Copies a running etcd, kine or StandbyCluster.
+                    properties:
+                      credentialsSecret:
+                        description: 'A Secret with those keys that the source needs: ca.crt; tls.crt and tls.key; username and password. With authentication, the user needs the role root.'
+                        properties:
+                          name:
+                            description: Name of a Secret in the cluster's namespace.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      endpoints:
+                        description: Client URLs of its members, such as `https://etcd-0.etcd:2379`.
+                        items:
+                          maxLength: 300
+                          type: string
+                        maxItems: 32
+                        minItems: 1
+                        type: array
+                        x-kubernetes-validations:
+                        - message: each endpoint must be http://HOST:PORT or https://HOST:PORT
+                          rule: self.all(url, url.matches('^https?://[^/@, ]+:[0-9]+/?$'))
+                      follow:
+                        default: false
+                        description: Keeps copying the source's writes, and refuses clients, until kubectl standby cutover.
+                        type: boolean
+                      revisions:
+                        description: 'Jump: the revision rises above any that the source may have issued, so that old watchers list again. Keep: watches resume. Defaults to Keep with follow, and to Jump without.'
+                        enum:
+                        - Jump
+                        - Keep
+                        type: string
+                    required:
+                    - endpoints
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'follow needs revisions: Keep'
+                      rule: '!has(self.follow) || !self.follow || !has(self.revisions) || self.revisions == ''Keep'''
                   etcdSnapshot:
                     description: Imports a snapshot of etcd.
                     properties:
@@ -528,8 +569,8 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: exactly one of restore and etcdSnapshot must be set
-                  rule: has(self.restore) != has(self.etcdSnapshot)
+                - message: exactly one of restore, etcdSnapshot and etcd must be set
+                  rule: '[has(self.restore), has(self.etcdSnapshot), has(self.etcd)].exists_one(set, set)'
               durability:
                 default: Strict
                 description: 'What happens to writes when there is no synchronous standby. Strict: they wait until another node is in sync. Available: the primary may acknowledge them alone.'
@@ -2068,6 +2109,46 @@ spec:
                 x-kubernetes-list-map-keys:
                 - epoch
                 x-kubernetes-list-type: map
+              mirror:
+                description: The progress of spec.bootstrap.etcd with follow. Unset until the first copy is complete.
+                properties:
+                  lagMs:
+                    description: The cluster has everything that the source had this many milliseconds ago. Unset while the mirror does not report, and after the cutover.
+                    format: int64
+                    type: integer
+                  pauseMs:
+                    description: How long neither side accepted writes during the cutover, in milliseconds.
+                    format: int64
+                    type: integer
+                  phase:
+                    description: How far the move has come. The source may refuse writes from Freezing on.
+                    enum:
+                    - Starting
+                    - Following
+                    - Freezing
+                    - Frozen
+                    - Thawing
+                    - Finished
+                    type: string
+                  revision:
+                    description: The last revision that was copied.
+                    format: int64
+                    type: integer
+                  sourceRevision:
+                    description: The source's revision.
+                    format: int64
+                    type: integer
+                  sourceVersion:
+                    description: The source's version.
+                    maxLength: 64
+                    type: string
+                  thawCommand:
+                    description: 'During a cutover: the command that makes the source writable again without the mirror.'
+                    maxLength: 1024
+                    type: string
+                required:
+                - phase
+                type: object
               next:
                 description: The operator's next steps, in order.
                 items:

@@ -5,13 +5,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Store;
+use crate::migration::EtcdSource;
 
 /// The data that a new cluster starts with. Immutable.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("has(self.restore) != has(self.etcdSnapshot)").message(
-        "exactly one of restore and etcdSnapshot must be set"
+    validation = Rule::new("[has(self.restore), has(self.etcdSnapshot), has(self.etcd)].exists_one(set, set)").message(
+        "exactly one of restore, etcdSnapshot and etcd must be set"
     )
 )]
 #[non_exhaustive]
@@ -22,6 +23,9 @@ pub struct Bootstrap {
     /// Imports a snapshot of etcd.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub etcd_snapshot: Option<EtcdSnapshot>,
+    /// Copies a running etcd, kine or StandbyCluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub etcd: Option<EtcdSource>,
 }
 
 /// A backup to restore.
@@ -124,6 +128,7 @@ impl Bootstrap {
         Self {
             restore: Some(restore),
             etcd_snapshot: None,
+            etcd: None,
         }
     }
 
@@ -133,7 +138,24 @@ impl Bootstrap {
         Self {
             restore: None,
             etcd_snapshot: Some(snapshot),
+            etcd: None,
         }
+    }
+
+    /// Starts from a running etcd.
+    #[must_use]
+    pub fn from_etcd(source: EtcdSource) -> Self {
+        Self {
+            restore: None,
+            etcd_snapshot: None,
+            etcd: Some(source),
+        }
+    }
+
+    /// The etcd that the cluster follows until its cutover.
+    #[must_use]
+    pub fn followed(&self) -> Option<&EtcdSource> {
+        self.etcd.as_ref().filter(|source| source.follow)
     }
 }
 

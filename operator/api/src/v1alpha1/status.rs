@@ -5,7 +5,7 @@
 //! view and survives the loss of the view object; `failovers`, which feeds the failover rate limit;
 //! `replicaGroups`, which has the last known state of unreachable groups; and `site.role`, which
 //! keeps a replica cluster from becoming writable by an edit of its spec.
-//! It also continues from `backup`, `restoredFrom` and the backup requests in `orders`.
+//! It also continues from `backup`, `mirror`, `restoredFrom` and their requests in `orders`.
 
 #![allow(
     clippy::doc_markdown,
@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::scrub::ScrubStatus;
 use crate::backup::BackupStatus;
 use crate::group::GroupStatus;
+use crate::migration::MirrorStatus;
 use crate::site::SiteStatus;
 use crate::status::{DataLoss, FailoverStatus, NextStep, NodeRole, OptionStatus, OrderStatus};
 
@@ -114,6 +115,9 @@ pub struct StandbyClusterStatus {
     /// The state of the backups. Unset without spec.backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupStatus>,
+    /// The progress of spec.bootstrap.etcd with follow. Unset until the first copy is complete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mirror: Option<Box<MirrorStatus>>,
 
     /// ID of the cluster whose backup this one was restored from.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -60,7 +60,7 @@ impl Inputs<'_> {
         })
     }
 
-    fn sources(self) -> Vec<(String, String)> {
+    pub(super) fn sources(self) -> Vec<(String, String)> {
         let observation = self.observation;
         let nodes = observation.nodes.iter();
         let mut sources: Vec<(String, String)> = nodes
@@ -100,16 +100,8 @@ impl Pass<'_> {
 
         let restored_from = self.status.restored_from.as_deref();
         let wanted = backup::archiver(inputs.cluster, archive, restored_from);
-        match inputs.pod(Task::Archive) {
-            None if inputs.prerequisite().is_none() => self.create(Task::Archive, wanted),
-            Some(pod) if pod.host_down && inputs.report().is_none() => {
-                self.delete(Task::Archive, "its host is down");
-            }
-            Some(pod) if pod.finished => self.delete(Task::Archive, "it has terminated"),
-            Some(pod) if pod.built_from.as_ref() != wanted.built_from() => {
-                self.delete(Task::Archive, "the spec has changed");
-            }
-            None | Some(_) => {}
+        if inputs.pod(Task::Archive).is_some() || inputs.prerequisite().is_none() {
+            self.keep_running(Task::Archive, wanted, inputs.report().is_some());
         }
     }
 }

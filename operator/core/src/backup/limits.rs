@@ -2,10 +2,10 @@
 
 /// Interval at which a cluster with backups is reconciled although nothing changed.
 pub const POLL_MS: u64 = 5_000;
-/// The archiver counts as silent once its last report is this old.
+/// The archiver or mirror counts as silent once its last report is this old.
 pub const REPORT_AGE_MAX_MS: u64 = 10_000;
 /// How long `BackedUp` stays as it is while the archiver is silent or reconnects, as it does after
-/// a failover, a restart or a change of the operator's leader.
+/// a failover, a restart or a change of the operator's leader. A mirror gets as long before `Stalled`.
 pub const TROUBLE_TOLERATED_MS: u64 = 30_000;
 /// By how much the archive's lag may exceed `archiveInterval`.
 pub const LAG_TOLERATED_MS: i64 = 60_000;

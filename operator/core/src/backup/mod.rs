@@ -1,13 +1,15 @@
-//! Supervises the pods that archive, verify and restore, and adds their state to the status.
+//! Supervises the pods that archive, verify, restore and mirror, and adds their state to the status.
 //!
 //! It runs after the planner and only reads the plan, so no problem with backups can delay a
 //! failover. The planner's own part is to hold the nodes back during a restore.
 
 mod archiver;
 mod catalog;
+mod cutover;
 mod health;
 mod lag;
 mod limits;
+mod mirror;
 mod requests;
 mod restore;
 mod verify;
@@ -21,7 +23,7 @@ use standby_core::Micros;
 pub use self::archiver::ArchiverConfig;
 use self::lag::LagMeter;
 use self::requests::Requests;
-use crate::model::{BackupFacts, Event, Moment, Observation, TaskPod};
+use crate::model::{BackupFacts, Event, MirrorConfig, Moment, Observation, TaskPod};
 use crate::plan::Plan;
 use crate::resources::backup::{Task, TaskObjects};
 use crate::spec::backup::Archive;
@@ -49,6 +51,8 @@ pub struct BackupPlan {
     pub actions: Vec<TaskAction>,
     /// What to send to the archiver.
     pub config: Option<ArchiverConfig>,
+    /// What to send to the mirror.
+    pub mirror: Option<MirrorConfig>,
     /// The Events to emit. Each marks a change, so no later plan repeats it.
     pub events: Vec<Event>,
     /// Plan again after this long even if nothing changes.
@@ -81,6 +85,8 @@ pub(crate) struct BackupSupervisor {
     troubled_since: Option<Micros>,
     /// The damage that the archiver last reported.
     damage: Option<String>,
+    /// Since when the mirror has been failing.
+    mirror_troubled_since: Option<Micros>,
 }
 
 /// One pass: its inputs, and the plan and the status under construction.
@@ -131,12 +137,17 @@ impl BackupSupervisor {
             status,
             plan: BackupPlan::default(),
         };
+        pass.supervise_mirror(&mut self.mirror_troubled_since);
+        pass.supervise_cutover();
         pass.supervise_restore();
         let requests = Requests::pending(inputs);
         if let Some(archive) = &inputs.cluster.backups.archive {
             self.supervise_archive(&mut pass, archive, &requests);
         } else {
-            *self = Self::default();
+            *self = Self {
+                mirror_troubled_since: self.mirror_troubled_since,
+                ..Self::default()
+            };
             pass.delete(Task::Archive, "spec.backup is not set");
             pass.delete(Task::Verify, "spec.backup is not set");
         }
@@ -205,8 +216,21 @@ impl Pass<'_> {
         self.plan.actions.push(action);
     }
 
+    /// Keeps a pod running that never finishes by itself.
+    fn keep_running(&mut self, task: Task, wanted: TaskObjects, is_reporting: bool) {
+        match self.inputs.pod(task) {
+            None => self.create(task, wanted),
+            Some(pod) if pod.host_down && !is_reporting => self.delete(task, "its host is down"),
+            Some(pod) if pod.finished => self.delete(task, "it has terminated"),
+            Some(pod) if pod.built_from.as_ref() != wanted.built_from() => {
+                self.delete(task, "the spec has changed");
+            }
+            Some(_) => {}
+        }
+    }
+
     /// Deletes a task's pod, if it has one. A host that is down would never confirm that, and a
-    /// process that outlives its pod does no harm: two archivers write the same objects.
+    /// process that outlives its pod does no harm: two archivers or mirrors write the same.
     fn delete(&mut self, task: Task, why: &'static str) {
         let pod = self.inputs.pod(task);
         if let Some(pod) = pod.filter(|pod| !pod.deleting || pod.host_down) {

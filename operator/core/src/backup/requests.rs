@@ -28,7 +28,7 @@ struct Request {
     due: Timestamp,
 }
 
-type Verdict = (OrderOutcome, String);
+pub(super) type Verdict = (OrderOutcome, String);
 
 impl Requests {
     pub(super) fn pending(inputs: Inputs<'_>) -> Self {
@@ -147,17 +147,21 @@ impl Pass<'_> {
             OrderOutcome::Accepted => request.due,
             _ => request.due.max(self.inputs.moment.wall),
         };
-        let rows = &mut self.status.orders;
-        rows.retain(|row| row.order != request.name || row.value != request.value);
-        // The row is the only record of the due time, so it must not be the one that is dropped.
-        rows.truncate(names::ORDERS_MAX - 1);
-        rows.push(OrderStatus {
+        self.put_row(OrderStatus {
             order: request.name.to_owned(),
             value: request.value.clone(),
             outcome,
             reason: truncate_text(&reason),
             time: Time(time),
         });
+    }
+
+    pub(super) fn put_row(&mut self, new: OrderStatus) {
+        let rows = &mut self.status.orders;
+        rows.retain(|row| row.order != new.order || row.value != new.value);
+        // The row is the request's only record, so it must not be the one that is dropped.
+        rows.truncate(names::ORDERS_MAX - 1);
+        rows.push(new);
         rows.sort_by_key(|row| Reverse(row.time.0));
     }
 }

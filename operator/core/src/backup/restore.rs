@@ -7,7 +7,7 @@ use standby_api::v1alpha1::reasons::{BackupReason as Reason, EventReason, Phase}
 
 use super::limits::RESTORE_RECOVERED_MINUTES;
 use super::{Inputs, Pass, State};
-use crate::model::{NodeFacts, Recorded, TaskPod};
+use crate::model::{Exit, NodeFacts, Recorded, TaskPod};
 use crate::resources::backup::{self, Task};
 use crate::rules::{Context, restore};
 use crate::status::fields::{truncate, truncate_text};
@@ -16,7 +16,7 @@ use crate::status::fields::{truncate, truncate_text};
 const ID_LENGTH_MAX: usize = 64;
 
 impl<'a> Inputs<'a> {
-    fn context(self) -> Context<'a> {
+    pub(super) fn context(self) -> Context<'a> {
         Context::new(self.observation, self.tracker, self.moment.now)
     }
 }
@@ -40,7 +40,10 @@ impl Pass<'_> {
         } else if (inputs.facts.stored.as_ref()).is_some_and(|it| it.epoch.is_some()) {
             self.delete(Task::Restore, "the cluster has started");
         }
-        self.report_restore(pod);
+        // From then on, the condition describes the mirror.
+        if self.status.mirror.is_none() {
+            self.report_restore(pod);
+        }
     }
 
     fn run_restore(&mut self, source: &Bootstrap, node: Option<&NodeFacts>, pod: Option<&TaskPod>) {
@@ -86,7 +89,7 @@ impl Pass<'_> {
             (Some(why), ..) => State::fails(Reason::VolumeError, why),
             (_, Some(exit), _) if exit.succeeded => State::holds(Reason::Restored, &exit.message),
             (_, Some(exit), _) if is_awaited && pod.is_some_and(|it| is_failing(inputs, it)) => {
-                State::reported(&exit.reason, &exit.message)
+                failure(inputs, exit)
             }
             _ if is_awaited => State::fails(Reason::Restoring, progress(inputs)),
             (_, _, Some(previous)) if previous.status == "True" => {
@@ -101,7 +104,18 @@ impl Pass<'_> {
                  another site",
             ),
         };
+        if state.reason == Reason::Restored && inputs.cluster.backups.followed().is_some() {
+            let message = format!("{}; the nodes are starting", state.message);
+            return self.publish_restore(&State::fails(Reason::Restoring, message));
+        }
         self.publish_restore(&state);
+    }
+
+    pub(super) fn stall(&mut self, message: &str) {
+        let idle = State::fails(Reason::RestoreFailed, message);
+        self.set_condition(names::CONDITION_RECONCILING, &idle);
+        let stalled = State::holds(Reason::RestoreFailed, message);
+        self.set_condition(names::CONDITION_STALLED, &stalled);
     }
 
     fn publish_restore(&mut self, state: &State) {
@@ -112,10 +126,7 @@ impl Pass<'_> {
             Reason::NotRestored => (Some(EventReason::RestoreFailed), None),
             Reason::Restoring => (None, Some("Restoring")),
             _ => {
-                let stalled = State::fails(Reason::RestoreFailed, &message);
-                self.set_condition(names::CONDITION_RECONCILING, &stalled);
-                let stalled = State::holds(Reason::RestoreFailed, &message);
-                self.set_condition(names::CONDITION_STALLED, &stalled);
+                self.stall(&message);
                 let headline = "Waiting for user action: the restore failed";
                 (Some(EventReason::RestoreFailed), Some(headline))
             }
@@ -130,6 +141,16 @@ impl Pass<'_> {
             self.status.why = Some(truncate_text(&state.message));
         }
     }
+}
+
+/// A process that the kernel killed has had no chance to name the cause.
+fn failure(inputs: Inputs<'_>, exit: &Exit) -> State {
+    let bootstrap = inputs.cluster.backups.bootstrap.as_ref();
+    if bootstrap.is_some_and(|it| it.etcd.is_some()) && exit.message.starts_with("OOMKilled") {
+        let message = format!("raise spec.resources.limits.memory: {}", exit.message);
+        return State::fails(Reason::SourceExceedsMemory, message);
+    }
+    State::reported(&exit.reason, &exit.message)
 }
 
 /// Whether the pod's last failure still stands. It does not if the pod was interrupted, or if the

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use standby_api::v1alpha1::StandbyClusterStatus;
 use standby_core::{Index, Micros};
 
+use super::mirror::MirrorReport;
 use crate::resources::backup::Task;
 
 /// The part of a restore that the planner depends on.
@@ -25,6 +26,8 @@ pub struct BackupFacts {
     pub pods: BTreeMap<Task, TaskPod>,
     /// The archiver's last report, if its session is open.
     pub report: Option<ArchiveReport>,
+    /// The same for the mirror.
+    pub mirror: Option<MirrorReport>,
     /// The status in the API server. A pod is kept until its result is in there.
     pub stored: Option<StandbyClusterStatus>,
     /// Why the API server rejected a task's pod, until one is created.

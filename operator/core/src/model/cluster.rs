@@ -231,6 +231,8 @@ fn desired(cluster: &ValidatedCluster) -> DesiredResources {
         interface: cluster.interface,
         level: if cluster.backups == Backups::default() {
             limits::LEVEL_FIRST
+        } else if cluster.backups.followed().is_some() {
+            limits::LEVEL_MIRROR
         } else {
             limits::LEVEL_BACKUPS
         },

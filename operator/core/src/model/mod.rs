@@ -7,6 +7,7 @@ mod cluster;
 mod event;
 mod feed;
 mod kubernetes;
+mod mirror;
 mod moment;
 mod observation;
 mod phase;
@@ -26,6 +27,7 @@ pub use feed::{
     FEATURE_FEED, FeedFailure, FeedReport, FeedState, SiteSubscriber, Subscription, Superseded,
 };
 pub use kubernetes::{Container, HostFacts, PodFacts, PvcFacts};
+pub use mirror::{MirrorAnswer, MirrorConfig, MirrorGoal, MirrorReport};
 pub use moment::Moment;
 pub use observation::{Colocation, NodeFacts, Observation, Recorded, Stream, role_in};
 pub use phase::{PhaseExt, phase_exits};

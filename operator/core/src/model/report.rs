@@ -200,6 +200,8 @@ pub struct StorageReport {
     pub inodes_low: bool,
     /// A ZEO import has begun and not finished.
     pub importing: bool,
+    /// The state follows another etcd, so the node refuses clients' writes.
+    pub mirroring: bool,
     /// Why this process's last pack failed, if it did.
     pub pack_failure: Option<String>,
     /// How far the last transaction ID is ahead of the node's clock. Zero within normal clock skew.

@@ -1,5 +1,5 @@
-//! The pods that archive, verify and restore, with their `ServiceAccount` and `NetworkPolicy`. Only
-//! these pods get the keys to the store; the nodes never do.
+//! The pods that archive, verify, restore and mirror, with their `ServiceAccount` and
+//! `NetworkPolicy`. Only these pods get the keys to the store or the source; the nodes never do.
 
 mod command;
 
@@ -15,6 +15,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use standby_api::backup::{Bootstrap, COMPONENT_BACKUP, Restore, Revisions, Store};
+use standby_api::migration::EtcdSource;
 use standby_api::{names, site};
 
 use self::command::Command;
@@ -32,6 +33,8 @@ pub const SITE: &str = "archiver.backup";
 pub const ANNOTATION_SUBJECT: &str = "standby.dev/subject";
 
 const ARCHIVER_REQUESTS: [(&str, &str); 2] = [("cpu", "10m"), ("memory", "64Mi")];
+const MIRROR_REQUESTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "64Mi")];
+const MIRROR_LIMITS: [(&str, &str); 2] = [("cpu", "1"), ("memory", "512Mi")];
 
 /// What a pod does. A cluster has at most one of each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,11 +45,13 @@ pub enum Task {
     Verify,
     /// Fills the first node's volume.
     Restore,
+    /// Copies the writes of another etcd, and performs the cutover.
+    Mirror,
 }
 
 impl Task {
     /// Every task.
-    pub const ALL: [Self; 3] = [Self::Archive, Self::Verify, Self::Restore];
+    pub const ALL: [Self; 4] = [Self::Archive, Self::Verify, Self::Restore, Self::Mirror];
 
     /// The name of the pod. It ends in no number, so it is no node's.
     #[must_use]
@@ -55,6 +60,7 @@ impl Task {
             Self::Archive => format!("{cluster}-backup"),
             Self::Verify => format!("{cluster}-verify"),
             Self::Restore => format!("{cluster}-restore"),
+            Self::Mirror => format!("{cluster}-mirror"),
         }
     }
 
@@ -63,7 +69,7 @@ impl Task {
     pub fn account_name(self, cluster: &str) -> String {
         match self {
             Self::Archive | Self::Verify => Self::Archive.pod_name(cluster),
-            Self::Restore => self.pod_name(cluster),
+            Self::Restore | Self::Mirror => self.pod_name(cluster),
         }
     }
 }
@@ -111,22 +117,46 @@ pub fn archiver(
     let mut spec = pod_spec(cluster, command, "Always");
     let given = archive.resources.clone();
     let is_default = given.requests.is_empty() && given.limits.is_empty();
-    let small = ARCHIVER_REQUESTS.map(|(name, amount)| (name.into(), Quantity(amount.into())));
     spec.containers[0].resources = Some(ResourceRequirements {
         requests: Some(if is_default {
-            small.into()
+            quantities(ARCHIVER_REQUESTS)
         } else {
             given.requests
         }),
         limits: Some(given.limits),
         claims: None,
     });
-    spec.containers[0].ports = Some(vec![ContainerPort {
+    spec.containers[0].ports = Some(vec![control_port()]);
+    objects(cluster, Task::Archive, Some(&archive.store), spec, None)
+}
+
+/// Builds the pod that follows `source`.
+#[must_use]
+pub fn mirror(cluster: &ValidatedCluster, source: &EtcdSource) -> TaskObjects {
+    let mut command = Command::on_etcd("mirror", source);
+    command.flag("cluster-id", &cluster.id);
+    command.secret("tls", &secret::mirror_name(&cluster.name), false);
+    let mut spec = pod_spec(cluster, command, "Always");
+    spec.containers[0].resources = Some(ResourceRequirements {
+        requests: Some(quantities(MIRROR_REQUESTS)),
+        // A `ResourceQuota` may require them.
+        limits: Some(quantities(MIRROR_LIMITS)),
+        claims: None,
+    });
+    spec.containers[0].ports = Some(vec![control_port()]);
+    objects(cluster, Task::Mirror, None, spec, None)
+}
+
+fn quantities(amounts: [(&str, &str); 2]) -> BTreeMap<String, Quantity> {
+    BTreeMap::from(amounts.map(|(name, amount)| (name.into(), Quantity(amount.into()))))
+}
+
+fn control_port() -> ContainerPort {
+    ContainerPort {
         name: Some("control".to_owned()),
         container_port: limits::PORT_CONTROL.into(),
         ..ContainerPort::default()
-    }]);
-    objects(cluster, Task::Archive, &archive.store, spec, None)
+    }
 }
 
 /// Builds the verification that is due at `due`. Its volume is deleted with the pod.
@@ -153,7 +183,13 @@ pub fn verification(
         ..Volume::default()
     });
     let (spec, due) = (pod_spec(cluster, command, "Never"), due.to_string());
-    objects(cluster, Task::Verify, &archive.store, spec, Some(&due))
+    objects(
+        cluster,
+        Task::Verify,
+        Some(&archive.store),
+        spec,
+        Some(&due),
+    )
 }
 
 /// Builds the pod that fills the first node's PVC, whose UID is `pvc_uid`. `None` if `bootstrap`
@@ -166,17 +202,19 @@ pub fn restore(
 ) -> Option<TaskObjects> {
     let (store, revisions, mut command) = if let Some(restore) = &bootstrap.restore {
         let command = restore_command(cluster, restore);
-        (&restore.store, restore.revisions, command)
+        (Some(&restore.store), restore.revisions, command)
+    } else if let Some(source) = &bootstrap.etcd {
+        let mut command = Command::on_etcd("restore", source);
+        command.switch("follow", source.follow);
+        command.optional("quota-backend-bytes", quota(cluster));
+        (None, source.effective_revisions(), command)
     } else {
         let snapshot = bootstrap.etcd_snapshot.as_ref()?;
         let mut command = Command::new("restore", cluster, &snapshot.store, "");
         command.flag("etcd-snapshot", &snapshot.path);
         command.switch("skip-hash-check", snapshot.skip_hash_check);
-        let options = &cluster.interface_options;
-        let mut flags = options.flags.iter().chain(&options.optional_flags);
-        let quota = flags.find_map(|flag| flag.strip_prefix("--quota-backend-bytes="));
-        command.optional("quota-backend-bytes", quota);
-        (&snapshot.store, snapshot.revisions, command)
+        command.optional("quota-backend-bytes", quota(cluster));
+        (Some(&snapshot.store), snapshot.revisions, command)
     };
     let revisions = match revisions {
         Revisions::Jump => "jump",
@@ -196,6 +234,12 @@ pub fn restore(
     });
     let spec = pod_spec(cluster, command, "OnFailure");
     Some(objects(cluster, Task::Restore, store, spec, Some(pvc_uid)))
+}
+
+fn quota(cluster: &ValidatedCluster) -> Option<&str> {
+    let options = &cluster.interface_options;
+    let mut flags = options.flags.iter().chain(&options.optional_flags);
+    flags.find_map(|flag| flag.strip_prefix("--quota-backend-bytes="))
 }
 
 fn restore_command(cluster: &ValidatedCluster, restore: &Restore) -> Command {
@@ -220,8 +264,7 @@ pub fn policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
     let has_egress = cluster.network_policy.as_ref()?.egress;
     let mut policy_types = vec!["Ingress".to_owned()];
     policy_types.extend(has_egress.then(|| "Egress".to_owned()));
-    let mut selected = meta::selector_labels(&cluster.name);
-    selected.insert(LABEL_COMPONENT.to_owned(), COMPONENT_BACKUP.to_owned());
+    let selected = meta::task_selector_labels(&cluster.name);
     let operator = Some(vec![network_policy::operator(cluster)]);
     Some(NetworkPolicy {
         metadata: meta::owned(cluster, policy_name(&cluster.name), labels(cluster)),
@@ -297,11 +340,11 @@ fn pod_spec(cluster: &ValidatedCluster, command: Command, restart_policy: &str) 
 fn objects(
     cluster: &ValidatedCluster,
     task: Task,
-    store: &Store,
+    store: Option<&Store>,
     mut spec: PodSpec,
     subject: Option<&str>,
 ) -> TaskObjects {
-    let identity = store.workload_identity.as_ref();
+    let identity = store.and_then(|store| store.workload_identity.as_ref());
     // A node's metadata has the user's, and the opt-outs from service meshes.
     let node = pod::pod(cluster, &first_node(cluster), None).metadata;
     let mut pod_labels = node.labels.unwrap_or_default();
@@ -309,7 +352,7 @@ fn objects(
     pod_labels.remove(names::LABEL_INSTANCE);
     let mut annotations = node.annotations.unwrap_or_default();
     annotations.remove(names::ANNOTATION_BUILT_FROM);
-    if task == Task::Archive {
+    if matches!(task, Task::Archive | Task::Mirror) {
         let evictable = annotations.entry(pod::eviction::ANNOTATION_SAFE_TO_EVICT.to_owned());
         evictable.or_insert_with(|| "true".to_owned());
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{
     LabelSelector, LabelSelectorRequirement, ObjectMeta, OwnerReference,
 };
+use standby_api::backup::COMPONENT_BACKUP;
 use standby_api::names;
 
 use crate::spec::validate::ValidatedCluster;
@@ -35,6 +36,13 @@ pub fn selector_labels(cluster: &str) -> BTreeMap<String, String> {
         (names::LABEL_CLUSTER.to_owned(), cluster.to_owned()),
         (LABEL_COMPONENT.to_owned(), names::COMPONENT_NODE.to_owned()),
     ])
+}
+
+/// The labels that select the pods that archive, verify, restore and mirror.
+pub(super) fn task_selector_labels(cluster: &str) -> BTreeMap<String, String> {
+    let mut labels = selector_labels(cluster);
+    labels.insert(LABEL_COMPONENT.to_owned(), COMPONENT_BACKUP.to_owned());
+    labels
 }
 
 /// The labels that select the pods of a cluster's relay. They never change.

@@ -41,11 +41,14 @@ pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
         .feed
         .as_ref()
         .filter(|_| cluster.group.is_none());
+    let mirror = cluster.backups.followed();
+    let mirror = mirror.map(|_| vec![pods(meta::task_selector_labels(&cluster.name))]);
     let rules = [
         Some(allow(client_ports, clients)),
         relay.map(|relay| allow([profile.read_write_port], Some(relay))),
         (!cluster.never_promoted).then(|| allow([limits::PORT_PEER], Some(vec![candidates]))),
         Some(allow([limits::PORT_CONTROL], Some(vec![operator(cluster)]))),
+        mirror.map(|mirror| allow([limits::PORT_CONTROL], Some(mirror))),
         Some(allow([limits::PORT_PROBE], Some(vec![any_pod()]))),
         cluster
             .serves_feed()

@@ -18,7 +18,7 @@ use rcgen::{
 use x509_parser::extensions::GeneralName;
 
 pub use self::subject::{
-    SAN_ARCHIVER, SAN_CLIENT, SAN_FEED, SAN_NODE, SAN_OPERATOR, Subject, extra_names,
+    SAN_ARCHIVER, SAN_CLIENT, SAN_FEED, SAN_MIRROR, SAN_NODE, SAN_OPERATOR, Subject, extra_names,
 };
 use super::limits;
 use super::secret_keys::{KEY_CA_NEXT, KEY_CA_OLD, KEY_CERTIFICATE, KEY_PRIVATE};

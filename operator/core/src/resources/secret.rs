@@ -42,6 +42,12 @@ pub fn archiver_name(cluster: &str) -> String {
     format!("{cluster}-backup-tls")
 }
 
+/// The name of the mirror's Secret.
+#[must_use]
+pub fn mirror_name(cluster: &str) -> String {
+    format!("{cluster}-mirror-tls")
+}
+
 /// The name of a node's Secret.
 #[must_use]
 pub fn node_name(pod: &str) -> String {
@@ -90,6 +96,13 @@ pub fn operator(cluster: &ValidatedCluster, issued: &Issued) -> Secret {
 #[must_use]
 pub fn archiver(cluster: &ValidatedCluster, issued: &Issued) -> Secret {
     let name = archiver_name(&cluster.name);
+    leaf(cluster, name, meta::labels(cluster), issued)
+}
+
+/// The mirror's Secret.
+#[must_use]
+pub fn mirror(cluster: &ValidatedCluster, issued: &Issued) -> Secret {
+    let name = mirror_name(&cluster.name);
     leaf(cluster, name, meta::labels(cluster), issued)
 }
 

@@ -1,12 +1,14 @@
 //! Validates `spec.backup` and `spec.bootstrap`.
 
+use std::net::Ipv6Addr;
+use std::num::NonZeroU16;
 use std::ops::RangeInclusive;
 
 use croner::Cron;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{SignedDuration, Timestamp};
-use standby_api::backup::{Backup, Bootstrap, Restore, Store};
-use standby_api::v1alpha1::{Interface, Resources, StandbyClusterSpec};
+use standby_api::backup::{Backup, Bootstrap, Restore, Revisions, Store};
+use standby_api::v1alpha1::{EtcdSource, Interface, Resources, StandbyClusterSpec};
 
 use super::invalid::Invalid;
 use super::policy::parse_schedule;
@@ -26,6 +28,14 @@ pub struct Backups {
     pub archive: Option<Archive>,
     /// `spec.bootstrap`. It is kept even if invalid, so that the cluster never starts empty.
     pub bootstrap: Option<Box<Bootstrap>>,
+}
+
+impl Backups {
+    /// The etcd that the cluster follows until its cutover.
+    #[must_use]
+    pub fn followed(&self) -> Option<&EtcdSource> {
+        self.bootstrap.as_ref()?.followed()
+    }
 }
 
 /// The validated `spec.backup`.
@@ -198,9 +208,14 @@ impl Checker<'_> {
     }
 
     fn bootstrap(&mut self, bootstrap: &Bootstrap, interface: Interface) {
-        match (&bootstrap.restore, &bootstrap.etcd_snapshot) {
-            (Some(restore), None) => self.restore(restore, interface),
-            (None, Some(snapshot)) => {
+        match (
+            &bootstrap.restore,
+            &bootstrap.etcd_snapshot,
+            &bootstrap.etcd,
+        ) {
+            (Some(restore), None, None) => self.restore(restore, interface),
+            (None, None, Some(source)) => self.etcd(source, interface),
+            (None, Some(snapshot), None) => {
                 self.needs("spec.bootstrap.etcdSnapshot", Interface::Etcd, interface);
                 self.store("spec.bootstrap.etcdSnapshot.store", &snapshot.store);
                 if snapshot.store.require_encryption {
@@ -213,8 +228,27 @@ impl Checker<'_> {
             }
             _ => self.reject(
                 "spec.bootstrap",
-                "needs exactly one of restore and etcdSnapshot",
+                "needs exactly one of restore, etcdSnapshot and etcd",
             ),
+        }
+    }
+
+    fn etcd(&mut self, source: &EtcdSource, interface: Interface) {
+        self.needs("spec.bootstrap.etcd", Interface::Etcd, interface);
+        let field = "spec.bootstrap.etcd.endpoints";
+        if source.endpoints.is_empty() {
+            self.reject(field, "must not be empty");
+        }
+        for url in &source.endpoints {
+            if url.contains(['@', '?']) {
+                self.reject(field, "must not contain @ or ?; use credentialsSecret");
+            } else {
+                let expected = "http://HOST:PORT or https://HOST:PORT";
+                self.require(is_endpoint(url), field, expected, url);
+            }
+        }
+        if source.follow && source.effective_revisions() != Revisions::Keep {
+            self.reject("spec.bootstrap.etcd.follow", "needs revisions: Keep");
         }
     }
 
@@ -265,6 +299,20 @@ impl Checker<'_> {
             });
         }
     }
+}
+
+fn is_endpoint(url: &str) -> bool {
+    let (scheme, address) = url
+        .trim_end_matches('/')
+        .split_once("://")
+        .unwrap_or_default();
+    let (host, port) = address.rsplit_once(':').unwrap_or_default();
+    let is_in_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+    let is_host = match host.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
+        Some(address) => address.parse::<Ipv6Addr>().is_ok(),
+        None => !host.is_empty() && host.bytes().all(is_in_name),
+    };
+    matches!(scheme, "http" | "https") && is_host && port.parse::<NonZeroU16>().is_ok()
 }
 
 /// Whether `path` consists of segments that every store takes literally.

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 use standby_api::backup::{ANNOTATION_BACKUP, ANNOTATION_VERIFY_BACKUP, REQUEST_LENGTH_MAX};
+use standby_api::migration::{ANNOTATION_CUTOVER, CutoverRequest};
 use standby_api::names;
 use standby_api::orders::{self, PREFIX, short};
 use standby_api::site::TokenError;
@@ -77,6 +78,11 @@ pub enum RequestError {
     /// The value is not `<site>@<epoch>`.
     #[error("it must be <site>@<epoch>, for example west@17")]
     SiteAtEpoch,
+    /// The value is not a step of a cutover.
+    #[error(
+        "it must be <step>:<token>@<cluster uid>, with the step check, freeze, finish or abort"
+    )]
+    Cutover,
     /// The value is not a promotion token.
     #[error(transparent)]
     Token(#[from] TokenError),
@@ -147,6 +153,8 @@ pub struct Requests {
     pub paused: bool,
     /// Verify every copy, once for each value.
     pub scrub: Option<String>,
+    /// A step of the move from the followed etcd.
+    pub cutover: Option<CutoverRequest>,
     /// The requests that concern the site as a whole.
     pub site: SiteRequests,
     /// Every request annotation, including malformed ones, ordered by name.
@@ -219,6 +227,9 @@ impl Requests {
                 if annotation == names::ANNOTATION_SCRUB {
                     self.scrub = Some(value.to_owned());
                 }
+            }
+            ANNOTATION_CUTOVER => {
+                self.cutover = Some(CutoverRequest::parse(value).ok_or(RequestError::Cutover)?);
             }
             _ => self.site.parse(annotation, value)?,
         }

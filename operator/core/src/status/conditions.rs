@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use standby_api::names;
 use standby_api::reasons::{ConditionReason as Reason, Phase};
 use standby_api::site::{CONDITION_REPLICATING, CONDITION_SITES_CONNECTED};
-use standby_api::v1alpha1::reasons::HealthReason;
+use standby_api::v1alpha1::reasons::{BackupReason, HealthReason};
 use standby_core::Micros;
 
 use super::fields::truncate_text;
@@ -257,6 +257,10 @@ fn available(observation: &Observation, plan: &Plan) -> State {
         .is_some_and(|stall| stall.waiting >= threshold);
     if plan.phase == Phase::ReplacingSynchronous && is_stalled {
         return writes_wait(Reason::SynchronousNodeFailed);
+    }
+    if primary.storage.mirroring {
+        let message = "the cluster follows another etcd, and refuses writes until its cutover";
+        return Status::False.because(BackupReason::Mirroring, message);
     }
     Status::True.because(Reason::AcceptsWrites, format!("{name} accepts writes"))
 }

@@ -60,6 +60,10 @@ fn without_progress(status: &StandbyClusterStatus) -> StandbyClusterStatus {
             range.until = range.from.clone();
         }
     }
+    if let Some(mirror) = &mut status.mirror {
+        (mirror.source_revision, mirror.revision) = (None, None);
+        mirror.lag_ms = mirror.lag_ms.and(Some(0));
+    }
     for condition in &mut status.conditions {
         condition.message = strip_numbers(&condition.message);
     }

@@ -37,7 +37,11 @@ fn mistakes_name_their_field() {
     let backup = |field: &str, value: Value| json!({"backup": {"store": store(), field: value}});
     let at = |url: &str| backup("store", json!({"url": url, "workloadIdentity": {}}));
     let restore = |field: &str, value: Value| json!({"bootstrap": {"restore": {"store": store(), field: value}}});
+    let etcd = |url: &str| json!({"bootstrap": {"etcd": {"endpoints": [url]}}});
     for (spec, expected) in [
+        (etcd("http://root:password@a:1"), "must not contain @"),
+        (etcd("http://a:65536"), "etcd.endpoints must be http"),
+        (etcd("http://fd00::1:2379"), "etcd.endpoints must be http"),
         (at("file:///tmp"), "spec.backup.store.url must be s3://"),
         (at("s3://bucket/../other"), "spec.backup.store.url must be"),
         (at("s3://key:password@bucket"), "url must not contain @"),

@@ -1,6 +1,6 @@
 //! The pod that restores, and the condition `Restored`.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use standby_api::v1alpha1::reasons::EventReason;
 use standby_operator_core::model::{Exit, NodeFacts, Recorded};
 use standby_operator_core::resources::backup::Task;
@@ -8,9 +8,13 @@ use standby_operator_core::resources::backup::Task;
 use super::{World, store};
 use crate::support::{ObservationExt, healthy_view, observed};
 
-/// Only the first PVC exists.
 fn new_cluster() -> World {
-    let mut world = World::new(json!({"bootstrap": {"restore": {"store": store()}}}), None);
+    new_cluster_with(json!({"bootstrap": {"restore": {"store": store()}}}))
+}
+
+/// Only the first PVC exists.
+pub(super) fn new_cluster_with(spec: Value) -> World {
+    let mut world = World::new(spec, None);
     let first = NodeFacts {
         pvc: world.observation.node_of(1).pvc.clone(),
         pvc_created_for_cluster: true,
@@ -20,7 +24,7 @@ fn new_cluster() -> World {
     world
 }
 
-fn succeed(world: &mut World) {
+pub(super) fn succeed(world: &mut World) {
     let result = json!({"reason": "Restored", "message": "revision 7", "clusterId": "old"});
     world.exit(Task::Restore, 0, &result);
     world.pass();

@@ -58,8 +58,11 @@ impl Credentials {
             (Some(auth), true) => {
                 let source = &auth.root_password_secret;
                 let secret = api.secret(cluster, &source.name).await?;
-                all.files
-                    .insert(PASSWORD, secret.get(&source.key)?.to_vec());
+                // The nodes ignore a byte order mark and line ends.
+                let text = String::from_utf8_lossy(secret.get(&source.key)?);
+                let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+                let password = text.trim_end_matches(['\r', '\n']);
+                all.files.insert(PASSWORD, password.into());
             }
             (Some(_), false) => {
                 let note = "authentication is enabled: set ETCDCTL_USER, or connect with --root";

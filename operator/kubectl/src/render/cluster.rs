@@ -6,7 +6,7 @@ use standby_api::names;
 use standby_api::profile::Snippet;
 use standby_api::site::SiteRole;
 use standby_api::v1alpha1::{
-    DataLoss, FailoverStatus, NodeStatus, OptionStatus, OrderStatus, ScrubStatus,
+    DataLoss, FailoverStatus, MirrorStatus, NodeStatus, OptionStatus, OrderStatus, ScrubStatus,
     StandbyClusterStatus,
 };
 
@@ -120,6 +120,7 @@ fn summary(document: &StatusDocument, now: Timestamp) -> String {
     }
     let backup = status.backup.as_ref();
     rows.extend(backup.map(|backup| ("Backup", backups::summary(backup, now))));
+    rows.extend(status.mirror.iter().flat_map(|it| mirror(it)));
     rows.extend(operators(document.operators.as_deref(), now).map(|text| ("Operator", text)));
     if desired.paused {
         let text = "yes: the operator changes nothing, and failover is disabled";
@@ -141,6 +142,25 @@ fn summary(document: &StatusDocument, now: Timestamp) -> String {
         rows.push(("Note", text.into()));
     }
     pairs(rows)
+}
+
+fn mirror(status: &MirrorStatus) -> impl Iterator<Item = (&'static str, String)> {
+    let lag = status.lag_revisions().zip(status.lag_ms);
+    let parts = [
+        Some(format!("{:?}", status.phase)),
+        status
+            .source_version
+            .as_ref()
+            .map(|it| format!("etcd {it}")),
+        status.revision.map(|it| format!("revision {it}")),
+        lag.map(|(revisions, ms)| format!("{revisions} revisions and {ms} ms behind")),
+        status
+            .pause_ms
+            .map(|it| format!("writes paused for {it} ms")),
+    ];
+    let parts: Vec<String> = parts.into_iter().flatten().collect();
+    let thaw = status.thaw_command.clone().map(|it| ("Manual thaw", it));
+    [("Mirror", parts.join("; "))].into_iter().chain(thaw)
 }
 
 fn view(status: &StandbyClusterStatus) -> String {

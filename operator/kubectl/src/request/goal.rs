@@ -110,11 +110,13 @@ pub fn progress(goal: &Goal, before: &[OrderStatus], cluster: &StandbyCluster) -
         Goal::Hibernated(on) => {
             let observed = status.observed_generation == cluster.metadata.generation;
             let available = true_condition(status, names::CONDITION_AVAILABLE).is_some();
+            let follows = status.mirror.as_ref().is_some_and(|it| it.lag_ms.is_some());
             let serves_reads = replica_status(cluster).is_some()
                 && true_condition(status, names::CONDITION_READY).is_some();
             match *on {
                 true if observed && status.replicas == 0 => done("all nodes are stopped"),
                 false if observed && available => done("the cluster accepts writes"),
+                false if observed && follows => done("the cluster follows its source"),
                 false if observed && serves_reads => done("the replica cluster serves reads"),
                 _ => Progress::Pending(phase(status)),
             }

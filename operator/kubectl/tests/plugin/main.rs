@@ -2,6 +2,7 @@
 
 mod backups;
 mod connect;
+mod cutover;
 mod docs;
 mod fixtures;
 mod operator;

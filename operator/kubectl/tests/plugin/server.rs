@@ -26,6 +26,8 @@ pub struct Call {
     pub content_type: String,
 }
 
+type Reaction = Box<dyn Fn(&mut Value) + Send>;
+
 /// The state of the server.
 #[derive(Default)]
 pub struct State {
@@ -42,6 +44,8 @@ pub struct State {
     /// The operator's status updates as merge patches. After the first patch, one is applied before
     /// each get.
     pub script: VecDeque<Value>,
+    /// Reacts to each patch, for requests whose value a script cannot know.
+    pub on_patch: Option<Reaction>,
     /// Events returned by the next watch.
     pub events: Vec<Value>,
     pub calls: Vec<Call>,
@@ -215,6 +219,9 @@ impl State {
             return failure(409, "Conflict", "the object has been modified");
         }
         merge(object, &call.body);
+        if let Some(react) = &self.on_patch {
+            react(object);
+        }
         object["metadata"]["resourceVersion"] = (version + 1).to_string().into();
         self.patched = true;
         json_of(200, object)

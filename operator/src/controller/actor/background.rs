@@ -79,6 +79,7 @@ impl Actor {
         let schedule = self.start_batches(round, actions);
         let (metrics, status) = (&self.context.metrics, schedule.status);
         metrics.backups.record(&self.key, status.backup.as_ref());
+        metrics.mirrors.record(&self.key, status.mirror.as_deref());
         metrics.groups.record(&self.key, &status.replica_groups);
         let work = self.collect_work(round, schedule.actions, status);
         let now = self.context.clock.now();

@@ -1,4 +1,4 @@
-//! Observes the backup pods, keeps the session with the archiver, and performs their batches.
+//! Observes the backup pods, keeps the sessions with archiver and mirror, and performs their batches.
 
 use kube::ResourceExt;
 use standby_api::names;
@@ -6,10 +6,12 @@ use standby_api::v1alpha1::StandbyCluster;
 use standby_control::{CONTROL_PORT, FEED_PORT, v1};
 use standby_core::Micros;
 use standby_operator_core::backup::{ArchiverConfig, TaskAction};
-use standby_operator_core::model::{BackupFacts, ClusterFacts};
-use standby_operator_core::reconciler::background::BackupsDone;
+use standby_operator_core::model::{
+    ArchiveReport, BackupFacts, ClusterFacts, MirrorConfig, MirrorGoal, MirrorReport, TaskPod,
+};
+use standby_operator_core::reconciler::background::{BackupsDone, Schedule};
 use standby_operator_core::resources::backup::Task;
-use standby_operator_core::resources::pki::SAN_ARCHIVER;
+use standby_operator_core::resources::pki::{SAN_ARCHIVER, SAN_MIRROR};
 use standby_operator_core::spec::validate::ValidatedCluster;
 
 use super::Actor;
@@ -18,41 +20,24 @@ use super::streams::host_port;
 use crate::context::Context;
 use crate::controller::{apply, observe};
 use crate::key::Key;
-use crate::limits::ARCHIVER_PING_MS;
-use crate::nodes::stream::{ArchiverStream, StreamConfig, Target};
+use crate::limits::TASK_PING_MS;
+use crate::nodes::stream::{StreamConfig, Target, TaskReport, TaskStream};
 
-/// The backup pods as the current pass observed them, and the session with the archiver.
+/// The backup pods as the current pass observed them, and the sessions with them.
 #[derive(Default)]
 pub(super) struct BackupPods {
     pub(super) facts: BackupFacts,
-    stream: Option<ArchiverStream>,
+    archiver: Option<TaskStream<ArchiveReport>>,
+    mirror: Option<TaskStream<MirrorReport>>,
 }
 
 impl Actor {
-    /// Collects the facts about the backup pods, and keeps a session to the archiver.
+    /// Collects the facts about the backup pods, and keeps the sessions with them.
     pub(super) fn observe_backups(&mut self, resource: &StandbyCluster, facts: &mut ClusterFacts) {
         let pods = observe::task_pods(&self.context, &self.key, self.reconciler.uid());
-        let archiver = pods.get(&Task::Archive).filter(|pod| pod.running);
-        let target = archiver.and_then(|pod| {
-            Some(Target {
-                pod: SAN_ARCHIVER.to_owned(),
-                uid: pod.uid.clone(),
-                address: host_port(pod.ip.as_ref()?, CONTROL_PORT),
-            })
-        });
-        if self.backups.stream.as_ref().map(ArchiverStream::target) != target.as_ref() {
-            let shared = StreamConfig {
-                namespace: self.key.namespace.clone(),
-                cluster: self.key.name.clone(),
-                clock: self.context.clock,
-                wake: self.wake.clone(),
-                tls: self.tls.subscribe(),
-                heartbeat: Micros::from_millis(ARCHIVER_PING_MS),
-                // The heartbeat thread is reserved for the nodes.
-                runtime: tokio::runtime::Handle::current(),
-            };
-            self.backups.stream = target.map(|target| ArchiverStream::start(target, shared));
-        }
+        let (archiver, mirror) = (self.backups.archiver.take(), self.backups.mirror.take());
+        self.backups.archiver = self.session(archiver, pods.get(&Task::Archive), SAN_ARCHIVER);
+        self.backups.mirror = self.session(mirror, pods.get(&Task::Mirror), SAN_MIRROR);
         let work = &mut self.backups;
         work.facts.stored = resource
             .status
@@ -60,15 +45,48 @@ impl Actor {
             .filter(|_| !pods.is_empty())
             .cloned();
         work.facts.pods = pods;
-        work.facts.report = work.stream.as_ref().and_then(ArchiverStream::report);
+        work.facts.report = work.archiver.as_ref().and_then(TaskStream::report);
+        work.facts.mirror = work.mirror.as_ref().and_then(TaskStream::report);
         if let Some(bootstrap) = &mut facts.bootstrap {
             bootstrap.restored_pvc = work.facts.restored_pvc();
         }
     }
 
-    pub(super) fn configure_archiver(&self, config: &ArchiverConfig) {
-        if let Some(stream) = &self.backups.stream {
-            stream.configure(encode(config));
+    /// The session with `pod` while it runs. That is `current`, unless the pod has changed.
+    fn session<R: TaskReport>(
+        &self,
+        current: Option<TaskStream<R>>,
+        pod: Option<&TaskPod>,
+        identity: &str,
+    ) -> Option<TaskStream<R>> {
+        let pod = pod.filter(|pod| pod.running)?;
+        let target = Target {
+            pod: identity.to_owned(),
+            uid: pod.uid.clone(),
+            address: host_port(pod.ip.as_ref()?, CONTROL_PORT),
+        };
+        if current.as_ref().map(TaskStream::target) == Some(&target) {
+            return current;
+        }
+        let shared = StreamConfig {
+            namespace: self.key.namespace.clone(),
+            cluster: self.key.name.clone(),
+            clock: self.context.clock,
+            wake: self.wake.clone(),
+            tls: self.tls.subscribe(),
+            heartbeat: Micros::from_millis(TASK_PING_MS),
+            // The heartbeat thread is reserved for the nodes.
+            runtime: tokio::runtime::Handle::current(),
+        };
+        Some(TaskStream::start(target, shared))
+    }
+
+    pub(super) fn configure_tasks(&self, schedule: &Schedule) {
+        if let (Some(stream), Some(config)) = (&self.backups.archiver, &schedule.archiver) {
+            stream.configure(archiver_command(config));
+        }
+        if let (Some(stream), Some(config)) = (&self.backups.mirror, &schedule.mirror) {
+            stream.configure(mirror_command(config));
         }
     }
 }
@@ -103,15 +121,33 @@ fn verification_class(context: &Context, key: &Key, cluster: &ValidatedCluster) 
     })
 }
 
-fn encode(config: &ArchiverConfig) -> v1::ArchiveConfig {
-    let source = |(name, ip): &(String, String)| v1::FeedSource {
+fn archiver_command(config: &ArchiverConfig) -> v1::order::Order {
+    let base_due = config.base_due.unwrap_or_default().as_millisecond();
+    v1::order::Order::Archive(v1::ArchiveConfig {
+        sources: addresses(&config.sources, FEED_PORT),
+        base_after_unix_ms: u64::try_from(base_due).unwrap_or_default(),
+    })
+}
+
+fn mirror_command(config: &MirrorConfig) -> v1::order::Order {
+    let goal = match config.goal {
+        MirrorGoal::Follow => v1::MirrorGoal::Follow,
+        MirrorGoal::Check => v1::MirrorGoal::Check,
+        MirrorGoal::Freeze => v1::MirrorGoal::Freeze,
+        MirrorGoal::Finish => v1::MirrorGoal::Finish,
+    };
+    v1::order::Order::Mirror(v1::MirrorConfig {
+        targets: addresses(&config.targets, CONTROL_PORT),
+        goal: goal.into(),
+        request: config.token.clone(),
+    })
+}
+
+fn addresses(nodes: &[(String, String)], port: u16) -> Vec<v1::FeedSource> {
+    let address = |(name, ip): &(String, String)| v1::FeedSource {
         name: name.clone(),
-        address: host_port(ip, FEED_PORT),
+        address: host_port(ip, port),
         kind: v1::FeedSourceKind::Home.into(),
     };
-    let base_due = config.base_due.unwrap_or_default().as_millisecond();
-    v1::ArchiveConfig {
-        sources: config.sources.iter().map(source).collect(),
-        base_after_unix_ms: u64::try_from(base_due).unwrap_or_default(),
-    }
+    nodes.iter().map(address).collect()
 }

@@ -40,9 +40,7 @@ impl Actor {
         for event in &schedule.events {
             self.emit(event);
         }
-        if let Some(config) = &schedule.archiver {
-            self.configure_archiver(config);
-        }
+        self.configure_tasks(&schedule);
         schedule
     }
 }

@@ -55,6 +55,9 @@ pub(super) async fn secrets(
         all.push(secret::archiver_name(&cluster.name));
         all.push(site_secret_name(&cluster.name, backup::SITE));
     }
+    if cluster.backups.followed().is_some() {
+        all.push(secret::mirror_name(&cluster.name));
+    }
     all.extend([
         secret::client_name(&cluster.name),
         secret::operator_name(&cluster.name),

@@ -88,7 +88,7 @@ async fn remove_unused(
     let archive = cluster.backups.archive.as_ref();
     let keeps_account = match task {
         Task::Archive => archive.is_some_and(|it| it.store.workload_identity.is_some()),
-        Task::Verify => true,
+        Task::Verify | Task::Mirror => true,
         Task::Restore => false,
     };
     if !keeps_account {
@@ -99,7 +99,8 @@ async fn remove_unused(
             other => other?,
         }
     }
-    if archive.is_none() {
+    let may_mirror = task != Task::Mirror && cluster.backups.followed().is_some();
+    if archive.is_none() && !may_mirror {
         let name = backup::policy_name(&cluster.name);
         delete_own::<NetworkPolicy>(context, cluster, &name).await?;
     }

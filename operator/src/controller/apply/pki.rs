@@ -235,7 +235,7 @@ async fn rotate(
     }
 }
 
-/// Ensures the certificates of clients, nodes, the archiver and the operator.
+/// Ensures the certificates of clients, nodes, the archiver, the mirror and the operator.
 async fn leaves(
     context: &Context,
     cluster: &ValidatedCluster,
@@ -272,6 +272,12 @@ async fn leaves(
         if let Some(feed) = feed {
             outcome.check(site_leaf(context, cluster, feed, backup::SITE).await);
         }
+    }
+    if cluster.backups.followed().is_some() {
+        let name = secret::mirror_name(&cluster.name);
+        let build = |issued: &Issued| secret::mirror(cluster, issued);
+        let own = leaf(context, cluster, authority, &name, &Subject::Mirror, build).await;
+        outcome.issued_any |= outcome.check(own).is_some_and(|(_, issued)| issued);
     }
     let name = secret::operator_name(&cluster.name);
     let operator = |issued: &Issued| secret::operator(cluster, issued);

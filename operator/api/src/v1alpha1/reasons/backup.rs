@@ -1,8 +1,8 @@
 //! The reasons of the conditions `BackedUp` and `Restored`.
 
 string_enum! {
-    /// The state of backups or of a restore. Those from `InvalidConfiguration` on are causes that
-    /// `standby-node` reports, and appear in both conditions.
+    /// The state of backups or of a restore. Those from `InvalidConfiguration` to `CutoverAborted`
+    /// are causes that `standby-node` reports.
     extensible BackupReason {
         /// `BackedUp`: committed writes reach the archive in time.
         Archiving = "Archiving",
@@ -54,11 +54,41 @@ string_enum! {
         TargetAmbiguous = "TargetAmbiguous",
         /// The file is not a usable etcd snapshot.
         InvalidSnapshot = "InvalidSnapshot",
-        /// No node feeds the archiver.
+        /// No node feeds the archiver, or the etcd to copy does not answer.
         SourceUnreachable = "SourceUnreachable",
         /// The volume is full, in use or failing.
         VolumeError = "VolumeError",
         /// Any other failure; the message has the cause.
         Failed = "Failed",
+        /// The source rejects the credentials, or one side does not trust the other's certificate.
+        SourceAccessDenied = "SourceAccessDenied",
+        /// The source has compacted revisions that were not copied yet.
+        SourceCompacted = "SourceCompacted",
+        /// The source cannot be copied or followed in the requested way.
+        SourceUnsupported = "SourceUnsupported",
+        /// The endpoints lead to another cluster or history than the one that was copied.
+        SourceChanged = "SourceChanged",
+        /// The source has a `CORRUPT` alarm that this cutover did not raise.
+        SourceAlarm = "SourceAlarm",
+        /// The source's users or roles have changed since they were copied.
+        SourceAuthChanged = "SourceAuthChanged",
+        /// The source's data exceeds the quota.
+        SourceExceedsQuota = "SourceExceedsQuota",
+        /// The source's keys do not fit in the memory limit.
+        SourceExceedsMemory = "SourceExceedsMemory",
+        /// The source's data does not fit on the volume.
+        SourceExceedsVolume = "SourceExceedsVolume",
+        /// The copy differs from the source.
+        HashMismatch = "HashMismatch",
+        /// No primary takes the mirror's calls.
+        TargetUnreachable = "TargetUnreachable",
+        /// The cutover was aborted, timed out, or lost its freeze.
+        CutoverAborted = "CutoverAborted",
+        /// `Restored`, `Available` and `Ready`: the cluster follows an etcd until its cutover.
+        Mirroring = "Mirroring",
+        /// `Restored`: a cutover is in progress, so the source may refuse writes too.
+        CuttingOver = "CuttingOver",
+        /// `Restored`: the mirror does not run, or does not report.
+        MirrorUnavailable = "MirrorUnavailable",
     }
 }

@@ -123,6 +123,10 @@ string_enum! {
         Restored = "Restored",
         /// A restore failed, or `spec.bootstrap` was ignored.
         RestoreFailed = "RestoreFailed",
+        /// A cutover makes the followed etcd refuse writes.
+        SourceFrozen = "SourceFrozen",
+        /// A cutover was undone, and the followed etcd accepts writes again.
+        SourceThawed = "SourceThawed",
         /// A node is much slower than its peers.
         NodeSlow = "NodeSlow",
         /// A scrub found damaged files on a node.
@@ -160,6 +164,7 @@ impl EventReason {
             | Self::BackupCompleted
             | Self::BackupVerified
             | Self::Restored
+            | Self::SourceThawed
             | Self::Hibernating => &[Normal],
             Self::Failover
             | Self::Suspicion
@@ -197,6 +202,7 @@ impl EventReason {
             | Self::VerificationFailed
             | Self::VerificationVolumeRetained
             | Self::RestoreFailed
+            | Self::SourceFrozen
             | Self::NodeSlow
             | Self::DataDamaged
             | Self::HashMismatch

@@ -9,7 +9,7 @@ use super::groups::{GroupsBatch, GroupsDone};
 use super::inputs::{CachedObjects, Inputs};
 use super::routes::{RouteBatch, RouteDone};
 use crate::backup::{self, ArchiverConfig, BackupPlan, TaskAction};
-use crate::model::{BackupFacts, Event, Moment, PlannedAction};
+use crate::model::{BackupFacts, Event, MirrorConfig, Moment, PlannedAction};
 use crate::reconciler::Reconciler;
 use crate::reconciler::endpoint::address_families;
 use crate::reconciler::round::Round;
@@ -27,6 +27,8 @@ pub struct Schedule {
     pub status: StandbyClusterStatus,
     /// What to send to the archiver.
     pub archiver: Option<ArchiverConfig>,
+    /// What to send to the mirror.
+    pub mirror: Option<MirrorConfig>,
     /// The Events to emit.
     pub events: Vec<Event>,
     /// Time until deferred work is due.
@@ -109,6 +111,7 @@ impl Reconciler {
             actions,
             status,
             archiver: plan.config,
+            mirror: plan.mirror,
             events: plan.events,
             deferred: lanes.retry_in(now).chain(plan.requeue_after).min(),
         }

@@ -1,9 +1,10 @@
-//! A `standby-node` command line that uses a store, with the volumes that its flags name.
+//! A `standby-node` command line that uses a store or an etcd, with the volumes that its flags name.
 
 use std::fmt::Display;
 
 use k8s_openapi::api::core::v1::{SecretVolumeSource, Volume, VolumeMount};
 use standby_api::backup::{Addressing, Checksum, Store};
+use standby_api::migration::EtcdSource;
 
 use crate::resources::limits;
 use crate::spec::validate::ValidatedCluster;
@@ -15,6 +16,26 @@ pub(super) struct Command {
 }
 
 impl Command {
+    fn bare(verb: &str) -> Self {
+        Self {
+            arguments: vec![verb.to_owned()],
+            mounts: Vec::new(),
+            volumes: Vec::new(),
+        }
+    }
+
+    /// Starts the command `verb` on a running etcd.
+    pub(super) fn on_etcd(verb: &str, source: &EtcdSource) -> Self {
+        let mut command = Self::bare(verb);
+        command.flag("log-format", "json");
+        let urls = source.endpoints.iter().map(|url| url.trim_end_matches('/'));
+        command.flag("etcd-endpoints", urls.collect::<Vec<_>>().join(","));
+        if let Some(reference) = &source.credentials_secret {
+            command.secret("etcd-credentials", &reference.name, true);
+        }
+        command
+    }
+
     /// Starts the command `verb` on `directory` below the store's URL.
     pub(super) fn new(
         verb: &str,
@@ -22,11 +43,7 @@ impl Command {
         store: &Store,
         directory: &str,
     ) -> Self {
-        let mut command = Self {
-            arguments: vec![verb.to_owned()],
-            mounts: Vec::new(),
-            volumes: Vec::new(),
-        };
+        let mut command = Self::bare(verb);
         command.flag("interface", cluster.profile().name);
         command.flag("log-format", "json");
         let root = store.url.trim_end_matches('/');

@@ -13,12 +13,14 @@ use crate::spec::validate::ValidatedCluster;
 
 /// The SAN that identifies a certificate as a node's. Peers require it.
 pub const SAN_NODE: &str = "node.standby.dev";
-/// The SAN that identifies the operator. Control ports accept no other.
+/// The SAN that identifies the operator. Control ports take commands from no other.
 pub const SAN_OPERATOR: &str = "operator.standby.dev";
 /// The SAN that identifies an application.
 pub const SAN_CLIENT: &str = "client.standby.dev";
 /// The SAN that identifies an archiver to the operator.
 pub const SAN_ARCHIVER: &str = "archiver.standby.dev";
+/// The SAN that identifies a mirror to the operator and to the nodes.
+pub const SAN_MIRROR: &str = "mirror.standby.dev";
 /// The SAN that identifies a feed to other sites. That of a site is `SITE.feed.standby.dev`.
 pub const SAN_FEED: &str = "feed.standby.dev";
 
@@ -55,6 +57,8 @@ pub enum Subject<'a> {
     Operator,
     /// The archiver's control port. It is no client certificate, so it opens no port of a node.
     Archiver,
+    /// The mirror. It serves the operator, and connects to the nodes' control ports.
+    Mirror,
 }
 
 impl<'a> Subject<'a> {
@@ -82,6 +86,7 @@ impl<'a> Subject<'a> {
             | Self::Member { .. }
             | Self::Feed
             | Self::Operator
+            | Self::Mirror
             | Self::Archiver => limits::CERTIFICATE_VALID_DAYS,
             Self::Client | Self::Site(_) => limits::CLIENT_CERTIFICATE_VALID_DAYS,
         }
@@ -124,6 +129,7 @@ impl<'a> Subject<'a> {
             Self::Client => vec![SAN_CLIENT.to_owned()],
             Self::Operator => vec![SAN_OPERATOR.to_owned()],
             Self::Archiver => vec![SAN_ARCHIVER.to_owned()],
+            Self::Mirror => vec![SAN_MIRROR.to_owned()],
         }
     }
 
@@ -135,12 +141,13 @@ impl<'a> Subject<'a> {
             Self::Client => "client",
             Self::Operator => "operator",
             Self::Archiver => "archiver",
+            Self::Mirror => "mirror",
         }
     }
 
     pub(super) fn usages(&self) -> Vec<ExtendedKeyUsagePurpose> {
         match self {
-            Self::Node { .. } | Self::Member { .. } => {
+            Self::Node { .. } | Self::Member { .. } | Self::Mirror => {
                 vec![
                     ExtendedKeyUsagePurpose::ServerAuth,
                     ExtendedKeyUsagePurpose::ClientAuth,

@@ -1,10 +1,12 @@
 use standby_control::session::NodeSession;
+use standby_operator_core::model::ArchiveReport;
+use standby_operator_core::resources::pki::SAN_MIRROR;
 use tokio::sync::Notify;
 
 use super::*;
 use crate::clock::Clock;
 
-fn task(config: watch::Receiver<Option<v1::ArchiveConfig>>) -> Task {
+fn task(config: watch::Receiver<Option<v1::order::Order>>) -> Task<ArchiveReport> {
     Task {
         target: Target {
             pod: String::new(),
@@ -31,7 +33,7 @@ async fn every_session_starts_with_the_configuration_and_ends_when_the_archiver_
         base_after_unix_ms: 7,
         ..v1::ArchiveConfig::default()
     };
-    let (_sender, receiver) = watch::channel(Some(config.clone()));
+    let (_sender, receiver) = watch::channel(Some(v1::order::Order::Archive(config.clone())));
     let mut task = task(receiver);
     for _ in 0..2 {
         let (ours, theirs) = tokio::io::duplex(1 << 16);
@@ -65,9 +67,10 @@ async fn every_session_starts_with_the_configuration_and_ends_when_the_archiver_
 #[test]
 fn shared_names_equal_those_of_the_node() {
     use standby_api::v1alpha1::reasons::BackupReason;
-    use standby_control::archive as node;
+    use standby_control::{archive as node, mirror};
 
     assert_eq!(standby_operator_core::resources::backup::SITE, node::SITE);
+    assert_eq!(SAN_MIRROR, mirror::IDENTITY);
     for reason in [
         node::INVALID_CONFIGURATION,
         node::STORE_UNREACHABLE,
@@ -84,6 +87,18 @@ fn shared_names_equal_those_of_the_node() {
         node::INVALID_SNAPSHOT,
         node::SOURCE_UNREACHABLE,
         node::VOLUME_ERROR,
+        mirror::SOURCE_ACCESS_DENIED,
+        mirror::SOURCE_COMPACTED,
+        mirror::SOURCE_UNSUPPORTED,
+        mirror::SOURCE_CHANGED,
+        mirror::SOURCE_ALARM,
+        mirror::SOURCE_AUTH_CHANGED,
+        mirror::SOURCE_EXCEEDS_QUOTA,
+        mirror::SOURCE_EXCEEDS_MEMORY,
+        mirror::SOURCE_EXCEEDS_VOLUME,
+        mirror::HASH_MISMATCH,
+        mirror::TARGET_UNREACHABLE,
+        mirror::CUTOVER_ABORTED,
     ] {
         assert!(reason.parse::<BackupReason>().is_ok(), "{reason}");
     }

@@ -1,14 +1,15 @@
-//! The control session with a cluster's archiver. Nothing urgent depends on it, so it has no failure
-//! detector: the age of the last report tells whether the archiver is silent.
+//! The control session with a cluster's archiver or mirror. No failover depends on it, so it has no
+//! failure detector: the age of the last report tells whether the pod is silent.
+
+mod archiver;
+mod mirror;
 
 use std::sync::Arc;
 
-use jiff::Timestamp;
 use parking_lot::Mutex;
 use standby_control::session::OperatorSession;
 use standby_control::v1;
-use standby_core::{Index, Micros};
-use standby_operator_core::model::{ArchiveReport, ArchivedBase, ArchivedRange, Catalog};
+use standby_core::Micros;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
@@ -17,23 +18,35 @@ use tracing::{Instrument, info_span, warn};
 
 use super::{SessionError, StreamConfig, Target, connection};
 use crate::clock::{duration, ms};
-use crate::limits::{ARCHIVER_RETRY_MS, ARCHIVER_SESSION_TIMEOUT_MS};
+use crate::limits::{TASK_RETRY_MS, TASK_SESSION_TIMEOUT_MS};
+
+/// What one kind of pod reports.
+pub trait TaskReport: Clone + Send + 'static {
+    /// The kind of pod, for the log.
+    const TASK: &'static str;
+
+    /// Converts a report that was received at `at`, unless another kind of pod sent it.
+    fn decode(report: v1::Report, at: Micros) -> Option<Self>;
+
+    /// Whether this report should start a reconcile pass.
+    fn is_news(&self, previous: &Self) -> bool;
+}
 
 /// The handle of a running session. Dropping it stops the session.
 #[derive(Debug)]
-pub struct ArchiverStream {
+pub struct TaskStream<R> {
     target: Target,
-    report: Arc<Mutex<Option<ArchiveReport>>>,
-    config: watch::Sender<Option<v1::ArchiveConfig>>,
+    report: Arc<Mutex<Option<R>>>,
+    config: watch::Sender<Option<v1::order::Order>>,
     _stop: DropGuard,
 }
 
-impl ArchiverStream {
+impl<R: TaskReport> TaskStream<R> {
     /// Connects to `target`, and again whenever the session ends.
     #[must_use]
     pub fn start(target: Target, shared: StreamConfig) -> Self {
         let (namespace, cluster) = (&shared.namespace, &shared.cluster);
-        let span = info_span!("archiver", %namespace, %cluster);
+        let span = info_span!("task", task = R::TASK, %namespace, %cluster);
         let (config, receiver) = watch::channel(None);
         let (report, runtime) = (Arc::default(), shared.runtime.clone());
         let task = Task {
@@ -60,7 +73,7 @@ impl ArchiverStream {
     }
 
     /// Sets the configuration, which is sent now if it changed and again after every reconnect.
-    pub fn configure(&self, config: v1::ArchiveConfig) {
+    pub fn configure(&self, config: v1::order::Order) {
         self.config.send_if_modified(|current| {
             let changed = current.as_ref() != Some(&config);
             *current = Some(config);
@@ -70,19 +83,19 @@ impl ArchiverStream {
 
     /// The last report of the open session.
     #[must_use]
-    pub fn report(&self) -> Option<ArchiveReport> {
+    pub fn report(&self) -> Option<R> {
         self.report.lock().clone()
     }
 }
 
-struct Task {
+struct Task<R> {
     target: Target,
     shared: StreamConfig,
-    report: Arc<Mutex<Option<ArchiveReport>>>,
-    config: watch::Receiver<Option<v1::ArchiveConfig>>,
+    report: Arc<Mutex<Option<R>>>,
+    config: watch::Receiver<Option<v1::order::Order>>,
 }
 
-impl Task {
+impl<R: TaskReport> Task<R> {
     async fn run(mut self) {
         // A repeated error is logged once, not on every attempt.
         let mut last_error = String::new();
@@ -102,10 +115,10 @@ impl Task {
             if let Err(error) = ended.map_err(|error| error.to_string())
                 && error != last_error
             {
-                warn!(%error, "no session with the archiver");
+                warn!(%error, "no session with the {}", R::TASK);
                 last_error = error;
             }
-            tokio::time::sleep(ms(ARCHIVER_RETRY_MS)).await;
+            tokio::time::sleep(ms(TASK_RETRY_MS)).await;
         }
     }
 
@@ -129,10 +142,10 @@ impl Task {
                     if changed.is_err() {
                         return Ok(());
                     }
-                    self.config.borrow_and_update().clone().map(v1::order::Order::Archive)
+                    self.config.borrow_and_update().clone()
                 }
                 _ = ticks.tick() => {
-                    if reported_at.elapsed() > ms(ARCHIVER_SESSION_TIMEOUT_MS) {
+                    if reported_at.elapsed() > ms(TASK_SESSION_TIMEOUT_MS) {
                         return Err(SessionError::Timeout);
                     }
                     Some(v1::order::Order::Ping(v1::Ping {}))
@@ -147,54 +160,17 @@ impl Task {
 
     fn on_report(&self, report: v1::Report) {
         if !report.refused.is_empty() {
-            warn!(why = report.refused, "the archiver refused a command");
+            warn!(why = report.refused, "the {} refused a command", R::TASK);
         }
-        let Some(report) = report.archive else { return };
-        let report = convert(report, self.shared.clock.now());
+        let Some(report) = R::decode(report, self.shared.clock.now()) else {
+            return;
+        };
         let mut last = self.report.lock();
-        if (last.as_ref()).is_none_or(|last| report.differs_significantly(last)) {
+        if (last.as_ref()).is_none_or(|last| report.is_news(last)) {
             self.shared.wake.notify_one();
         }
         *last = Some(report);
     }
-}
-
-fn convert(report: v1::ArchiveReport, at: Micros) -> ArchiveReport {
-    let ranges = report.restorable.iter().map(|range| ArchivedRange {
-        history: range.history,
-        from: time(range.from_unix_ms),
-        until: time(range.until_unix_ms),
-    });
-    let bases = report.bases.into_iter().map(|base| ArchivedBase {
-        name: base.name,
-        history: base.history,
-        mark: base.mark,
-        time: time(base.unix_ms),
-        bytes: base.bytes,
-        verified: (base.verified_unix_ms > 0).then(|| time(base.verified_unix_ms)),
-    });
-    let catalog = Catalog {
-        archived: Index(report.archived_index),
-        ranges: ranges.collect(),
-        bases: bases.collect(),
-        base_covers: time(report.base_covers_unix_ms),
-        stored_bytes: report.stored_bytes,
-    };
-    let has_failed = !report.failure_reason.is_empty();
-    ArchiveReport {
-        at,
-        catalog: report.listed.then_some(catalog),
-        running_base_bytes: report.running_base.map(|base| base.bytes),
-        failure: has_failed.then_some((report.failure_reason, report.failure_message)),
-        gap: report.gap,
-        damage: Some(report.damage).filter(|text| !text.is_empty()),
-    }
-}
-
-/// A time that is out of range becomes 1970, so that it can satisfy no request.
-fn time(unix_ms: u64) -> Timestamp {
-    let unix_ms = i64::try_from(unix_ms).unwrap_or_default();
-    Timestamp::from_millisecond(unix_ms).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -1,0 +1,110 @@
+//! The request `standby.dev/cutover`. It becomes the mirror's goal, and the mirror's answer becomes
+//! its outcome. Without a valid request the goal is to follow, which leaves the source writable.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use standby_api::OrderOutcome::{Accepted, Done, Refused, Void};
+use standby_api::OrderStatus;
+use standby_api::migration::{ANNOTATION_CUTOVER, CutoverRequest, CutoverStep, MirrorPhase};
+use standby_api::orders::short;
+
+use super::Pass;
+use super::requests::Verdict;
+use crate::model::{MirrorConfig, MirrorGoal};
+use crate::status::fields::truncate_text;
+
+impl Pass<'_> {
+    pub(super) fn supervise_cutover(&mut self) {
+        let inputs = self.inputs;
+        let request = inputs.observation.cluster.requests.cutover.as_ref();
+        let request = request.filter(|request| self.report_cutover(request));
+        self.plan.mirror = self.status.mirror.as_ref().map(|_| MirrorConfig {
+            targets: inputs.sources(),
+            goal: request.map_or(MirrorGoal::Follow, goal),
+            token: request.map(|it| it.token.clone()).unwrap_or_default(),
+        });
+    }
+
+    /// Records the outcome, and returns whether the request is still in effect.
+    fn report_cutover(&mut self, request: &CutoverRequest) -> bool {
+        let (order, value) = (short(ANNOTATION_CUTOVER), request.to_string());
+        let mut rows = self.inputs.previous.into_iter().flat_map(|it| &it.orders);
+        let previous = rows.find(|row| row.order == order && row.value == value);
+        // A completed freeze must be held, and can still be lost.
+        let is_in_effect =
+            |outcome| outcome == Accepted || (outcome == Done && request.step.freezes());
+        let is_open = previous.is_none_or(|row| is_in_effect(row.outcome));
+        let verdict = is_open.then(|| self.cutover_verdict(request, previous));
+        let (outcome, reason) = match (verdict.flatten(), previous) {
+            (Some(verdict), _) => verdict,
+            (None, Some(row)) if row.outcome != Accepted => (row.outcome, row.reason.clone()),
+            (None, _) => (Accepted, self.cutover_progress(request)),
+        };
+        let unchanged = previous.filter(|row| row.outcome == outcome);
+        self.put_row(OrderStatus {
+            order: order.to_owned(),
+            value,
+            outcome,
+            reason: truncate_text(&reason),
+            time: unchanged.map_or(Time(self.inputs.moment.wall), |row| row.time.clone()),
+        });
+        is_in_effect(outcome)
+    }
+
+    /// `None` if there is no news.
+    fn cutover_verdict(
+        &self,
+        request: &CutoverRequest,
+        previous: Option<&OrderStatus>,
+    ) -> Option<Verdict> {
+        let inputs = self.inputs;
+        let refused = |why: &str| Some((Refused, why.to_owned()));
+        if request.uid != inputs.cluster.uid {
+            return Some((Void, "it names the UID of another cluster".to_owned()));
+        }
+        let Some(phase) = self.status.mirror.as_ref().map(|it| it.phase) else {
+            return refused("the cluster follows no etcd, or its first copy is not complete");
+        };
+        let answer = inputs.mirror_report().and_then(|it| it.answer.as_ref());
+        let answer = answer.filter(|it| it.token == request.token && it.goal == goal(request));
+        if phase == MirrorPhase::Finished {
+            if !request.step.freezes() {
+                return refused("the cutover has finished, and is final");
+            }
+            let answer = answer.filter(|it| it.failure.is_none());
+            let message = answer.map_or("the cluster accepts writes", |it| &it.message);
+            let is_new = previous.is_none_or(|row| row.outcome != Done);
+            return is_new.then(|| (Done, message.to_owned()));
+        }
+        // It would otherwise freeze the source at some later time.
+        let is_idle = inputs.plan.withheld.is_some() || inputs.cluster.hibernated;
+        if is_idle && request.step.freezes() && previous.is_none() && !phase.is_cutting_over() {
+            return refused("the cluster is paused or hibernated");
+        }
+        answer.map(|answer| match &answer.failure {
+            Some(reason) => (Refused, format!("{reason}: {}", answer.message)),
+            None => (Done, answer.message.clone()),
+        })
+    }
+
+    fn cutover_progress(&self, request: &CutoverRequest) -> String {
+        if let Some(trouble) = self.inputs.mirror_trouble() {
+            return format!("waiting: {}; see the condition Restored", trouble.reason);
+        }
+        let phase = self.status.mirror.as_ref().map(|it| it.phase);
+        let activity = match (request.step, phase.unwrap_or_default()) {
+            (CutoverStep::Abort, _) | (_, MirrorPhase::Thawing) => "making the source writable",
+            (_, MirrorPhase::Freezing | MirrorPhase::Frozen) => "the source refuses writes",
+            _ => "comparing the copy with the source",
+        };
+        activity.to_owned()
+    }
+}
+
+fn goal(request: &CutoverRequest) -> MirrorGoal {
+    match request.step {
+        CutoverStep::Check => MirrorGoal::Check,
+        CutoverStep::Freeze => MirrorGoal::Freeze,
+        CutoverStep::Finish => MirrorGoal::Finish,
+        _ => MirrorGoal::Follow,
+    }
+}

@@ -1,0 +1,189 @@
+//! Runs the pod that follows another etcd, and reports on it in `status.mirror` and `Restored`.
+
+use standby_api::backup::CONDITION_RESTORED;
+use standby_api::migration::{MirrorPhase, MirrorStatus};
+use standby_api::names::CONDITION_STALLED;
+use standby_api::v1alpha1::reasons::{BackupReason as Reason, EventReason, Phase};
+use standby_core::Micros;
+
+use super::limits::{POLL_MS, REPORT_AGE_MAX_MS, TROUBLE_TOLERATED_MS};
+use super::{Inputs, Pass, State};
+use crate::model::MirrorReport;
+use crate::resources::backup::{self, Task};
+use crate::rules::restore;
+use crate::status::fields::{truncate, truncate_text};
+
+/// The schema's maximum length of the source's version.
+const VERSION_LENGTH_MAX: usize = 64;
+
+impl<'a> Inputs<'a> {
+    pub(super) fn mirror_report(self) -> Option<&'a MirrorReport> {
+        let age_max = Micros::from_millis(REPORT_AGE_MAX_MS);
+        let report = self.facts.mirror.as_ref();
+        report.filter(|report| self.moment.now.since(report.at) <= age_max)
+    }
+
+    fn previous_mirror(self) -> Option<&'a MirrorStatus> {
+        self.previous?.mirror.as_deref()
+    }
+
+    /// `None` until the cluster has started with the first copy.
+    fn mirror_status(self) -> Option<MirrorStatus> {
+        let has_begun = restore::first_node(self.context()).is_none()
+            && self
+                .observation
+                .live_reports()
+                .any(|it| it.storage.mirroring);
+        let previous = self.previous_mirror().cloned();
+        let mut status = previous.or_else(|| has_begun.then(MirrorStatus::default))?;
+        status.lag_ms = None;
+        let primary = self.observation.live_primary().filter(|it| it.serving);
+        let is_open = primary.map(|primary| !primary.storage.mirroring);
+        // A forced promotion can lose the end of the cutover.
+        if status.phase == MirrorPhase::Finished && is_open == Some(false) {
+            status.phase = MirrorPhase::Starting;
+        }
+        // A mirror that has just started knows less than the last one did.
+        let report = self.mirror_report();
+        let report = report.filter(|it| it.status.phase != MirrorPhase::Starting);
+        if let Some(report) = report.filter(|_| status.phase != MirrorPhase::Finished) {
+            let new = &report.status;
+            let version = new.source_version.as_deref();
+            let version = version.map(|it| truncate(it, VERSION_LENGTH_MAX));
+            status.source_version = version.or(status.source_version);
+            status.source_revision = new.source_revision.or(status.source_revision);
+            status.revision = new.revision.or(status.revision);
+            status.thaw_command = new.thaw_command.as_deref().map(truncate_text);
+            (status.phase, status.lag_ms) = (new.phase, new.lag_ms);
+        }
+        status.pause_ms = report.and_then(|it| it.status.pause_ms).or(status.pause_ms);
+        // A working mirror is about to report the end itself, with the last revision and the pause.
+        if is_open == Some(true) && report.is_none_or(|it| it.failure.is_some()) {
+            status.phase = MirrorPhase::Finished;
+        }
+        if status.phase == MirrorPhase::Finished {
+            (status.lag_ms, status.thaw_command) = (None, None);
+        }
+        Some(status)
+    }
+
+    /// Why the mirror makes no progress, if it makes none.
+    pub(super) fn mirror_trouble(self) -> Option<State> {
+        let why = match self.mirror_report() {
+            _ if self.plan.phase == Phase::Hibernated => "the cluster is hibernated".to_owned(),
+            Some(MirrorReport {
+                failure: Some((reason, message)),
+                ..
+            }) => {
+                return Some(State::reported(reason, message));
+            }
+            Some(report) if report.status.phase != MirrorPhase::Starting => return None,
+            Some(_) => "the mirror is connecting to the primary".to_owned(),
+            None => {
+                let why = self.why_not_running(Task::Mirror);
+                why.unwrap_or_else(|| "the mirror does not report".to_owned())
+            }
+        };
+        Some(State::fails(Reason::MirrorUnavailable, why))
+    }
+}
+
+impl Pass<'_> {
+    pub(super) fn supervise_mirror(&mut self, troubled_since: &mut Option<Micros>) {
+        let inputs = self.inputs;
+        let source = inputs.cluster.backups.followed();
+        let Some((source, status)) = source.and_then(|it| Some((it, inputs.mirror_status()?)))
+        else {
+            return self.delete(Task::Mirror, "the cluster follows no etcd");
+        };
+        let mut state = progress(&status);
+        self.announce(&status, &state);
+        if status.phase == MirrorPhase::Finished {
+            let stored = inputs.facts.stored.as_ref();
+            if stored.is_some_and(|it| it.mirror.as_deref() == Some(&status)) {
+                self.delete(Task::Mirror, "the cutover has finished");
+            }
+        } else if inputs.plan.phase == Phase::Hibernated {
+            self.delete(Task::Mirror, "the cluster is hibernated");
+            state = inputs.mirror_trouble().unwrap_or(state);
+            *troubled_since = None;
+        } else {
+            let wanted = backup::mirror(inputs.cluster, source);
+            self.keep_running(Task::Mirror, wanted, inputs.mirror_report().is_some());
+            self.plan.requeue_after = Some(Micros::from_millis(POLL_MS));
+            state = inputs.mirror_trouble().unwrap_or(state);
+            self.summarize_mirror(&state, troubled_since);
+        }
+        self.set_condition(CONDITION_RESTORED, &state);
+        self.status.mirror = Some(Box::new(status));
+    }
+
+    /// Emits an Event whenever it changes which side accepts writes.
+    fn announce(&mut self, status: &MirrorStatus, state: &State) {
+        let before = self.inputs.previous_mirror().map(|it| it.phase);
+        let before = before.unwrap_or_default();
+        match status.phase {
+            phase if phase == before => {}
+            MirrorPhase::Finished => self.emit(EventReason::Restored, &state.message),
+            MirrorPhase::Following if before.is_cutting_over() => {
+                self.emit(EventReason::SourceThawed, "the source accepts writes again");
+            }
+            phase if phase.is_cutting_over() && !before.is_cutting_over() => {
+                self.emit(EventReason::SourceFrozen, &state.message);
+            }
+            _ => {}
+        }
+    }
+
+    /// Sets the headline and `Stalled`, unless the nodes have a problem of their own.
+    fn summarize_mirror(&mut self, state: &State, troubled_since: &mut Option<Micros>) {
+        let (plan, now) = (self.inputs.plan, self.inputs.moment.now);
+        let works = matches!(state.reason, Reason::Mirroring | Reason::CuttingOver);
+        *troubled_since = troubled_since.or(Some(now)).filter(|_| !works);
+        let mut conditions = self.status.conditions.iter();
+        if conditions.any(|it| it.type_ == CONDITION_STALLED && it.status == "True") {
+            return;
+        }
+        let stalled = self.inputs.previous_condition(CONDITION_STALLED);
+        let was_stalled = stalled.is_some_and(|it| it.reason == Reason::RestoreFailed.as_str());
+        let tolerated = Micros::from_millis(TROUBLE_TOLERATED_MS);
+        let is_recent = !was_stalled && troubled_since.is_some_and(|at| now.since(at) < tolerated);
+        let headline = match state.reason {
+            Reason::Mirroring => "Following etcd",
+            Reason::CuttingOver => "Cutover in progress",
+            Reason::MirrorUnavailable | Reason::SourceUnreachable | Reason::TargetUnreachable
+                if is_recent =>
+            {
+                "Waiting for the mirror"
+            }
+            reason => {
+                let message = truncate_text(&format!("{reason}: {}", state.message));
+                self.stall(&message);
+                if !was_stalled {
+                    self.emit(EventReason::RestoreFailed, message);
+                }
+                "Waiting for user action: the mirror is stuck"
+            }
+        };
+        if matches!(plan.phase, Phase::Healthy | Phase::Alone) && plan.withheld.is_none() {
+            self.status.phase = Some(headline.to_owned());
+            self.status.why = Some(truncate_text(&state.message));
+        }
+    }
+}
+
+/// The state of `Restored` while nothing fails.
+fn progress(status: &MirrorStatus) -> State {
+    match status.phase {
+        MirrorPhase::Finished => State::holds(Reason::Restored, "the cutover has finished"),
+        phase if phase.is_cutting_over() => State::fails(
+            Reason::CuttingOver,
+            "the source refuses writes until the cutover finishes; `kubectl standby cutover \
+             --abort` undoes it",
+        ),
+        _ => State::fails(
+            Reason::Mirroring,
+            "the source's writes are being copied; `kubectl standby cutover` completes the move",
+        ),
+    }
+}
