@@ -6,6 +6,7 @@ mod failover;
 mod groups;
 mod harness;
 mod lifecycle;
+mod migration;
 mod runner;
 mod storage;
 mod support;
@@ -81,6 +82,8 @@ scenarios! {
     backup::backup_restore: AllFailures.both_interfaces().timeout(support::backups::TIMEOUT),
     backup::backup_bad_input: AllFailures.etcd_only().timeout(support::backups::TIMEOUT),
     backup::backup_etcd_snapshot: AllFailures.etcd_only(),
+    migration::etcd_bootstrap: AllFailures.etcd_only().timeout(support::backups::TIMEOUT),
+    migration::etcd_cutover: AllFailures.etcd_only().timeout(support::backups::TIMEOUT),
     groups::site_bad_input: AllFailures.etcd_only(),
     groups::site_switchover: AllFailures.both_interfaces().two_clusters().timeout(groups::site_switchover::TIMEOUT),
 

@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 pub use self::check::{Stored, Verdict, compare, compare_writes, read_back, read_back_locally};
-pub use self::client::{Target, Tls, local_revision};
+pub use self::client::{Target, Tls, local_revision, revision};
 pub use self::history::{Gap, History, Put, WatchEvent, now_us};
 pub use self::plan::Plan;
 pub use self::remote::{Message, RemoteWorkload};

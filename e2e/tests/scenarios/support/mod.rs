@@ -1,5 +1,6 @@
 //! What several tests share.
 
+pub mod api_server;
 pub mod backups;
 pub mod client_pod;
 pub mod forced_promotion;
