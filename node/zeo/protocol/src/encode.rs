@@ -8,7 +8,7 @@ use rmp::encode as msgpack;
 pub use types::Dict;
 
 use crate::frame::length;
-use crate::pickle::opcode as code;
+use crate::pickle::{Op, Ops, Text, opcode as code};
 use crate::value::{Origin, Step};
 use crate::{Object, Value};
 
@@ -17,6 +17,8 @@ use crate::{Object, Value};
 pub enum Encoding {
     /// `Z5`: pickle protocol 3.
     Pickle,
+    /// `Z5` for Python 2, which reads protocol 3's bytes as a subclass of `str` that ZODB refuses.
+    Python2,
     /// `M5`: msgpack.
     Msgpack,
 }
@@ -25,7 +27,7 @@ impl Encoding {
     /// The first message of a connection.
     pub const fn handshake(self) -> &'static [u8] {
         match self {
-            Self::Pickle => b"Z5",
+            Self::Pickle | Self::Python2 => b"Z5",
             Self::Msgpack => b"M5",
         }
     }
@@ -37,16 +39,28 @@ impl Encoding {
             .find(|known| known.handshake() == message)
     }
 
+    /// The encoding for replies to the sender of `call`. Only Python 2 pickles its own `str`.
+    #[must_use]
+    pub fn for_sender(self, call: &[u8]) -> Self {
+        let mut ops = Ops::new(call);
+        let mut ops = std::iter::from_fn(|| ops.read().ok());
+        if self == Self::Pickle && ops.any(|op| matches!(op, Op::Text(Text::Legacy, _))) {
+            Self::Python2
+        } else {
+            self
+        }
+    }
+
     /// Appends `value` as a complete pickle or msgpack document, without a frame.
     pub fn dump(self, out: &mut BytesMut, value: impl Encode) {
-        if self == Self::Pickle {
+        if self != Self::Msgpack {
             out.put_slice(&[code::PROTO, 3]);
         }
         value.encode(&mut Encoder {
             encoding: self,
             out,
         });
-        if self == Self::Pickle {
+        if self != Self::Msgpack {
             out.put_u8(code::STOP);
         }
     }
@@ -75,16 +89,17 @@ impl Encoder<'_> {
 
     fn none(&mut self) {
         match self.encoding {
-            Encoding::Pickle => self.out.put_u8(code::NONE),
+            Encoding::Pickle | Encoding::Python2 => self.out.put_u8(code::NONE),
             Encoding::Msgpack => self.pack(|out| msgpack::write_nil(out)),
         }
     }
 
     fn bool(&mut self, value: bool) {
         match self.encoding {
-            Encoding::Pickle => self
-                .out
-                .put_u8(if value { code::NEWTRUE } else { code::NEWFALSE }),
+            Encoding::Pickle | Encoding::Python2 => {
+                self.out
+                    .put_u8(if value { code::NEWTRUE } else { code::NEWFALSE });
+            }
             Encoding::Msgpack => self.pack(|out| msgpack::write_bool(out, value)),
         }
     }
@@ -107,7 +122,7 @@ impl Encoder<'_> {
 
     fn float(&mut self, value: f64) {
         match self.encoding {
-            Encoding::Pickle => {
+            Encoding::Pickle | Encoding::Python2 => {
                 self.out.put_u8(code::BINFLOAT);
                 self.out.put_f64(value);
             }
@@ -130,6 +145,7 @@ impl Encoder<'_> {
 
     fn bytes(&mut self, bytes: &[u8]) {
         match self.encoding {
+            Encoding::Python2 => self.counted([code::SHORT_BINSTRING, code::BINSTRING], bytes),
             Encoding::Pickle => self.counted([code::SHORT_BINBYTES, code::BINBYTES], bytes),
             Encoding::Msgpack => self.pack(|out| msgpack::write_bin(out, bytes)),
         }
@@ -137,7 +153,8 @@ impl Encoder<'_> {
 
     fn str(&mut self, text: &[u8]) {
         match self.encoding {
-            Encoding::Pickle => {
+            Encoding::Python2 if text.is_ascii() => self.bytes(text),
+            Encoding::Pickle | Encoding::Python2 => {
                 self.out.put_u8(code::BINUNICODE);
                 self.out.put_u32_le(length(text.len()));
                 self.out.put_slice(text);
@@ -200,7 +217,7 @@ impl Encoder<'_> {
     }
 
     fn value(&mut self, value: &Value) {
-        let pickle = self.encoding == Encoding::Pickle;
+        let pickle = self.encoding != Encoding::Msgpack;
         match value {
             Value::None => self.none(),
             Value::Bool(value) => self.bool(*value),

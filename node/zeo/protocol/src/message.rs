@@ -96,7 +96,7 @@ impl Decoder {
     /// Decodes a pickle or msgpack document of any shape.
     pub fn value(&mut self, document: &Bytes) -> Result<Value, DecodeError> {
         match self.encoding {
-            Encoding::Pickle => self.loader.load(document),
+            Encoding::Pickle | Encoding::Python2 => self.loader.load(document),
             Encoding::Msgpack => msgpack::load(document, self.elements_max),
         }
     }

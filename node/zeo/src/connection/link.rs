@@ -24,6 +24,7 @@ pub(super) struct Link {
     stream: Box<dyn Stream>,
     pub(super) encoding: Encoding,
     decoder: Decoder,
+    awaits_first_message: bool,
     input: BytesMut,
     large_input: LargeInput,
     output: BytesMut,
@@ -53,6 +54,7 @@ impl Link {
             stream,
             encoding,
             decoder: Decoder::new(encoding),
+            awaits_first_message: true,
             input: BytesMut::new(),
             large_input: LargeInput::None,
             output: BytesMut::new(),
@@ -131,6 +133,11 @@ impl Link {
 
     pub(super) fn next_message(&mut self, max_bytes: usize) -> Outcome<Option<Message>> {
         let frame = self.next_frame(max_bytes)?;
+        if let Some(frame) = &frame
+            && std::mem::take(&mut self.awaits_first_message)
+        {
+            self.encoding = self.encoding.for_sender(frame);
+        }
         frame
             .map(|frame| self.decoder.decode(&frame).map_err(invalid))
             .transpose()

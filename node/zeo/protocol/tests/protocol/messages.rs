@@ -193,3 +193,19 @@ fn a_malformed_message_names_the_cause_and_leaves_the_decoder_usable() {
         );
     }
 }
+
+#[test]
+fn only_python_2_is_answered_with_its_own_strings() {
+    let python2 = Encoding::Pickle.for_sender(b"\x80\x03(K\x01\x89U\x08registerU\x011\x89\x86t.");
+    let mut reply = BytesMut::new();
+    python2.dump(&mut reply, (&b"\xff"[..], "a", "é"));
+    assert_eq!(
+        reply,
+        b"\x80\x03U\x01\xffU\x01aX\x02\0\0\0\xc3\xa9\x87."[..]
+    );
+    for encoding in ENCODINGS {
+        let mut call = BytesMut::new();
+        encoding.dump(&mut call, (1, false, "register", ("U", false)));
+        assert_eq!(encoding.for_sender(&call), encoding);
+    }
+}
