@@ -29,10 +29,11 @@ pub const LABEL_CHARS_MAX: usize = 200;
 /// Votes of one transaction. After this many, a stock client finishes despite its conflicts.
 pub const VOTES_MAX: u32 = 9;
 /// Conflicts that one vote hands to the client; more fail the transaction.
-pub const CONFLICTS_MAX: usize = 10_000;
+pub const CONFLICTS_MAX: usize = 100_000;
 /// The size of the records in those conflicts, unless there is only one.
 pub const CONFLICT_BYTES_MAX: usize = 64 * MIB;
-/// How long the commit lock is kept for a client that is expected to vote.
+/// How long the commit lock is kept for a client that is expected to vote. After a vote with
+/// conflicts, it is multiplied by the number of votes.
 pub const LOCK_KEPT: Duration = Duration::from_secs(1);
 /// The longest interval between checks of the lock's deadline.
 pub const LOCK_POLL: Duration = Duration::from_millis(250);

@@ -238,6 +238,15 @@ impl Participant {
         self.term.state.lock().coordinator.acquire(self.id, now)
     }
 
+    /// Notes that the client has stored an object, which may be progress in a merge.
+    pub(crate) fn stored(&self, transaction: &Transaction) {
+        if transaction.merges_under_lock() {
+            let now = self.term.started.elapsed();
+            let coordinator = &mut self.term.state.lock().coordinator;
+            coordinator.renew(self.id, transaction, now);
+        }
+    }
+
     pub(crate) fn release(&self) {
         self.release_in(&mut self.term.state.lock());
     }

@@ -11,7 +11,7 @@ use super::lock::{ClientId, CommitLock, Expired, Phase};
 use super::oids::{Allocation, Oids};
 use super::transaction::{Transaction, Writes};
 use super::{Conflict, Refusal};
-use crate::limits::{LOCK_KEPT, TID_MAX};
+use crate::limits::TID_MAX;
 
 /// The description of the empty transaction that follows a forced promotion.
 pub const NEW_HISTORY_DESCRIPTION: &[u8] =
@@ -125,7 +125,7 @@ impl Coordinator {
                 until: now.saturating_add(self.timeout),
             },
             Some(_) if may_vote_again => Phase::Kept {
-                until: now + LOCK_KEPT,
+                until: now + transaction.merge_timeout(),
             },
             Some(conflict) => return Err(Refusal::Conflict(*conflict)),
         };
@@ -134,6 +134,12 @@ impl Coordinator {
         } else {
             Err(Refusal::Invalid("the commit lock is not held".to_owned()))
         }
+    }
+
+    /// Keeps the lock for a holder that has stored a merged object, up to the transaction timeout.
+    pub fn renew(&mut self, client: ClientId, transaction: &Transaction, now: Duration) {
+        self.lock
+            .renew(client, now + transaction.merge_timeout(), self.timeout);
     }
 
     /// Turns a voted transaction into a commit, and leaves it empty. The caller submits the commit

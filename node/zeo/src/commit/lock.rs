@@ -61,6 +61,15 @@ impl CommitLock {
         holder.map(|held| held.phase = phase).is_some()
     }
 
+    /// Postpones the deadline of a kept lock, to at most `limit` after it was granted.
+    pub(super) fn renew(&mut self, client: ClientId, deadline: Duration, limit: Duration) {
+        if let Some(held) = self.holder.as_mut().filter(|held| held.client == client)
+            && let Phase::Kept { until } = &mut held.phase
+        {
+            *until = deadline.min(held.since.saturating_add(limit)).max(*until);
+        }
+    }
+
     pub(super) fn has_voted(&self, client: ClientId) -> bool {
         (self.holder.as_ref())
             .is_some_and(|held| held.client == client && matches!(held.phase, Phase::Voted { .. }))

@@ -118,6 +118,28 @@ fn a_vote_with_conflicts_keeps_the_lock_for_a_second_and_cannot_finish() {
 }
 
 #[test]
+fn a_repeated_merge_keeps_the_lock_until_it_stalls_or_times_out() {
+    for stalls_at in [3 * LOCK_KEPT, 2 * TIMEOUT] {
+        let (mut coordinator, mut transaction) = (coordinator(), storing(X, STALE.read));
+        for under_lock in [false, true] {
+            assert!(coordinator.acquire(A, START));
+            coordinator
+                .conclude(A, &mut transaction, &[STALE], START)
+                .unwrap();
+            assert_eq!(transaction.merges_under_lock(), under_lock);
+        }
+        assert!(!coordinator.acquire(B, START));
+        let mut now = START;
+        while coordinator.expire(now).granted != Some(B) {
+            // A client without the lock renews nothing.
+            coordinator.renew(if now <= stalls_at { A } else { C }, &transaction, now);
+            now += LOCK_KEPT;
+        }
+        assert_eq!(now, TIMEOUT.min(stalls_at + 2 * LOCK_KEPT));
+    }
+}
+
+#[test]
 fn the_ninth_vote_with_conflicts_fails() {
     let (mut coordinator, mut transaction) = (coordinator(), storing(X, STALE.read));
     for vote in 1..=VOTES_MAX {

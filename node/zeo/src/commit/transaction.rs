@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::mem;
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use standby_zeo_protocol::{Oid, Tid, record};
@@ -11,8 +12,8 @@ use standby_zeo_store::{Change, Command, Commit, Metadata, Revision, StageId};
 
 use super::{Conflict, Refusal};
 use crate::limits::{
-    CONFLICT_BYTES_MAX, CONFLICTS_MAX, OID_MAX, RECORD_BYTES_MAX, TRANSACTION_OBJECTS_MAX,
-    VOTES_MAX,
+    CONFLICT_BYTES_MAX, CONFLICTS_MAX, LOCK_KEPT, OID_MAX, RECORD_BYTES_MAX,
+    TRANSACTION_OBJECTS_MAX, VOTES_MAX,
 };
 
 /// The newest published revision of an object.
@@ -330,6 +331,17 @@ impl Transaction {
     pub fn count_vote(&mut self) -> bool {
         self.votes += 1;
         self.votes < VOTES_MAX
+    }
+
+    /// Whether storing a merged object renews the lock. The first merge may be long, and goes on
+    /// without the lock; later ones cover only what others have changed again meanwhile.
+    pub fn merges_under_lock(&self) -> bool {
+        self.votes > 1
+    }
+
+    /// How long the lock is kept for the client's next merged object or vote.
+    pub(super) fn merge_timeout(&self) -> Duration {
+        LOCK_KEPT * self.votes
     }
 
     pub(super) fn tid(&self) -> Option<Tid> {

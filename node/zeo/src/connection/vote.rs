@@ -184,7 +184,7 @@ impl Connection {
         refusal_error(refusal, class_name).into()
     }
 
-    fn voter(&mut self) -> Outcome<(&Participant, &mut Draft)> {
+    pub(super) fn voter(&mut self) -> Outcome<(&Participant, &mut Draft)> {
         let voter = self
             .participant
             .as_ref()

@@ -125,6 +125,10 @@ impl Connection {
                 open.draft = Err(exception);
                 shared.log.write(Severity::Warning, &self.label, message);
             }
+            Ok(()) if args.name() == b"storea" => {
+                let (participant, draft) = self.voter()?;
+                participant.stored(&draft.transaction);
+            }
             result => result?,
         }
         Ok(NONE)
