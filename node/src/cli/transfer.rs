@@ -41,7 +41,7 @@ pub enum Command {
         #[command(flatten)]
         snapshot: SnapshotOptions,
     },
-    /// Copy a ZEO database into a new Data.fs and blob directory.
+    /// Copy a ZEO database into a new Data.fs and blob directory, or append to existing ones.
     ///
     /// The copy ends with the transaction that was the last when the export began.
     Export {

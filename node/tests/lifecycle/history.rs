@@ -48,10 +48,11 @@ impl Fault {
                 "[targetoutofrange]",
             ],
             Self::LostKey => &["[wrongkey]"],
-            Self::Rollback => &["future revision"],
+            Self::Rollback => &["future revision", "it has another history"],
             Self::Import => &["an import"],
             Self::Pack => &[
                 "packed during",
+                "packed beyond",
                 "a pack is already running",
                 "has been compacted",
             ],

@@ -90,8 +90,9 @@ impl<D: Database> Shared<D> {
     /// Imports the oracle's file if there is one, and then writes until it is dropped.
     pub async fn write(&self, mut rng: StdRng) -> Result<()> {
         if self.history.borrow().is_active(Fault::Import) {
-            let import = || self.retry("Import", async || self.import().await);
             let kill_after = Duration::from_millis(rng.random_range(0..4_000));
+            let follows = !kill_after.as_millis().is_multiple_of(3);
+            let import = || self.retry("Import", async || self.import(follows).await);
             if let Ok(result) = timeout(kill_after, import()).await {
                 result?;
             } else {
@@ -103,7 +104,8 @@ impl<D: Database> Shared<D> {
             let last = history.states.len() - 1;
             (history.head, history.states[last].acknowledged_ms) = (last, unix_ms());
             history.end(Fault::Import);
-            history.note("Import succeeded", format!("state {last}"));
+            let kind = if follows { "Follow" } else { "Import" };
+            history.note(format!("{kind} succeeded"), format!("state {last}"));
         }
         loop {
             pause(if rng.random_bool(0.05) { 500 } else { 50 }).await;
@@ -128,7 +130,7 @@ impl<D: Database> Shared<D> {
     }
 
     /// Imports over a slow link, so that a small file overlaps many steps.
-    async fn import(&self) -> Result<()> {
+    async fn import(&self, follows: bool) -> Result<()> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let forward = async |mut client: TcpStream| {
             let mut server = TcpStream::connect(self.primary()).await?;
@@ -156,9 +158,9 @@ impl<D: Database> Shared<D> {
                 let _ = forward(listener.accept().await?.0).await;
             }
         };
-        let (mut command, address) = (node(&self.dir), listener.local_addr()?.to_string());
+        let address = listener.local_addr()?.to_string();
         tokio::select! {
-            result = run(command.args(["import", "-q", "Data.fs", "--server", &address])) => result,
+            result = crate::zeo::import(&self.dir, &address, follows) => result,
             result = link => result,
         }
     }
@@ -393,6 +395,12 @@ impl Attempt {
             Operation::Export | Operation::Pack | Operation::Flood => {
                 // A scheduled pack can run at any time.
                 faults.push(Fault::Pack);
+                // An export may append to one from before a rollback.
+                if self.operation == Operation::Export
+                    && history.faults_between(0, now_ms).contains(&Fault::Rollback)
+                {
+                    faults.push(Fault::Rollback);
+                }
                 return faults;
             }
             Operation::RestoreLatest | Operation::Verify => self.archived.is_some(),

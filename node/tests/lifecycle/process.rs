@@ -25,7 +25,10 @@ pub fn node(dir: &Path) -> Command {
 
 /// Runs a command to its end. The error is its last message, unless it crashed.
 pub async fn run(command: &mut Command) -> Result<()> {
-    let output = in_time(async { Ok(command.output().await?) }).await?;
+    outcome(&in_time(async { Ok(command.output().await?) }).await?)
+}
+
+pub fn outcome(output: &std::process::Output) -> Result<()> {
     let errors = String::from_utf8_lossy(&output.stderr);
     let code = output.status.code();
     ensure!(

@@ -1,7 +1,9 @@
 //! A ZEO client, and the calls to `oracle.py`.
 
 use std::cell::RefCell;
+use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, Write as _};
+use std::os::unix::fs::{FileExt as _, symlink};
 use std::path::Path;
 use std::process::{Child, Stdio};
 use std::time::Duration;
@@ -9,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use rand::Rng as _;
 use rand::rngs::StdRng;
+use rustix::process::{Pid, Signal, kill_process};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use standby_testkit::Interface;
@@ -17,7 +20,7 @@ use standby_zeo_protocol::{Oid, Tid};
 use standby_zeo_transfer::{Client, ClientOptions};
 
 use crate::database::{Contents, Database, FLOOD_MIB, Source};
-use crate::process::{node, run};
+use crate::process::{copy, node, outcome, pause, run};
 
 /// The oracle's process, which exits when its input closes.
 pub struct Zeo(RefCell<Child>);
@@ -46,6 +49,61 @@ impl Zeo {
 
 async fn connect(address: &str) -> Result<Client> {
     Ok(Client::connect(address, &ClientOptions::default()).await?)
+}
+
+/// Imports `Data.fs`, or follows a copy that gets its second half once the import has caught up.
+pub async fn import(dir: &Path, address: &str, follows: bool) -> Result<()> {
+    let mut command = node(dir);
+    command.args([
+        "import",
+        "-q",
+        "--blob-dir=Data.fs.blobs",
+        "--server",
+        address,
+    ]);
+    if !follows {
+        return run(command.arg("Data.fs")).await;
+    }
+    let (whole, live, log) = (
+        fs::read(dir.join("Data.fs"))?,
+        dir.join("Live.fs"),
+        dir.join("follow.log"),
+    );
+    if !live.exists() {
+        fs::write(&live, &whole[..4])?;
+        while commit_next(&whole, &live)? < whole.len() / 2 {}
+    }
+    command.args(["Live.fs", "--follow"]).stdout(Stdio::null());
+    let mut child = command.stderr(File::create(&log)?).spawn()?;
+    while child.try_wait()?.is_none() {
+        if fs::read_to_string(&log)?.contains("caught up")
+            && commit_next(&whole, &live)? == whole.len()
+        {
+            let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
+            kill_process(pid.context("no process")?, Signal::USR1)?;
+            break;
+        }
+        pause(50).await;
+    }
+    let mut output = child.wait_with_output().await?;
+    output.stderr = fs::read(log)?;
+    outcome(&output)
+}
+
+/// Votes and finishes the next transaction of `whole` as FileStorage does. Returns the new size.
+fn commit_next(whole: &[u8], live: &Path) -> Result<usize> {
+    const STATUS: usize = 16;
+    let file = File::options().write(true).open(live)?;
+    let start = usize::try_from(file.metadata()?.len())?;
+    let Some(length) = whole.get(start + 8..start + STATUS) else {
+        return Ok(start);
+    };
+    let end = start + usize::from_be_bytes(length.try_into()?) + 8;
+    let mut voted = whole[start..end].to_vec();
+    let status = std::mem::replace(&mut voted[STATUS], b'c');
+    file.write_all_at(&voted, start as u64)?;
+    file.write_all_at(&[status], (start + STATUS) as u64)?;
+    Ok(end)
 }
 
 impl Database for Zeo {
@@ -116,8 +174,24 @@ impl Database for Zeo {
         Ok(client.abort(id).await?)
     }
 
+    /// Appends to a new export, or to a copy of the previous one if that was new.
     async fn export(address: &str, dir: &Path) -> Result<Source> {
-        run(node(dir).args(["export", "-q", "Data.fs", "--server", address])).await?;
+        let (export, link) = (
+            ["export", "-q", "Data.fs", "--server", address],
+            dir.with_file_name("exported"),
+        );
+        let previous = fs::read_link(&link);
+        if let Ok(previous) = &previous {
+            fs::remove_file(&link)?;
+            copy(previous, dir).await?;
+        } else {
+            run(node(dir).args(export)).await?;
+            pause(100).await;
+        }
+        run(node(dir).args(export).arg("--append")).await?;
+        if previous.is_err() && !link.exists() {
+            symlink(dir, link)?;
+        }
         Ok(Source::FileStorage(dir.to_owned()))
     }
 

@@ -180,7 +180,12 @@ impl Error {
             Self::Cutover { cause, .. } => cause.exit_code(),
             Self::Usage(_) => 2,
             Self::Cluster { .. } | Self::Node { .. } | Self::Deleted(_) => 3,
-            Self::Refused { .. } | Self::Transfer(TransferError::OtherHistory(_)) => 4,
+            Self::Refused { .. }
+            | Self::Transfer(
+                TransferError::OtherHistory(_)
+                | TransferError::OtherWriter
+                | TransferError::CannotAppend { .. },
+            ) => 4,
             Self::WaitTimeout { .. } => 5,
             Self::Forbidden { .. } | Self::Unauthorized(_) => 6,
             Self::NotInstalled(_) => 7,

@@ -6,4 +6,5 @@ mod differential;
 mod driver;
 mod failover;
 mod field;
+mod migration;
 mod support;

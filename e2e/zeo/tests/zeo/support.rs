@@ -59,7 +59,7 @@ pub fn run_with_node(package: &str, arguments: &[&str]) {
     run(command.arg("--node").arg(node_binary()).args(arguments));
 }
 
-fn run(command: &mut Command) {
+pub fn run(command: &mut Command) {
     let output = command.output().expect("start the command");
     eprintln!("{}", String::from_utf8_lossy(&output.stdout));
     let stderr = String::from_utf8_lossy(&output.stderr);

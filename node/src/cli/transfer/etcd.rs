@@ -48,6 +48,9 @@ impl SnapshotOptions {
             ("--blob-dir", files.blob_dir.is_some()),
             ("--allow-missing-blobs", files.allow_missing_blobs),
             ("--allow-unreadable-records", files.allow_unreadable_records),
+            ("--allow-truncated", files.allow_truncated),
+            ("--decompress", files.decompress),
+            ("--follow", files.follow),
             ("--keep-open", files.keep_open),
             ("--zeo-blob-dir", database.zeo_blob_dir.is_some()),
         ] {

@@ -7,14 +7,15 @@ mod header;
 mod reader;
 mod writer;
 
+use std::borrow::Cow;
 use std::io;
 
 use bytes::Bytes;
 
 pub use reader::Reader;
-pub use writer::Writer;
+pub use writer::{Index, Writer};
 
-use crate::{Oid, Tid};
+use crate::{Oid, Tid, record};
 
 /// The magic number. The layout is the same, but ZODB opens only that of its own Python version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,6 +70,15 @@ pub struct Record {
     pub data_txn: Option<Tid>,
 }
 
+impl Record {
+    /// Undoes `zc.zlibstorage`'s compression. Data that cannot be decompressed stays as it is.
+    pub fn decompress(&mut self) {
+        if let Some(Ok(Cow::Owned(plain))) = self.data.as_deref().map(record::decompress) {
+            self.data = Some(plain.into());
+        }
+    }
+}
+
 /// Why a `Data.fs` cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
@@ -79,7 +89,7 @@ pub enum FileError {
     #[error("not a FileStorage file: it does not start with FS21 or FS30")]
     Magic,
     /// The file ends inside the transaction that starts at this offset.
-    #[error("truncated at offset {0}: the transaction that starts there extends past the end")]
+    #[error("truncated at offset {0}: the transaction that starts there is incomplete")]
     Truncated(u64),
     /// A structure is invalid or past a limit.
     #[error("invalid at offset {offset}: {problem}")]

@@ -60,3 +60,6 @@ pub(crate) const FILE_BUFFER_BYTES: usize = 64 << 10;
 
 /// How many revisions are searched for the target of a back pointer before the data is repeated.
 pub(crate) const BACK_POINTER_SEARCH_MAX: usize = 1000;
+
+/// How often a bad transaction header is read again, because a server may be replacing it.
+pub(crate) const HEADER_REREADS: usize = 4;

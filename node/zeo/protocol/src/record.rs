@@ -16,11 +16,21 @@ use crate::{Encoding, Oid, RecordError};
 ///
 /// After an error the references are unknown, whatever was reported before it.
 pub fn references(data: &[u8], found: impl FnMut(Oid)) -> Result<(), RecordError> {
+    scan::references(&decompress(data)?, found)
+}
+
+/// Whether `zc.zlibstorage` has compressed the record.
+pub fn is_compressed(data: &[u8]) -> bool {
+    data.starts_with(b".z")
+}
+
+/// The record without `zc.zlibstorage`'s compression.
+pub fn decompress(data: &[u8]) -> Result<Cow<'_, [u8]>, RecordError> {
     let pickles = inflate(data, INFLATED_BYTES_MAX + 1)?;
     if matches!(&pickles, Cow::Owned(inflated) if inflated.len() > INFLATED_BYTES_MAX) {
         return Err(RecordError::TooLarge);
     }
-    scan::references(&pickles, found)
+    Ok(pickles)
 }
 
 /// The record's class with its module, such as `BTrees.Length.Length`.

@@ -19,6 +19,40 @@ pub enum TransferError {
         /// The failure.
         cause: FileError,
     },
+    /// The structure of a `Data.fs` is damaged.
+    #[error("{}: {cause}; {remedy}", path.display())]
+    Damaged {
+        /// The file.
+        path: PathBuf,
+        /// The damage.
+        cause: FileError,
+        /// How to go on.
+        remedy: &'static str,
+    },
+    /// The file that an import reads is no longer the database.
+    #[error(
+        "{} was packed, replaced or truncated during the import; turn off its packs, and run the \
+         same command to resume",
+        .0.display()
+    )]
+    SourceReplaced(PathBuf),
+    /// The target of an import has a transaction from elsewhere.
+    #[error(
+        "another client wrote to the target during the import. Stop that client; unless it was a \
+         second import of this file, import into a new database"
+    )]
+    OtherWriter,
+    /// An export cannot continue this file.
+    #[error("cannot append to {}: {reason}", path.display())]
+    CannotAppend {
+        /// The file.
+        path: PathBuf,
+        /// The cause and the remedy.
+        reason: String,
+    },
+    /// The handler of the signal that ends an import cannot be installed.
+    #[error("cannot wait for SIGUSR1: {0}")]
+    Signal(std::io::Error),
     /// A record in a valid file is not a pickle.
     #[error(
         "{}: object {oid} at offset {offset}: {cause}; --allow-unreadable-records imports it as it is",
@@ -94,11 +128,12 @@ pub enum TransferError {
     /// The target of an import has other transactions.
     #[error(
         "the target is not empty and has another history: its last transaction {0} is not in the \
-         file. Import into a new database, before any application connects to it"
+         file. Import into a new database, before any application connects to it, or resume \
+         with the file and the --decompress setting of the first run"
     )]
     OtherHistory(Tid),
     /// The target of an export is in use.
-    #[error("{} already exists; an export never overwrites", .0.display())]
+    #[error("{} already exists; an export never overwrites, but --append continues a Data.fs", .0.display())]
     Exists(PathBuf),
     /// A pack removed revisions that the export needs.
     #[error("the database was packed during the export; run the export again")]

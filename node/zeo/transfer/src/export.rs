@@ -1,7 +1,9 @@
-//! Copies a server's database into a new `Data.fs` and blob directory.
+//! Copies a server's database into a `Data.fs` and blob directory.
 
+mod append;
 mod destination;
 
+use std::fs::File;
 use std::path::PathBuf;
 
 use standby_zeo_protocol::datafs::{Magic, Record, Writer};
@@ -14,18 +16,25 @@ use crate::progress::Progress;
 use crate::remote::{BlobState, Remote, is_packed_beyond};
 use crate::summary::Findings;
 use crate::{Client, ClientError, Summary, TransferError};
-use destination::Destination;
+use append::ExistingFile;
+use destination::{Blobs, NewFile};
 
 /// Where to export to.
 #[derive(Debug, Clone, Default, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct ExportOptions {
-    /// The FileStorage file to create, usually Data.fs. It must not exist.
+    /// The FileStorage file to create, usually Data.fs. It must not exist, except with --append.
     pub file: PathBuf,
 
-    /// Directory for the blobs, if there are any. It must be empty or not exist. Default:
-    /// FILE.blobs.
+    /// Directory for the blobs, if there are any. It must be empty or not exist, except with
+    /// --append. Default: FILE.blobs.
     #[arg(long, value_name = "DIR")]
     pub blob_dir: Option<PathBuf>,
+
+    /// Add the newer transactions to an earlier export, or to the file that was imported. No server
+    /// may have it open.
+    #[arg(long)]
+    pub append: bool,
 
     /// Export blob records whose content is missing or damaged on the server.
     #[arg(long)]
@@ -40,9 +49,16 @@ pub struct ExportOptions {
     pub quiet: bool,
 }
 
-/// An export whose destination is free. Dropping it removes everything that it wrote.
+enum Destination {
+    New(NewFile),
+    Existing(Box<ExistingFile>),
+}
+
+/// An export whose destination is usable. Dropping it removes everything that it wrote.
 pub struct Export {
     options: ExportOptions,
+    /// Dropped before `destination`, whose directory may contain them.
+    blobs: Blobs,
     destination: Destination,
     summary: Summary,
     blob_bytes: u64,
@@ -50,11 +66,18 @@ pub struct Export {
 }
 
 impl Export {
-    /// Checks the destination and creates the temporary file.
+    /// Checks the destination, and creates the temporary file or reads the existing one.
     pub fn prepare(options: &ExportOptions) -> Result<Self, TransferError> {
+        let blobs = Blobs::new(options)?;
+        let destination = if options.append {
+            Destination::Existing(Box::new(ExistingFile::open(options, &blobs)?))
+        } else {
+            Destination::New(NewFile::create(options, &blobs)?)
+        };
         Ok(Self {
             options: options.clone(),
-            destination: Destination::create(options)?,
+            blobs,
+            destination,
             summary: Summary::default(),
             blob_bytes: 0,
             missing_blobs: Findings::default(),
@@ -68,13 +91,8 @@ impl Export {
         let last = client.last_transaction().await?;
         let remote = Remote::describe(client).await?;
         let mut progress = Progress::start("exporting", remote.size, self.options.quiet);
-        let magic = if self.options.python2 {
-            Magic::Python2
-        } else {
-            Magic::Python3
-        };
-        let mut writer = Writer::new(self.destination.file()?, magic);
-        let mut history = History::open(client, Tid::ZERO, last).await?;
+        let mut writer = self.writer(client).await?;
+        let mut history = History::open(client, self.summary.last.next(), last).await?;
         while let Some(item) = history.next(client).await? {
             match item {
                 Item::Transaction(transaction) => {
@@ -86,6 +104,9 @@ impl Export {
                     if self.copy_blob(client, &remote, &record).await? {
                         writer.record(&record).at(&path)?;
                         self.summary.add_record(&record);
+                        if let Destination::Existing(file) = &mut self.destination {
+                            file.note_references(&record);
+                        }
                     }
                 }
             }
@@ -97,12 +118,26 @@ impl Export {
         {
             return Err(TransferError::Packed);
         }
-        writer.finish().at(&path)?;
-        self.destination.publish()?;
+        match self.destination {
+            Destination::New(file) => file.publish(writer, self.blobs)?,
+            Destination::Existing(file) => file.publish(writer, self.blobs, client).await?,
+        }
         let warnings = &mut self.summary.warnings;
         warnings.extend(self.missing_blobs.summary("blob records without a file"));
         warnings.extend(remote.import_warning());
         Ok(self.summary)
+    }
+
+    async fn writer(&mut self, client: &mut Client) -> Result<Writer<File>, TransferError> {
+        match &mut self.destination {
+            Destination::New(file) if self.options.python2 => file.writer(Magic::Python2),
+            Destination::New(file) => file.writer(Magic::Python3),
+            Destination::Existing(file) => {
+                self.summary.already_present = file.contents.transactions;
+                self.summary.last = file.contents.last;
+                file.writer(client).await
+            }
+        }
     }
 
     /// Copies a record's blob, if it has one, and returns whether the record belongs in the export.
@@ -151,7 +186,7 @@ impl Export {
         if !remote.has_blobs {
             return Ok(BlobState::Absent);
         }
-        let mut file = self.destination.blob(oid, tid)?;
+        let mut file = self.blobs.add(oid, tid)?;
         let state = match remote.download(client, (oid, tid), &mut file).await {
             Err(ClientError::Blob(cause)) => return Err(cause).at(&file.path),
             state => state?,

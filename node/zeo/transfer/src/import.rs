@@ -1,5 +1,6 @@
 //! Copies a `Data.fs` and its blobs to a server, keeping the transaction IDs.
 
+mod follow;
 mod manifest;
 mod resume;
 mod source;
@@ -10,6 +11,7 @@ use std::path::PathBuf;
 
 use standby_zeo_protocol::datafs::{Record, Transaction};
 use standby_zeo_protocol::{Tid, Value};
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::client::{Pending, TransactionId, parse};
 use crate::error::AtPath;
@@ -38,6 +40,19 @@ pub struct ImportOptions {
     /// Import records that are not valid pickles. They can make garbage collection fail.
     #[arg(long)]
     pub allow_unreadable_records: bool,
+
+    /// Import a file that ends in an incomplete transaction or in zeros, without that ending.
+    #[arg(long)]
+    pub allow_truncated: bool,
+
+    /// Undo the compression of zc.zlibstorage, for clients that do not use it.
+    #[arg(long)]
+    pub decompress: bool,
+
+    /// Keep importing what is committed to the file. To finish, stop the old server and send this
+    /// process SIGUSR1.
+    #[arg(long)]
+    pub follow: bool,
 
     /// Leave the import in progress because another run follows. No pack runs until a run without
     /// this flag succeeds.
@@ -72,24 +87,34 @@ impl Import {
     /// Reads the whole file and looks for every blob. Nothing is written.
     pub fn check(options: &ImportOptions) -> Result<Self, TransferError> {
         let mut source = Source::open(options)?;
-        let (total_bytes, warnings) = source.check(options)?;
-        let summary = Summary {
-            warnings,
-            ..Summary::default()
-        };
+        let total_bytes = source.check(options.quiet)?;
         Ok(Self {
             source,
             options: options.clone(),
             manifest: Manifest::default(),
             total_bytes,
             blob_bytes: 0,
-            summary,
+            summary: Summary::default(),
         })
     }
 
     /// Sends the transactions that the server lacks, and compares the result with the file. The
     /// server must be empty or hold a prefix of the file. It does not pack until a run succeeds.
-    pub async fn run(mut self, client: &mut Client) -> Result<Summary, TransferError> {
+    pub async fn run(self, client: &mut Client) -> Result<Summary, TransferError> {
+        let finish = self
+            .options
+            .follow
+            .then(|| signal(SignalKind::user_defined1()));
+        let finish = finish.transpose().map_err(TransferError::Signal)?;
+        self.run_until(client, async { finish?.recv().await }).await
+    }
+
+    /// Like [`Import::run`], but stops following when `finish` resolves instead of at a signal.
+    pub async fn run_until(
+        mut self,
+        client: &mut Client,
+        finish: impl Future,
+    ) -> Result<Summary, TransferError> {
         client.set_timeout(TRANSFER_TIMEOUT);
         let remote = Remote::describe(client).await?;
         // A target that is refused must not be left unable to pack.
@@ -97,21 +122,21 @@ impl Import {
         if remote.is_extended() {
             client.call("set_importing", (true,)).await?;
         }
-        self.send(client).await?;
-        let Self {
-            manifest,
-            mut summary,
-            options,
-            ..
-        } = self;
-        summary.warnings.extend(
-            manifest
-                .compare(client, summary.last, options.quiet)
-                .await?,
-        );
+        let quiet = self.options.quiet;
+        self.send(client, quiet).await?;
+        self.manifest
+            .compare(client, self.summary.last, quiet)
+            .await?;
+        if self.options.follow {
+            self.follow(client, finish).await?;
+        }
+        let mut summary = Summary {
+            warnings: self.warnings(),
+            ..self.summary
+        };
         let warning = if !remote.is_extended() {
             "this server cannot suspend packs for an import; do not pack it before the last run"
-        } else if options.keep_open {
+        } else if self.options.keep_open {
             "the import stays in progress, and no pack runs, until a run without --keep-open"
         } else {
             client.call("set_importing", (false,)).await?;
@@ -121,10 +146,25 @@ impl Import {
         Ok(summary)
     }
 
+    fn warnings(&self) -> Vec<String> {
+        let mut warnings = self.source.warnings();
+        warnings.extend_from_slice(&self.summary.warnings);
+        warnings.extend(self.manifest.warning());
+        warnings
+    }
+
     /// Passes over the transactions that the target has, which must have their blobs.
     async fn resume(&mut self, client: &mut Client, remote: &Remote) -> Result<(), TransferError> {
         let present = resume::skip_present(&mut self.source, &mut self.manifest, client).await?;
         (self.summary.already_present, self.summary.last) = (present.transactions, present.last);
+        // These are from an earlier run, whose last commits were still arriving.
+        if client
+            .take_invalidations()
+            .iter()
+            .any(|commit| commit.tid > present.last)
+        {
+            return Err(TransferError::OtherWriter);
+        }
         self.blob_bytes = present.blob_bytes;
         let lacking = self.manifest.compare_blobs(client, remote).await?;
         if lacking.count > 0 && !self.options.allow_missing_blobs {
@@ -137,9 +177,9 @@ impl Import {
         Ok(())
     }
 
-    async fn send(&mut self, client: &mut Client) -> Result<(), TransferError> {
+    async fn send(&mut self, client: &mut Client, quiet: bool) -> Result<(), TransferError> {
         let mut window = VecDeque::new();
-        match self.send_all(client, &mut window).await {
+        match self.send_all(client, &mut window, quiet).await {
             Ok(()) => Ok(()),
             Err(TransferError::Client(cause)) => {
                 // A server closes the connection after it refuses a transaction. Its reply says why.
@@ -160,8 +200,9 @@ impl Import {
         &mut self,
         client: &mut Client,
         window: &mut VecDeque<InFlight>,
+        quiet: bool,
     ) -> Result<(), TransferError> {
-        let mut progress = Progress::start("importing", self.total_bytes, self.options.quiet);
+        let mut progress = Progress::start("importing", self.total_bytes, quiet);
         let mut id = 0;
         while let Some(transaction) = self.source.next_transaction()? {
             let Transaction {
@@ -231,7 +272,6 @@ impl Import {
                 self.manifest.add_blob(record.oid, tid, size);
                 self.blob_bytes += size;
             }
-            // A pack of the source may have removed it since the check.
             (Blob::Missing(path), _) => self.source.tolerate_missing(path)?,
             _ => {}
         }
@@ -263,8 +303,23 @@ async fn confirm(
             Value::as_tid(finished).filter(|&found| found == tid)
         })
     };
-    committed
-        .await
-        .map(drop)
-        .map_err(|cause| TransferError::Stopped { tid, cause })
+    let committed = committed.await;
+    check_sole_writer(client)?;
+    match committed {
+        Ok(_) => Ok(()),
+        // The other commit is queued, and its invalidation is yet to come.
+        Err(ClientError::Server(raised)) if raised.message().contains("later than the last") => {
+            Err(TransferError::OtherWriter)
+        }
+        Err(cause) => Err(TransferError::Stopped { tid, cause }),
+    }
+}
+
+/// A server sends invalidations only for the commits of other clients.
+fn check_sole_writer(client: &mut Client) -> Result<(), TransferError> {
+    if client.take_invalidations().is_empty() {
+        Ok(())
+    } else {
+        Err(TransferError::OtherWriter)
+    }
 }

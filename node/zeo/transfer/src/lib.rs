@@ -7,6 +7,7 @@ mod check;
 pub mod client;
 mod error;
 mod export;
+mod fingerprint;
 mod history;
 mod import;
 pub mod limits;

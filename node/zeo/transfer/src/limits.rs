@@ -52,3 +52,9 @@ pub(crate) const CHECK_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// How long a pack may take. The server is silent meanwhile.
 pub(crate) const PACK_TIMEOUT: Duration = Duration::from_hours(24);
+
+/// How often an import that follows its file looks for new transactions.
+pub(crate) const FOLLOW_POLL: Duration = Duration::from_millis(100);
+
+/// An import has caught up once a round of new transactions takes no longer than this.
+pub(crate) const CAUGHT_UP: Duration = Duration::from_secs(1);

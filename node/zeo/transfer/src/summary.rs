@@ -11,7 +11,7 @@ use standby_zeo_protocol::datafs::Record;
 pub struct Summary {
     /// Transactions copied.
     pub transactions: u64,
-    /// Transactions that an earlier import had copied.
+    /// Transactions that the target already had.
     pub already_present: u64,
     /// Object revisions copied.
     pub records: u64,

@@ -51,6 +51,21 @@ impl Walk {
         walk
     }
 
+    /// Moves a finished walk to a later transaction. It visits `changed` again, and those objects
+    /// that they lead to and that it has not seen.
+    pub fn advance(&mut self, last: Tid, changed: impl Iterator<Item = Oid>) {
+        self.last = last;
+        for oid in changed {
+            self.forget(oid);
+            self.add(oid, None);
+        }
+    }
+
+    /// Visits an object again if another reference to it is found.
+    pub fn forget(&mut self, oid: Oid) {
+        self.seen.remove(oid.0);
+    }
+
     /// Includes an object, unless it is included already.
     pub fn add(&mut self, oid: Oid, referrer: Option<Oid>) {
         if self.seen.insert(oid.0) {

@@ -5,7 +5,7 @@ use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use super::header::{ReadAt, RecordHeader, TransactionHeader, WORD};
 use super::{FileError, Magic, Record, Transaction, invalid};
 use crate::Tid;
-use crate::limits::FILE_BUFFER_BYTES;
+use crate::limits::{FILE_BUFFER_BYTES, HEADER_REREADS};
 
 struct Source<F> {
     file: BufReader<F>,
@@ -16,13 +16,17 @@ impl<F: Read + Seek> ReadAt for Source<F> {
     fn read_at(&mut self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         self.file
             .seek_relative(offset.wrapping_sub(self.position).cast_signed())?;
+        // Two reads could join the halves of an aborted header and its successor.
+        if (1..out.len()).contains(&self.file.buffer().len()) {
+            self.file.seek(SeekFrom::Start(offset))?;
+        }
         self.position = offset + out.len() as u64;
         self.file.read_exact(out)
     }
 }
 
-/// A validating reader. It ignores what is appended after it was opened, and must not be used after
-/// an error.
+/// A validating reader of a file that a server may be writing. It may ignore what is appended until
+/// [`Reader::refresh`], and must not be used after an error other than [`FileError::Truncated`].
 pub struct Reader<F> {
     source: Source<F>,
     magic: Magic,
@@ -34,6 +38,8 @@ pub struct Reader<F> {
     records_end: u64,
     next_transaction: u64,
     unfinished: Option<u64>,
+    /// Where a rewind leads, and the ID of the transaction before it.
+    start: (u64, Tid),
 }
 
 impl<F: Read + Seek> Reader<F> {
@@ -62,6 +68,7 @@ impl<F: Read + Seek> Reader<F> {
             records_end: 0,
             next_transaction: Magic::LEN,
             unfinished: None,
+            start: (Magic::LEN, Tid::ZERO),
         })
     }
 
@@ -85,10 +92,34 @@ impl<F: Read + Seek> Reader<F> {
         self.unfinished
     }
 
-    /// Starts again at the first transaction.
+    /// The end of the current transaction.
+    pub fn end(&self) -> u64 {
+        self.next_transaction
+    }
+
+    /// Whether less than a header follows the current transaction, as at the start of a vote.
+    pub fn ends_in_header(&self) -> bool {
+        (self.end()..self.end() + TransactionHeader::LEN).contains(&self.size)
+    }
+
+    /// Repeats exactly the transactions that were read since the start or the last refresh.
     pub fn rewind(&mut self) {
-        (self.tid, self.record, self.records_end) = (Tid::ZERO, 0, 0);
-        self.next_transaction = Magic::LEN;
+        (self.size, self.record, self.records_end) = (self.end(), 0, 0);
+        (self.next_transaction, self.tid) = self.start;
+    }
+
+    /// Moves back to the start of the transaction that was read last.
+    pub fn repeat_transaction(&mut self) -> Result<Option<Transaction>, FileError> {
+        (self.next_transaction, self.tid) = (self.transaction.max(Magic::LEN), Tid::ZERO);
+        self.next_transaction()
+    }
+
+    /// Takes in what was appended. Returns false if the current transaction is no longer in its place.
+    pub fn refresh(&mut self) -> io::Result<bool> {
+        self.measure()?;
+        (self.start, self.unfinished) = ((self.end(), self.tid), None);
+        Ok(self.size >= self.end()
+            && (self.tid == Tid::ZERO || self.source.word_at(self.transaction)? == self.tid.0))
     }
 
     /// Moves to the next committed transaction. As in ZODB, those that ZODB 3's non-transactional
@@ -97,11 +128,12 @@ impl<F: Read + Seek> Reader<F> {
         self.record = self.records_end;
         while self.next_transaction < self.size {
             let offset = self.next_transaction;
-            let Some(header) = self.header(offset)? else {
-                (self.unfinished, self.size) = (Some(offset), offset);
+            let Some(header) = self.settled_header(offset)? else {
+                self.unfinished = (self.size > offset).then_some(offset);
+                self.size = offset;
                 break;
             };
-            self.tid = header.tid;
+            (self.tid, self.transaction) = (header.tid, offset);
             self.next_transaction = offset + header.length + WORD;
             if header.status == b'u' {
                 continue;
@@ -111,7 +143,6 @@ impl<F: Read + Seek> Reader<F> {
             let mut metadata = self
                 .source
                 .bytes_at(metadata_at, user + description + extension)?;
-            self.transaction = offset;
             (self.record, self.records_end) = (offset + header.size(), offset + header.length);
             return Ok(Some(Transaction {
                 tid: header.tid,
@@ -124,15 +155,51 @@ impl<F: Read + Seek> Reader<F> {
         Ok(None)
     }
 
+    /// An abort truncates the file and the next vote takes its place, so the known size may be that
+    /// of another transaction.
+    fn settled_header(&mut self, offset: u64) -> Result<Option<TransactionHeader>, FileError> {
+        for _ in 0..HEADER_REREADS {
+            if let Ok(header) = self.header(offset) {
+                return Ok(header);
+            }
+            self.measure()?;
+            if self.size == offset {
+                return Ok(None);
+            }
+        }
+        self.header(offset)
+    }
+
+    /// Takes the file's current size, and discards the buffer.
+    fn measure(&mut self) -> io::Result<()> {
+        self.size = self.source.file.seek(SeekFrom::End(0))?;
+        self.source.position = self.size;
+        Ok(())
+    }
+
+    /// A crash can leave a file extended, but without the data.
+    fn has_only_zeros_from(&mut self, offset: u64) -> io::Result<bool> {
+        for at in (offset..self.size).step_by(FILE_BUFFER_BYTES) {
+            let rest = usize::try_from(self.size - at).unwrap_or(usize::MAX);
+            let bytes = self.source.bytes_at(at, rest.min(FILE_BUFFER_BYTES))?;
+            if bytes.iter().any(|&byte| byte != 0) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Reads and checks a transaction header. `None` is an unfinished last transaction.
     fn header(&mut self, offset: u64) -> Result<Option<TransactionHeader>, FileError> {
-        let room = self.size - offset;
+        let room = self.size.saturating_sub(offset);
         if room < TransactionHeader::LEN {
             return Err(FileError::Truncated(offset));
         }
         let header = TransactionHeader::read(&mut self.source, offset)?;
         let size = header.length.saturating_add(WORD);
-        if !b" puc".contains(&header.status) {
+        if header.status == 0 && self.has_only_zeros_from(offset)? {
+            Err(FileError::Truncated(offset))
+        } else if !b" puc".contains(&header.status) {
             let status = header.status.escape_ascii();
             invalid(
                 offset,

@@ -11,13 +11,20 @@ use crate::limits::{BACK_POINTER_SEARCH_MAX, FILE_BUFFER_BYTES};
 use crate::{Oid, Tid};
 
 const PAGE: usize = 32;
+/// The length and status of an unfinished transaction that extends past any file's end.
+const UNFINISHED: [u8; 9] = *b"\x40\0\0\0\0\0\0\0c";
 
 /// The offset of each object's newest record. Object IDs are mostly consecutive, so pages of them
 /// take little more than eight bytes an object.
 #[derive(Default)]
-struct Index(HashMap<u64, Box<[u64; PAGE]>>);
+pub struct Index(HashMap<u64, Box<[u64; PAGE]>>);
 
 impl Index {
+    /// Notes a record of an existing file. Records must be added in the file's order.
+    pub fn add(&mut self, oid: Oid, offset: u64) {
+        *self.entry(oid) = offset;
+    }
+
     fn entry(&mut self, oid: Oid) -> &mut u64 {
         let page = self.0.entry(oid.0 / PAGE as u64).or_default();
         &mut page[usize::from(oid.to_bytes()[7]) % PAGE]
@@ -76,7 +83,7 @@ impl<F: Read + Write + Seek> ReadAt for Sink<F> {
     }
 }
 
-/// Writes a new file. Memory grows with the number of objects, because each record points to the
+/// Writes or extends a file. Memory grows with the number of objects, because each record points to the
 /// previous revision.
 pub struct Writer<F> {
     sink: Sink<F>,
@@ -84,6 +91,8 @@ pub struct Writer<F> {
     tid: Tid,
     /// The offset of the open transaction.
     transaction: Option<u64>,
+    /// The offset of the first appended transaction, and its true length and status.
+    withheld: Option<(u64, [u8; 9])>,
 }
 
 impl<F: Read + Write + Seek> Writer<F> {
@@ -99,7 +108,30 @@ impl<F: Read + Write + Seek> Writer<F> {
             index: Index::default(),
             tid: Tid::ZERO,
             transaction: None,
+            withheld: None,
         }
+    }
+
+    /// Continues a file of `size` bytes that ends with the transaction `tid`. Until
+    /// [`Writer::finish`], readers take all that is added for one unfinished transaction.
+    pub fn append(file: F, size: u64, tid: Tid, index: Index) -> Self {
+        let sink = Sink {
+            file,
+            written: size,
+            buffer: Vec::new(),
+        };
+        Self {
+            sink,
+            index,
+            tid,
+            transaction: None,
+            withheld: Some((size, UNFINISHED)),
+        }
+    }
+
+    /// Whether the file has a record of the object.
+    pub fn contains(&mut self, oid: Oid) -> bool {
+        *self.index.entry(oid) != 0
     }
 
     /// The bytes written so far.
@@ -138,6 +170,11 @@ impl<F: Read + Write + Seek> Writer<F> {
             metadata,
         }
         .write(&mut self.sink.buffer);
+        if let Some((_, withheld)) = self.withheld.as_mut().filter(|(at, _)| *at == offset) {
+            withheld[8] = status;
+            self.sink
+                .patch(offset + TransactionHeader::LENGTH_AT, &UNFINISHED)?;
+        }
         for part in parts {
             self.sink.buffer.put_slice(part);
         }
@@ -205,17 +242,31 @@ impl<F: Read + Write + Seek> Writer<F> {
     fn end(&mut self) -> io::Result<()> {
         if let Some(offset) = self.transaction.take() {
             let length = (self.size() - offset).to_be_bytes();
-            self.sink
-                .patch(offset + TransactionHeader::LENGTH_AT, &length)?;
+            match &mut self.withheld {
+                Some((at, withheld)) if *at == offset => withheld[..8].copy_from_slice(&length),
+                _ => self
+                    .sink
+                    .patch(offset + TransactionHeader::LENGTH_AT, &length)?,
+            }
             self.sink.buffer.put_slice(&length);
         }
         self.sink.flush_if_full()
     }
 
-    /// Ends the open transaction and returns the file, which is not yet synced.
-    pub fn finish(mut self) -> Result<F, FileError> {
+    /// Ends the open transaction and writes the buffer. An extended file must be synced between this
+    /// and [`Writer::finish`].
+    pub fn flush(&mut self) -> io::Result<()> {
         self.end()?;
-        self.sink.flush()?;
+        self.sink.flush()
+    }
+
+    /// Completes the file and returns it. It is not yet synced.
+    pub fn finish(mut self) -> Result<F, FileError> {
+        self.flush()?;
+        if let Some((at, withheld)) = self.withheld.filter(|(at, _)| *at < self.size()) {
+            self.sink
+                .patch(at + TransactionHeader::LENGTH_AT, &withheld)?;
+        }
         Ok(self.sink.file)
     }
 }

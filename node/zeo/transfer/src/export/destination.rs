@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use standby_zeo_protocol::datafs::{Magic, Writer};
 use standby_zeo_protocol::{Oid, Tid};
 use tempfile::{Builder, NamedTempFile, TempDir};
 
@@ -15,16 +16,22 @@ use crate::error::AtPath;
 
 const TEMPORARY_PREFIX: &str = ".standby-export-";
 
-pub(super) struct Destination {
+/// A `Data.fs` that does not exist yet.
+pub(super) struct NewFile {
     path: PathBuf,
     file: NamedTempFile,
-    blob_dir: PathBuf,
-    /// Inside the blob directory, which may be a mount point. Created for the first blob.
-    staged_blobs: Option<TempDir>,
-    /// Declared after `staged_blobs`, so that it is dropped once that is removed.
-    created_blob_dir: Option<RemoveIfEmpty>,
     /// The file's directory, which may contain the blob directory.
     _created_dir: Option<RemoveIfEmpty>,
+}
+
+/// The blobs that an export adds to a directory.
+pub(super) struct Blobs {
+    pub directory: PathBuf,
+    pub layout: Layout,
+    /// Inside the directory, which may be a mount point. Created for the first blob.
+    staged: Option<TempDir>,
+    /// Declared after `staged`, so that it is dropped once that is removed.
+    created: Option<RemoveIfEmpty>,
 }
 
 struct RemoveIfEmpty(PathBuf);
@@ -35,10 +42,9 @@ impl Drop for RemoveIfEmpty {
     }
 }
 
-impl Destination {
-    pub fn create(options: &ExportOptions) -> Result<Self, TransferError> {
+impl NewFile {
+    pub fn create(options: &ExportOptions, blobs: &Blobs) -> Result<Self, TransferError> {
         let path = options.file.clone();
-        let blob_dir = blobs::directory(options.blob_dir.as_deref(), &path);
         if path.file_name().is_none() || path.as_os_str().as_encoded_bytes().ends_with(b"/") {
             return Err(io::Error::other("not a file name")).at(&path);
         }
@@ -48,7 +54,7 @@ impl Destination {
                 return Err(TransferError::Exists(taken));
             }
         }
-        check_unused(&blob_dir)?;
+        check_unused(&blobs.directory)?;
         let created_dir = if parent(&path).exists() {
             None
         } else {
@@ -63,59 +69,86 @@ impl Destination {
         Ok(Self {
             path,
             file,
-            blob_dir,
-            staged_blobs: None,
-            created_blob_dir: None,
             _created_dir: created_dir,
         })
     }
 
-    pub fn file(&self) -> Result<File, TransferError> {
-        self.file.reopen().at(&self.path)
-    }
-
-    pub fn blob(&mut self, oid: Oid, tid: Tid) -> Result<BlobFile, TransferError> {
-        let staged = match self.staged_blobs.take() {
-            Some(staged) => staged,
-            None => self.stage_blobs().at(&self.blob_dir)?,
-        };
-        let path = self
-            .staged_blobs
-            .insert(staged)
-            .path()
-            .join(Layout::Bushy.path(oid, tid));
-        Ok(BlobFile { path, file: None })
-    }
-
-    fn stage_blobs(&mut self) -> io::Result<TempDir> {
-        if !self.blob_dir.exists() {
-            create_directory(&self.blob_dir)?;
-            self.created_blob_dir = Some(RemoveIfEmpty(self.blob_dir.clone()));
-        }
-        let staged = Builder::new()
-            .prefix(TEMPORARY_PREFIX)
-            .tempdir_in(&self.blob_dir)?;
-        let mut marker = File::create(staged.path().join(LAYOUT_MARKER))?;
-        marker.write_all(b"bushy")?;
-        marker.sync_all()?;
-        Ok(staged)
+    pub fn writer(&self, magic: Magic) -> Result<Writer<File>, TransferError> {
+        Ok(Writer::new(self.file.reopen().at(&self.path)?, magic))
     }
 
     /// Gives the files their names: the blobs first, so that a `Data.fs` is never without them.
-    pub fn publish(self) -> Result<(), TransferError> {
-        self.file.as_file().sync_all().at(&self.path)?;
+    pub fn publish(self, writer: Writer<File>, blobs: Blobs) -> Result<(), TransferError> {
+        writer.finish().at(&self.path)?.sync_all().at(&self.path)?;
         if self.path.symlink_metadata().is_ok() {
             return Err(TransferError::Exists(self.path));
         }
-        if let Some(staged) = &self.staged_blobs {
-            check_unused(&self.blob_dir)?;
-            move_up(staged.path(), &self.blob_dir).at(&self.blob_dir)?;
+        if blobs.staged.is_some() {
+            check_unused(&blobs.directory)?;
         }
+        blobs.publish()?;
         self.file
             .persist_noclobber(&self.path)
             .map_err(|failed| failed.error)
             .at(&self.path)?;
         sync(parent(&self.path)).at(&self.path)
+    }
+}
+
+impl Blobs {
+    pub fn new(options: &ExportOptions) -> Result<Self, TransferError> {
+        let directory = blobs::directory(options.blob_dir.as_deref(), &options.file);
+        let layout = if options.append && check_unused(&directory).is_err() {
+            Layout::of(&directory).at(&directory)?
+        } else {
+            Layout::Bushy
+        };
+        Ok(Self {
+            directory,
+            layout,
+            staged: None,
+            created: None,
+        })
+    }
+
+    pub fn add(&mut self, oid: Oid, tid: Tid) -> Result<BlobFile, TransferError> {
+        let staged = match self.staged.take() {
+            Some(staged) => staged,
+            None => self.stage().at(&self.directory)?,
+        };
+        let path = self
+            .staged
+            .insert(staged)
+            .path()
+            .join(self.layout.path(oid, tid));
+        Ok(BlobFile { path, file: None })
+    }
+
+    fn stage(&mut self) -> io::Result<TempDir> {
+        if !self.directory.exists() {
+            create_directory(&self.directory)?;
+            self.created = Some(RemoveIfEmpty(self.directory.clone()));
+        }
+        let staged = Builder::new()
+            .prefix(TEMPORARY_PREFIX)
+            .tempdir_in(&self.directory)?;
+        if self.layout == Layout::Bushy && !self.directory.join(LAYOUT_MARKER).exists() {
+            let mut marker = File::create(staged.path().join(LAYOUT_MARKER))?;
+            marker.write_all(b"bushy")?;
+            marker.sync_all()?;
+        }
+        Ok(staged)
+    }
+
+    /// Durably moves the blobs into their places.
+    pub fn publish(self) -> Result<(), TransferError> {
+        let Some(staged) = &self.staged else {
+            return Ok(());
+        };
+        sync_directories(staged.path())
+            .and_then(|()| merge(staged.path(), &self.directory))
+            .and_then(|()| sync(parent(&self.directory)))
+            .at(&self.directory)
     }
 }
 
@@ -190,13 +223,16 @@ fn create_directory(directory: &Path) -> io::Result<()> {
     sync(parent(directory))
 }
 
-fn move_up(staged: &Path, directory: &Path) -> io::Result<()> {
-    sync_directories(staged)?;
+fn merge(staged: &Path, directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(staged)?.collect::<io::Result<Vec<_>>>()? {
-        fs::rename(entry.path(), directory.join(entry.file_name()))?;
+        let target = directory.join(entry.file_name());
+        if target.is_dir() {
+            merge(&entry.path(), &target)?;
+        } else {
+            fs::rename(entry.path(), target)?;
+        }
     }
-    sync(directory)?;
-    sync(parent(directory))
+    sync(directory)
 }
 
 fn sync_directories(root: &Path) -> io::Result<()> {

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 
+use roaring::RoaringTreemap;
 use standby_zeo_protocol::datafs::Record;
 use standby_zeo_protocol::{Oid, Tid};
 
@@ -17,10 +18,15 @@ use crate::{Client, TransferError};
 #[derive(Default)]
 pub(super) struct Manifest {
     hasher: RandomState,
-    /// A hash of the tid and the data of each object's current revision.
+    /// A hash of the tid and the data of each current revision that is not compared yet.
     current: HashMap<Oid, u64>,
     /// The blobs that are not compared yet, with their sizes.
     blobs: Vec<((Oid, Tid), u64)>,
+    /// The walk of the earlier comparisons.
+    walk: Option<Walk>,
+    /// Garbage of the file that a pack has removed from the target.
+    collected: RoaringTreemap,
+    dangling: Findings,
 }
 
 impl Manifest {
@@ -60,19 +66,28 @@ impl Manifest {
         Ok(lacking)
     }
 
-    /// Compares the target's state at `last` with the file's. Returns a warning about references
-    /// that dangle in both.
+    /// A warning about references that dangle in both the file and the target.
+    pub fn warning(&self) -> Option<String> {
+        self.dangling
+            .summary("objects that the file lacks, which make a pack fail")
+    }
+
+    /// Compares the target's state at `last` with the file's. A further call covers only the changes.
     pub async fn compare(
-        mut self,
+        &mut self,
         client: &mut Client,
         last: Tid,
         quiet: bool,
-    ) -> Result<Option<String>, TransferError> {
+    ) -> Result<(), TransferError> {
         let remote = Remote::describe(client).await?;
         let may_be_packed = remote.packed != Some(Tid::ZERO);
         let mut progress = Progress::start("comparing", remote.size, quiet);
         let mut differences = self.compare_blobs(client, &remote).await?;
-        let (mut walk, mut dangling, mut bytes) = (Walk::new(last), Findings::default(), 0);
+        if let Some(walk) = &mut self.walk {
+            walk.advance(last, self.current.keys().copied());
+        }
+        let walk = self.walk.get_or_insert_with(|| Walk::new(last));
+        let (mut collected, mut bytes) = (RoaringTreemap::new(), 0);
         // The second round covers garbage, and objects behind records that hide their references.
         for reachable in [true, false] {
             if !reachable {
@@ -91,20 +106,28 @@ impl Manifest {
                     (Found::Damaged(cause), _) => {
                         differences.add(format!("{link} is unreadable: {cause}"));
                     }
-                    (Found::Missing, None) if reachable => {
-                        dangling.add(format!("{link} is missing"));
+                    (Found::Missing, None) if reachable && !self.collected.contains(link.oid.0) => {
+                        self.dangling.add(format!("{link} is missing"));
                     }
-                    (Found::Missing, Some(_)) if reachable || !may_be_packed => {
+                    (Found::Missing, expected)
+                        if reachable || (expected.is_some() && !may_be_packed) =>
+                    {
                         differences.add(format!("{link} is missing"));
                     }
-                    (Found::Missing, _) => {}
+                    (Found::Missing, Some(_)) => _ = collected.insert(link.oid.0),
+                    (Found::Missing, None) => {}
                 };
                 walk.step(client, visit).await?;
                 progress.set(bytes);
             }
         }
+        // An undo may refer to them again.
+        collected.iter().for_each(|oid| walk.forget(Oid(oid)));
+        self.collected |= collected;
+        // Iterating takes time by capacity.
+        self.current.shrink_to_fit();
         let Some(found) = differences.summary("objects and blobs that differ") else {
-            return Ok(dangling.summary("objects that the file lacks, which make a pack fail"));
+            return Ok(());
         };
         let cause = match remote.packed {
             Some(Tid::ZERO) => "",

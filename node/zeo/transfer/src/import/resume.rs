@@ -1,14 +1,10 @@
 //! Finds where an import continues. That follows from the target's last transaction.
 
-use std::collections::HashMap;
-use std::hash::{BuildHasher, RandomState};
-
 use standby_zeo_protocol::Tid;
-use standby_zeo_protocol::datafs::Transaction;
 
 use super::manifest::Manifest;
 use super::source::{Blob, Source};
-use crate::history::{History, Item};
+use crate::fingerprint::Fingerprint;
 use crate::limits::{SETTLE_INTERVAL, SETTLE_POLLS_MAX};
 use crate::{Client, TransferError};
 
@@ -34,41 +30,25 @@ pub(super) async fn skip_present(
     if last == Tid::ZERO {
         return Ok(present);
     }
-    let hasher = RandomState::new();
-    let mut records = HashMap::new();
     while let Some(transaction) = source.next_transaction()?.filter(|next| next.tid <= last) {
         present.transactions += 1;
+        let tid = transaction.tid;
+        let mut fingerprint = (tid == last).then(|| Fingerprint::new(transaction, false));
         while let Some(record) = source.next_record()? {
-            manifest.add_record(&record, transaction.tid);
-            if let Blob::File(_, size) = source.blob(&record, transaction.tid)? {
+            manifest.add_record(&record, tid);
+            if let Blob::File(_, size) = source.blob(&record, tid)? {
                 present.blob_bytes += size;
-                manifest.add_blob(record.oid, transaction.tid, size);
+                manifest.add_blob(record.oid, tid, size);
             }
-            if transaction.tid == last {
-                records.insert(record.oid, hasher.hash_one(&record.data));
+            if let Some(fingerprint) = &mut fingerprint {
+                fingerprint.add(record);
             }
         }
-        if transaction.tid == last {
-            let mut stored = HashMap::new();
-            let (mut same_metadata, mut packed) = (false, false);
-            let mut history = History::open(client, last, last).await?;
-            while let Some(item) = history.next(client).await? {
-                match item {
-                    Item::Transaction(found) => {
-                        (same_metadata, packed) = (same(&found, &transaction), found.packed);
-                    }
-                    Item::Record(found) => {
-                        _ = stored.insert(found.oid, hasher.hash_one(&found.data));
-                    }
-                }
-            }
-            if packed {
-                // The check at the end shows whether the removed records are needed.
-                records.retain(|oid, _| stored.contains_key(oid));
-            }
-            if same_metadata && stored == records {
-                return Ok(present);
-            }
+        // The comparison at the end shows whether records that a pack removed are needed.
+        if let Some(fingerprint) = fingerprint
+            && fingerprint.matches(client).await?
+        {
+            return Ok(present);
         }
     }
     Err(TransferError::OtherHistory(last))
@@ -87,9 +67,4 @@ async fn settled_last_transaction(client: &mut Client) -> Result<Tid, TransferEr
         }
     }
     Ok(last)
-}
-
-/// A pack changes the status, and equal extensions can be pickled differently.
-fn same(a: &Transaction, b: &Transaction) -> bool {
-    (a.tid, &a.user, &a.description) == (b.tid, &b.user, &b.description)
 }

@@ -1,7 +1,8 @@
 //! The file and the blob directory of an import, and their check.
 
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use standby_zeo_protocol::datafs::{FileError, Magic, Reader, Record, Transaction};
@@ -15,13 +16,21 @@ use crate::error::AtPath;
 use crate::progress::Progress;
 
 pub(super) struct Source {
-    path: PathBuf,
+    options: ImportOptions,
     reader: Reader<File>,
+    /// The device and inode of the open file.
+    identity: (u64, u64),
     /// The offset of the record that was read last.
     offset: u64,
     blob_dir: PathBuf,
     layout: Layout,
-    allow_missing_blobs: bool,
+    missing: Tally,
+    unreadable: Tally,
+    opaque: Tally,
+    compressed: Tally,
+    has_blob_files: bool,
+    /// The offset and the size of an incomplete ending that is left out.
+    torn: Option<(u64, u64)>,
 }
 
 /// The blob of a record.
@@ -62,23 +71,34 @@ fn open_file(path: &Path) -> io::Result<(File, u64)> {
     Ok((File::open(path)?, metadata.len()))
 }
 
+fn identity(file: &File) -> io::Result<(u64, u64)> {
+    file.metadata().map(|found| (found.dev(), found.ino()))
+}
+
 impl Source {
     pub fn open(options: &ImportOptions) -> Result<Self, TransferError> {
-        let path = options.file.clone();
-        let reader = Reader::new(open_file(&path).at(&path)?.0).at(&path)?;
-        let blob_dir = blobs::directory(options.blob_dir.as_deref(), &path);
+        let path = &options.file;
+        let file = open_file(path).at(path)?.0;
+        let identity = identity(&file).at(path)?;
+        let reader = Reader::new(file).map_err(|cause| with_remedy(path, cause))?;
+        let blob_dir = blobs::directory(options.blob_dir.as_deref(), path);
         if options.blob_dir.is_some() {
             fs::read_dir(&blob_dir).at(&blob_dir)?;
         }
         let layout = Layout::of(&blob_dir).at(&blob_dir)?;
-        let allow_missing_blobs = options.allow_missing_blobs;
         Ok(Self {
-            path,
+            options: options.clone(),
             reader,
+            identity,
             offset: 0,
             blob_dir,
             layout,
-            allow_missing_blobs,
+            missing: Tally::default(),
+            unreadable: Tally::default(),
+            opaque: Tally::default(),
+            compressed: Tally::default(),
+            has_blob_files: false,
+            torn: None,
         })
     }
 
@@ -87,12 +107,57 @@ impl Source {
     }
 
     pub fn next_transaction(&mut self) -> Result<Option<Transaction>, TransferError> {
-        self.reader.next_transaction().at(&self.path)
+        match self.reader.next_transaction() {
+            Err(FileError::Truncated(offset))
+                if self.options.allow_truncated
+                    || (self.options.follow && self.reader.ends_in_header()) =>
+            {
+                self.torn = Some((offset, self.reader.size().saturating_sub(offset)));
+                Ok(None)
+            }
+            next => next.map_err(|cause| with_remedy(&self.options.file, cause)),
+        }
     }
 
     pub fn next_record(&mut self) -> Result<Option<Record>, TransferError> {
         self.offset = self.reader.offset();
-        self.reader.next_record().at(&self.path)
+        let next = self.reader.next_record();
+        let mut next = next.map_err(|cause| with_remedy(&self.options.file, cause))?;
+        if let Some(record) = next.as_mut().filter(|_| self.options.decompress) {
+            record.decompress();
+        }
+        Ok(next)
+    }
+
+    /// Fails if the path no longer leads to the open file. A pack renames a new file into place.
+    pub fn check_not_replaced(&self) -> Result<(), TransferError> {
+        let path = &self.options.file;
+        // Unlike a `stat`, opening makes an NFS client revalidate its cache.
+        match open_file(path).and_then(|(file, _)| identity(&file)) {
+            Ok(found) if found == self.identity => Ok(()),
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error).at(path),
+            _ => Err(TransferError::SourceReplaced(path.clone())),
+        }
+    }
+
+    /// Checks the transactions that were committed since the last check, which are read next.
+    pub fn refresh(&mut self) -> Result<(), TransferError> {
+        self.check_not_replaced()?;
+        if !self.reader.refresh().at(&self.options.file)? {
+            return Err(TransferError::SourceReplaced(self.options.file.clone()));
+        }
+        self.torn = None;
+        if !self.has_blob_files {
+            // The directory may have been empty so far.
+            self.layout = Layout::of(&self.blob_dir).at(&self.blob_dir)?;
+        }
+        self.check(true).map(drop)
+    }
+
+    /// Whether a FileStorage has the file open for writing.
+    pub fn has_writer(&self) -> bool {
+        open_file(&self.options.file.with_added_extension("lock"))
+            .is_ok_and(|(lock, _)| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
     }
 
     /// Finds the blob of a record. Only its file shows that an encrypted record is a blob.
@@ -113,7 +178,9 @@ impl Source {
 
     /// Fails unless the record that was read last may lack its blob.
     pub fn tolerate_missing(&self, path: PathBuf) -> Result<(), TransferError> {
-        if self.allow_missing_blobs {
+        // A pack of the source removes blobs.
+        self.check_not_replaced()?;
+        if self.options.allow_missing_blobs {
             return Ok(());
         }
         Err(TransferError::MissingBlobFile {
@@ -132,85 +199,92 @@ impl Source {
             offset: self.offset,
             problem,
         })
-        .at(&self.path)
+        .at(&self.options.file)
     }
 
-    /// Reads everything and rewinds. Returns the size of the file with its blobs, and warnings.
-    pub fn check(&mut self, options: &ImportOptions) -> Result<(u64, Vec<String>), TransferError> {
-        let mut progress = Progress::start("checking", self.reader.size(), options.quiet);
-        let [mut missing, mut unreadable, mut opaque] = <[Tally; 3]>::default();
-        let (mut blob_files, mut blob_bytes) = (0_u64, 0);
+    /// Reads to the end and rewinds. Returns the size of the file and of the blobs that it passed.
+    pub fn check(&mut self, quiet: bool) -> Result<u64, TransferError> {
+        let mut progress = Progress::start("checking", self.reader.size(), quiet);
+        let mut blob_bytes = 0;
         while let Some(transaction) = self.next_transaction()? {
             self.offset = self.reader.offset();
             self.within(transaction.tid.0, TID_MAX, "a transaction ID")?;
             let mut records = 0;
             while let Some(record) = self.next_record()? {
-                let (offset, oid) = (self.offset, record.oid);
                 records += 1;
                 self.within(
                     records,
                     TRANSACTION_OBJECTS_MAX as u64,
                     "a transaction's record count",
                 )?;
-                self.within(oid.0, OID_MAX, "an object ID")?;
-                // The format has no checksums, so parsing is the only check of the data.
-                match record
-                    .data
-                    .as_ref()
-                    .map(|data| record::references(data, drop))
-                {
-                    None | Some(Ok(())) => {}
-                    Some(Err(RecordError::Transformed(_))) => opaque.add(offset),
-                    Some(Err(_)) if options.allow_unreadable_records => unreadable.add(offset),
-                    Some(Err(cause)) => {
-                        let path = self.path.clone();
-                        return Err(TransferError::Record {
-                            path,
-                            oid,
-                            offset,
-                            cause,
-                        });
-                    }
-                }
+                self.check_record(&record)?;
                 match self.blob(&record, transaction.tid)? {
                     Blob::None => {}
                     Blob::File(_, size) => {
-                        blob_files += 1;
+                        self.has_blob_files = true;
                         blob_bytes += size;
                     }
                     Blob::Missing(path) => {
                         self.tolerate_missing(path)?;
-                        missing.add(offset);
+                        self.missing.add(self.offset);
                     }
                 }
-                progress.set(offset);
+                progress.set(self.offset);
             }
         }
         self.reader.rewind();
+        Ok(self.reader.size() + blob_bytes)
+    }
+
+    /// The format has no checksums, so parsing is the only check of the data.
+    fn check_record(&mut self, record: &Record) -> Result<(), TransferError> {
+        let (offset, oid) = (self.offset, record.oid);
+        self.within(oid.0, OID_MAX, "an object ID")?;
+        let Some(data) = &record.data else {
+            return Ok(());
+        };
+        match record::references(data, drop) {
+            Ok(()) if record::is_compressed(data) => self.compressed.add(offset),
+            Ok(()) => {}
+            Err(RecordError::Transformed(_)) => self.opaque.add(offset),
+            Err(_) if self.options.allow_unreadable_records => self.unreadable.add(offset),
+            Err(cause) => {
+                let path = self.options.file.clone();
+                return Err(TransferError::Record {
+                    path,
+                    oid,
+                    offset,
+                    cause,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// What the checks have tolerated.
+    pub fn warnings(&self) -> Vec<String> {
         let warnings = [
-            missing.warning("blob records without a file"),
-            unreadable.warning("records that are not valid pickles"),
-            opaque.warning("records that a storage wrapper hides from garbage collection"),
-            (opaque.count > 0 && blob_files == 0).then(|| {
+            self.missing.warning("blob records without a file"),
+            self.unreadable.warning("records that are not valid pickles"),
+            self.opaque.warning("records that a storage wrapper hides from garbage collection, and that only clients \
+                 with that wrapper can read"),
+            self.compressed.warning("compressed records").map(|found| {
+                format!(
+                    "{found}. Only clients with <zlibstorage> can read them; if the old server \
+                     compressed them, add it to the clients, or import into a new database with \
+                     --decompress"
+                )
+            }),
+            (self.opaque.count > 0 && !self.has_blob_files).then(|| {
                 format!(
                     "no blob was found in {}, and the wrapper hides which records need one; if the \
                      database has blobs, import it into a new one with the right --blob-dir",
                     self.blob_dir.display()
                 )
             }),
-        ];
-        Ok((
-            self.reader.size() + blob_bytes,
-            warnings
-                .into_iter()
-                .chain(self.format_warnings())
-                .flatten()
-                .collect(),
-        ))
-    }
-
-    fn format_warnings(&self) -> [Option<String>; 2] {
-        [
+            self.torn.map(|(offset, size)| {
+                format!("the last {size} bytes, from offset {offset}, are incomplete and left out")
+            }),
             self.reader.unfinished().map(|offset| {
                 format!(
                     "the last transaction, at offset {offset}, was never committed and is left out"
@@ -221,6 +295,32 @@ impl Source {
                  applications need zodbupdate first"
                     .to_owned()
             }),
-        ]
+];
+        warnings.into_iter().flatten().collect()
+    }
+}
+
+fn with_remedy(path: &Path, cause: FileError) -> TransferError {
+    let is_repozo = path.extension().is_some_and(|found| {
+        ["fsz", "deltafs", "deltafsz"]
+            .iter()
+            .any(|known| found == *known)
+    });
+    let path = path.to_owned();
+    let remedy = match cause {
+        FileError::Truncated(_) => {
+            "if this is an incomplete copy, copy it again; otherwise --allow-truncated imports the \
+             transactions before that offset, as runzeo would serve them"
+        }
+        FileError::Invalid { .. } => {
+            "`python -m ZODB.fsrecover` copies the intact transactions into a new file"
+        }
+        FileError::Magic if is_repozo => "`repozo --recover` turns a backup into a Data.fs",
+        _ => return TransferError::File { path, cause },
+    };
+    TransferError::Damaged {
+        path,
+        cause,
+        remedy,
     }
 }

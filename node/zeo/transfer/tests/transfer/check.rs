@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use standby_zeo_protocol::datafs::Reader;
 use standby_zeo_transfer::{Export, ExportOptions, Import, ImportOptions, TransferError};
 
 use crate::Database;
@@ -85,6 +86,31 @@ fn an_object_id_past_the_servers_limit_is_refused() {
     edit(&database, |bytes| bytes[52..60].fill(0xff));
     let error = refusal(&options(&database));
     assert!(error.contains("offset 52: an object ID exceeds"), "{error}");
+}
+
+#[test]
+fn a_vote_that_is_aborted_or_replaced_during_a_read_is_not_damage() {
+    let database = Database::copy("history");
+    let count = |reader: &mut Reader<fs::File>| {
+        std::iter::from_fn(|| reader.next_transaction().unwrap()).count()
+    };
+    let open = || Reader::new(fs::File::open(database.file()).unwrap()).unwrap();
+    let (committed, wanted) = (fs::read(database.file()).unwrap(), count(&mut open()));
+    let vote = |length: u8| {
+        [
+            &[0x7f; 8][..],
+            &u64::from(length).to_be_bytes(),
+            b"c",
+            &vec![0; usize::from(length) - 9],
+        ]
+        .concat()
+    };
+    for successor in [Vec::new(), vote(30), vote(200)] {
+        fs::write(database.file(), [&committed, &vote(100)[..20]].concat()).unwrap();
+        let mut reader = open();
+        fs::write(database.file(), [&committed[..], &successor].concat()).unwrap();
+        assert_eq!(count(&mut reader), wanted);
+    }
 }
 
 #[test]

@@ -1,0 +1,1 @@
+"""Moves databases in and out with the commands of the manual."""

@@ -1,0 +1,83 @@
+//! Keeps an import current while the old server commits, so that little is left at the end.
+
+use std::io::{self, Write as _};
+use std::pin::pin;
+
+use tokio::time::{Instant, timeout};
+
+use super::{Import, check_sole_writer};
+use crate::limits::{CAUGHT_UP, FOLLOW_POLL, PROGRESS_INTERVAL};
+use crate::{Client, TransferError};
+
+impl Import {
+    /// Imports new transactions in rounds. The last round begins after `finish` has resolved.
+    pub(super) async fn follow(
+        &mut self,
+        client: &mut Client,
+        finish: impl Future,
+    ) -> Result<(), TransferError> {
+        let mut finish = pin!(finish);
+        let (mut caught_up, mut reported) = (false, (Instant::now(), self.summary.last));
+        while timeout(FOLLOW_POLL, &mut finish).await.is_err() {
+            let started = Instant::now();
+            self.round(client).await?;
+            let (lag, last) = (started.elapsed(), self.summary.last);
+            if !caught_up && lag <= CAUGHT_UP {
+                caught_up = true;
+                for warning in self.warnings() {
+                    report(&format!("warning: {warning}"));
+                }
+                // Scripts wait for this line, so --quiet does not hide it.
+                report(&format!(
+                    "caught up at transaction {last}; to finish, stop the old server and run: kill -USR1 {}",
+                    std::process::id()
+                ));
+            } else if !self.options.quiet
+                && last != reported.1
+                && reported.0.elapsed() >= PROGRESS_INTERVAL
+            {
+                reported = (Instant::now(), last);
+                report(&format!(
+                    "following: at transaction {last}, {lag:.1?} behind"
+                ));
+            }
+        }
+        // Before the round, because a server that is stopping may still commit.
+        if self.source.has_writer() {
+            let warning =
+                "the old server was still running; whatever it commits from now on is not imported";
+            self.summary.warnings.push(warning.to_owned());
+        }
+        self.round(client).await?;
+        self.source.check_not_replaced()
+    }
+
+    async fn round(&mut self, client: &mut Client) -> Result<(), TransferError> {
+        self.import_new(client).await.map_err(|error| match error {
+            TransferError::Client(cause) => TransferError::Stopped {
+                tid: self.summary.last,
+                cause,
+            },
+            other => other,
+        })
+    }
+
+    async fn import_new(&mut self, client: &mut Client) -> Result<(), TransferError> {
+        let previous = self.summary.last;
+        self.source.refresh()?;
+        self.send(client, true).await?;
+        if self.summary.last != previous {
+            self.manifest
+                .compare(client, self.summary.last, true)
+                .await?;
+        }
+        // The reply follows the invalidations of all acknowledged commits.
+        client.last_transaction().await?;
+        check_sole_writer(client)
+    }
+}
+
+fn report(line: &str) {
+    // A closed standard error must not stop the import.
+    let _ = writeln!(io::stderr(), "{line}");
+}
