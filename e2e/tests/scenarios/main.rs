@@ -69,6 +69,7 @@ scenarios! {
     zeo::zeo_scheduled_pack: AllFailures,
     zeo::zeo_import_export: AllFailures,
     zeo::zeo_zope: AllFailures.timeout(zeo::zeo_zope::TIMEOUT),
+    zeo::zeo_plone: AllFailures.timeout(zeo::zeo_plone::TIMEOUT),
     zeo::zeo_partition: AllFailures,
     zeo::zeo_host_lost: AllFailures,
     zeo::zeo_forced_promotion: AllFailures.timeout(zeo::zeo_forced_promotion::TIMEOUT),

@@ -314,13 +314,18 @@ fn every_sample_manifest_is_accepted_and_has_no_unknown_field() {
     }
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/samples");
     for entry in std::fs::read_dir(directory).expect("list the samples") {
-        let path = entry.expect("read the entry").path();
+        let mut path = entry.expect("read the entry").path();
+        if path.is_dir() {
+            path.push("clusters.yaml");
+        }
         let text = std::fs::read_to_string(&path).expect("read the sample");
-        let sample: Value = serde_yaml::from_str(&text).expect("the sample is YAML");
-        assert_eq!(validate(None, &sample), "", "{}", path.display());
-        let spec: standby_api::v1alpha1::StandbyClusterSpec =
-            serde_json::from_value(sample["spec"].clone()).expect("the spec parses");
-        assert_known(&sample["spec"], &json!(spec));
+        for document in text.split("\n---\n") {
+            let sample: Value = serde_yaml::from_str(document).expect("the sample is YAML");
+            assert_eq!(validate(None, &sample), "", "{}", path.display());
+            let spec: standby_api::v1alpha1::StandbyClusterSpec =
+                serde_json::from_value(sample["spec"].clone()).expect("the spec parses");
+            assert_known(&sample["spec"], &json!(spec));
+        }
     }
 }
 

@@ -30,6 +30,12 @@ impl Python {
         Self::new(Venv::get("zope", requirements), layout)
     }
 
+    /// The environment with Plone. Installs it on first use.
+    pub fn plone(layout: Layout) -> Result<Self> {
+        let requirements = include_str!("../../../python/plone-requirements.txt");
+        Self::new(Venv::get("plone", requirements), layout)
+    }
+
     fn new(venv: std::io::Result<Venv>, layout: Layout) -> Result<Self> {
         let venv = venv.map_err(|error| Error::Machine(format!("Python packages: {error}")))?;
         Ok(Self {
