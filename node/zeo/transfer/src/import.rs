@@ -106,11 +106,11 @@ impl Import {
             .follow
             .then(|| signal(SignalKind::user_defined1()));
         let finish = finish.transpose().map_err(TransferError::Signal)?;
-        self.run_until(client, async { finish?.recv().await }).await
+        Box::pin(self.run_until(client, async { finish?.recv().await })).await
     }
 
-    /// Like [`Import::run`], but stops following when `finish` resolves instead of at a signal.
-    pub async fn run_until(
+    /// An import that follows its file does so until `finish` resolves.
+    async fn run_until(
         mut self,
         client: &mut Client,
         finish: impl Future,
