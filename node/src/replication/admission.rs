@@ -3,14 +3,16 @@
 use std::sync::atomic::Ordering;
 
 use standby_interface::ReplicationError;
-use standby_store::limits::FRAME_PAYLOAD_MAX_BYTES;
 
 use super::Shared;
 use crate::disk_watch::reserve_bytes;
 
 /// Rejects an oversized command early, because the log rejecting it would be fatal.
-pub(super) fn check_entry_size(given_bytes: usize) -> Result<(), ReplicationError> {
-    let most_bytes = FRAME_PAYLOAD_MAX_BYTES;
+pub(super) fn check_entry_size(
+    shared: &Shared,
+    given_bytes: usize,
+) -> Result<(), ReplicationError> {
+    let most_bytes = shared.payload_max_bytes;
     if given_bytes > most_bytes {
         return Err(ReplicationError::TooLarge {
             given_bytes,

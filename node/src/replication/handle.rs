@@ -126,7 +126,7 @@ impl<O: Send + 'static> NodeReplication<O> {
         queue: impl FnOnce(Reply<O>) -> bool + Send + 'a,
     ) -> ReplicationFuture<'a, (Position, O)> {
         let proposal = async move {
-            check_entry_size(entry_bytes)?;
+            check_entry_size(&self.shared, entry_bytes)?;
             if !frees_space {
                 check_disk_space(&self.shared, None)?;
             }

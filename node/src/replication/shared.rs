@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use standby_core::{Epoch, Index, Micros};
 use standby_interface::ZeoStatus;
 use standby_store::disk::Inodes;
+use standby_store::limits::FRAME_PAYLOAD_MAX_BYTES;
 use standby_store::volume::FIRST_LEVEL;
 use tokio::sync::{Notify, watch};
 
@@ -149,6 +150,8 @@ pub struct Shared {
     pub(super) wanted_levels: Mutex<Vec<u32>>,
     /// The node has no operator and no peers.
     pub standalone: bool,
+    /// The largest payload that the log takes. Small segments lower it.
+    pub payload_max_bytes: usize,
     /// The state lacks old revisions that a fast recovery skipped.
     pub has_holes: AtomicBool,
     /// The current restore's connection has closed.
@@ -209,6 +212,7 @@ impl Shared {
             level: watch::Sender::new(FIRST_LEVEL),
             wanted_levels: Mutex::default(),
             standalone: false,
+            payload_max_bytes: FRAME_PAYLOAD_MAX_BYTES,
             has_holes: AtomicBool::new(false),
             restore_interrupted: AtomicBool::new(false),
             snapshot_installed: AtomicBool::new(false),

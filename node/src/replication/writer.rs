@@ -62,7 +62,7 @@ impl NodeWriter {
 
 impl Writer for NodeWriter {
     fn submit(&self, payload: Bytes) -> Result<(), ReplicationError> {
-        check_entry_size(payload.len()).map_err(|error| self.close(error))?;
+        check_entry_size(&self.shared, payload.len()).map_err(|error| self.close(error))?;
         if self.shared.ordered.submit(&self.term, payload)? {
             self.wake_driver()?;
         }

@@ -81,8 +81,8 @@ pub(super) fn start<I: Interface>(
     // Set only now: damage found during startup is returned as an error, while later damage is
     // fatal.
     flags.rebuildable.set_from_log(log.is_complete());
-    let mut shared = shared(&replica, &state, &volume, flags)?;
-    (shared.memory.limit, shared.standalone) = (config.memory_limit, config.standalone);
+    let mut shared = shared(config, &replica, &state, &volume, flags)?;
+    shared.payload_max_bytes = log.payload_max_bytes();
     let shared = Arc::new(shared);
     shared.set_level(level);
     disk_watch::poll(&config.data_dir, &shared)
@@ -157,6 +157,7 @@ fn reconcile(
 }
 
 fn shared(
+    config: &Config,
     replica: &Replica,
     state: &impl StateMachine,
     volume: &Volume,
@@ -165,6 +166,7 @@ fn shared(
     let mut shared = Shared::new(state.applied().index);
     shared.disk = Some(volume.log_dir());
     (shared.log_space, shared.rebuildable) = (flags.log_space, flags.rebuildable);
+    (shared.memory.limit, shared.standalone) = (config.memory_limit, config.standalone);
     shared.scrub = flags.scrub;
     shared.feed.never_promoted = replica.is_never_promoted();
     shared.feed.subscription = replica.subscription(Micros(0)).into();
