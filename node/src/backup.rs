@@ -1,7 +1,9 @@
-//! Archives, restores, verifies and lists backups. The decisions are made in [`standby_archive`].
+//! Archives, restores, verifies and lists backups, and follows another etcd. The decisions are made
+//! in [`standby_archive`] and [`standby_mirror`].
 
 pub(crate) mod archiver;
 pub(crate) mod list;
+pub(crate) mod mirror;
 pub(crate) mod outcome;
 pub(crate) mod restore;
 mod state;

@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::config::{Config, InterfaceName};
-use crate::control::Session;
+use crate::control::{MirrorTarget, Session};
 use crate::feed::FeedContext;
 use crate::interfaces::{Etcd, Zeo};
 use crate::limits::{DRAIN_MS, QUIESCE_MS, SHUTDOWN_SWITCHOVER_MS};
@@ -280,6 +280,7 @@ impl<I: Interface> Engine<I> {
             log: self.log.clone(),
             clock: self.clock,
             changed: self.handles.changed.clone(),
+            mirror: MirrorTarget::new(&self.interface, Handle::current()),
             quiesce: Arc::new(move |epoch| {
                 Box::pin(quiesce(
                     Arc::clone(&interface),

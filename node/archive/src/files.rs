@@ -11,7 +11,7 @@ use crate::limits::RECORD_MAX_BYTES;
 pub type Files = BTreeMap<String, Vec<u8>>;
 
 /// Reads the files in `dir`, which `flag` names. The kubelet's hidden entries are skipped.
-pub(crate) fn read_dir(flag: &str, dir: &Path) -> Result<Files> {
+pub fn read_dir(flag: &str, dir: &Path) -> Result<Files> {
     let failed = |path: &Path, error: std::io::Error| {
         Error::configuration(format!("{flag}: cannot read {}: {error}", path.display()))
     };

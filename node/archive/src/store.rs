@@ -24,6 +24,7 @@ use standby_control::archive::{
 use self::directory::Found;
 use self::options::Secrets;
 pub use self::options::{Addressing, Checksum, StoreOptions};
+pub use self::tls::trusting;
 use crate::error::{Error, Result};
 use crate::format::Keys;
 use crate::limits::DOWNLOAD_BYTES;

@@ -23,6 +23,8 @@ use crate::v1;
 pub const PROTOCOL: &[u8] = b"standby-control/1";
 /// Maximum message size.
 pub const MESSAGE_BYTES_MAX: usize = 1 << 20;
+/// Maximum size of a mirror's call, which holds the largest log entry.
+pub const MIRROR_CALL_BYTES_MAX: usize = 33 << 20;
 /// Maximum number of bytes buffered for a peer that is not reading. A single message may exceed it.
 pub const UNSENT_BYTES_MAX: usize = 64 << 10;
 /// Initial buffer capacity, enough for most messages.
@@ -34,6 +36,8 @@ const HEAD_BYTES: usize = 4;
 pub type OperatorSession<IO> = Session<IO, v1::Order, v1::Report>;
 /// A node's side of a session.
 pub type NodeSession<IO> = Session<IO, v1::Report, v1::Order>;
+/// Either side of a session after `AttachMirror`.
+pub type MirrorSession<IO> = Session<IO, Bytes, Bytes>;
 
 /// Why a session failed.
 #[derive(Debug, thiserror::Error)]
@@ -77,6 +81,17 @@ where
         }
     }
 
+    /// Continues with a mirror's calls. Queued messages are still sent.
+    pub fn into_mirror(mut self) -> MirrorSession<IO> {
+        self.frames
+            .codec_mut()
+            .set_max_frame_length(MIRROR_CALL_BYTES_MAX);
+        Session {
+            frames: self.frames,
+            kinds: PhantomData,
+        }
+    }
+
     /// Queues a message. It is written while [`Self::recv`] is being awaited.
     ///
     /// # Errors
@@ -88,7 +103,8 @@ where
             return Err(SessionError::Full(buffered));
         }
         let bytes = Bytes::from(message.encode_to_vec());
-        codec().encode(bytes, self.frames.write_buffer_mut())?;
+        let mut codec = self.frames.codec().clone();
+        codec.encode(bytes, self.frames.write_buffer_mut())?;
         Ok(())
     }
 

@@ -12,6 +12,7 @@ use crate::pb::commandpb::{
     AuthChange, Command as Envelope, Compact, GrantLease, RevokeLease, Sweep,
 };
 use crate::pb::etcdserverpb::{DeleteRangeRequest, PutRequest, TxnRequest};
+use crate::pb::mirrorpb::{Mirror, mirror::Step};
 
 /// The encoding version, stored in the first byte. A node stops on an unknown value, which a newer
 /// build must have written.
@@ -81,7 +82,10 @@ pub fn decode_with_caller(mut payload: Bytes) -> Result<(Command, Option<Caller>
         found => return Err(DecodeError::Version { found }),
     };
     match envelope.command {
-        None | Some(Command::Auth(AuthChange { change: None })) => Err(DecodeError::Kind),
+        None
+        | Some(
+            Command::Auth(AuthChange { change: None }) | Command::Mirror(Mirror { step: None }),
+        ) => Err(DecodeError::Kind),
         Some(command) => Ok((command, envelope.caller)),
     }
 }
@@ -97,6 +101,7 @@ pub fn frees_space(command: &Command) -> bool {
         | Command::Sweep(_) => true,
         Command::Txn(txn) => !has_puts(txn),
         Command::Put(_) | Command::GrantLease(_) => false,
+        Command::Mirror(mirror) => !matches!(mirror.step, Some(Step::Revision(_))),
         // A full disk must not prevent taking access away.
         Command::Auth(auth) => !matches!(
             auth.change,

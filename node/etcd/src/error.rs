@@ -73,6 +73,12 @@ pub enum EtcdError {
     /// Specific to Standby: a node is too old for the command, or the operator is down.
     #[error("standby: {0}")]
     Level(#[from] LevelError),
+    /// Specific to Standby: only the mirror changes the state.
+    #[error(
+        "standby: the cluster follows another etcd, and serves only watches and serializable reads \
+         until the cutover"
+    )]
+    Mirroring,
     /// Specific to Standby; etcd would run out of memory.
     #[error(
         "standby: the response does not fit in the node's free memory; read fewer keys at a time \
@@ -116,6 +122,7 @@ impl EtcdError {
             | Self::Stopped
             | Self::Timeout
             | Self::Level(_)
+            | Self::Mirroring
             | Self::NotApplied => Code::Unavailable,
             Self::Storage(_) => Code::Internal,
             Self::Auth(error) => error.code(),

@@ -11,9 +11,11 @@ mod startup;
 mod unpack;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use bytes::Bytes;
+use prost::Message as _;
 use standby_interface::{
     Interface, KvHash, MachineError, Replication, ServeError, ServeParts, StateDir,
 };
@@ -21,6 +23,7 @@ use standby_store::scrub::Scrubbable;
 
 use crate::limits::{DEFAULT_QUOTA_BYTES, FORWARD_BEFORE_EXIT_MS};
 use crate::memory::Memory;
+use crate::pb::mirrorpb::Call;
 use crate::server::{
     ALPN_PROTOCOLS, CloseSignals, EndpointTls, EtcdServer, HaPort, ServerOptions, SwitchoverProxy,
 };
@@ -51,6 +54,21 @@ pub struct Etcd {
     proxy: SwitchoverProxy,
     /// The signals of the HA port's connections.
     ha_signals: CloseSignals,
+    /// Set once clients are served.
+    node: OnceLock<Node<Log>>,
+}
+
+impl Etcd {
+    /// The quota that `state` will have after importing a file of `file_bytes`.
+    #[must_use]
+    pub fn import_quota_bytes(&self, state: &EtcdState, file_bytes: u64) -> Option<u64> {
+        // A downloaded file is on the same disk, but only until it is imported.
+        let disk_bytes = state.disk_capacity().saturating_add(file_bytes);
+        match self.options.quota_backend_bytes?.bytes(disk_bytes) {
+            0 => Some(DEFAULT_QUOTA_BYTES),
+            bytes => Some(bytes),
+        }
+    }
 }
 
 impl Interface for Etcd {
@@ -77,6 +95,7 @@ impl Interface for Etcd {
             hub,
             proxy: SwitchoverProxy::default(),
             ha_signals: CloseSignals::default(),
+            node: OnceLock::new(),
         };
         Ok((etcd, state))
     }
@@ -87,14 +106,8 @@ impl Interface for Etcd {
         file: &Path,
         check_hash: bool,
     ) -> Result<(), MachineError> {
-        let quota = self.options.quota_backend_bytes;
-        // A downloaded file is on the same disk, but only until it is imported.
         let file_bytes = file.metadata().map_or(0, |metadata| metadata.len());
-        let disk_bytes = state.disk_capacity().saturating_add(file_bytes);
-        let quota_bytes = quota.map(|quota| match quota.bytes(disk_bytes) {
-            0 => DEFAULT_QUOTA_BYTES,
-            bytes => bytes,
-        });
+        let quota_bytes = self.import_quota_bytes(state, file_bytes);
         import::import(state, file, &self.dir, check_hash, quota_bytes)
     }
 
@@ -135,6 +148,7 @@ impl Interface for Etcd {
             &self.options.auth,
         );
         node.check_root_password_file()?;
+        self.node.get_or_init(|| node.clone());
         let follows_disk = quota == Some(Quota::HalfDisk);
         tokio::spawn(watch_quota(node.clone(), Arc::clone(&host), follows_disk));
         let retention = self.options.retention(parts.standalone);
@@ -183,6 +197,15 @@ impl Interface for Etcd {
             compacted: hashed.compact_revision,
             hash: hashed.hash,
         })
+    }
+
+    fn is_mirroring(&self) -> bool {
+        self.view.is_mirroring()
+    }
+
+    async fn mirror(&self, call: Bytes) -> Option<Bytes> {
+        let reply = self.node.get()?.mirror(Call::decode(call).ok()?).await;
+        Some(reply.encode_to_vec().into())
     }
 
     fn hold_requests(&self) {

@@ -33,6 +33,9 @@ pub const QUOTA_LEASE_OVERHEAD_BYTES: u64 = 64;
 pub const MAX_LEASE_TTL_S: i64 = 9_000_000_000;
 /// Minimum lease TTL in seconds. Shorter TTLs are raised to it.
 pub const MIN_LEASE_TTL_S: i64 = 2;
+/// The TTL of a lease that only a mirrored key names. The cutover replaces it, so it runs only in a
+/// restored backup.
+pub const PLACEHOLDER_LEASE_TTL_S: i64 = 3_600;
 /// Time added to every lease's TTL after a promotion.
 pub const LEASE_PROMOTION_GRACE_MS: u64 = 1_000;
 /// A longer gap between two proofs of primacy counts as time in which clients could not renew their

@@ -184,7 +184,7 @@ impl Memory {
         load(&self.used.state)
     }
 
-    fn state_max(&self) -> u64 {
+    pub(crate) fn state_max(&self) -> u64 {
         self.limit.map_or(u64::MAX, |limit| limit - reserve(limit))
     }
 

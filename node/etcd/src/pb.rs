@@ -38,3 +38,8 @@ pub mod commandpb {
 pub mod statepb {
     tonic::include_proto!("statepb");
 }
+
+/// Following another etcd.
+pub mod mirrorpb {
+    tonic::include_proto!("mirrorpb");
+}

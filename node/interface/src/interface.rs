@@ -6,6 +6,7 @@ use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use prometheus::Registry;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
@@ -85,6 +86,16 @@ pub trait Interface: Sized + Send + Sync + 'static {
         _pace: &mut dyn FnMut(u64) -> bool,
     ) -> Result<KvHash, MachineError> {
         Err(MachineError::Storage("the state has no hash".into()))
+    }
+
+    /// Whether the state follows another server, and so refuses clients' writes. Must not block.
+    fn is_mirroring(&self) -> bool {
+        false
+    }
+
+    /// Answers an encoded call of a mirror, on the server runtime. `None` closes its connection.
+    fn mirror(&self, _call: Bytes) -> impl Future<Output = Option<Bytes>> + Send {
+        async { None }
     }
 
     /// Finishes the work in progress before the primary steps down. The caller stops waiting after

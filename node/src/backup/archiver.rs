@@ -26,7 +26,6 @@ use super::{process_error, termination};
 use crate::config::InterfaceName;
 use crate::limits::{ARCHIVE_FLUSH_AT_EXIT_MS, ARCHIVE_THREADS_MAX};
 use crate::replication::{Clock, unix_ms};
-use crate::tls::Tls;
 
 /// The name in logs and in the nodes' reports.
 const NAME: &str = "archiver";
@@ -152,24 +151,9 @@ impl Archiver {
         let Some(address) = self.options.control_address() else {
             return Ok(());
         };
-        let tls = self.options.tls_dir.as_deref().map(Tls::load);
-        let tls = tls.transpose().map_err(Error::configuration)?;
-        if let Some(tls) = &tls {
-            tokio::spawn(tls.clone().reload_periodically());
-        }
-        let listener = standby_interface::listen(address).map_err(|error| {
-            Error::configuration(format!(
-                "--control-listen: cannot listen on {address}: {error}"
-            ))
-        })?;
-        let shutdown = self.shutdown.clone();
-        tokio::spawn(crate::control::serve(
-            Arc::clone(self),
-            listener,
-            tls,
-            shutdown,
-        ));
-        Ok(())
+        let (tls_dir, shutdown) = (self.options.tls_dir.as_deref(), self.shutdown.clone());
+        let started = crate::control::start(Arc::clone(self), address, tls_dir, shutdown);
+        started.map(drop).map_err(Error::configuration)
     }
 
     fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {

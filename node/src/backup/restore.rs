@@ -10,7 +10,7 @@ use standby_archive::replay::machine_error;
 use standby_archive::{Catalog, Error, Result, Store, target};
 use standby_control::archive::{INVALID_SNAPSHOT, RESTORED, VOLUME_ERROR};
 use standby_core::{ClusterId, Epoch, Index, Position};
-use standby_interface::{Interface, Jump, LEVEL_MAX, MachineError, Rebase, StateMachine};
+use standby_interface::{Interface, Jump, LEVEL_2, LEVEL_3, MachineError, Rebase, StateMachine};
 use standby_store::engine::FjallEngine;
 use standby_store::volume::{Restore, Volume};
 
@@ -20,7 +20,7 @@ use super::block_on;
 use super::outcome::{Outcome, Reached};
 use super::state::{describe_mark, open_state, open_volume, volume_error};
 use crate::config::InterfaceName;
-use crate::interfaces::{Etcd, Zeo};
+use crate::interfaces::{Etcd, EtcdOptions, Zeo};
 use crate::replication::unix_ms;
 
 /// The downloaded etcd snapshot, in the data directory.
@@ -42,13 +42,26 @@ pub(crate) fn run(options: &Options) -> Result<Outcome> {
         .start(options.cluster_id.as_deref(), &options.name)
         .map_err(Error::configuration)?;
     options.check()?;
+    let (etcd, zeo) = (&options.etcd(), &options.zeo());
     match options.interface {
-        InterfaceName::Etcd => block_on(restore::<Etcd>(options, &options.etcd())),
-        InterfaceName::Zeo => block_on(restore::<Zeo>(options, &options.zeo())),
+        InterfaceName::Etcd => block_on(restore::<Etcd>(options, etcd, async |volume| {
+            if options.source.is_given() {
+                copy_running(options, volume, etcd).await
+            } else {
+                fill::<Etcd>(options, volume, etcd).await
+            }
+        })),
+        InterfaceName::Zeo => block_on(restore::<Zeo>(options, zeo, async |volume| {
+            fill::<Zeo>(options, volume, zeo).await
+        })),
     }
 }
 
-async fn restore<I: Interface>(options: &Options, flags: &I::Options) -> Result<Outcome> {
+async fn restore<I: Interface>(
+    options: &Options,
+    flags: &I::Options,
+    fill: impl AsyncFnOnce(&Volume) -> Result<(I::Machine, Filled)>,
+) -> Result<Outcome> {
     let started_ms = unix_ms();
     let mut volume = open_volume::<I>(&options.data_dir, &options.name)?;
     if let Some(id) = &options.cluster_id {
@@ -60,14 +73,7 @@ async fn restore<I: Interface>(options: &Options, flags: &I::Options) -> Result<
     volume
         .store_restore(&Restore::Unfinished)
         .map_err(volume_error)?;
-    let (mut machine, filled) = match &options.etcd_snapshot {
-        Some(path) => {
-            let (interface, mut machine) = empty_state::<I>(&volume, flags)?;
-            let filled = import(options, path, &interface, &mut machine).await?;
-            (machine, filled)
-        }
-        None => archived::fill::<I>(options, &volume, flags).await?,
-    };
+    let (mut machine, filled) = fill(&volume).await?;
     let (index, mark) = (machine.applied().index, machine.mark());
     let rebase = Rebase {
         position: new_position(index),
@@ -77,7 +83,7 @@ async fn restore<I: Interface>(options: &Options, flags: &I::Options) -> Result<
         .rebase(rebase)
         .map_err(|error| machine_error(&error))?;
     let finished = Restore::Finished {
-        level: LEVEL_MAX,
+        level: if options.follow { LEVEL_3 } else { LEVEL_2 },
         source: filled.cluster_id.clone(),
     };
     volume.store_restore(&finished).map_err(volume_error)?;
@@ -142,6 +148,44 @@ fn leave_untouched(options: &Options, volume: &Volume) -> Result<Outcome> {
 fn empty_state<I: Interface>(volume: &Volume, flags: &I::Options) -> Result<(I, I::Machine)> {
     FjallEngine::destroy(&volume.engine_dir()).map_err(volume_error)?;
     open_state::<I>(volume, flags)
+}
+
+/// Fills a state from a snapshot file or an archive.
+async fn fill<I: Interface>(
+    options: &Options,
+    volume: &Volume,
+    flags: &I::Options,
+) -> Result<(I::Machine, Filled)> {
+    let Some(path) = &options.etcd_snapshot else {
+        return archived::fill::<I>(options, volume, flags).await;
+    };
+    let (interface, mut machine) = empty_state::<I>(volume, flags)?;
+    let filled = import(options, path, &interface, &mut machine).await?;
+    Ok((machine, filled))
+}
+
+/// Fills a state from a running etcd.
+async fn copy_running(
+    options: &Options,
+    volume: &Volume,
+    flags: &EtcdOptions,
+) -> Result<(<Etcd as Interface>::Machine, Filled)> {
+    let (etcd, mut machine) = empty_state::<Etcd>(volume, flags)?;
+    let bootstrap = standby_mirror::Bootstrap {
+        source: &options.source,
+        dir: &options.data_dir,
+        reserve_bytes: crate::disk_watch::reserve_bytes,
+        follows: options.follow,
+        jumps: options.revisions == Revisions::Jump,
+    };
+    let copied = bootstrap.run(&etcd, &mut machine).await?;
+    let filled = Filled {
+        cluster_id: None,
+        description: copied.description,
+        warnings: copied.warnings,
+        jump: target::jump(&Catalog::default(), IMPORT_ORIGIN_MS, unix_ms()),
+    };
+    Ok((machine, filled))
 }
 
 async fn import<I: Interface>(

@@ -1,4 +1,4 @@
-//! The commands `archive`, `restore`, `verify` and `backups`.
+//! The commands `archive`, `restore`, `verify`, `backups` and `mirror`.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -8,19 +8,21 @@ use clap::Subcommand;
 use standby_archive::Result;
 
 use crate::backup::outcome::Outcome;
-use crate::backup::{archiver, list, restore, verify};
+use crate::backup::{archiver, list, mirror, restore, verify};
 
-/// A command that works on an archive.
+/// A command that copies data to or from an archive or another etcd.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Continuously archive a cluster's log and base backups to an object store or a directory.
     Archive(archiver::Options),
-    /// Fill an empty data directory from an archive or from an etcd snapshot.
+    /// Fill an empty data directory from an archive, an etcd snapshot or a running etcd.
     Restore(restore::Options),
     /// Restore an archive's newest base backup, and compare it with a replay of the log before it.
     Verify(verify::Options),
     /// List the archives at a URL, with their base backups and restorable ranges.
     Backups(list::Options),
+    /// Keep a cluster in step with a running etcd, and cut over when the operator requests it.
+    Mirror(mirror::Options),
 }
 
 impl Command {
@@ -35,6 +37,7 @@ impl Command {
             Self::Verify(options) => {
                 report(verify::run(&options), options.termination_log.as_deref())
             }
+            Self::Mirror(options) => report(mirror::run(options), None),
             Self::Backups(options) => report(list::run(&options), None),
         }
     }

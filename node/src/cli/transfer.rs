@@ -27,6 +27,8 @@ pub enum Command {
     /// Copy a Data.fs and its blobs into an empty ZEO database, or a snapshot of etcd into an empty
     /// data directory. Transaction IDs and revisions are kept.
     ///
+    /// FILE may also be the client URLs of a running etcd or kine, separated by commas.
+    ///
     /// The whole file is checked before any of it is imported. For a Data.fs, run the same command
     /// again to resume an interrupted import, or to add transactions that were appended since.
     /// No pack runs until the import has ended with a comparison against the file.

@@ -1,11 +1,14 @@
 //! The control port, which receives the operator's commands and sends reports (V9). It admits only
-//! the operator's certificate.
+//! the certificates of the operator and the mirror.
 
 mod feed;
+mod mirror;
 mod report;
 mod session;
 
 use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,17 +19,26 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+pub use self::mirror::MirrorTarget;
 pub use self::session::{CloseReason, Session};
 use crate::limits::{ACCEPT_RETRY_MS, CONTROL_SESSIONS_MAX, HANDSHAKE_MS};
 use crate::tls::{Tls, TlsError, names_of};
 
-/// The process behind a control port: a node or an archiver.
+/// The process behind a control port: a node, an archiver or a mirror.
 pub trait Responder: Send + Sync + 'static {
     /// Serves an operator until it disconnects.
     fn respond(
         &self,
         io: impl AsyncRead + AsyncWrite + Send + Unpin,
     ) -> impl Future<Output = Result<(), CloseReason>> + Send;
+
+    /// Serves a mirror until it disconnects.
+    fn respond_to_mirror(
+        &self,
+        _io: impl AsyncRead + AsyncWrite + Send + Unpin,
+    ) -> impl Future<Output = Result<(), CloseReason>> + Send {
+        async { Err(CloseReason::Mirror) }
+    }
 }
 
 impl Responder for Session {
@@ -36,6 +48,34 @@ impl Responder for Session {
     ) -> Result<(), CloseReason> {
         self.run(io).await
     }
+
+    async fn respond_to_mirror(
+        &self,
+        io: impl AsyncRead + AsyncWrite + Send + Unpin,
+    ) -> Result<(), CloseReason> {
+        self.admit_mirror(io).await
+    }
+}
+
+/// Opens the control port of an archiver or a mirror, and serves it in the background. Returns the
+/// certificates of `tls_dir`, which are reloaded. The error names the flag.
+pub(crate) fn start(
+    responder: Arc<impl Responder>,
+    address: SocketAddr,
+    tls_dir: Option<&Path>,
+    shutdown: CancellationToken,
+) -> Result<Option<Tls>, String> {
+    let tls = tls_dir.map(Tls::load).transpose();
+    let tls = tls.map_err(|error| error.to_string())?;
+    if let Some(tls) = &tls {
+        tokio::spawn(tls.clone().reload_periodically());
+    } else if !address.ip().is_loopback() {
+        return Err("--control-listen must be a loopback address without --tls-dir".to_owned());
+    }
+    let listener = standby_interface::listen(address)
+        .map_err(|error| format!("--control-listen: cannot listen on {address}: {error}"))?;
+    tokio::spawn(serve(responder, listener, tls.clone(), shutdown));
+    Ok(tls)
 }
 
 /// Serves the control port and its sessions until `shutdown`.
@@ -88,7 +128,8 @@ async fn serve_one(session: &impl Responder, stream: TcpStream, tls: Option<&Tls
     let result = match tls {
         None => session.respond(stream).await,
         Some(tls) => match authenticate(tls, stream).await {
-            Ok(stream) => session.respond(stream).await,
+            Ok((stream, OPERATOR_IDENTITY)) => session.respond(stream).await,
+            Ok((stream, _)) => session.respond_to_mirror(stream).await,
             Err(error) => {
                 return tracing::warn!(%error, "rejected a control connection");
             }
@@ -103,16 +144,17 @@ async fn serve_one(session: &impl Responder, stream: TcpStream, tls: Option<&Tls
 async fn authenticate(
     tls: &Tls,
     stream: TcpStream,
-) -> Result<tokio_rustls::server::TlsStream<TcpStream>, TlsError> {
+) -> Result<(tokio_rustls::server::TlsStream<TcpStream>, &'static str), TlsError> {
     let stream = tls
         .accept_mutual(stream, Duration::from_millis(HANDSHAKE_MS))
         .await?;
     let names = names_of(stream.get_ref().1.peer_certificates())?;
-    if !names.iter().any(|name| name == OPERATOR_IDENTITY) {
-        return Err(TlsError::WrongIdentity {
+    let mut admitted = [OPERATOR_IDENTITY, standby_control::mirror::IDENTITY].into_iter();
+    match admitted.find(|identity| names.iter().any(|name| name == identity)) {
+        Some(identity) => Ok((stream, identity)),
+        None => Err(TlsError::WrongIdentity {
             needs: OPERATOR_IDENTITY,
             names,
-        });
+        }),
     }
-    Ok(stream)
 }

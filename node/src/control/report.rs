@@ -86,7 +86,7 @@ impl Session {
             wants_level: self.shared.wanted_level(),
             archive: None,
             mirror: None,
-            mirroring: false,
+            mirroring: (self.mirror.is_mirroring)(),
             scrub: Some(self.shared.scrub.report.lock().clone()),
             quota_used_percent: self.shared.quota_used_percent.load(Ordering::Relaxed),
             has_holes: self.shared.has_holes.load(Ordering::Relaxed),

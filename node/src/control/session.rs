@@ -40,6 +40,8 @@ pub struct Session {
     pub changed: watch::Receiver<u64>,
     /// Awaited before stepping down.
     pub quiesce: Quiesce,
+    /// Takes a mirror's calls.
+    pub mirror: super::MirrorTarget,
 }
 
 /// Lets the interface finish its work in progress, if this node leads the given epoch. It resolves
@@ -79,6 +81,9 @@ pub enum CloseReason {
     /// The operator is silent.
     #[error("no command received for {CONTROL_SILENT_MS} ms")]
     Silent,
+    /// A mirror sent something that this process does not serve.
+    #[error("cannot serve the mirror's request")]
+    Mirror,
 }
 
 impl Session {
@@ -99,6 +104,10 @@ impl Session {
                     let Some(order) = order.map_err(|_| CloseReason::Silent)?? else {
                         return Ok(());
                     };
+                    // Without TLS, only this tells a mirror from the operator.
+                    if matches!(order.order, Some(v1::order::Order::AttachMirror(_))) {
+                        return self.serve_mirror(operator, order.sequence).await;
+                    }
                     silent_at = self::silent_at();
                     is_leader |= matches!(order.order, Some(v1::order::Order::PushView(_)));
                     if is_leader {
@@ -136,9 +145,7 @@ impl Session {
                 self.send(Command::Input(Input::StepDown(Epoch(step_down.epoch))));
             }
             Some(v1::order::Order::Ping(_)) => {}
-            Some(v1::order::Order::Archive(_) | v1::order::Order::Mirror(_)) | None => {
-                return Ok(Some(Refusal::UnknownCommand));
-            }
+            _ => return Ok(Some(Refusal::UnknownCommand)),
         }
         Ok(None)
     }
@@ -211,7 +218,7 @@ impl Session {
         let _ = self.driver.send(command);
     }
 
-    async fn report(&self, answers: u64) -> Result<v1::Report, CloseReason> {
+    pub(super) async fn report(&self, answers: u64) -> Result<v1::Report, CloseReason> {
         let (reply, status) = oneshot::channel();
         self.send(Command::Status(reply));
         let limit = Duration::from_millis(STATUS_TIMEOUT_MS);
@@ -222,7 +229,7 @@ impl Session {
     }
 }
 
-fn silent_at() -> Instant {
+pub(super) fn silent_at() -> Instant {
     Instant::now() + Duration::from_millis(CONTROL_SILENT_MS)
 }
 

@@ -35,6 +35,7 @@ impl Capabilities {
             features::ARCHIVE,
             features::FORWARD,
             features::SCRUB,
+            features::MIRROR,
         ];
         Self {
             features: features.map(str::to_owned).into(),

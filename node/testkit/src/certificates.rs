@@ -76,7 +76,20 @@ impl Certificates {
 
     /// Writes `tls.crt`, `tls.key` and `ca.crt` to `dir`, for a server such as an archiver.
     pub fn for_server(&self, name: &str, dir: &Path) -> anyhow::Result<()> {
-        let (certificate, key) = self.server_only(name)?;
+        self.write(self.server_only(name)?, dir)
+    }
+
+    /// Like [`Self::for_server`], for a process that is also a client, such as a mirror.
+    pub fn for_peer(&self, name: &str, dir: &Path) -> anyhow::Result<()> {
+        self.write(issue(&self.ca, &[name])?, dir)
+    }
+
+    /// The TLS configuration with which the holder of a certificate for `name` connects.
+    pub fn peer(&self, name: &str) -> anyhow::Result<Arc<ClientConfig>> {
+        Ok(Arc::new(self.presenting(&issue(&self.ca, &[name])?)?))
+    }
+
+    fn write(&self, (certificate, key): Pair, dir: &Path) -> anyhow::Result<()> {
         fs::create_dir_all(dir)?;
         fs::write(dir.join("tls.crt"), certificate)?;
         fs::write(dir.join("tls.key"), key)?;

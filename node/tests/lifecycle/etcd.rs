@@ -138,6 +138,11 @@ impl Database for Etcd {
     }
 
     async fn export(address: &str, dir: &Path) -> Result<Source> {
+        if rand::random() {
+            let url = format!("http://{address}");
+            run(node(dir).args(["import", "-q", &url, "--data-dir=data"])).await?;
+            return Ok(Source::Volume(dir.join("data")));
+        }
         let (mut stream, mut bytes) = (connect(address).await?.snapshot().await?, Vec::new());
         while let Some(message) = stream.message().await? {
             bytes.extend(message.blob());

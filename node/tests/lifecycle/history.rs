@@ -48,8 +48,12 @@ impl Fault {
                 "[targetoutofrange]",
             ],
             Self::LostKey => &["[wrongkey]"],
-            Self::Rollback => &["future revision", "it has another history"],
-            Self::Import => &["an import"],
+            Self::Rollback => &[
+                "future revision",
+                "it has another history",
+                "but the copy has",
+            ],
+            Self::Import => &["an import", "follows another etcd"],
             Self::Pack => &[
                 "packed during",
                 "packed beyond",

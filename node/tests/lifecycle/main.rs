@@ -13,6 +13,7 @@
 mod database;
 mod etcd;
 mod history;
+mod migration;
 mod operations;
 mod process;
 mod schedule;

@@ -20,6 +20,7 @@ use tokio::time::timeout;
 
 use crate::database::{Database, Source};
 use crate::history::{Expected, Fault, History, State};
+use crate::migration::Migration;
 use crate::process::{SMALL_SEGMENTS, in_time, node, pause, run, until};
 use crate::world::{DELETION_DELAY_MS, Setup};
 
@@ -48,6 +49,8 @@ pub struct Shared<D> {
     pub writing: Mutex<()>,
     /// Results to compare at the end, when the oracle knows the outcome of every write.
     pub outputs: RefCell<Vec<Output>>,
+    /// Taken by the writer.
+    pub migration: RefCell<Option<Migration>>,
 }
 
 /// The data that an operation gave.
@@ -72,7 +75,11 @@ impl<D: Database> Shared<D> {
     }
 
     /// Repeats `work` for as long as a fault explains its failure.
-    async fn retry<T>(&self, what: &str, mut work: impl AsyncFnMut() -> Result<T>) -> Result<T> {
+    pub async fn retry<T>(
+        &self,
+        what: &str,
+        mut work: impl AsyncFnMut() -> Result<T>,
+    ) -> Result<T> {
         loop {
             let started_ms = unix_ms();
             match in_time(work()).await {
@@ -89,6 +96,9 @@ impl<D: Database> Shared<D> {
 
     /// Imports the oracle's file if there is one, and then writes until it is dropped.
     pub async fn write(&self, mut rng: StdRng) -> Result<()> {
+        if let Some(migration) = self.migration.take() {
+            Box::pin(self.migrate(migration, &mut rng)).await?;
+        }
         if self.history.borrow().is_active(Fault::Import) {
             let kill_after = Duration::from_millis(rng.random_range(0..4_000));
             let follows = !kill_after.as_millis().is_multiple_of(3);

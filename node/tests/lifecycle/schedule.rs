@@ -86,7 +86,8 @@ impl<D: Database> World<D> {
         self.start_new_archive().await?;
         let address = self.cluster.node(0).client_address();
         until("the primary", async || {
-            Ok(in_time(D::ping(&address)).await.ok())
+            let follows = self.shared.migration.borrow().is_some();
+            Ok((follows || in_time(D::ping(&address)).await.is_ok()).then_some(()))
         })
         .await?;
         let (shared, own) = (Rc::clone(&self.shared), StdRng::from_rng(&mut rng));

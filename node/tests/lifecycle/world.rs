@@ -22,6 +22,7 @@ use tokio::task::JoinSet;
 
 use crate::database::Database;
 use crate::history::{Fault, History, State};
+use crate::migration::{Migration, start_source};
 use crate::operations::Shared;
 use crate::process::{SMALL_SEGMENTS, binary, copy, in_time, node, run};
 
@@ -31,6 +32,7 @@ pub const PROCESSES: [&str; 4] = ["node-0", "node-1", "node-2", "archiver"];
 
 /// The configuration that a seed draws.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent choices")]
 pub struct Setup {
     pub nodes: usize,
     pub retention_ms: u64,
@@ -39,6 +41,8 @@ pub struct Setup {
     pub steps_clocks: bool,
     /// The cluster starts from a restored volume, so that an empty node needs a snapshot.
     is_restored: bool,
+    /// A restored etcd cluster follows another etcd at first.
+    follows: bool,
 }
 
 impl Setup {
@@ -50,6 +54,7 @@ impl Setup {
             schedules_bases: rng.random_bool(0.3),
             steps_clocks: rng.random(),
             is_restored: rng.random_bool(0.7),
+            follows: rng.random_bool(0.6),
         }
     }
 }
@@ -144,7 +149,12 @@ impl<D: Database> World<D> {
             replace(dir.path(), &format!("{name}.clock"), "+0")?;
         }
         fs::create_dir(dir.path().join("keys"))?;
-        copy(&restored.join("data"), &volume).await?;
+        let source = if setup.is_restored && setup.follows && D::INTERFACE == Interface::Etcd {
+            Some(start_source(dir.path(), &volume).await?)
+        } else {
+            copy(&restored.join("data"), &volume).await?;
+            None
+        };
         let spec = ClusterSpec {
             interface: D::INTERFACE,
             nodes: setup.nodes,
@@ -167,6 +177,7 @@ impl<D: Database> World<D> {
             bucket: RefCell::default(),
             writing: ().into(),
             outputs: RefCell::default(),
+            migration: Migration::start(source, &cluster).await?.into(),
         });
         Ok(Self {
             shared,
@@ -204,7 +215,7 @@ impl<D: Database> World<D> {
             // Imported states are old enough for a scheduled pack.
             history.kept_from = mark;
         }
-        if history.states.len() > 1 {
+        if history.states.len() > 1 || self.shared.migration.borrow().is_some() {
             history.begin(Fault::Import);
         }
         Ok(())

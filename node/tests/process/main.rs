@@ -29,6 +29,7 @@ mod ha;
 mod kill_loop;
 mod lifecycle;
 mod metrics;
+mod mirror;
 mod relay;
 mod resources;
 mod scrub;

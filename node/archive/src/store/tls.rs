@@ -16,9 +16,7 @@ use crate::files::Files;
 /// Trusts the public roots, which are built in because the image has none, and the certificates in
 /// the files of `--ca-dir`.
 pub(super) fn config(ca_dir: Option<&Files>) -> Result<ClientConfig> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter().cloned());
-    let mut pinned = Vec::new();
+    let (mut roots, mut pinned) = (public_roots(), Vec::new());
     for (name, pem) in ca_dir.into_iter().flatten() {
         let file = PemFile::new("--ca-dir", name.into(), pem.clone());
         pinned.extend(file.add_to(&mut roots).map_err(Error::configuration)?);
@@ -26,17 +24,37 @@ pub(super) fn config(ca_dir: Option<&Files>) -> Result<ClientConfig> {
     if ca_dir.is_some() && pinned.is_empty() {
         return Err(Error::configuration("--ca-dir holds no PEM certificate"));
     }
+    let mut config = verifying(roots, pinned)?;
+    config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    Ok(config)
+}
+
+/// A client's configuration that trusts only the certificates in `ca`, or else the public roots.
+pub fn trusting(ca: Option<&PemFile>) -> Result<ClientConfig> {
+    let Some(ca) = ca else {
+        return verifying(public_roots(), Vec::new());
+    };
+    let roots = ca.roots().map_err(Error::configuration)?;
+    let pinned = ca.add_to(&mut RootCertStore::empty());
+    verifying(roots, pinned.map_err(Error::configuration)?)
+}
+
+fn public_roots() -> RootCertStore {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter().cloned());
+    roots
+}
+
+fn verifying(roots: RootCertStore, pinned: Vec<CertificateDer<'static>>) -> Result<ClientConfig> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let chains = WebPkiServerVerifier::builder_with_provider(roots.into(), Arc::clone(&provider));
     let chains = chains.build().map_err(Error::configuration)?;
-    let mut config = ClientConfig::builder_with_provider(provider)
+    Ok(ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(Error::configuration)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(Verifier { chains, pinned }))
-        .with_no_client_auth();
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    Ok(config)
+        .with_no_client_auth())
 }
 
 #[derive(Debug)]

@@ -166,6 +166,8 @@ impl<'a> Access<'a> {
                 Some(Change::ManageRoot(_) | Change::SetTokenKey(_)) => Ok(()),
                 _ => self.admin(),
             },
+            // It comes from the control port, never from a client.
+            Command::Mirror(_) => Ok(()),
             // The node logs these for itself.
             Command::Compact(_) | Command::Sweep(_) if self.caller.is_none() => Ok(()),
             Command::Compact(_) | Command::Sweep(_) | Command::Alarm(_) => self.admin(),

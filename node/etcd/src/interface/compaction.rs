@@ -111,7 +111,7 @@ pub(super) async fn compact(node: Node<Log>, retention: Retention) {
         let Some(revision) = old.filter(|old| *old > node.view().compacted_revision()) else {
             continue;
         };
-        if node.role().role != Role::Primary {
+        if node.role().role != Role::Primary || node.view().is_mirroring() {
             continue;
         }
         match node.compact(revision).await {

@@ -64,7 +64,8 @@ impl<R: Replication<Outcome>> KvService<R> {
             };
         }
         self.node.check_primary()?;
-        self.node.barrier().await
+        self.node.barrier().await?;
+        self.node.check_not_mirroring()
     }
 
     /// Logs sweep entries until the compaction's deletions are done.

@@ -59,10 +59,13 @@ impl<R: Replication<Outcome>> LeaseService<R> {
 }
 
 impl<R: Replication<Outcome>> Node<R> {
-    /// Promotes or demotes the lessor to match the node's role.
+    /// Promotes or demotes the lessor to match the node's role. No lease runs before a cutover,
+    /// which thus gives each its full TTL.
     fn sync_lessor_role(&self) {
         let role = self.role();
-        if role.role == Role::Primary {
+        if self.view().is_mirroring() {
+            self.lessor().demote();
+        } else if role.role == Role::Primary {
             self.lessor().promote(role.epoch, self.view(), self.now());
         } else if role.role.is_primary() {
             self.lessor().hold(role.epoch, self.now());
@@ -74,6 +77,7 @@ impl<R: Replication<Outcome>> Node<R> {
     /// Waits for proof of primacy (V5) and promotes the lessor.
     async fn await_lessor(&self) -> Result<(), EtcdError> {
         self.barrier().await?;
+        self.check_not_mirroring()?;
         if self.role().role == Role::PrimaryWaiting {
             // The proof can arrive before the role update. It does not last, so get another after
             // waiting.
@@ -142,6 +146,7 @@ impl<R: Replication<Outcome>> Node<R> {
         if self.role().role == Role::Primary
             && view.memory().needs_tombstones_freed()
             && !view.is_sweeping()
+            && !view.is_mirroring()
             && let Err(error) = self.compact(view.compacted_revision() + 1).await
         {
             tracing::debug!(%error, "cannot compact to free deleted keys; will retry");

@@ -13,6 +13,7 @@ pub mod kv;
 pub mod lease;
 pub mod lock;
 pub mod maintenance;
+mod mirror;
 pub mod node;
 mod queue;
 mod root_password;

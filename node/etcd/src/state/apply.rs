@@ -7,11 +7,11 @@ use std::sync::atomic::Ordering;
 use standby_core::{Entry, EntryKind, Epoch, NewHistory, Position};
 use standby_interface::MachineError;
 
-use super::core::{Core, Sweep};
+use super::core::Sweep;
 use super::index::Swept;
 use super::responses::Responses;
 use super::write::{Group, Head, WriteTxn};
-use super::{EtcdState, Outcome, records, storage, txn, undecodable};
+use super::{EtcdState, Outcome, mirror, records, storage, txn, undecodable};
 use crate::auth::{Access, AuthStore};
 use crate::command::{self, Caller, Command};
 use crate::error::{AuthError, EtcdError};
@@ -24,8 +24,6 @@ use crate::pb::etcdserverpb::{
     CompactionResponse, LeaseGrantResponse, LeaseRevokeResponse, PutRequest, PutResponse,
     TxnRequest, TxnResponse,
 };
-use crate::pb::statepb;
-use prost::Message;
 
 impl EtcdState {
     /// Applies entries to memory and the engine, stopping once the group reaches a size limit. The
@@ -190,6 +188,9 @@ impl EtcdState {
         group: &mut Group,
     ) -> Result<Outcome, EtcdError> {
         let mut core = self.shared.core.write();
+        if core.mirroring.is_some() && !mirror::permits(&command) {
+            return Ok(Outcome::Refused(EtcdError::Mirroring));
+        }
         if let Some(refusal) = core.alarms.refusal(&command) {
             return Ok(Outcome::Refused(refusal));
         }
@@ -213,8 +214,7 @@ impl EtcdState {
                 (Outcome::RevokeLease(response), revision)
             }
             Command::GrantLease(request) => {
-                let index = position.index.0;
-                let granted = grant(&mut core, group, &request, index, self.head.revision);
+                let granted = grant(txn, &request, position.index.0);
                 (Outcome::GrantLease(granted), self.head.revision)
             }
             Command::Compact(request) => {
@@ -224,6 +224,11 @@ impl EtcdState {
             Command::Alarm(request) => {
                 let changed = core.alarms.apply(&request, &mut group.batch);
                 (Outcome::Alarm(changed), self.head.revision)
+            }
+            Command::Mirror(command) => {
+                let mut txn = txn;
+                let applied = mirror::apply(&mut txn, &mut self.head, command, position.index.0)?;
+                (Outcome::Mirrored(applied), txn.finish())
             }
             Command::Sweep(_) => (Outcome::Swept, self.head.revision),
             Command::Auth(change) => {
@@ -351,11 +356,9 @@ fn revoke(mut txn: WriteTxn<'_>, request: &RevokeLease, epoch: Epoch) -> Run<Lea
 }
 
 fn grant(
-    core: &mut Core,
-    group: &mut Group,
+    mut txn: WriteTxn<'_>,
     request: &GrantLease,
     granted_index: u64,
-    revision: i64,
 ) -> Result<LeaseGrantResponse, EtcdError> {
     let GrantLease { id, ttl_s } = *request;
     if id == 0 {
@@ -364,20 +367,12 @@ fn grant(
     if ttl_s > MAX_LEASE_TTL_S {
         return Err(EtcdError::LeaseTtlTooLarge);
     }
-    if core.leases.contains(id) {
+    if txn.core.leases.contains(id) {
         return Err(EtcdError::LeaseExists);
     }
-    core.leases.grant(id, ttl_s, granted_index);
-    group.batch.put(
-        records::lease_key(id),
-        statepb::Lease {
-            ttl_s,
-            granted_index,
-        }
-        .encode_to_vec(),
-    );
+    txn.grant_lease(id, ttl_s, granted_index);
     Ok(LeaseGrantResponse {
-        header: txn::header(revision),
+        header: txn::header(txn.base()),
         id,
         ttl: ttl_s,
         error: String::new(),

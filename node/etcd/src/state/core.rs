@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
@@ -18,6 +18,7 @@ use super::space::Space;
 use crate::auth::Published;
 use crate::error::EtcdError;
 use crate::memory::{Footprint, Memory};
+use crate::pb::mirrorpb::Mirroring;
 use crate::pb::mvccpb::KeyValue;
 
 /// The revision of an empty store.
@@ -38,6 +39,7 @@ pub(crate) struct Core {
     pub index: KeyIndex,
     pub leases: Leases,
     pub alarms: Alarms,
+    pub mirroring: Option<Mirroring>,
     pub cache: RecordCache,
     /// The newest revision that readers may see. Everything up to it is in the engine.
     pub readable: i64,
@@ -60,6 +62,7 @@ impl Core {
             index: KeyIndex::default(),
             leases: Leases::default(),
             alarms: Alarms::default(),
+            mirroring: None,
             cache: RecordCache::default(),
             readable: FIRST_REVISION,
             applied: Position::START,
@@ -83,11 +86,18 @@ pub(crate) struct Shared {
     pub memory: Memory,
     /// The epoch that identifies the current history; 0 if no data was ever lost.
     pub history: AtomicU64,
+    /// Whether the readable state follows another etcd, for threads that must not wait for `core`.
+    pub is_mirroring: AtomicBool,
     /// Set under the write lock of `core`, together with the revision that it belongs to.
     pub auth: Published,
 }
 
 impl Shared {
+    pub fn publish_mirroring(&self, core: &Core) {
+        self.is_mirroring
+            .store(core.mirroring.is_some(), Ordering::Release);
+    }
+
     /// Reads the record of `rev` from the engine. Returns `None` if a compaction deleted it.
     pub fn stored(&self, rev: Rev) -> Result<Option<KeyValue>, EtcdError> {
         fetch(&*self.engine, rev)

@@ -16,6 +16,7 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 
 use super::index::Rev;
 
+pub use export::write_snapshot;
 pub(crate) use export::{Export, STORAGE_VERSION};
 pub use import::{Import, ImportError, ImportSummary};
 

@@ -72,6 +72,11 @@ impl Leases {
         self.by_id.get(&id)
     }
 
+    /// The lease that `key` is attached to.
+    pub fn of_key(&self, key: &[u8]) -> Option<i64> {
+        self.of_key.get(key).copied()
+    }
+
     pub fn contains(&self, id: i64) -> bool {
         self.by_id.contains_key(&id)
     }
@@ -113,14 +118,16 @@ impl Leases {
         }
     }
 
+    /// Creates a lease, or replaces its grant and keeps its keys.
     pub fn grant(&mut self, id: i64, ttl_s: i64, granted_index: u64) {
         self.record_change(id);
+        let keys = self.by_id.remove(&id).map(|lease| lease.keys);
         self.by_id.insert(
             id,
             LeaseInfo {
                 ttl_s,
                 granted_index,
-                keys: BTreeSet::new(),
+                keys: keys.unwrap_or_default(),
             },
         );
     }

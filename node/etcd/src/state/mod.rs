@@ -14,6 +14,7 @@ mod hash;
 mod image;
 mod index;
 mod leases;
+mod mirror;
 mod open;
 mod range;
 mod read_ahead;
@@ -33,7 +34,7 @@ mod write;
 pub(crate) mod tests;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
@@ -55,9 +56,10 @@ use crate::pb::etcdserverpb::{
     AlarmMember, CompactionResponse, DeleteRangeResponse, LeaseGrantResponse, LeaseRevokeResponse,
     PutResponse, TxnResponse,
 };
+use crate::pb::mirrorpb::Mirroring;
 
 pub(crate) use etcd_file::{Export, STORAGE_VERSION};
-pub use etcd_file::{Import, ImportError, ImportSummary};
+pub use etcd_file::{Import, ImportError, ImportSummary, write_snapshot};
 pub use events::EventSink;
 pub(crate) use leases::{Changed, LeaseChanges};
 pub use leases::{Grant, LeaseInfo};
@@ -91,6 +93,8 @@ pub enum Outcome {
     Alarm(Result<Option<AlarmMember>, EtcdError>),
     /// Users or roles were changed.
     AuthChanged,
+    /// A mirror's command was applied or outdated, or else how it contradicts the state.
+    Mirrored(Result<(), String>),
     /// The command was refused and had no effect.
     Refused(EtcdError),
 }
@@ -113,6 +117,8 @@ pub struct EtcdState {
     /// The state was dropped to make disk space for the restore in progress.
     discarded: bool,
     unloaded: Option<Unloaded>,
+    /// What the new cluster follows after a rebase.
+    to_follow: Option<Mirroring>,
     groups: u32,
     /// Payload bytes applied since the size on disk was last refreshed.
     unmeasured_bytes: u64,
@@ -140,6 +146,7 @@ impl EtcdState {
         let restore = snapshot::Restore::load(&*engine);
         let auth = open::auth(&*engine)?;
         let shared = Arc::new(Shared {
+            is_mirroring: AtomicBool::new(core.mirroring.is_some()),
             core: RwLock::new(core),
             engine,
             space,
@@ -157,6 +164,7 @@ impl EtcdState {
             restore,
             discarded: false,
             unloaded: None,
+            to_follow: None,
             groups: 0,
             unmeasured_bytes: 0,
         })
@@ -186,6 +194,7 @@ impl EtcdState {
             core.readable = self.head.revision;
             core.compacted = self.head.compacted;
             core.applied = self.applied;
+            self.shared.publish_mirroring(&core);
             if group.changes_auth {
                 self.shared.auth.set(&self.auth);
             }
@@ -292,6 +301,7 @@ impl EtcdState {
             let mut shared = self.shared.core.write();
             let restores = shared.restores;
             *shared = Core { restores, ..core };
+            self.shared.publish_mirroring(&shared);
             self.shared.auth.set(&self.auth);
         }
         let history = open::history(&*self.shared.engine)?;

@@ -52,6 +52,7 @@ pub(super) fn load(engine: &dyn Engine) -> Result<(Core, Head), MachineError> {
     load_leases(engine, &mut core)?;
     rebuild::index(engine, &mut core)?;
     core.alarms = Alarms::load(engine)?;
+    core.mirroring = super::mirror::load(engine)?;
     Ok((core, head))
 }
 

@@ -6,9 +6,16 @@ use standby_interface::{Jump, MachineError, Rebase};
 use standby_store::engine::Batch;
 
 use super::core::Sweep;
-use super::{EtcdState, records, storage, undecodable};
+use super::{EtcdState, mirror, records, storage, undecodable};
+use crate::pb::mirrorpb::Mirroring;
 
 impl EtcdState {
+    /// Makes the state follow another etcd from its rebase on. Any other rebase ends following,
+    /// because a restored backup has no mirror.
+    pub fn follow_after_rebase(&mut self, mirroring: Mirroring) {
+        self.to_follow = Some(mirroring);
+    }
+
     /// Durably moves the state to a new position and, with a jump, to a new revision.
     pub(super) fn rebase_stored(&mut self, rebase: Rebase) -> Result<(), MachineError> {
         let mut batch = Batch::default();
@@ -16,6 +23,7 @@ impl EtcdState {
         batch.put(records::META_APPLIED, position);
         // The new cluster's epochs start over, so its first data loss must not look like an old one.
         batch.remove(records::META_HISTORY);
+        mirror::store(self.to_follow.as_ref(), &mut batch);
         if let Some(jump) = rebase.jump {
             let revision = jumped(self.head.revision, jump).ok_or_else(|| {
                 let reason = format!("a revision jump of {} overflows", jump.entries);
@@ -39,6 +47,8 @@ impl EtcdState {
         }
         (core.readable, core.compacted) = (self.head.revision, self.head.compacted);
         core.applied = self.applied;
+        core.mirroring = self.to_follow.take();
+        self.shared.publish_mirroring(&core);
         Ok(())
     }
 }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `k` revision (8 bytes, big-endian) sub (4 bytes, big-endian) | the `mvccpb.KeyValue`; a tombstone has only its key |
 //! | `l` lease ID (8 bytes, big-endian) | `statepb.Lease` |
-//! | `m` + name | format, applied position, revision, compacted and swept revision, history, partial |
+//! | `m` + name | format, applied position, revision, compacted and swept revision, history, partial, mirror |
 //! | `n` alarm type (4 bytes) member ID (8 bytes) | empty; from format level 2 on |
 //! | `u` + name | users and roles; see [`crate::auth`]; from format level 2 on |
 //!
@@ -30,6 +30,8 @@ pub(crate) const META_SWEPT: &[u8] = b"mswept";
 pub(crate) const META_HISTORY: &[u8] = b"mhistory";
 /// Exists while records above the current revision do: the first parts of a large entry.
 pub(crate) const META_PARTIAL: &[u8] = b"mpartial";
+/// A `mirrorpb.Mirroring`, while the cluster follows another etcd. From format level 3 on.
+pub(crate) const META_MIRROR: &[u8] = b"mmirror";
 
 /// Keys from here on are rewritten often. The records below are written once, in ascending order.
 pub const HOT_KEYS_FROM: &[u8] = b"l";

@@ -29,6 +29,7 @@ use crate::limits::{
 };
 use crate::memory::Memory;
 use crate::pb::etcdserverpb::{AlarmMember, RangeRequest, RangeResponse};
+use crate::pb::mirrorpb::Mirroring;
 use crate::pb::mvccpb::event::EventType;
 use crate::pb::mvccpb::{Event, KeyValue};
 use crate::watch::{
@@ -164,6 +165,17 @@ impl ReadView {
     /// Returns the grants and revocations after the first `seen`.
     pub(crate) fn lease_changes(&self, seen: Option<u64>) -> LeaseChanges {
         self.shared.core.read().leases.changes_since(seen)
+    }
+
+    /// Whether the state follows another etcd. Never blocks.
+    #[must_use]
+    pub fn is_mirroring(&self) -> bool {
+        self.shared.is_mirroring.load(Ordering::Acquire)
+    }
+
+    /// What the state follows, and how far its cutover is.
+    pub(crate) fn mirroring(&self) -> Result<Option<Mirroring>, EtcdError> {
+        Ok(self.readable()?.mirroring.clone())
     }
 
     /// The alarms that clients activated.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use prost::Message as _;
 use standby_store::engine::{Batch, Engine};
 
 use super::core::{Core, decode, fetch, missing};
@@ -14,6 +15,7 @@ use crate::limits::{DELETE_KEYS_BYTES, RECORDS_PER_PART};
 use crate::pb::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::pb::mvccpb::event::EventType;
 use crate::pb::mvccpb::{Event, KeyValue};
+use crate::pb::statepb;
 use crate::watch::{Interest, RevisionEvents};
 
 /// The current and compacted revisions after all applied entries, including unpublished ones.
@@ -50,7 +52,7 @@ pub(crate) struct Group {
 pub(crate) struct WriteTxn<'a> {
     pub core: &'a mut Core,
     engine: &'a dyn Engine,
-    group: &'a mut Group,
+    pub group: &'a mut Group,
     base: i64,
     compacted: i64,
     changes: u32,
@@ -240,6 +242,18 @@ impl<'a> WriteTxn<'a> {
         self.group.is_partly_written = true;
         self.core.cache.trim(0);
         Ok(())
+    }
+
+    /// Creates a lease, or replaces its grant.
+    pub fn grant_lease(&mut self, id: i64, ttl_s: i64, granted_index: u64) {
+        self.core.leases.grant(id, ttl_s, granted_index);
+        let lease = statepb::Lease {
+            ttl_s,
+            granted_index,
+        };
+        self.group
+            .batch
+            .put(records::lease_key(id), lease.encode_to_vec());
     }
 
     /// Removes a lease whose keys are already deleted.

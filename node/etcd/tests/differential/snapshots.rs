@@ -8,12 +8,13 @@ use standby_etcd::pb::etcdserverpb::maintenance_client::MaintenanceClient;
 use standby_etcd::pb::etcdserverpb::{HashKvRequest, SnapshotRequest};
 use standby_etcd::state::{EtcdState, Import};
 use standby_store::engine::MemoryEngine;
+use standby_testkit::programs::etcdutl;
 
 use super::generate::Generator;
 use super::json_channel::Transport;
 use super::op::{Delete, Op, Put, Range};
 use super::pair::{Difference, Pair};
-use super::real_etcd::{RealEtcd, etcdutl};
+use super::real_etcd::RealEtcd;
 use super::support::LocalServer;
 use super::{STREAMS, fresh};
 

@@ -91,13 +91,10 @@ fn interval(text: &str) -> Result<u64, String> {
 impl Options {
     pub(super) fn check(&self) -> Result<()> {
         let address = self.control_address();
-        let is_exposed = address.is_some_and(|address| !address.ip().is_loopback());
         let refusal = if self.store.url.is_none() {
             "--url is required"
         } else if self.source.is_empty() && address.is_none() {
             "--source is required, unless an operator connects to --control-listen"
-        } else if is_exposed && self.tls_dir.is_none() {
-            "--control-listen must be a loopback address without --tls-dir"
         } else if self.base_interval.is_some_and(|ms| ms < self.interval) {
             "--base-interval must be at least --interval"
         } else {

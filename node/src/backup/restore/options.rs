@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, ValueEnum};
+use clap::{ArgGroup, Args, ValueEnum};
 use standby_archive::{BaseId, Error, Result, StoreOptions};
 use standby_interface::cgroup_memory_limit;
 use standby_interface::units::parse_size;
+use standby_mirror::SourceOptions;
 
 use crate::config::InterfaceName;
 use crate::interfaces::{EtcdOptions, Quota, ZeoOptions};
@@ -14,6 +15,10 @@ use crate::logging::Logging;
 /// The flags of `restore`.
 #[derive(Debug, Args)]
 #[group(id = "restore")]
+#[command(group(ArgGroup::new("import").args(["etcd_snapshot", "etcd_endpoints"]).conflicts_with_all([
+    "target", "source_cluster_id", "history", "base", "require_encryption"
+])))]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Options {
     /// The new node's data directory. It must be empty, or hold an unfinished restore.
     #[arg(long, value_name = "DIR")]
@@ -58,15 +63,26 @@ pub struct Options {
     tid: Option<u64>,
 
     /// Import this snapshot of etcd instead of an archive: a file, or with --url an object.
-    #[arg(long, value_name = "PATH", conflicts_with_all = ["target", "source_cluster_id", "history", "base"])]
+    #[arg(long, value_name = "PATH")]
     pub(super) etcd_snapshot: Option<String>,
 
     /// Accept a snapshot without a hash, such as a copy of etcd's member/snap/db.
     #[arg(long, requires = "etcd_snapshot")]
     pub(super) skip_hash_check: bool,
 
+    #[command(flatten)]
+    pub(super) source: SourceOptions,
+
+    /// Make the cluster follow --etcd-endpoints through `standby-node mirror` until a cutover.
+    #[arg(long, requires = "cluster_id")]
+    pub(super) follow: bool,
+
+    /// The node's memory limit, which the keys of --etcd-endpoints must fit. Default: the cgroup's.
+    #[arg(long, value_name = "BYTES", value_parser = parse_size)]
+    memory_limit: Option<u64>,
+
     /// Refuse a snapshot with more data than this.
-    #[arg(long, value_name = "BYTES|half-disk", value_parser = quota, requires = "etcd_snapshot")]
+    #[arg(long, value_name = "BYTES|half-disk", value_parser = quota, requires = "import")]
     quota_backend_bytes: Option<Quota>,
 
     /// Whether clients of the source notice the restore.
@@ -78,7 +94,7 @@ pub struct Options {
     zeo_blob_dir: Option<PathBuf>,
 
     /// Refuse unencrypted objects, which can be forged without a key. Default: warn about them.
-    #[arg(long, requires = "encryption_dir", conflicts_with = "etcd_snapshot")]
+    #[arg(long, requires = "encryption_dir")]
     pub(super) require_encryption: bool,
 
     /// Succeed without a change if the data directory already holds a database.
@@ -132,6 +148,7 @@ impl Options {
         for (flag, is_wrong) in [
             ("--revision", is_zeo && self.revision.is_some()),
             ("--etcd-snapshot", is_zeo && self.etcd_snapshot.is_some()),
+            ("--etcd-endpoints", is_zeo && self.source.is_given()),
             ("--tid", !is_zeo && self.tid.is_some()),
             ("--zeo-blob-dir", !is_zeo && self.zeo_blob_dir.is_some()),
         ] {
@@ -140,10 +157,17 @@ impl Options {
                 return Err(Error::configuration(message));
             }
         }
-        if self.store.url.is_none() && self.etcd_snapshot.is_none() {
-            return Err(Error::configuration("--url or --etcd-snapshot is required"));
-        }
-        Ok(())
+        let (has_url, is_running) = (self.store.url.is_some(), self.source.is_given());
+        let refusal = if !has_url && !is_running && self.etcd_snapshot.is_none() {
+            "--etcd-endpoints, --url or --etcd-snapshot is required"
+        } else if has_url && is_running {
+            "--url does not apply to --etcd-endpoints"
+        } else if self.follow && !(is_running && self.revisions == Revisions::Keep) {
+            "--follow needs --etcd-endpoints and --revisions keep"
+        } else {
+            return Ok(());
+        };
+        Err(Error::configuration(refusal))
     }
 
     pub(super) fn mark(&self) -> Option<u64> {
@@ -153,7 +177,7 @@ impl Options {
     pub(super) fn etcd(&self) -> EtcdOptions {
         EtcdOptions {
             quota_backend_bytes: self.quota_backend_bytes,
-            memory_limit: cgroup_memory_limit(),
+            memory_limit: self.memory_limit.or_else(cgroup_memory_limit),
             ..EtcdOptions::default()
         }
     }
@@ -161,7 +185,7 @@ impl Options {
     pub(super) fn zeo(&self) -> ZeoOptions {
         ZeoOptions {
             blob_dir: self.zeo_blob_dir.clone(),
-            memory_limit: cgroup_memory_limit(),
+            memory_limit: self.memory_limit.or_else(cgroup_memory_limit),
             ..ZeoOptions::default()
         }
     }

@@ -1,8 +1,8 @@
-//! `import` for a snapshot of etcd. It is `restore --etcd-snapshot` with the revisions kept.
+//! `import` for a snapshot of etcd, or a running one. It is `restore` with the revisions kept.
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use clap::{Args, FromArgMatches as _, Subcommand as _};
@@ -24,6 +24,15 @@ pub struct SnapshotOptions {
     /// watchers list again. Use it if etcd took writes after the snapshot. Default: keep.
     #[arg(long, value_parser = ["keep", "jump"], ignore_case = true)]
     revisions: Option<String>,
+
+    /// If FILE is the URL of a running etcd: a directory with any of ca.crt, tls.crt, tls.key,
+    /// username and password.
+    #[arg(long, value_name = "DIR")]
+    etcd_credentials_dir: Option<PathBuf>,
+}
+
+fn is_url(file: &Path) -> bool {
+    file.to_string_lossy().contains("://")
 }
 
 impl SnapshotOptions {
@@ -31,7 +40,11 @@ impl SnapshotOptions {
     pub(super) fn selects(&self, file: &Path) -> bool {
         // Opening a named pipe would block.
         let is_snapshot = file.is_file() && File::open(file).is_ok_and(is_snapshot);
-        is_snapshot || self.skip_hash_check || self.revisions.is_some()
+        is_snapshot || self.is_running(file) || self.skip_hash_check || self.revisions.is_some()
+    }
+
+    fn is_running(&self, file: &Path) -> bool {
+        is_url(file) || self.etcd_credentials_dir.is_some()
     }
 
     /// The equivalent `restore` command.
@@ -57,8 +70,15 @@ impl SnapshotOptions {
             ensure!(!is_given, "{flag} does not apply to a snapshot of etcd");
         }
         let revisions = self.revisions.as_deref().unwrap_or("keep");
+        let source = if self.is_running(&files.file) {
+            "--etcd-endpoints="
+        } else {
+            "--etcd-snapshot="
+        };
+        let credentials = self.etcd_credentials_dir.as_deref().map(Path::as_os_str);
         let values = [
-            ("--etcd-snapshot=", Some(files.file.as_os_str())),
+            (source, Some(files.file.as_os_str())),
+            ("--etcd-credentials-dir=", credentials),
             ("--data-dir=", Some(data_dir.as_os_str())),
             ("--revisions=", Some(revisions.as_ref())),
             ("--name=", database.name.as_ref().map(AsRef::as_ref)),

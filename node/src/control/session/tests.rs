@@ -73,6 +73,10 @@ async fn execute_all(
         clock: Clock::start(),
         changed,
         quiesce: Arc::new(|_| Box::pin(async {})),
+        mirror: crate::control::MirrorTarget {
+            is_mirroring: Box::new(|| false),
+            call: Box::new(|_| Box::pin(async { None })),
+        },
     };
     let (near, far) = tokio::io::duplex(64 << 10);
     let mut operator = OperatorSession::new(near);

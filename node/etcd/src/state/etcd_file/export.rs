@@ -1,5 +1,6 @@
 //! Writes an image of the state as an etcd database, without a temporary file.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use super::{
     META_BUCKET, SCHEDULED_COMPACTION_KEY, STORAGE_VERSION_KEY, record_key,
 };
 use crate::error::EtcdError;
+use crate::pb::mvccpb::KeyValue;
 use crate::pb::statepb;
 use crate::state::core::NOT_COMPACTED;
 use crate::state::image::{Image, Record};
@@ -82,5 +84,41 @@ fn write(image: &Image, mut file: Writer<impl Write>) -> io::Result<Layout> {
         }
     }
     file.put(STORAGE_VERSION_KEY.into(), STORAGE_VERSION.into())?;
+    file.finish()
+}
+
+/// Writes a file for [`super::Import`], without a checksum, that is compacted at `revision`. `keys`
+/// is called twice, and lists them by ascending revision. `ttl_s` gives the TTL of a lease.
+pub fn write_snapshot<K: Iterator<Item = io::Result<KeyValue>>>(
+    revision: i64,
+    keys: impl Fn() -> K,
+    ttl_s: fn(i64) -> i64,
+    out: impl Write,
+) -> io::Result<()> {
+    let layout = write_keys(revision, keys(), ttl_s, Writer::measuring())?;
+    write_keys(revision, keys(), ttl_s, Writer::new(out, layout)?).map(drop)
+}
+
+fn write_keys(
+    revision: i64,
+    keys: impl Iterator<Item = io::Result<KeyValue>>,
+    ttl_s: fn(i64) -> i64,
+    mut file: Writer<impl Write>,
+) -> io::Result<Layout> {
+    let key_at = |main| record_key(Rev { main, sub: 0 }, false);
+    let mut leases = BTreeMap::new();
+    file.bucket(KEY_BUCKET)?;
+    for kv in keys {
+        let kv = kv?;
+        leases.extend((kv.lease != 0).then(|| (records::encode_number(kv.lease), kv.lease)));
+        file.put(key_at(kv.mod_revision), records::encode_record(&kv))?;
+    }
+    file.bucket(LEASE_BUCKET)?;
+    for (key, id) in leases {
+        let ttl_s = ttl_s(id);
+        file.put(key, EtcdLease { id, ttl_s }.encode_to_vec().into())?;
+    }
+    file.bucket(META_BUCKET)?;
+    file.put(FINISHED_COMPACTION_KEY.into(), key_at(revision))?;
     file.finish()
 }

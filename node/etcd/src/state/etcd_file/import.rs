@@ -1,6 +1,7 @@
 //! Fills a state from a snapshot of etcd 3.4 to 3.7. The file is untrusted, and is checked
 //! completely before the first write.
 
+use std::collections::HashSet;
 use std::fmt;
 
 use bytes::Bytes;
@@ -15,7 +16,10 @@ use super::{
     META_BUCKET, SCHEDULED_COMPACTION_KEY, STORAGE_VERSION_KEY, parse_record_key,
 };
 use crate::auth::AuthStore;
-use crate::limits::{IMPORT_REVISION_MAX, MAX_LEASE_TTL_S, MIN_LEASE_TTL_S, SNAPSHOT_CHUNK_BYTES};
+use crate::limits::{
+    IMPORT_REVISION_MAX, MAX_LEASE_TTL_S, MEMORY_LEASE_BYTES, MIN_LEASE_TTL_S, SNAPSHOT_CHUNK_BYTES,
+};
+use crate::memory::{Footprint, Memory};
 use crate::pb::etcdserverpb::{AlarmMember, AlarmType};
 use crate::pb::mvccpb::KeyValue;
 use crate::pb::statepb;
@@ -117,6 +121,27 @@ impl Import {
     /// What the file holds.
     pub const fn summary(&self) -> ImportSummary {
         self.summary
+    }
+
+    /// Whether the file's key index and leases exceed their share of `memory`. It takes a fraction
+    /// of that share, whereas building the index could get the process killed.
+    pub fn exceeds(&self, memory: &Memory) -> Result<bool, ImportError> {
+        if memory.limit().is_none() {
+            return Ok(false);
+        }
+        let mut needed = Footprint::live(self.summary.leases * MEMORY_LEASE_BYTES);
+        let mut keys = HashSet::new();
+        for pair in pairs_of(&self.database, KEY_BUCKET)? {
+            if needed.total() >= memory.state_max() {
+                break;
+            }
+            let key = KeyValue::decode(pair?.1).unwrap_or_default().key;
+            needed = needed + Footprint::versions(1);
+            if keys.insert(xxhash_rust::xxh3::xxh3_64(&key)) {
+                needed = needed + Footprint::key(&key, 0);
+            }
+        }
+        Ok(needed.total() >= memory.state_max())
     }
 
     /// Durably replaces `state` with the file's contents. After a failure or a crash, it is as it

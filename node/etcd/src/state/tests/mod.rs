@@ -7,6 +7,7 @@ mod data_loss;
 mod history;
 mod interrupted;
 mod limits;
+mod mirror;
 mod model;
 mod property;
 mod restore;

@@ -86,6 +86,7 @@ impl Model {
             }
             Command::Sweep(_) => Outcome::Swept,
             Command::Alarm(_) => unreachable!("the model has no alarms"),
+            Command::Mirror(_) => unreachable!("the model follows no etcd"),
             Command::Auth(_) => unreachable!("the model has no users"),
         };
         if write.changed {

@@ -1,0 +1,210 @@
+//! Fills an empty state from the running source. Its temporary files have no names, so a killed
+//! process leaves none.
+
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::path::Path;
+
+use standby_archive::{Error, Result};
+use standby_control::archive::{INVALID_SNAPSHOT, VOLUME_ERROR};
+use standby_control::mirror::{
+    SOURCE_ALARM, SOURCE_COMPACTED, SOURCE_EXCEEDS_MEMORY, SOURCE_EXCEEDS_QUOTA,
+    SOURCE_EXCEEDS_VOLUME, SOURCE_UNSUPPORTED,
+};
+use standby_etcd::interface::Etcd;
+use standby_etcd::pb::etcdserverpb::SnapshotRequest;
+use standby_etcd::pb::mirrorpb::Mirroring;
+use standby_etcd::state::{EtcdState, Import, ImportError};
+use standby_store::disk::disk_space;
+
+use crate::connection::{unless, within};
+use crate::kine;
+use crate::limits::SCAN_TIMEOUT;
+use crate::options::SourceOptions;
+use crate::revisions::compacted;
+use crate::source::Source;
+
+/// How to copy a running etcd.
+pub struct Bootstrap<'a> {
+    /// The source.
+    pub source: &'a SourceOptions,
+    /// The data directory, which also holds the download.
+    pub dir: &'a Path,
+    /// The space that a node keeps free on a disk of a given size.
+    pub reserve_bytes: fn(u64) -> u64,
+    /// Whether the cluster will follow the source.
+    pub follows: bool,
+    /// Whether the revision will jump.
+    pub jumps: bool,
+}
+
+/// What was copied, for the command's message.
+pub struct Copied {
+    /// The source.
+    pub description: String,
+    /// Each starts with a semicolon.
+    pub warnings: String,
+}
+
+pub(crate) fn volume_error(error: impl std::error::Error + 'static) -> Error {
+    let error: &(dyn std::error::Error + 'static) = &error;
+    let mut causes = std::iter::successors(Some(error), |error| error.source());
+    let is_full = |error: &io::Error| error.kind() == io::ErrorKind::StorageFull;
+    if causes.any(|cause| cause.downcast_ref().is_some_and(is_full)) {
+        return Error::caused_by(
+            SOURCE_EXCEEDS_VOLUME,
+            "the source needs a larger volume",
+            error,
+        );
+    }
+    Error::caused_by(VOLUME_ERROR, "cannot store the copy", error)
+}
+
+fn import_error(error: ImportError) -> Error {
+    let reason = match error {
+        ImportError::State(error) => return volume_error(error),
+        ImportError::CorruptAlarm => SOURCE_ALARM,
+        ImportError::Version(_) => SOURCE_UNSUPPORTED,
+        _ => INVALID_SNAPSHOT,
+    };
+    Error::new(reason, format!("the source's snapshot: {error}"))
+}
+
+impl Bootstrap<'_> {
+    /// Fills `state`, which must be discarded after a failure. Blocks the thread while it imports.
+    pub async fn run(&self, etcd: &Etcd, state: &mut EtcdState) -> Result<Copied> {
+        let source = Source::connect(self.source, None).await?;
+        tracing::info!(
+            url = source.url,
+            version = source.version,
+            "copying the source"
+        );
+        let is_kine = unless(SOURCE_UNSUPPORTED, source.check_alarms(None).await)?.is_none();
+        if is_kine && !self.jumps {
+            let message = "the source is kine, whose history cannot be copied or followed; stop its \
+                           clients, and use `revisions: Jump` (--revisions jump)";
+            return Err(Error::new(SOURCE_UNSUPPORTED, message));
+        }
+        if self.follows {
+            state.follow_after_rebase(Mirroring {
+                source_cluster_id: source.cluster_id,
+                // Before the snapshot, so that no change falls between the two unnoticed.
+                auth_digest: source.auth_digest().await?.0,
+                alarm_id: u64::from(rand::random::<u32>()) << 32,
+                last: None,
+            });
+        }
+        let (file, name) = if is_kine {
+            (kine::download(&source, self.dir).await?, "kine".to_owned())
+        } else {
+            (
+                self.download(&source).await?,
+                format!("etcd {}", source.version),
+            )
+        };
+        self.import(file, !is_kine, etcd, state)?;
+        let description = format!("{name} at {}", source.url);
+        // The token may have expired meanwhile.
+        let source = Source::connect(self.source, Some(source.cluster_id)).await?;
+        let warnings = self.verify(&source, is_kine, state).await?;
+        Ok(Copied {
+            description,
+            warnings,
+        })
+    }
+
+    async fn download(&self, source: &Source) -> Result<File> {
+        let doing = "download the source's snapshot";
+        let blobs = within(
+            SCAN_TIMEOUT,
+            doing,
+            source.maintenance().snapshot(SnapshotRequest {}),
+        )
+        .await;
+        let (mut blobs, mut is_first) = (blobs?.into_inner(), true);
+        let mut file = tempfile::tempfile_in(self.dir).map_err(volume_error)?;
+        while let Some(part) = within(SCAN_TIMEOUT, doing, blobs.message()).await? {
+            if std::mem::take(&mut is_first) {
+                self.check_space("snapshot", part.remaining_bytes)?;
+            }
+            file.write_all(&part.blob).map_err(volume_error)?;
+        }
+        Ok(file)
+    }
+
+    fn check_space(&self, what: &str, bytes: u64) -> Result<()> {
+        let space = disk_space(self.dir).map_err(volume_error)?;
+        let usable = space
+            .free_bytes
+            .saturating_sub((self.reserve_bytes)(space.total_bytes));
+        if bytes < usable {
+            return Ok(());
+        }
+        let message = format!(
+            "the source's {what} has {bytes} bytes, but the volume has space for {usable}; it must \
+             hold both the snapshot and its data, so enlarge it, or compact and defragment the source"
+        );
+        Err(Error::new(SOURCE_EXCEEDS_VOLUME, message))
+    }
+
+    fn import(
+        &self,
+        file: File,
+        has_checksum: bool,
+        etcd: &Etcd,
+        state: &mut EtcdState,
+    ) -> Result<()> {
+        let quota = etcd.import_quota_bytes(state, file.metadata().map_err(volume_error)?.len());
+        let import = Import::check(file, has_checksum).map_err(import_error)?;
+        let (summary, view) = (import.summary(), state.view());
+        if let Some(quota) = quota.filter(|quota| summary.bytes >= *quota) {
+            let message = format!(
+                "the source holds {} bytes of data, but the quota is {quota}; raise the quota, or \
+                 compact the source",
+                summary.bytes
+            );
+            return Err(Error::new(SOURCE_EXCEEDS_QUOTA, message));
+        }
+        self.check_space("data", summary.bytes)?;
+        if !import.exceeds(view.memory()).map_err(import_error)? {
+            import.run(state).map_err(import_error)?;
+            if !view.memory().is_full() {
+                return Ok(());
+            }
+        }
+        let message = format!(
+            "the key index of the source ({summary}) does not fit the memory limit of {} bytes; \
+             raise the limit, or compact the source",
+            view.memory().limit().unwrap_or(0)
+        );
+        Err(Error::new(SOURCE_EXCEEDS_MEMORY, message))
+    }
+
+    /// Compares the copy with the source, and returns warnings.
+    async fn verify(&self, source: &Source, is_kine: bool, state: &EtcdState) -> Result<String> {
+        let view = state.view();
+        let (copied, current) = (view.current_revision(), source.revision().await?);
+        let mut warnings = Vec::new();
+        if !is_kine {
+            let hashed = source
+                .hash(if current == copied { 0 } else { copied })
+                .await;
+            match unless(SOURCE_COMPACTED, hashed)? {
+                Some(it) if (it.revision, it.compacted) == (copied, view.compacted_revision()) => {
+                    source.check_hash(it, view.hash_kv(copied).map_err(volume_error)?.hash)?;
+                }
+                _ => warnings.push(
+                    "; the snapshot's checksum is right, but the source has changed too \
+                     much for a comparison of hashes"
+                        .to_owned(),
+                ),
+            }
+        }
+        if self.follows && source.compacted_after(copied).await?.is_some() {
+            return Err(compacted(copied + 1));
+        } else if !self.follows && current > copied {
+            warnings.push(format!("; warning: the source is at revision {current} by now, and the copy lacks those writes"));
+        }
+        Ok(warnings.concat())
+    }
+}

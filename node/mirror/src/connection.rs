@@ -1,0 +1,189 @@
+//! One HTTP/2 connection to the source. It never reconnects, so a call that follows a linearizable
+//! read reaches a member that has applied everything before that read.
+
+use std::io;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use http::{HeaderValue, Uri};
+use hyper::body::Incoming;
+use hyper::client::conn::http2::{Builder, SendRequest};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use rustls::pki_types::ServerName;
+use standby_archive::{Error, Result};
+use standby_control::mirror::{
+    SOURCE_ACCESS_DENIED, SOURCE_COMPACTED, SOURCE_UNREACHABLE, SOURCE_UNSUPPORTED,
+};
+use standby_interface::Stream;
+use tokio::io::AsyncReadExt as _;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tonic::body::Body;
+use tonic::{Code, Response, Status};
+
+use crate::limits::{ALERT_TIMEOUT, CALL_TIMEOUT, PING_INTERVAL};
+use crate::options::{Credentials, Endpoint};
+
+/// The transport of the gRPC clients. It closes with its last clone.
+#[derive(Clone)]
+pub(crate) struct Connection {
+    requests: SendRequest<Body>,
+    origin: Uri,
+    pub token: Option<HeaderValue>,
+}
+
+impl Connection {
+    pub async fn open(endpoint: &Endpoint, credentials: &Credentials) -> Result<Self> {
+        let stream = dial(endpoint, credentials)
+            .await
+            .map_err(|it| io_error(&it))?;
+        let mut builder = Builder::new(TokioExecutor::new());
+        builder
+            .timer(TokioTimer::new())
+            .keep_alive_interval(PING_INTERVAL);
+        let opened = builder.handshake(TokioIo::new(stream)).await;
+        let (requests, driver) = opened.map_err(|it| io_error(&io::Error::other(it)))?;
+        tokio::spawn(driver);
+        Ok(Self {
+            requests,
+            origin: endpoint.uri.clone(),
+            token: None,
+        })
+    }
+}
+
+async fn dial(endpoint: &Endpoint, credentials: &Credentials) -> io::Result<Box<dyn Stream>> {
+    let dialing = async {
+        let stream = TcpStream::connect((endpoint.host.as_str(), endpoint.port)).await?;
+        stream.set_nodelay(true)?;
+        if !endpoint.has_tls {
+            return Ok(Box::new(stream) as Box<dyn Stream>);
+        }
+        let name = ServerName::try_from(endpoint.host.clone()).map_err(io::Error::other)?;
+        let connector = TlsConnector::from(Arc::clone(&credentials.tls));
+        Ok(Box::new(connector.connect(name, stream).await?) as Box<dyn Stream>)
+    };
+    timeout(CALL_TIMEOUT, dialing)
+        .await
+        .map_err(|_| io::ErrorKind::TimedOut)?
+}
+
+/// Finds out whether the source rejects the client's certificate. TLS 1.3 says so only after the
+/// handshake, and HTTP/2 then reports a closed connection.
+pub(crate) async fn rejection(endpoint: &Endpoint, credentials: &Credentials) -> Option<Error> {
+    let reading = async { dial(endpoint, credentials).await?.read_u8().await };
+    let error = timeout(ALERT_TIMEOUT, reading).await.ok()?.err()?;
+    Some(io_error(&error)).filter(|it| it.reason == SOURCE_ACCESS_DENIED)
+}
+
+fn io_error(error: &io::Error) -> Error {
+    use rustls::Error::{AlertReceived, InvalidCertificate};
+    let (reason, what) = match error.get_ref().and_then(|it| it.downcast_ref()) {
+        Some(InvalidCertificate(_)) => {
+            (SOURCE_ACCESS_DENIED, "cannot verify the source with ca.crt")
+        }
+        Some(AlertReceived(_)) => (
+            SOURCE_ACCESS_DENIED,
+            "the source needs a tls.crt that it trusts",
+        ),
+        _ => (SOURCE_UNREACHABLE, "cannot connect"),
+    };
+    Error::caused_by(reason, what, error)
+}
+
+/// Awaits a call that reads little. `doing` completes "cannot".
+pub(crate) async fn call<T>(
+    doing: &str,
+    call: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T> {
+    within(CALL_TIMEOUT, doing, call)
+        .await
+        .map(Response::into_inner)
+}
+
+/// Awaits a call or a message for up to `limit`.
+pub(crate) async fn within<T>(
+    limit: Duration,
+    doing: &str,
+    call: impl Future<Output = Result<T, Status>>,
+) -> Result<T> {
+    let late = |_| {
+        Err(Status::deadline_exceeded(format!(
+            "no answer within {limit:?}"
+        )))
+    };
+    let result = timeout(limit, Box::pin(call)).await.unwrap_or_else(late);
+    result.map_err(|status| status_error(doing, &status))
+}
+
+/// Classifies by text where etcd's and kine's codes are ambiguous. An expired token counts as an
+/// outage, because the next connection gets a new one.
+pub(crate) fn status_error(doing: &str, status: &Status) -> Error {
+    let message = status.message();
+    let has = |texts: &[&str]| texts.iter().any(|text| message.contains(text));
+    let denials = [
+        "permission denied",
+        "authentication failed",
+        "user name is empty",
+        "user name not found",
+    ];
+    let (reason, advice) = if has(&denials) {
+        (
+            SOURCE_ACCESS_DENIED,
+            "; give the credentials of a user with the root role",
+        )
+    } else if has(&["has been compacted"]) {
+        (SOURCE_COMPACTED, "")
+    } else if status.code() == Code::Unimplemented
+        || is_oversized(status)
+        || has(&["is not supported", "is not enabled"])
+    {
+        (SOURCE_UNSUPPORTED, "")
+    } else {
+        (SOURCE_UNREACHABLE, "")
+    };
+    let message = format!("cannot {doing}: {message}{advice}");
+    match std::error::Error::source(status) {
+        Some(cause) => Error::caused_by(reason, message, cause),
+        None => Error::new(reason, message),
+    }
+}
+
+/// Whether a response exceeded the client's limit.
+pub(crate) fn is_oversized(status: &Status) -> bool {
+    status.code() == Code::OutOfRange && status.message().contains("too large")
+}
+
+/// Turns an error with this `reason` into `None`.
+pub(crate) fn unless<T>(reason: &str, result: Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(error) if error.reason == reason => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+impl tower::Service<http::Request<Body>> for Connection {
+    type Response = http::Response<Incoming>;
+    type Error = hyper::Error;
+    type Future = BoxFuture<'static, hyper::Result<Self::Response>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<hyper::Result<()>> {
+        self.requests.poll_ready(context)
+    }
+
+    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+        let mut uri = self.origin.clone().into_parts();
+        uri.path_and_query = request.uri().path_and_query().cloned();
+        *request.uri_mut() = Uri::from_parts(uri).expect("it has a scheme, a host and a path");
+        // A partitioned member then fails calls and ends watches.
+        let headers = request.headers_mut();
+        headers.insert("hasleader", HeaderValue::from_static("true"));
+        if let Some(token) = &self.token {
+            headers.insert("token", token.clone());
+        }
+        Box::pin(self.requests.send_request(request))
+    }
+}

@@ -1,0 +1,22 @@
+//! Moves a running etcd, the source, into a cluster: [`Bootstrap`] copies it, and [`Mirror`] follows
+//! it and cuts over. Comments cite the rules M1 to M4 of `docs/dev/mirror.md`.
+
+#![forbid(unsafe_code)]
+
+mod bootstrap;
+mod connection;
+mod follower;
+mod kine;
+mod limits;
+mod mirror;
+mod options;
+mod plan;
+mod revisions;
+mod source;
+mod status;
+mod target;
+
+pub use bootstrap::{Bootstrap, Copied};
+pub use options::SourceOptions;
+pub use status::Mirror;
+pub use target::Dial;

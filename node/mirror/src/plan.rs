@@ -1,0 +1,60 @@
+//! Chooses the mirror's next step from the operator's goal and the cluster's record, without I/O.
+
+use standby_control::v1::{MirrorConfig, MirrorGoal};
+use standby_etcd::pb::mirrorpb::{Mirroring, Stage, Transition};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    Follow,
+    /// Runs the checks of a dry run.
+    Check,
+    /// Runs the checks, and logs that the source may be frozen (M2).
+    Begin,
+    /// Logs that the request has failed, so that no later process tries it again.
+    Reject,
+    /// Reports why the request has ended, and follows.
+    Recall,
+    /// Freezes the source, and copies the rest.
+    Freeze,
+    /// Checks that the source stays frozen.
+    Hold,
+    Finish,
+    /// Logs that the cutover can no longer finish (M4).
+    Abort,
+    Thaw,
+}
+
+pub(crate) fn wants_cutover(config: &MirrorConfig) -> bool {
+    matches!(config.goal(), MirrorGoal::Freeze | MirrorGoal::Finish)
+}
+
+/// `has_failed` and `is_answered` are what this process knows about the configured request.
+pub(crate) fn next_step(
+    config: &MirrorConfig,
+    last: &Transition,
+    has_failed: bool,
+    is_answered: bool,
+) -> Step {
+    let is_wanted = wants_cutover(config);
+    let is_recorded = is_wanted && last.request == config.request;
+    match (last.stage(), config.goal()) {
+        (Stage::Thawing, _) => Step::Thaw,
+        (Stage::Freezing | Stage::Frozen, _) if !is_recorded || has_failed => Step::Abort,
+        (Stage::Freezing, _) => Step::Freeze,
+        (Stage::Frozen, MirrorGoal::Finish) => Step::Finish,
+        (Stage::Frozen, _) => Step::Hold,
+        _ if is_recorded => Step::Recall,
+        _ if is_wanted && has_failed => Step::Reject,
+        _ if is_answered => Step::Follow,
+        _ if is_wanted => Step::Begin,
+        (_, MirrorGoal::Check) => Step::Check,
+        _ => Step::Follow,
+    }
+}
+
+/// Whether an alarm belongs to a cutover of this cluster that can no longer finish (M4). That stays
+/// true however old `record` is.
+pub(crate) fn is_abandoned(record: &Mirroring, alarm_id: u64) -> bool {
+    let has_ended = matches!(record.stage(), Stage::Following | Stage::Thawing);
+    has_ended && alarm_id >> 32 == record.alarm_id >> 32 && alarm_id <= record.alarm_id
+}

@@ -1,0 +1,355 @@
+//! The calls to one member of the source. Only [`Source::set_alarm`] changes anything.
+
+use bytes::Bytes;
+use futures::stream::{self, FuturesUnordered};
+use futures::{StreamExt as _, TryStreamExt as _};
+use prost::Message as _;
+use standby_archive::{Error, Result};
+use standby_control::mirror::{
+    HASH_MISMATCH, SOURCE_ALARM, SOURCE_AUTH_CHANGED, SOURCE_CHANGED, SOURCE_COMPACTED,
+    SOURCE_UNREACHABLE, SOURCE_UNSUPPORTED,
+};
+use standby_etcd::pb::etcdserverpb::alarm_request::AlarmAction;
+use standby_etcd::pb::etcdserverpb::auth_client::AuthClient;
+use standby_etcd::pb::etcdserverpb::kv_client::KvClient;
+use standby_etcd::pb::etcdserverpb::lease_client::LeaseClient;
+use standby_etcd::pb::etcdserverpb::maintenance_client::MaintenanceClient;
+use standby_etcd::pb::etcdserverpb::watch_client::WatchClient;
+use standby_etcd::pb::etcdserverpb::watch_request::RequestUnion;
+use standby_etcd::pb::etcdserverpb::{self as pb, AlarmType};
+use standby_etcd::pb::mirrorpb::Lease;
+use tonic::{Code, Streaming};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::connection::{Connection, call, rejection, unless, within};
+use crate::limits::{CALL_TIMEOUT, LEASE_CALLS_MAX, RESPONSE_BYTES_MAX, SCAN_TIMEOUT};
+use crate::options::{Credentials, Endpoint, SourceOptions};
+
+/// As both ends of a range, it selects every key.
+const ALL_KEYS: Bytes = Bytes::from_static(&[0]);
+
+/// A member that has answered a linearizable read. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Source {
+    connection: Connection,
+    pub url: String,
+    pub version: String,
+    pub cluster_id: u64,
+}
+
+/// A result of `HashKV`.
+#[derive(Clone, Copy)]
+pub(crate) struct Hashed {
+    pub revision: i64,
+    pub compacted: i64,
+    pub hash: u32,
+}
+
+impl Source {
+    /// Connects to the first member that answers, and that is of `cluster_id` if one is given.
+    pub async fn connect(options: &SourceOptions, cluster_id: Option<u64>) -> Result<Self> {
+        let (endpoints, credentials) = (options.endpoints()?, options.credentials()?);
+        let attempt = async |endpoint: &Endpoint| {
+            let error = match Self::open(endpoint, &credentials, cluster_id).await {
+                Err(error) if endpoint.has_tls && error.reason == SOURCE_UNREACHABLE => {
+                    rejection(endpoint, &credentials).await.unwrap_or(error)
+                }
+                Err(error) => error,
+                opened => return opened,
+            };
+            Err(Error::new(error.reason, format!("{endpoint}: {error}")))
+        };
+        let mut attempts = FuturesUnordered::new();
+        for endpoint in &endpoints {
+            attempts.push(attempt(endpoint));
+        }
+        let mut errors = Vec::new();
+        while let Some(result) = attempts.next().await {
+            match result {
+                Ok(source) => return Ok(source),
+                Err(error) => errors.push(error),
+            }
+        }
+        errors.sort_by_key(|it| (it.reason == SOURCE_UNREACHABLE, it.message.clone()));
+        let reason = errors.first().map_or(SOURCE_UNREACHABLE, |it| it.reason);
+        let messages: Vec<_> = errors.into_iter().map(|it| it.message).collect();
+        Err(Error::new(reason, messages.join("; ")))
+    }
+
+    async fn open(
+        endpoint: &Endpoint,
+        credentials: &Credentials,
+        cluster_id: Option<u64>,
+    ) -> Result<Self> {
+        let mut source = Self {
+            connection: Connection::open(endpoint, credentials).await?,
+            url: endpoint.to_string(),
+            version: String::new(),
+            cluster_id: 0,
+        };
+        if let Some(login) = credentials.login.clone() {
+            let reply = call("log in", source.auth().authenticate(login)).await;
+            let reply = unless(SOURCE_UNSUPPORTED, reply)?;
+            source.connection.token = reply.and_then(|it| it.token.parse().ok());
+        }
+        source.cluster_id = source.header(0).await?.cluster_id;
+        if let Some(copied) = cluster_id.filter(|id| *id != source.cluster_id) {
+            let message = format!(
+                "it has the cluster ID {:x}, but the data was copied from {copied:x}",
+                source.cluster_id
+            );
+            return Err(Error::new(SOURCE_CHANGED, message));
+        }
+        let status = call(
+            "read the source's version",
+            source.maintenance().status(pb::StatusRequest {}),
+        )
+        .await?;
+        source.version = status.version;
+        Ok(source)
+    }
+
+    pub fn kv(&self) -> KvClient<Connection> {
+        KvClient::new(self.connection.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
+    }
+
+    pub fn maintenance(&self) -> MaintenanceClient<Connection> {
+        MaintenanceClient::new(self.connection.clone())
+    }
+
+    fn auth(&self) -> AuthClient<Connection> {
+        AuthClient::new(self.connection.clone())
+    }
+
+    fn lease(&self) -> LeaseClient<Connection> {
+        LeaseClient::new(self.connection.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX)
+    }
+
+    async fn header(&self, revision: i64) -> Result<pb::ResponseHeader> {
+        let request = pb::RangeRequest {
+            key: "health".into(),
+            revision,
+            ..Default::default()
+        };
+        let reply = call("read from the source", self.kv().range(request)).await?;
+        Ok(reply.header.unwrap_or_default())
+    }
+
+    /// The current revision, by a linearizable read.
+    pub async fn revision(&self) -> Result<i64> {
+        Ok(self.header(0).await?.revision)
+    }
+
+    /// The number of keys at `revision`.
+    pub async fn count(&self, revision: i64) -> Result<u64> {
+        let request = pb::RangeRequest {
+            key: ALL_KEYS,
+            range_end: ALL_KEYS,
+            revision,
+            count_only: true,
+            ..Default::default()
+        };
+        let reply = within(
+            SCAN_TIMEOUT,
+            "count the source's keys",
+            self.kv().range(request),
+        )
+        .await?;
+        Ok(reply.get_ref().count.unsigned_abs())
+    }
+
+    /// Watches every key.
+    pub async fn watch(
+        &self,
+        start_revision: i64,
+        fragment: bool,
+    ) -> Result<Streaming<pb::WatchResponse>> {
+        let create = pb::WatchCreateRequest {
+            key: ALL_KEYS,
+            range_end: ALL_KEYS,
+            start_revision,
+            fragment,
+            ..Default::default()
+        };
+        let request_union = Some(RequestUnion::CreateRequest(create));
+        let requests = stream::iter([pb::WatchRequest { request_union }]).chain(stream::pending());
+        let client = WatchClient::new(self.connection.clone());
+        let mut client = client.max_decoding_message_size(RESPONSE_BYTES_MAX);
+        call("watch the source", client.watch(requests)).await
+    }
+
+    /// The compacted revision, if it is above `revision`. Only a canceled watch names it cheaply.
+    pub async fn compacted_after(&self, revision: i64) -> Result<Option<i64>> {
+        let revision = revision.max(1);
+        if unless(SOURCE_COMPACTED, self.header(revision).await)?.is_some() {
+            return Ok(None);
+        }
+        let mut responses = self.watch(revision, false).await?;
+        let canceled = async {
+            while let Some(response) = responses.message().await? {
+                if response.compact_revision > 0 {
+                    return Ok(Some(response.compact_revision));
+                }
+            }
+            Ok(None)
+        };
+        within(
+            CALL_TIMEOUT,
+            "read the source's compacted revision",
+            canceled,
+        )
+        .await
+    }
+
+    /// Hashes the history up to `revision`. Only 0, for the current one, gives a comparable hash
+    /// of a source that is fully compacted.
+    pub async fn hash(&self, revision: i64) -> Result<Hashed> {
+        let request = pb::HashKvRequest { revision };
+        let reply = within(
+            SCAN_TIMEOUT,
+            "hash the source",
+            self.maintenance().hash_kv(request),
+        )
+        .await?;
+        let reply = reply.into_inner();
+        let current = reply.header.unwrap_or_default().revision;
+        Ok(Hashed {
+            revision: if revision == 0 { current } else { revision },
+            compacted: reply.compact_revision,
+            hash: reply.hash,
+        })
+    }
+
+    /// Fails unless the copy's hash equals this member's.
+    pub fn check_hash(&self, own: Hashed, copy: u32) -> Result<()> {
+        if own.hash == copy {
+            return Ok(());
+        }
+        let message = format!(
+            "at revision {}, {} has the hash {}, but the copy has {copy}; compare the source's \
+             members with `etcdctl endpoint hashkv --cluster`, and copy it again",
+            own.revision, self.url, own.hash
+        );
+        Err(Error::new(HASH_MISMATCH, message))
+    }
+
+    /// Every lease, with its granted TTL. That is 0 if the leader does not have the lease.
+    pub async fn leases(&self) -> Result<Vec<Lease>> {
+        let doing = "read the source's leases";
+        let listed = call(doing, self.lease().lease_leases(pb::LeaseLeasesRequest {})).await?;
+        let calls = stream::iter(listed.leases).map(|pb::LeaseStatus { id }| async move {
+            let request = pb::LeaseTimeToLiveRequest { id, keys: false };
+            let reply = call(doing, self.lease().lease_time_to_live(request)).await?;
+            Ok(Lease {
+                id,
+                ttl_s: reply.granted_ttl,
+            })
+        });
+        calls.buffer_unordered(LEASE_CALLS_MAX).try_collect().await
+    }
+
+    /// A digest of the users and roles, and whether it covers all passwords. etcd 3.4 has no
+    /// `AuthStatus`, and no call that reveals a changed password.
+    pub async fn auth_digest(&self) -> Result<(u64, bool)> {
+        let (mut auth, doing) = (self.auth(), "read the source's users and roles");
+        let status = call(doing, auth.auth_status(pb::AuthStatusRequest {})).await;
+        if let Some(status) = unless(SOURCE_UNSUPPORTED, status)? {
+            return Ok((status.auth_revision << 1 | u64::from(status.enabled), true));
+        }
+        let mut digest = u64::from(self.connection.token.is_some());
+        let mut add = |bytes: &[u8]| digest = xxh3_64_with_seed(bytes, digest);
+        let users = call(doing, auth.user_list(pb::AuthUserListRequest {}))
+            .await?
+            .users;
+        let has_no_users = users.is_empty();
+        for name in users {
+            add(name.as_bytes());
+            let mut user = call(doing, auth.user_get(pb::AuthUserGetRequest { name })).await?;
+            user.header = None;
+            add(&user.encode_to_vec());
+        }
+        for role in call(doing, auth.role_list(pb::AuthRoleListRequest {}))
+            .await?
+            .roles
+        {
+            add(role.as_bytes());
+            let mut role = call(doing, auth.role_get(pb::AuthRoleGetRequest { role })).await?;
+            role.header = None;
+            add(&role.encode_to_vec());
+        }
+        Ok((digest, has_no_users))
+    }
+
+    /// Fails if the users or roles differ from `copied`. Returns a warning, or nothing.
+    pub async fn check_auth(&self, copied: u64) -> Result<&'static str> {
+        match self.auth_digest().await? {
+            (digest, _) if digest != copied => Err(Error::new(
+                SOURCE_AUTH_CHANGED,
+                "the source's users or roles have changed since they were copied; copy it again",
+            )),
+            (_, true) => Ok(""),
+            (_, false) => Ok(
+                "; warning: etcd 3.4 does not show whether a password has changed since the copy",
+            ),
+        }
+    }
+
+    /// The member IDs of the `CORRUPT` alarms.
+    pub async fn alarms(&self) -> Result<Vec<u64>> {
+        let request = pb::AlarmRequest::default();
+        let reply = call(
+            "list the source's alarms",
+            self.maintenance().alarm(request),
+        )
+        .await?;
+        let corrupt = reply
+            .alarms
+            .iter()
+            .filter(|it| it.alarm() == AlarmType::Corrupt);
+        Ok(corrupt.map(|it| it.member_id).collect())
+    }
+
+    /// Fails if a `CORRUPT` alarm other than `own` is active.
+    pub async fn check_alarms(&self, own: Option<u64>) -> Result<()> {
+        let Some(id) = self.alarms().await?.into_iter().find(|id| Some(*id) != own) else {
+            return Ok(());
+        };
+        let message = format!(
+            "the source has a CORRUPT alarm for the member ID {id}: its members differ, or a \
+             cutover to another cluster has frozen it"
+        );
+        Err(Error::new(SOURCE_ALARM, message))
+    }
+
+    /// Activates or deactivates a `CORRUPT` alarm, under which every member refuses writes.
+    pub async fn set_alarm(&self, member_id: u64, action: AlarmAction) -> Result<()> {
+        let request = pb::AlarmRequest {
+            action: action.into(),
+            member_id,
+            alarm: AlarmType::Corrupt.into(),
+        };
+        call(
+            "change the source's alarm",
+            self.maintenance().alarm(request),
+        )
+        .await
+        .map(drop)
+    }
+
+    /// Tries to revoke a lease that cannot exist. The list of alarms proves nothing: etcd 3.4 takes
+    /// writes under `CORRUPT` once a `NOSPACE` alarm has changed.
+    pub async fn refuses_writes(&self) -> Result<bool> {
+        let probe = async {
+            match self
+                .lease()
+                .lease_revoke(pb::LeaseRevokeRequest { id: 0 })
+                .await
+            {
+                Err(status) if status.code() == Code::DataLoss => Ok(true),
+                Err(status) if status.code() != Code::NotFound => Err(status),
+                _ => Ok(false),
+            }
+        };
+        within(CALL_TIMEOUT, "check the source's freeze", probe).await
+    }
+}

@@ -1,0 +1,145 @@
+//! A mirror's process, and the stub operator's session with it.
+
+use std::fs::File;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, ensure};
+use rustls::ClientConfig;
+use standby_control::mirror::IDENTITY;
+use standby_control::v1::{self, MirrorAnswer, MirrorGoal, MirrorReport};
+use tempfile::TempDir;
+use tokio::process::{Child, Command};
+
+use crate::{Certificates, LoopbackCluster, Session, free_port};
+
+/// Timeout for anything that a mirror does.
+const TIMEOUT: Duration = Duration::from_secs(90);
+/// Interval between polls of its report.
+const POLL: Duration = Duration::from_millis(10);
+
+/// A mirror, which is killed on drop.
+pub struct Mirror {
+    running: Option<(Child, Session)>,
+    command: Command,
+    address: String,
+    tls: Option<Arc<ClientConfig>>,
+    config: v1::MirrorConfig,
+    dir: TempDir,
+}
+
+impl LoopbackCluster {
+    /// Starts a mirror with `flags`, which name the source. Its targets are all nodes, in order.
+    pub async fn start_mirror(&self, flags: &[String]) -> anyhow::Result<Mirror> {
+        let (dir, address) = (tempfile::tempdir()?, format!("127.0.0.1:{}", free_port()?));
+        let mut command = Command::new(&self.binary);
+        command.args(["mirror", "--cluster-id", &self.cluster_id.0]);
+        command.args(["--control-listen", &address]).args(flags);
+        if let Some(certificates) = &self.certificates {
+            certificates.for_peer(IDENTITY, dir.path())?;
+            command.arg("--tls-dir").arg(dir.path());
+        }
+        command.stdout(Stdio::null()).kill_on_drop(true);
+        command.stderr(File::create(dir.path().join("log"))?);
+        let targets = self.nodes.iter().map(|node| v1::FeedSource {
+            name: node.name().to_owned(),
+            address: node.control_address(),
+            kind: 0,
+        });
+        let mut mirror = Mirror {
+            running: None,
+            command,
+            address,
+            tls: self
+                .certificates()
+                .map(Certificates::operator)
+                .transpose()?,
+            config: v1::MirrorConfig {
+                targets: targets.collect(),
+                ..Default::default()
+            },
+            dir,
+        };
+        mirror.restart().await?;
+        Ok(mirror)
+    }
+}
+
+impl Mirror {
+    /// Kills the process with SIGKILL.
+    pub async fn kill(&mut self) -> anyhow::Result<()> {
+        if let Some((mut child, _)) = self.running.take() {
+            child.kill().await?;
+        }
+        Ok(())
+    }
+
+    /// Replaces the process, and gives it the last configuration.
+    pub async fn restart(&mut self) -> anyhow::Result<()> {
+        self.kill().await?;
+        let (mut child, started) = (self.command.spawn()?, Instant::now());
+        let session = loop {
+            if let Ok(session) = Session::connect(&self.address, IDENTITY, self.tls.clone()).await {
+                break session;
+            }
+            let is_starting = child.try_wait()?.is_none() && started.elapsed() < TIMEOUT;
+            ensure!(is_starting, "the mirror did not start: {}", self.log());
+            tokio::time::sleep(POLL).await;
+        };
+        self.running = Some((child, session));
+        self.request(self.config.goal(), &self.config.request.clone())
+            .await;
+        Ok(())
+    }
+
+    /// The log output of all its processes.
+    #[must_use]
+    pub fn log(&self) -> String {
+        std::fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
+    }
+
+    /// Sets the goal, without waiting.
+    pub async fn request(&mut self, goal: MirrorGoal, token: &str) {
+        (self.config.goal, self.config.request) = (goal.into(), token.to_owned());
+        if let Some((_, session)) = &self.running {
+            session
+                .send_command(v1::order::Order::Mirror(self.config.clone()))
+                .await;
+        }
+    }
+
+    /// Sets the goal, and waits for the answer. An error starts with its reason, in brackets.
+    pub async fn reach(&mut self, goal: MirrorGoal, token: &str) -> anyhow::Result<MirrorAnswer> {
+        self.request(goal, token).await;
+        let report = self.wait("an answer", |it| it.answer.is_some()).await?;
+        let answer = report.answer.unwrap_or_default();
+        let reason = &answer.failure_reason;
+        ensure!(reason.is_empty(), "[{reason}] {}", answer.message);
+        Ok(answer)
+    }
+
+    /// Waits until a report that the mirror builds after this call satisfies `wanted`.
+    pub async fn wait(
+        &self,
+        what: &str,
+        wanted: impl Fn(&MirrorReport) -> bool,
+    ) -> anyhow::Result<MirrorReport> {
+        let (_, session) = self.running.as_ref().context("the mirror was killed")?;
+        let (started, asked) = (Instant::now(), session.ping().await);
+        loop {
+            tokio::time::sleep(POLL).await;
+            let report = session.report();
+            let mirror = report.mirror.unwrap_or_default();
+            if report.answers >= asked && wanted(&mirror) {
+                return Ok(mirror);
+            }
+            ensure!(
+                started.elapsed() < TIMEOUT && !session.is_closed(),
+                "the mirror crashed or did not report {what}; its report: {mirror:?}; its log: {}",
+                self.log()
+            );
+            session.ping().await;
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! A real etcd cluster on loopback.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::ensure;
+use etcd_client::{Client, ConnectOptions};
+use tempfile::TempDir;
+use tokio::process::{Child, Command};
+
+use crate::{Certificates, free_port};
+
+const HOST: &str = "127.0.0.1";
+/// Timeout for the members to elect a leader.
+const TIMEOUT: Duration = Duration::from_mins(1);
+
+/// The members, which are killed on drop.
+pub struct RealEtcd {
+    members: Vec<(Command, Option<Child>)>,
+    /// Their client URLs.
+    pub urls: Vec<String>,
+    options: ConnectOptions,
+    dir: TempDir,
+}
+
+impl RealEtcd {
+    /// Starts empty members of `program`. With `has_tls`, clients need a certificate.
+    pub async fn start(program: &Path, members: usize, has_tls: bool) -> anyhow::Result<Self> {
+        let urls = |scheme| -> anyhow::Result<Vec<_>> {
+            (0..members)
+                .map(|_| Ok(format!("{scheme}://{HOST}:{}", free_port()?)))
+                .collect()
+        };
+        let mut etcd = Self {
+            members: Vec::new(),
+            urls: urls(if has_tls { "https" } else { "http" })?,
+            options: ConnectOptions::new(),
+            dir: tempfile::tempdir()?,
+        };
+        let (peers, certificates) = (urls("http")?, Certificates::make()?);
+        certificates.for_peer(HOST, etcd.dir.path())?;
+        certificates.for_peer("client", &etcd.credentials_dir())?;
+        let cluster = peers
+            .iter()
+            .enumerate()
+            .map(|(at, url)| format!("m{at}={url}"));
+        let cluster = cluster.collect::<Vec<_>>().join(",");
+        for (at, (client, peer)) in etcd.urls.iter().zip(&peers).enumerate() {
+            let flags = format!(
+                "--name=m{at} --initial-cluster={cluster} --listen-client-urls={client} \
+                 --advertise-client-urls={client} --listen-peer-urls={peer} \
+                 --initial-advertise-peer-urls={peer} --bcrypt-cost=4"
+            );
+            let mut command = Command::new(program);
+            command
+                .args(flags.split(' '))
+                .current_dir(&etcd.dir)
+                .kill_on_drop(true);
+            command.stderr(File::create(etcd.dir.path().join(format!("m{at}.log")))?);
+            if has_tls {
+                command.args([
+                    "--cert-file=tls.crt",
+                    "--key-file=tls.key",
+                    "--trusted-ca-file=ca.crt",
+                    "--client-cert-auth",
+                ]);
+                etcd.options =
+                    ConnectOptions::new().with_tls(certificates.mutual_client_config(HOST));
+            }
+            etcd.members.push((command, None));
+        }
+        etcd.restart().await?;
+        Ok(etcd)
+    }
+
+    /// Starts the killed members.
+    pub async fn restart(&mut self) -> anyhow::Result<()> {
+        for (command, child) in self.members.iter_mut().filter(|it| it.1.is_none()) {
+            *child = Some(command.spawn()?);
+        }
+        self.client().await.map(drop)
+    }
+
+    /// Kills a member with SIGKILL.
+    pub async fn kill(&mut self, at: usize) -> anyhow::Result<()> {
+        if let Some(mut child) = self.members[at].1.take() {
+            child.kill().await?;
+        }
+        Ok(())
+    }
+
+    /// A client of the first member, once that serves linearizable reads.
+    pub async fn client(&self) -> anyhow::Result<Client> {
+        let started = Instant::now();
+        loop {
+            let connecting = async {
+                let mut client =
+                    Client::connect(&self.urls[..1], Some(self.options.clone())).await?;
+                client.get("ready", None).await.map(|_| client)
+            };
+            let error = match tokio::time::timeout(TIMEOUT, Box::pin(connecting)).await? {
+                Ok(client) => return Ok(client),
+                Err(error) => error,
+            };
+            let log = std::fs::read_to_string(self.dir.path().join("m0.log"))?;
+            ensure!(started.elapsed() < TIMEOUT, "{error}; etcd's log: {log}");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+
+    /// Enables auth, and adds root's password to the credentials.
+    pub async fn enable_auth(&mut self, password: &str) -> anyhow::Result<()> {
+        let mut client = self.client().await?;
+        client.user_add("root", password, None).await?;
+        client.user_grant_role("root", "root").await?;
+        client.auth_enable().await?;
+        self.options = self.options.clone().with_user("root", password);
+        Ok(std::fs::write(
+            self.credentials_dir().join("password"),
+            password,
+        )?)
+    }
+
+    /// A directory for `--etcd-credentials-dir`.
+    #[must_use]
+    pub fn credentials_dir(&self) -> PathBuf {
+        self.dir.path().join("credentials")
+    }
+
+    /// The flags that name this cluster as a source.
+    #[must_use]
+    pub fn flags(&self) -> Vec<String> {
+        vec![
+            format!("--etcd-endpoints={}", self.urls.join(",")),
+            format!(
+                "--etcd-credentials-dir={}",
+                self.credentials_dir().display()
+            ),
+        ]
+    }
+}

@@ -1,0 +1,191 @@
+//! Each kind of source: the versions of etcd, kine, and another cluster.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use etcd_client::{
+    AlarmAction, AlarmType, Client, Compare, CompareOp, GetOptions, PutOptions, Txn, TxnOp,
+};
+use standby_control::v1::MirrorGoal::{Finish, Freeze};
+use standby_control::v1::MirrorPhase;
+use standby_testkit::{RealEtcd, connect, free_port, programs};
+use tokio::process::Command;
+
+use super::cutover::moves_under_load;
+use super::{
+    FOLLOW, assert_fails, contents, follow, one_member, put, restore, start_on, write_mixed,
+};
+use crate::support::binary;
+
+#[tokio::test]
+async fn import_copies_a_running_etcd_and_restore_clones_the_copy() -> Result<()> {
+    let ((etcd, mut source), dir) = (one_member().await?, tempfile::tempdir()?);
+    let revision = write_mixed(&mut source).await?;
+    source.compact(revision, None).await?;
+    source.lease_grant(600, None).await?;
+    let mut import = Command::new(binary());
+    import.args(["import", &etcd.urls[0], "--data-dir=data", "--name=node-0"]);
+    let output = import.current_dir(&dir).output().await?;
+    assert!(
+        output
+            .stdout
+            .ends_with(format!("{}\n", etcd.urls[0]).as_bytes()),
+        "{output:?}"
+    );
+    let copy = start_on(dir.path(), 2, &[]).await?;
+    let urls = format!(
+        "--etcd-endpoints={},{}",
+        copy.client_url(1),
+        copy.client_url(0)
+    );
+    restore(dir.path(), &[urls], &["--revisions=keep"]).await?;
+    let clone = start_on(dir.path(), 1, &[]).await?;
+    assert_eq!(
+        contents(&mut clone.client(0).await).await?,
+        contents(&mut source).await?
+    );
+    assert_eq!(clone.fresh_report(0).await?.level, 2);
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "installs etcd 3.4 from conda-forge"]
+async fn etcd_3_4_moves_in() -> Result<()> {
+    let prefix = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("etcd-3.4");
+    let program = prefix.join("bin/etcd");
+    if !program.exists() {
+        let mut install = Command::new("micromamba");
+        install
+            .args(["create", "-qy", "-c", "conda-forge", "etcd=3.4.16", "-p"])
+            .arg(prefix);
+        ensure!(
+            install
+                .status()
+                .await
+                .context("this test needs micromamba")?
+                .success()
+        );
+    }
+    // In this version, a NOSPACE alarm lifts the freeze.
+    let etcd = RealEtcd::start(&program, 1, false).await?;
+    let (_cluster, mut mirror) = follow(&etcd, 1, &[]).await?;
+    mirror.reach(Freeze, "lifted").await?;
+    etcd.client()
+        .await?
+        .alarm(AlarmAction::Activate, AlarmType::Nospace, None)
+        .await?;
+    mirror
+        .wait("the abort", |it| it.phase() == MirrorPhase::Following)
+        .await?;
+    assert_fails(mirror.reach(Finish, "lifted").await, "writes again");
+    etcd.client().await?.role_add("late").await?;
+    assert_fails(
+        mirror.reach(Finish, "new role").await,
+        "[SourceAuthChanged]",
+    );
+    Box::pin(moves_under_load(&program)).await
+}
+
+#[tokio::test]
+#[ignore = "builds etcd 3.5"]
+async fn etcd_3_5_moves_in() -> Result<()> {
+    let program = programs::build("etcd35", "e2e/go/etcd35", "go.etcd.io/etcd/server/v3");
+    Box::pin(moves_under_load(&program)).await
+}
+
+#[tokio::test]
+#[ignore = "builds etcd 3.6"]
+async fn etcd_3_6_moves_in() -> Result<()> {
+    let program = programs::build("etcd36", "e2e/go/etcd36", "go.etcd.io/etcd/server/v3");
+    Box::pin(moves_under_load(&program)).await
+}
+
+/// Writes as a kube-apiserver does. A `revision` of 0 creates the key.
+async fn write_object(client: &mut Client, key: &str, revision: i64, lease: i64) -> Result<i64> {
+    let put = TxnOp::put(
+        key,
+        format!("{key} {revision}"),
+        Some(PutOptions::new().with_lease(lease)),
+    );
+    let txn = Txn::new().when([Compare::mod_revision(key, CompareOp::Equal, revision)]);
+    let get = Vec::from_iter((revision > 0).then(|| TxnOp::get(key, None)));
+    let reply = client.txn(txn.and_then([put]).or_else(get)).await?;
+    ensure!(reply.succeeded(), "{key} is not at revision {revision}");
+    Ok(reply.header().context("no header")?.revision())
+}
+
+async fn objects(client: &mut Client) -> Result<Vec<String>> {
+    let reply = client
+        .get("", Some(GetOptions::new().with_all_keys()))
+        .await?;
+    let objects = reply
+        .kvs()
+        .iter()
+        .filter(|it| it.key() != b"compact_rev_key");
+    let objects = objects.map(|it| {
+        (
+            it.key_str(),
+            it.value_str(),
+            it.create_revision(),
+            it.mod_revision(),
+            it.lease(),
+        )
+    });
+    Ok(objects.map(|it| format!("{it:?}")).collect())
+}
+
+#[tokio::test]
+#[ignore = "builds kine"]
+async fn kine_is_copied_with_its_resource_versions_and_leases() -> Result<()> {
+    let mut kine = Command::new(programs::build(
+        "kine",
+        "e2e/go/kine",
+        "github.com/k3s-io/kine",
+    ));
+    let (dir, address) = (tempfile::tempdir()?, format!("127.0.0.1:{}", free_port()?));
+    let _kine = kine
+        .args(["--metrics-bind-address=0", "--listen-address", &address])
+        .current_dir(&dir)
+        .kill_on_drop(true)
+        .spawn()?;
+    let (url, started) = (format!("http://{address}"), Instant::now());
+    while tokio::net::TcpStream::connect(&address).await.is_err() {
+        ensure!(
+            started.elapsed() < Duration::from_mins(1),
+            "kine did not start"
+        );
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    let mut source = connect(&url).await.context("no client")?;
+    let lease = source.lease_grant(3_600, None).await?.id();
+    let created = write_object(&mut source, "outside", 0, 0).await?;
+    for at in 0..2_500 {
+        write_object(
+            &mut source,
+            &format!("/registry/pods/{at}"),
+            0,
+            at % 2 * lease,
+        )
+        .await?;
+    }
+    let updated = write_object(&mut source, "outside", created, 0).await?;
+    let flags = [format!("--etcd-endpoints={url}")];
+    assert_fails(
+        restore(dir.path(), &flags, FOLLOW).await,
+        "[SourceUnsupported]",
+    );
+    restore(dir.path(), &flags, &["--revisions=jump"]).await?;
+    let cluster = start_on(dir.path(), 1, &[]).await?;
+    let mut target = cluster.client(0).await;
+    let copied = objects(&mut target).await?;
+    assert!(copied.len() > 2_500);
+    assert_eq!(copied, objects(&mut source).await?);
+    assert_eq!(
+        target.lease_time_to_live(lease, None).await?.granted_ttl(),
+        3_600
+    );
+    assert!(write_object(&mut target, "outside", updated, 0).await? > updated + 1);
+    put(&mut source, "\u{e9}", "").await?;
+    assert_fails(restore(dir.path(), &flags, &[]).await, "ASCII");
+    Ok(())
+}
