@@ -118,6 +118,7 @@ async fn report_lists_capabilities_and_lag() {
         features::ARCHIVE,
         features::FORWARD,
         features::SCRUB,
+        features::MIRROR,
     ];
     assert_eq!(report.features, expected);
     assert_eq!((report.level, report.level_max), (1, 2));
