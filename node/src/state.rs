@@ -20,8 +20,8 @@ use self::quarantine::Quarantine;
 use crate::disk_watch::retry_while_disk_full;
 use crate::replication::{Fatal, LogSpace, Rebuildable, ScrubShared, exit_fatally};
 
-/// A file in the state's directory that records damage found at run time, for an interface that
-/// would not find it again at startup. It is quarantined along with the state.
+/// A file in the state's directory that records damage found at run time, because a start does not
+/// read all data. It is quarantined along with the state.
 const DAMAGE_MARKER: &str = "damaged";
 
 /// Flags shared between the storage engine and the rest of the node.
@@ -51,7 +51,7 @@ pub(crate) fn open<I: Interface>(
         policy: Arc::new(DamagePolicy {
             rebuildable: Arc::clone(&flags.rebuildable),
             scrub: Arc::clone(&flags.scrub),
-            marker: (!I::VERIFIES_AT_OPEN).then(|| dir.join(DAMAGE_MARKER)),
+            marker: Some(dir.join(DAMAGE_MARKER)),
         }),
         path: dir.clone(),
         quarantine: quarantine.clone(),
@@ -95,7 +95,7 @@ fn truncate_journal<I: Interface>(
     options: &I::Options,
     replays: &dyn Fn(Position) -> bool,
 ) -> bool {
-    if !I::VERIFIES_AT_OPEN {
+    if !I::ENGINE_HOLDS_STATE {
         return false;
     }
     let truncated = FjallEngine::truncate_unmarked_journal(&dir.path, |copy| {

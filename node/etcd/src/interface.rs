@@ -74,7 +74,7 @@ impl Etcd {
 impl Interface for Etcd {
     const NAME: &'static str = "etcd";
     const ALPN: &'static [&'static [u8]] = &ALPN_PROTOCOLS;
-    const VERIFIES_AT_OPEN: bool = true;
+    const ENGINE_HOLDS_STATE: bool = true;
 
     type Options = EtcdOptions;
     type Machine = EtcdState;

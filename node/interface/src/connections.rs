@@ -7,7 +7,10 @@ use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::limits::{CONNECTIONS_WARNING_EVERY_MS, FILES_RESERVED, MEMORY_PER_CONNECTION_BYTES};
+use crate::limits::{
+    CONNECTIONS_WARNING_EVERY_MS, FILES_RESERVED, FILES_RESERVED_DIVISOR,
+    MEMORY_PER_CONNECTION_BYTES,
+};
 
 /// What an interface's connections need.
 #[derive(Clone, Copy, Debug)]
@@ -23,7 +26,8 @@ pub struct ConnectionLimits {
 impl ConnectionLimits {
     /// The number of connections to allow, and what limits it.
     fn allowed(self, open_files: Option<u64>) -> (usize, &'static str) {
-        let for_clients = |files: u64| files - FILES_RESERVED.min(files / 2);
+        let for_clients =
+            |files: u64| files - FILES_RESERVED.clamp(files / FILES_RESERVED_DIVISOR, files / 2);
         let by_files = open_files.map(|files| for_clients(files) / self.files_each);
         let by_memory = (self.memory_limit).map(|bytes| bytes / MEMORY_PER_CONNECTION_BYTES);
         let mut lowest = (self.max, "the built-in maximum");

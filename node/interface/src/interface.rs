@@ -36,8 +36,8 @@ pub trait Interface: Sized + Send + Sync + 'static {
     const NAME: &'static str;
     /// The ALPN protocols that the client ports offer.
     const ALPN: &'static [&'static [u8]];
-    /// Whether [`Interface::open`] reads the whole state, and so finds any damage by itself.
-    const VERIFIES_AT_OPEN: bool;
+    /// Whether the state is one engine and no other files, so that any prefix of its batches is valid.
+    const ENGINE_HOLDS_STATE: bool;
 
     /// The flags that only this interface takes.
     type Options: InterfaceOptions;

@@ -132,6 +132,10 @@ impl Engine for Checked {
         self.policy.check_pairs(self.engine.range(from, to))
     }
 
+    fn summaries(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
+        self.policy.check_pairs(self.engine.summaries(from, to))
+    }
+
     fn last(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<Pair>, EngineError> {
         self.policy.check(self.engine.last(from, to))
     }

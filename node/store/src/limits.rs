@@ -64,8 +64,29 @@ pub const ENGINE_CHANGE_OVERHEAD_BYTES: u64 = 64;
 /// request until another is free. With two, it would spin through most flushes.
 pub const ENGINE_WORKERS: usize = 3;
 
-/// Maximum number of files the engine keeps open.
-pub const ENGINE_FILES_MAX: usize = 256;
+/// A database keeps as many tables open as the open file limit divided by this.
+pub const ENGINE_FILES_DIVISOR: u64 = 64;
+
+/// The bounds of that number.
+pub const ENGINE_FILES: std::ops::RangeInclusive<usize> = 256..=8_192;
+
+/// A table gets a hint only if its entries have at least this size on average.
+pub const HINT_ENTRY_MIN_BYTES: u64 = 1024;
+
+/// A hint takes at most its table's size divided by this.
+pub const HINT_SIZE_DIVISOR: u64 = 8;
+
+/// Hints are written only with this much free disk space, so that they cause no write to be rejected.
+pub const HINT_FREE_BYTES: u64 = ENGINE_MERGE_RESERVE_MAX_BYTES;
+
+/// Interval between checks for new tables.
+pub const HINT_POLL_MS: u64 = 250;
+
+/// Delay after hints could not be written.
+pub const HINT_RETRY_MS: u64 = 30_000;
+
+/// Maximum number of polls for recovered memtables to be flushed. After that a start ignores the hints.
+pub const HINT_FLUSH_POLLS_MAX: u32 = 3_000;
 
 /// Factor by which the memtable limit grows during a full merge.
 pub const ENGINE_MERGE_MEMTABLE_FACTOR: u64 = 4;

@@ -19,7 +19,8 @@ use standby_testkit::Interface::{self, Etcd, Zeo};
 use cluster::{Cluster, NotRecovered};
 use disk::{Filter, Operation};
 use phases::Phase::{
-    self, Bypass, Checkpoint, ManyBlobs, Pack, Recovery, Restart, Resync, Rollover, Standby, Writes,
+    self, Bypass, Checkpoint, Hints, ManyBlobs, Pack, Recovery, Restart, Resync, Rollover, Standby,
+    Writes,
 };
 
 /// Maximum number of cuts that may miss a phase in a row.
@@ -47,10 +48,11 @@ async fn run(
     }
     let logs = [0, 1].map(|at| cluster.nodes.node(at).log()).concat();
     eprintln!(
-        "{interface:?}, seed {seed}: {} values checked, {} torn logs, {} torn journals",
+        "{interface:?}, seed {seed}: {} values checked, {} torn logs, {} torn journals, {} torn hints",
         cluster.checked_values,
         logs.matches("torn tail of the log").count(),
         logs.matches("torn tail of the engine's journal").count(),
+        logs.matches("a hint is unusable").count(),
     );
     Ok(())
 }
@@ -87,7 +89,7 @@ async fn etcd_survives_a_few_cuts() -> Result<()> {
     run(
         Etcd,
         first_seed(),
-        &[Checkpoint, Bypass, Pack, Resync, Standby],
+        &[Checkpoint, Bypass, Hints, Pack, Resync, Standby],
         None,
     )
     .await
@@ -114,6 +116,12 @@ async fn etcd_survives_200_cuts() -> Result<()> {
 #[ignore = "takes minutes"]
 async fn zeo_survives_200_cuts() -> Result<()> {
     run_all_phases(Zeo, ManyBlobs).await
+}
+
+#[tokio::test]
+#[ignore = "takes minutes"]
+async fn etcd_survives_cuts_that_tear_hints() -> Result<()> {
+    run(Etcd, first_seed(), &[Hints, Hints, Pack].repeat(6), None).await
 }
 
 #[tokio::test]

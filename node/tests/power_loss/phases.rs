@@ -51,6 +51,8 @@ pub enum Phase {
     Rollover,
     /// etcd only: flushing writes that bypassed the journal.
     Bypass,
+    /// etcd only: writing hint files, which are never synced.
+    Hints,
     /// ZEO only: a checkpoint with `syncfs`.
     ManyBlobs,
     /// For etcd, a compaction and a defragmentation.
@@ -77,6 +79,11 @@ impl Cluster {
                 self.write_until_failure(&RELEASING, renamed, 30).await?;
             }
             Phase::Bypass => landed = self.fail_in_bypass().await?,
+            Phase::Hints => {
+                let written: Filter =
+                    |operation, path| operation == Write && path.contains("/hints/");
+                self.write_until_failure(&BULK, written, 12).await?;
+            }
             Phase::ManyBlobs => {
                 self.write_until_failure(&SMALL, |it, _| it == SyncFileSystem, 40)
                     .await?;

@@ -90,6 +90,10 @@ async fn a_cold_table_is_reported_by_a_pass_or_a_hash_and_cleared_by_a_rebuild()
     // The first flush is complete once the second has begun.
     let flushed = |_: &v1::Report| tables.iter().all(|it| it.with_file_name("1").exists());
     cluster.wait(0, "tables", flushed).await.expect("flush");
+    // With its hint, a start would not read the table.
+    let hints = cluster.node(1).data_dir().join("engine/1/hints");
+    let hinted = |_: &v1::Report| hints.read_dir().is_ok_and(|files| files.count() > 1);
+    cluster.wait(1, "hints", hinted).await.expect("hints");
     flip_bits(&tables[1], 100_000, 1);
     assert_eq!(damaged_files(&mut cluster, "a").await, ["", TABLE]);
 

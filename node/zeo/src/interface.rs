@@ -45,7 +45,7 @@ pub struct Zeo {
 impl Interface for Zeo {
     const NAME: &'static str = "zeo";
     const ALPN: &'static [&'static [u8]] = &[];
-    const VERIFIES_AT_OPEN: bool = false;
+    const ENGINE_HOLDS_STATE: bool = false;
 
     type Options = ZeoOptions;
     type Machine = ZeoState;

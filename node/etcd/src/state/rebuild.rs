@@ -15,7 +15,8 @@ use super::leases::Leases;
 use super::{records, storage, undecodable};
 use crate::limits::{INDEX_LOAD_BYTES, INDEX_LOAD_DIVISOR};
 
-/// The fields of `mvccpb.KeyValue` that the index needs. Decoding skips the value.
+/// The fields of `mvccpb.KeyValue` that the index needs. Decoding skips the value. Hint files store
+/// only these, so another field needs a new version of their format.
 #[derive(Message)]
 struct Metadata {
     #[prost(bytes = "vec", tag = "1")]
@@ -28,11 +29,16 @@ struct Metadata {
     lease: i64,
 }
 
+/// Reduces a record to its [`Metadata`]. An undecodable one stays whole, for a start to report.
+pub(super) fn summarize(record: &[u8]) -> Vec<u8> {
+    Metadata::decode(record).map_or_else(|_| record.to_vec(), |kv| kv.encode_to_vec())
+}
+
 /// Builds the index, and attaches keys to the leases, which must be loaded already.
 pub(super) fn index(engine: &dyn Engine, core: &mut Core) -> Result<(), MachineError> {
     let (from, to) = (&[records::RECORD][..], &[records::RECORD + 1][..]);
     let mut reader = Reader {
-        pairs: engine.range(Bound::Included(from), Bound::Excluded(to)),
+        pairs: engine.summaries(Bound::Included(from), Bound::Excluded(to)),
         leases: &mut core.leases,
         position: core.applied,
         newest: core.readable,

@@ -16,7 +16,8 @@ use standby_core::{Epoch, Index, Position};
 use standby_store::engine::FjallOptions;
 
 use super::index::Rev;
-use crate::pb::mvccpb::KeyValue;
+use crate::pb::mvccpb::event::EventType;
+use crate::pb::mvccpb::{Event, KeyValue};
 
 /// The version of this layout.
 pub(crate) const FORMAT: i64 = 1;
@@ -43,6 +44,7 @@ pub(crate) const RESTORE_CURSOR: &[u8] = b"\xffcursor";
 pub(crate) fn engine_options() -> FjallOptions {
     FjallOptions {
         position_keys: &[META_APPLIED, META_REVISION, RESTORE_CURSOR],
+        summarize: Some(super::rebuild::summarize),
         ..FjallOptions::with_hot_keys_from(HOT_KEYS_FROM)
     }
 }
@@ -103,6 +105,20 @@ pub(crate) fn decode_record(rev: Rev, record: Bytes) -> Result<KeyValue, prost::
 /// Whether a record is a tombstone. A put has a version of at least 1.
 pub(crate) const fn is_tombstone(kv: &KeyValue) -> bool {
     kv.version == 0
+}
+
+/// The watch event of a record.
+pub(crate) fn event(kv: KeyValue, prev_kv: Option<KeyValue>) -> Event {
+    let kind = if is_tombstone(&kv) {
+        EventType::Delete
+    } else {
+        EventType::Put
+    };
+    Event {
+        r#type: kind.into(),
+        kv: Some(kv),
+        prev_kv,
+    }
 }
 
 pub(crate) fn encode_number(number: i64) -> Bytes {

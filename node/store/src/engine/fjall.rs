@@ -14,6 +14,7 @@
 //! - A directory is renamed before it is removed, because a partly removed one would open as a
 //!   state with holes.
 //! - A resync writes to a separate database. See [`resync`].
+//! - fjall cannot list keys without reading their values. See [`hints`].
 //!
 //! A write can block indefinitely if flushing is stuck, so another thread must be able to report
 //! the stall.
@@ -21,6 +22,7 @@
 mod active_journal;
 mod batches;
 mod bypass;
+mod hints;
 mod image;
 mod journals;
 mod reclaim;
@@ -39,7 +41,7 @@ use bytes::Bytes;
 use fjall::Snapshot;
 use parking_lot::{Mutex, RwLock};
 
-use super::{Batch, Engine, EngineError, EngineSnapshot, Pair, PairIter, Reclaimed};
+use super::{Batch, Engine, EngineError, EngineSnapshot, Pair, PairIter, Reclaimed, Summarize};
 use crate::disk::sync_directory;
 use crate::limits::{ENGINE_CACHE_BYTES, ENGINE_MEMTABLE_BYTES, ENGINE_WORKERS};
 use crate::scrub::Scrubbable;
@@ -66,6 +68,8 @@ pub struct FjallOptions {
     /// that only put these and keys below `hot_keys_from` skips the journal, so a killed process
     /// loses its unflushed part. Empty: every batch is journaled.
     pub position_keys: &'static [&'static [u8]],
+    /// If set, tables of large values below `hot_keys_from` get hint files for [`Engine::summaries`].
+    pub summarize: Option<Summarize>,
 }
 
 impl FjallOptions {
@@ -87,6 +91,7 @@ impl Default for FjallOptions {
             workers: ENGINE_WORKERS,
             hot_keys_from: None,
             position_keys: &[],
+            summarize: None,
         }
     }
 }
@@ -215,10 +220,14 @@ fn finish_removal(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Reads a range. Keeps `store`, and so its files, alive for as long as the iterator exists.
 fn read<'a>(store: Arc<Store>, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'a> {
     let snapshot = store.database.snapshot();
     let pairs = store.keyspaces.range(&snapshot, (from, to));
+    keeping(store, pairs)
+}
+
+/// Keeps `store`, and so its files, alive for as long as the iterator exists.
+fn keeping(store: Arc<Store>, pairs: PairIter<'_>) -> PairIter<'_> {
     Box::new(pairs.inspect(move |_| {
         let _keep_alive = &store;
     }))
@@ -226,11 +235,24 @@ fn read<'a>(store: Arc<Store>, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter
 
 impl Engine for FjallEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.store().get(key)
+        let store = self.store();
+        store.get(key).inspect_err(|error| {
+            if error.is_corruption() {
+                store.discard_hints();
+            }
+        })
     }
 
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
         read(self.store(), from, to)
+    }
+
+    fn summaries(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
+        let store = self.store();
+        match store.summaries((from, to)) {
+            Some(pairs) => keeping(store, pairs),
+            None => read(store, from, to),
+        }
     }
 
     fn last(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<Pair>, EngineError> {
@@ -239,11 +261,14 @@ impl Engine for FjallEngine {
     }
 
     fn write(&self, batch: Batch) -> Result<(), EngineError> {
-        self.store().write(&batch)
+        // A merge that meets damage fails later writes, without naming the cause.
+        let store = self.store();
+        store.write(&batch).inspect_err(|_| store.discard_hints())
     }
 
     fn persist(&self) -> Result<(), EngineError> {
-        self.store().persist()
+        let store = self.store();
+        store.persist().inspect_err(|_| store.discard_hints())
     }
 
     fn durable_position(&self, key: &[u8]) -> Option<Bytes> {

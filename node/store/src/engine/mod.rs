@@ -37,6 +37,10 @@ pub type Pair = (Bytes, Bytes);
 /// An iterator over pairs in ascending key order.
 pub type PairIter<'a> = Box<dyn Iterator<Item = Result<Pair, EngineError>> + Send + 'a>;
 
+/// Reduces a value to the part that a start needs. Summaries are stored, so a change of the result
+/// needs a new version of the hint format.
+pub type Summarize = fn(&[u8]) -> Vec<u8>;
+
 /// Changes that are applied atomically.
 #[derive(Debug, Default, Clone)]
 pub struct Batch {
@@ -84,6 +88,12 @@ pub trait Engine: Send + Sync + 'static {
 
     /// Returns the pairs between the bounds in ascending key order, consistent as of the call.
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_>;
+
+    /// Like [`Engine::range`], but any value may be replaced by its [summary](FjallOptions::summarize),
+    /// which spares reading and verifying it.
+    fn summaries(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
+        self.range(from, to)
+    }
 
     /// Returns the pair with the greatest key between the bounds.
     fn last(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<Pair>, EngineError>;

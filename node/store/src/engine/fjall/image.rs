@@ -33,7 +33,7 @@ use crate::limits::{
 type Bounds = (Bound<Slice>, Bound<Slice>);
 
 /// A sorted run: SST files with disjoint key ranges, in key order.
-type Run = Arc<[Table]>;
+pub(super) type Run = Arc<[Table]>;
 
 /// Where an image reads from.
 enum Source {
@@ -160,7 +160,7 @@ impl EngineSnapshot for Image {
     }
 }
 
-fn files_of(keyspace: &Keyspace) -> Vec<Run> {
+pub(super) fn files_of(keyspace: &Keyspace) -> Vec<Run> {
     let version = keyspace.tree.current_version();
     let runs = version.iter_levels().flat_map(|level| level.iter());
     runs.map(|run| Arc::from(run.to_vec())).collect()
@@ -172,7 +172,13 @@ fn merged(
     bounds: &Bounds,
     before: SeqNo,
 ) -> impl Iterator<Item = Result<Pair, EngineError>> + 'static {
-    let runs = runs.iter().map(|run| read(run, bounds, before)).collect();
+    newest_pairs(runs.iter().map(|run| read(run, bounds, before)).collect())
+}
+
+/// Merges sorted changes into each key's newest pair.
+pub(super) fn newest_pairs(
+    runs: Vec<BoxedIterator<'static>>,
+) -> impl Iterator<Item = Result<Pair, EngineError>> {
     let newest = MvccStream::new(Merger::new(runs));
     newest.filter_map(|item| match item {
         Ok(item) if item.is_tombstone() => None,

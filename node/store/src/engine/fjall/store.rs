@@ -13,16 +13,18 @@ use fjall::{
     Database, Guard, Keyspace, KeyspaceCreateOptions, PersistMode, Readable, Snapshot, UserValue,
 };
 use parking_lot::Mutex;
+use rustix::process::{Resource, getrlimit};
 
 use super::active_journal::ActiveJournal;
 use super::bypass::{Bypass, Target};
+use super::hints::Hints;
 use super::{FjallEngine, FjallOptions, engine_error, io_error, journals};
 use crate::disk::{DiskSpace, create_directory, disk_space, sync_directory};
 use crate::engine::{Batch, EngineError, Pair, PairIter, is_empty_range};
 use crate::limits::{
     ENGINE_BYPASS_AFTER_DIVISOR, ENGINE_BYPASS_FLUSH_DIVISOR, ENGINE_BYPASS_FREE_FACTOR,
-    ENGINE_CHANGE_OVERHEAD_BYTES, ENGINE_FILES_MAX, ENGINE_FLUSH_FREE_BYTES, ENGINE_FLUSH_POLL_MS,
-    ENGINE_IMAGE_FREE_BYTES, ENGINE_MERGE_MEMTABLE_FACTOR, ENGINE_SEALED_MAX,
+    ENGINE_CHANGE_OVERHEAD_BYTES, ENGINE_FILES, ENGINE_FILES_DIVISOR, ENGINE_FLUSH_FREE_BYTES,
+    ENGINE_FLUSH_POLL_MS, ENGINE_IMAGE_FREE_BYTES, ENGINE_MERGE_MEMTABLE_FACTOR, ENGINE_SEALED_MAX,
 };
 
 const KEYSPACE: &str = "state";
@@ -31,7 +33,7 @@ const KEYSPACE_HOT: &str = "apart";
 /// Disables a size limit in fjall.
 const UNLIMITED_BYTES: u64 = u64::MAX;
 
-type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+pub(super) type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
 pub(super) fn bytes_of(value: &UserValue) -> Bytes {
     Bytes::copy_from_slice(value)
@@ -40,6 +42,13 @@ pub(super) fn bytes_of(value: &UserValue) -> Bytes {
 fn pair_of(guard: Guard) -> Result<Pair, EngineError> {
     let (key, value) = guard.into_inner().map_err(engine_error)?;
     Ok((bytes_of(&key), bytes_of(&value)))
+}
+
+/// The number of tables to keep open.
+fn open_files_max() -> usize {
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let share = usize::try_from(limit / ENGINE_FILES_DIVISOR).unwrap_or(usize::MAX);
+    share.clamp(*ENGINE_FILES.start(), *ENGINE_FILES.end())
 }
 
 /// Options shared by both keyspaces.
@@ -82,7 +91,7 @@ impl Keyspaces {
 
     /// The part of a range that lies in the main keyspace. Beyond it, that keyspace briefly has
     /// undo records.
-    fn main_part<'a>(&self, (from, to): Bounds<'a>) -> Option<Bounds<'a>> {
+    pub fn main_part<'a>(&self, (from, to): Bounds<'a>) -> Option<Bounds<'a>> {
         let to = match (to, self.hot_keys_from) {
             (Bound::Included(key) | Bound::Excluded(key), Some(hot)) if key < hot => to,
             (_, Some(hot)) => Bound::Excluded(hot),
@@ -179,6 +188,8 @@ struct Writer {
 
 /// An open database.
 pub(super) struct Store {
+    /// Declared first, so that its thread exits before the database closes.
+    pub hints: Option<Hints>,
     pub keyspaces: Keyspaces,
     pub database: Database,
     journal: ActiveJournal,
@@ -203,7 +214,7 @@ impl Store {
             .cache_size(options.cache_bytes)
             // Journals are deleted once their data is flushed, and both keyspaces flush together.
             .max_journaling_size(UNLIMITED_BYTES)
-            .max_cached_files(Some(ENGINE_FILES_MAX))
+            .max_cached_files(Some(open_files_max()))
             .worker_threads(options.workers)
             .manual_journal_persist(true)
             .open()
@@ -224,7 +235,9 @@ impl Store {
             dir: dir.to_owned(),
             remove: AtomicBool::new(false),
         };
+        let start = |summarize| Hints::start(dir, keyspaces.main.tree.clone(), summarize);
         Ok(Self {
+            hints: options.summarize.map(start).transpose().map_err(io_error)?,
             keyspaces,
             database,
             journal,
@@ -337,8 +350,13 @@ impl Store {
     /// Calls `read` with rotations blocked, if `rotation` is still the latest, so that no newer
     /// data can be in a file. Otherwise returns `None`.
     pub fn if_latest_rotation<T>(&self, rotation: u64, read: impl FnOnce() -> T) -> Option<T> {
-        let _rotations_blocked = self.writer.lock();
-        (self.rotations.load(Ordering::Relaxed) == rotation).then(read)
+        self.without_writes(|| (self.rotations.load(Ordering::Relaxed) == rotation).then(read))
+    }
+
+    /// Calls `read` with writes and rotations blocked.
+    pub fn without_writes<T>(&self, read: impl FnOnce() -> T) -> T {
+        let _blocked = self.writer.lock();
+        read()
     }
 
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
