@@ -85,6 +85,11 @@ pub enum EtcdError {
          with a limit, or raise the memory limit"
     )]
     ResponseTooLarge,
+    /// Specific to Standby: the response outgrew the memory only after the write was committed.
+    #[error(
+        "standby: the write was applied, but its response does not fit in the node's free memory"
+    )]
+    ResponseDropped,
     /// Specific to Standby: the engine failed. This fails a read, and is fatal to the process while
     /// applying.
     #[error("standby: storage failed: {0}")]
@@ -124,7 +129,7 @@ impl EtcdError {
             | Self::Level(_)
             | Self::Mirroring
             | Self::NotApplied => Code::Unavailable,
-            Self::Storage(_) => Code::Internal,
+            Self::Storage(_) | Self::ResponseDropped => Code::Internal,
             Self::Auth(error) => error.code(),
         }
     }

@@ -79,6 +79,12 @@ pub const CHANGES_PER_APPLY: usize = 16_384;
 /// One entry's records are written to the engine in parts of this many, so that deleting a large
 /// range needs little memory.
 pub const RECORDS_PER_PART: u32 = 16_384;
+/// The number of entries whose previous records are prefetched together.
+pub const PREFETCH_ENTRIES: usize = 64;
+/// A prefetch that takes this long has waited for the disk, so the rest run in parallel.
+pub const PREFETCH_SLOW_US: u64 = 200;
+/// Maximum number of parallel prefetches.
+pub const PREFETCH_THREADS_MAX: usize = 8;
 /// Keys that a compaction's sweep visits per apply group.
 pub const SWEEP_KEYS_PER_APPLY: usize = 2_048;
 /// Versions that a compaction's sweep deletes per apply group.
@@ -376,6 +382,8 @@ pub const TOKENS_REMEMBERED_MAX: usize = 16_384;
 
 /// Each cache gets at most the limit divided by this.
 pub const MEMORY_CACHE_DIVISOR: u64 = 32;
+/// Upper bound of the engine's block cache. The page cache holds the same blocks.
+pub const MEMORY_BLOCK_CACHE_MAX_BYTES: u64 = 1 << 30;
 /// A memtable gets at most the limit divided by this. Several exist during a flush.
 pub const MEMORY_MEMTABLE_DIVISOR: u64 = 64;
 /// Requests in flight get the limit divided by this.
@@ -393,6 +401,13 @@ pub const MEMORY_OVERDRAFT_DIVISOR: u64 = 32;
 pub const MEMORY_PER_WATCHER_BYTES: u64 = 4 << 10;
 /// A message up to this size is received or sent without a reservation.
 pub const MEMORY_UNRESERVED_BYTES: u64 = 64 << 10;
+/// A write's response, or a revision's events, may take this much even if no memory is free. It
+/// covers two copies of a value of the default maximum size, and of its previous version.
+pub const MEMORY_PER_WRITE_BYTES: u64 = 8 << 20;
+/// Memory charged for an event that is being delivered, in addition to two copies of its data.
+pub const MEMORY_EVENT_BYTES: u64 = 512;
+/// Memory charged for each watcher that an event is queued for.
+pub const MEMORY_EVENT_WATCHER_BYTES: u64 = 64;
 /// Memory charged for a key and its first version in the index, in addition to its bytes.
 pub const MEMORY_KEY_BYTES: u64 = 78;
 /// A key's bytes are charged a third more for the allocator's rounding, but at most one page.

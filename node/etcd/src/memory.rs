@@ -11,11 +11,11 @@ use standby_interface::limits::MEMORY_MIN_BYTES;
 use standby_store::engine::FjallOptions;
 
 use crate::limits::{
-    MEMORY_CACHE_DIVISOR, MEMORY_GENERATION_BYTES, MEMORY_KEY_BYTES, MEMORY_KEY_ROUNDING_BYTES_MAX,
-    MEMORY_MEMTABLE_DIVISOR, MEMORY_OVERDRAFT_DIVISOR, MEMORY_PER_WATCHER_BYTES,
-    MEMORY_REQUESTS_DIVISOR, MEMORY_RESERVE_BYTES, MEMORY_RESERVE_DIVISOR,
-    MEMORY_RESPONSES_RESERVE_DIVISOR, MEMORY_UNRESERVED_BYTES, MEMORY_VERSION_BYTES,
-    RECORD_CACHE_BYTES,
+    MEMORY_BLOCK_CACHE_MAX_BYTES, MEMORY_CACHE_DIVISOR, MEMORY_GENERATION_BYTES, MEMORY_KEY_BYTES,
+    MEMORY_KEY_ROUNDING_BYTES_MAX, MEMORY_MEMTABLE_DIVISOR, MEMORY_OVERDRAFT_DIVISOR,
+    MEMORY_PER_WATCHER_BYTES, MEMORY_PER_WRITE_BYTES, MEMORY_REQUESTS_DIVISOR,
+    MEMORY_RESERVE_BYTES, MEMORY_RESERVE_DIVISOR, MEMORY_RESPONSES_RESERVE_DIVISOR,
+    MEMORY_UNRESERVED_BYTES, MEMORY_VERSION_BYTES, RECORD_CACHE_BYTES,
 };
 
 /// The estimated memory of a part of the state.
@@ -104,7 +104,7 @@ impl Sub for Footprint {
 }
 
 /// The process's memory limit and its use. Cheap to clone.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Memory {
     limit: Option<u64>,
     used: Arc<Used>,
@@ -151,10 +151,11 @@ impl Memory {
         self.limit.map_or(u64::MAX, |limit| limit / divisor)
     }
 
-    /// Shrinks the engine's cache and memtables to fit.
+    /// Fits the engine's cache and memtables to the limit.
     pub(crate) fn size_engine(&self, options: &FjallOptions) -> FjallOptions {
+        let cache = |limit| MEMORY_BLOCK_CACHE_MAX_BYTES.min(limit / MEMORY_CACHE_DIVISOR);
         FjallOptions {
-            cache_bytes: options.cache_bytes.min(self.share(MEMORY_CACHE_DIVISOR)),
+            cache_bytes: self.limit.map_or(options.cache_bytes, cache),
             memtable_bytes: (options.memtable_bytes).min(self.share(MEMORY_MEMTABLE_DIVISOR)),
             ..options.clone()
         }
@@ -222,6 +223,7 @@ impl Memory {
             total: Arc::clone(&self.used.requests),
             max: self.limit? / MEMORY_REQUESTS_DIVISOR,
             fits_alone: true,
+            small_bytes: MEMORY_UNRESERVED_BYTES,
             bytes: 0,
         })
     }
@@ -235,17 +237,35 @@ impl Memory {
             // A state beyond its share, as after lowering the limit, must stay readable.
             max: usable - self.state_bytes().min(self.state_max()),
             fits_alone: false,
+            small_bytes: MEMORY_UNRESERVED_BYTES,
             bytes: 0,
         })
+    }
+
+    /// Like [`Memory::response`], for a write that is being applied.
+    pub(crate) fn write_response(&self) -> Option<Reservation> {
+        let mut reservation = self.response()?;
+        reservation.small_bytes = MEMORY_PER_WRITE_BYTES;
+        Some(reservation)
+    }
+
+    /// Like [`Memory::write_response`], but leaves half of the free memory. It is for watch events,
+    /// and for trying a write's reads, so that they still fit when it is applied.
+    pub(crate) fn half_response(&self) -> Option<Reservation> {
+        let mut reservation = self.write_response()?;
+        reservation.max /= 2;
+        Some(reservation)
     }
 }
 
 /// Memory taken from a shared budget until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Reservation {
+pub struct Reservation {
     total: Arc<AtomicU64>,
     max: u64,
     fits_alone: bool,
+    /// The size up to which it always fits.
+    small_bytes: u64,
     bytes: u64,
 }
 
@@ -255,8 +275,22 @@ impl Reservation {
     pub fn grow(&mut self, bytes: u64) -> bool {
         self.bytes += bytes;
         let total = self.total.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        let is_small = self.bytes <= MEMORY_UNRESERVED_BYTES;
-        total <= self.max || is_small || (self.fits_alone && total == self.bytes)
+        total <= self.max || self.is_small() || (self.fits_alone && total == self.bytes)
+    }
+
+    pub(crate) const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub(crate) const fn is_small(&self) -> bool {
+        self.bytes <= self.small_bytes
+    }
+
+    /// Returns all but `bytes` to the budget.
+    pub(crate) fn shrink_to(&mut self, bytes: u64) {
+        let excess = self.bytes.saturating_sub(bytes);
+        self.bytes -= excess;
+        self.total.fetch_sub(excess, Ordering::Relaxed);
     }
 }
 

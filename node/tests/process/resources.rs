@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
-use etcd_client::{Client, CompactionOptions, DeleteOptions, GetOptions, Txn, TxnOp};
+use etcd_client::{Client, CompactionOptions, DeleteOptions, GetOptions, Txn, TxnOp, WatchOptions};
 use standby_testkit::Interface;
 use tokio::net::TcpStream;
 
@@ -214,4 +214,59 @@ async fn small_puts_stay_within_the_memory_limit_also_after_a_restart() {
         fill(&mut kv, prefix).await;
     }
     assert_within(&node, "filled again");
+}
+
+#[tokio::test]
+#[ignore = "writes more than the memory limit"]
+async fn deleting_a_large_watched_range_stays_within_the_memory_limit() {
+    const LIMIT_MIB: u64 = 256;
+    const KEYS: usize = 1_500;
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut command = Command::new(binary());
+    let node = Standalone::start(
+        command.arg(format!("--memory-limit={LIMIT_MIB}Mi")),
+        dir.path(),
+    )
+    .await;
+    let mut kv = Client::connect_to(&node.address).await.expect("connect");
+    for n in 0..KEYS {
+        kv.put(format!("a{n}"), vec![7; 256 << 10], None)
+            .await
+            .expect("acknowledged");
+    }
+    let (plain, mut streams) = (WatchOptions::new().with_prefix(), Vec::new());
+    for options in std::iter::repeat_n(plain.clone().with_prev_key(), 8).chain([plain]) {
+        let mut stream = kv.watch("a", Some(options)).await.expect("watch");
+        assert!(
+            stream
+                .message()
+                .await
+                .expect("open")
+                .expect("a response")
+                .created()
+        );
+        streams.push(stream);
+    }
+    let all = DeleteOptions::new().with_prefix();
+    let refused = kv
+        .delete("a", Some(all.clone().with_prev_key()))
+        .await
+        .map(drop);
+    assert!(
+        refused
+            .expect_err("too large")
+            .to_string()
+            .contains("free memory")
+    );
+    kv.delete("a", Some(all)).await.expect("acknowledged");
+    for (at, stream) in streams.iter_mut().enumerate() {
+        let response = stream.message().await.expect("open").expect("a response");
+        let expected = if at < 8 { (true, 0) } else { (false, KEYS) };
+        assert_eq!(
+            (response.compact_revision() > 0, response.events().len()),
+            expected
+        );
+    }
+    eprintln!("peak: {} MiB", node.peak_mib());
+    assert!(node.peak_mib() < LIMIT_MIB);
 }

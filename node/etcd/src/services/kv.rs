@@ -29,7 +29,8 @@ use crate::pb::etcdserverpb::{
     TxnResponse,
 };
 use crate::state::{
-    Outcome, ReadView, has_revision_filters, is_key_order, is_read_only, is_serializable,
+    Outcome, ReadView, deleted_range, has_revision_filters, is_key_order, is_read_only,
+    is_serializable, returns_ranges,
 };
 
 /// etcdserverpb.KV
@@ -176,6 +177,10 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         validate::delete_range(&request)?;
         let rule = |access: Access<'_>| access.delete(&request);
         let caller = self.node.authorize(&who, rule).await?;
+        let fits = || self.node.view().fits_range(&deleted_range(&request));
+        if request.prev_kv && !request.range_end.is_empty() && !run_blocking(fits) {
+            return Err(EtcdError::ResponseTooLarge.into());
+        }
         match self.node.write_as(request.into(), caller).await? {
             Outcome::DeleteRange(response) => {
                 let mut response = response?;
@@ -208,6 +213,9 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
             self.node.guard().check(&who, rule)?;
             self.node.complete(&mut response.header);
             return Ok(Response::new(response));
+        }
+        if returns_ranges(&request) && !run_blocking(|| self.node.view().fits_txn(&request)) {
+            return Err(EtcdError::ResponseTooLarge.into());
         }
         match self.node.write_as(request.into(), caller).await? {
             Outcome::Txn(response) => {

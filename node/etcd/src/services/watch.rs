@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt as _};
+use prost::Message as _;
 use rand::Rng as _;
 use standby_interface::{Role, RoleInfo};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
@@ -23,6 +24,7 @@ use crate::limits::{
     NO_LEADER_TIMEOUT_MS, WATCH_HISTORY_BYTES, WATCH_PROGRESS_INTERVAL_MIN_MS,
     WATCH_PROGRESS_INTERVAL_MS, WATCH_READERS_MAX, WATCH_RESPONSES_READY,
 };
+use crate::memory::Reservation;
 use crate::pb::etcdserverpb::watch_request::RequestUnion;
 use crate::pb::etcdserverpb::watch_server::Watch;
 use crate::pb::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse};
@@ -115,6 +117,8 @@ impl Watch for WatchService {
             ready: VecDeque::new(),
             who,
             reader: None,
+            memory: None,
+            largest_response_bytes: 0,
         };
         let closing = self.parts.close_signals.closing();
         tokio::spawn(async move {
@@ -177,6 +181,10 @@ struct StreamTask {
     who: Credentials,
     /// The user who created the stream's watches.
     reader: Option<Caller>,
+    /// The memory of the large revisions that the stream has read.
+    memory: Option<Reservation>,
+    /// The gRPC encoder keeps a buffer of this size until the stream ends.
+    largest_response_bytes: u64,
 }
 
 impl StreamTask {
@@ -202,6 +210,12 @@ impl StreamTask {
         loop {
             if let Err(revoked) = self.load_next_item() {
                 return Some(revoked.into());
+            }
+            if let Some(memory) = &mut self.memory
+                && self.ready.is_empty()
+                && out.capacity() == out.max_capacity()
+            {
+                memory.shrink_to(self.largest_response_bytes);
             }
             if pending_read.is_none() {
                 pending_read = self.stream.plan().map(|plan| self.read(plan));
@@ -239,6 +253,10 @@ impl StreamTask {
             && let Some(item) = self.stream.take()
         {
             self.ready.extend(responses(item, (self.parts.header)()));
+            if self.memory.is_some() {
+                let sizes = self.ready.iter().map(|it| it.encoded_len() as u64);
+                self.largest_response_bytes = sizes.fold(self.largest_response_bytes, u64::max);
+            }
             let events = self.ready.iter().flat_map(|response| &response.events);
             let keys = events.filter_map(|event| Some(&event.kv.as_ref()?.key[..]));
             let guard = &self.parts.guard;
@@ -286,6 +304,7 @@ impl StreamTask {
             // Extend the read to the current revision, or a stream that waited long would still be
             // behind afterwards.
             plan.to = parts.hub.revision();
+            plan.limit_memory(parts.history.reservation());
             let pending_read = tokio::task::spawn_blocking(move || {
                 let _permit = permit;
                 let read = parts
@@ -298,7 +317,7 @@ impl StreamTask {
     }
 
     fn handle_history(
-        &self,
+        &mut self,
         read: Option<(ReadPlan, Result<HistoryChunk, HistoryError>)>,
     ) -> Option<Status> {
         // The runtime is shutting down.
@@ -308,7 +327,15 @@ impl StreamTask {
         if let Err(HistoryError::Storage(reason)) = read {
             return Some(EtcdError::Storage(reason).into());
         }
+        if let Err(error @ HistoryError::TooLarge { .. }) = &read {
+            tracing::warn!(%error, "canceling a watch as compacted");
+        }
+        let has_events = read.is_ok();
         self.stream.complete_read(&plan, read);
+        if let Some(mut memory) = plan.into_memory().filter(|it| has_events && !it.is_small()) {
+            memory.grow(self.memory.take().map_or(0, |earlier| earlier.bytes()));
+            self.memory = Some(memory);
+        }
         None
     }
 }

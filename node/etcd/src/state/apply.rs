@@ -16,8 +16,8 @@ use crate::auth::{Access, AuthStore};
 use crate::command::{self, Caller, Command};
 use crate::error::{AuthError, EtcdError};
 use crate::limits::{
-    CHANGES_PER_APPLY, MAX_LEASE_TTL_S, RECORDS_PER_APPLY_BYTES, RESPONSES_PER_APPLY_BYTES,
-    SWEEP_KEYS_PER_APPLY, SWEEP_VERSIONS_PER_APPLY,
+    MAX_LEASE_TTL_S, PREFETCH_ENTRIES, RESPONSES_PER_APPLY_BYTES, SWEEP_KEYS_PER_APPLY,
+    SWEEP_VERSIONS_PER_APPLY,
 };
 use crate::pb::commandpb::{AuthChange, GrantLease, RevokeLease};
 use crate::pb::etcdserverpb::{
@@ -41,27 +41,21 @@ impl EtcdState {
                 .filter(|sink| sink.has_synced_watchers())
                 .map(|_| Vec::with_capacity(entries.len())),
             sink: self.sink.clone(),
+            memory: self.shared.memory.clone(),
             base_revision: before.revision,
             ..Group::default()
         };
         self.sweep(&mut group);
         let mut outcomes = Vec::with_capacity(entries.len());
         let mut responses_bytes = 0;
-        for entry in entries {
+        for (at, entry) in entries.iter().enumerate() {
+            if at.is_multiple_of(PREFETCH_ENTRIES) {
+                self.prefetch(&entries[at..], responses, &group);
+            }
             let outcome = self.apply_entry(entry, responses, &mut group)?;
             responses_bytes += outcome.response_bytes();
             outcomes.push(outcome);
-            let changes = group.batch.changes.len();
-            if responses_bytes >= RESPONSES_PER_APPLY_BYTES
-                || changes >= CHANGES_PER_APPLY
-                || group.is_partly_written
-                || group.records_bytes
-                    >= self
-                        .shared
-                        .memory
-                        .record_cache_bytes()
-                        .min(RECORDS_PER_APPLY_BYTES)
-            {
+            if responses_bytes >= RESPONSES_PER_APPLY_BYTES || group.is_full() {
                 break;
             }
         }
@@ -203,7 +197,7 @@ impl EtcdState {
             Command::DeleteRange(request) => {
                 let mut txn = txn;
                 let response = txn::delete_range(&mut txn, &request)?;
-                (Outcome::DeleteRange(Ok(response)), txn.finish())
+                (Outcome::DeleteRange(txn.respond(response)), txn.finish())
             }
             Command::Txn(request) => {
                 let (response, revision) = transaction(txn, request)?;
@@ -308,7 +302,7 @@ fn put(mut txn: WriteTxn<'_>, request: PutRequest) -> Run<PutResponse> {
         return Ok((Err(rejection), txn.base()));
     }
     let response = txn::put(&mut txn, request)?;
-    Ok((Ok(response), txn.finish()))
+    Ok((txn.respond(response), txn.finish()))
 }
 
 fn transaction(mut txn: WriteTxn<'_>, request: TxnRequest) -> Run<TxnResponse> {
@@ -317,9 +311,8 @@ fn transaction(mut txn: WriteTxn<'_>, request: TxnRequest) -> Run<TxnResponse> {
         return Ok((Err(rejection), txn.base()));
     }
     let mut response = txn::run(&mut txn, request, &mut path)?;
-    let revision = txn.finish();
-    response.header = txn::header(revision);
-    Ok((Ok(response), revision))
+    response.header = txn::header(txn.newest());
+    Ok((txn.respond(response), txn.finish()))
 }
 
 /// Deletes the lease and its keys, in key order and in one revision. An expiry takes effect only in

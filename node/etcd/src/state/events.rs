@@ -17,6 +17,12 @@ pub trait EventSink: Send + Sync + 'static {
         Interest::WithPrevious
     }
 
+    /// Whether a change to `key` would need its previous version now. Unlike `interest`, it does not
+    /// announce a change.
+    fn wants_previous(&self, _key: &Bytes) -> bool {
+        true
+    }
+
     /// Acknowledged writes were discarded. The store jumped to `revision`, and everything below it
     /// is compacted.
     fn jumped(&self, revision: i64);
@@ -25,8 +31,8 @@ pub trait EventSink: Send + Sync + 'static {
     /// instead of `applied`.
     fn has_synced_watchers(&self) -> bool;
 
-    /// Revisions up to `revision` became readable without events being collected. Watchers created
-    /// since must read them from history.
+    /// Revisions up to `revision` became readable without events being collected. Watchers
+    /// must read them from history.
     fn skipped(&self, revision: i64);
 
     /// A snapshot at `revision` replaced the state. Watchers must read the revisions they missed
@@ -41,6 +47,10 @@ impl EventSink for WatchHub {
 
     fn interest(&self, key: &Bytes) -> Interest {
         Self::interest(self, key)
+    }
+
+    fn wants_previous(&self, key: &Bytes) -> bool {
+        Self::wants_previous(self, key)
     }
 
     fn jumped(&self, revision: i64) {

@@ -16,6 +16,7 @@ mod index;
 mod leases;
 mod mirror;
 mod open;
+mod prefetch;
 mod range;
 mod read_ahead;
 mod read_txn;
@@ -64,8 +65,10 @@ pub use events::EventSink;
 pub(crate) use leases::{Changed, LeaseChanges};
 pub use leases::{Grant, LeaseInfo};
 pub(crate) use range::{has_revision_filters, is_key_order};
+pub(crate) use read_txn::returns_ranges;
 pub use records::HOT_KEYS_FROM;
 pub(crate) use records::engine_options;
+pub(crate) use txn::deleted_range;
 pub use txn::{is_read_only, is_serializable};
 pub use view::ReadView;
 

@@ -83,17 +83,8 @@ fn limit(request: &RangeRequest) -> usize {
 }
 
 /// Searches the index. Revisions from `compacted` to `newest` are readable.
+/// Fails if the keys that it finds outgrow `memory`.
 pub(crate) fn plan(
-    core: &Core,
-    newest: i64,
-    compacted: i64,
-    request: &RangeRequest,
-) -> Result<Plan, EtcdError> {
-    plan_within(core, (newest, compacted), request, None)
-}
-
-/// Like [`plan`], but fails if the keys that it finds outgrow `memory`.
-pub(crate) fn plan_within(
     core: &Core,
     (newest, compacted): (i64, i64),
     request: &RangeRequest,
@@ -163,7 +154,7 @@ impl Plan {
         self,
         request: &RangeRequest,
         fetch: Fetch<'_>,
-        memory: Option<Reservation>,
+        memory: Option<&mut Reservation>,
     ) -> Result<RangeResponse, EtcdError> {
         let fetched = |rev| fetch(rev)?.ok_or_else(|| missing(rev)).map(Some);
         let response = self.finish(request, &fetched, memory)?;
@@ -171,12 +162,12 @@ impl Plan {
     }
 
     /// Builds the response. Returns `None` if a compaction deleted a record after planning.
-    /// Fails if it outgrows `memory`, which a range inside a write must not.
+    /// Fails if it outgrows `memory`.
     pub fn finish(
         mut self,
         request: &RangeRequest,
         fetch: Fetch<'_>,
-        mut memory: Option<Reservation>,
+        mut memory: Option<&mut Reservation>,
     ) -> Result<Option<RangeResponse>, EtcdError> {
         let limit = limit(request);
         let more = self.found.len() > limit;

@@ -7,6 +7,7 @@ use super::txn::{self, CompareSource};
 use super::view::ReadView;
 use crate::error::EtcdError;
 use crate::limits::READ_ATTEMPTS;
+use crate::memory::Reservation;
 use crate::pb::etcdserverpb::request_op::Request;
 use crate::pb::etcdserverpb::response_op::Response;
 use crate::pb::etcdserverpb::{RangeRequest, RangeResponse, ResponseOp, TxnRequest, TxnResponse};
@@ -39,6 +40,37 @@ impl ReadView {
         }
         Err(EtcdError::Timeout)
     }
+
+    /// Whether the ranges that a writing transaction would return now fit in memory. Once it is
+    /// committed, it can no longer be refused. Other errors are left to applying.
+    pub(crate) fn fits_txn(&self, request: &TxnRequest) -> bool {
+        let memory = &mut self.memory().half_response();
+        memory.is_none()
+            || Pinned::now(self).and_then(|it| it.try_ranges(request, memory))
+                != Err(EtcdError::ResponseTooLarge)
+    }
+
+    /// Like [`ReadView::fits_txn`], for one range that a write returns.
+    pub(crate) fn fits_range(&self, request: &RangeRequest) -> bool {
+        let memory = &mut self.memory().half_response();
+        memory.is_none() || self.range_within(request, memory) != Err(EtcdError::ResponseTooLarge)
+    }
+}
+
+/// Whether one of the transaction's operations can return several keys.
+pub(crate) fn returns_ranges(request: &TxnRequest) -> bool {
+    request
+        .success
+        .iter()
+        .chain(&request.failure)
+        .any(|op| match &op.request {
+            Some(Request::RequestRange(it)) => {
+                !it.range_end.is_empty() && !it.count_only && it.limit != 1
+            }
+            Some(Request::RequestDeleteRange(it)) => !it.range_end.is_empty() && it.prev_kv,
+            Some(Request::RequestTxn(nested)) => returns_ranges(nested),
+            Some(Request::RequestPut(_)) | None => false,
+        })
 }
 
 impl<'a> Pinned<'a> {
@@ -69,8 +101,9 @@ impl<'a> Pinned<'a> {
         for range in ranges.clone() {
             txn::check_range(range, self.revision, self.compacted)?;
         }
+        let memory = &mut self.view.memory().response();
         let responses = ranges.map(|range| {
-            let response = Some(Response::ResponseRange(self.range(range)?));
+            let response = Some(Response::ResponseRange(self.range(range, memory)?));
             Ok(ResponseOp { response })
         });
         Ok(TxnResponse {
@@ -80,12 +113,35 @@ impl<'a> Pinned<'a> {
         })
     }
 
-    fn range(&self, request: &RangeRequest) -> Result<RangeResponse, EtcdError> {
+    /// Reads the ranges that a writing transaction returns.
+    fn try_ranges(
+        &self,
+        request: &TxnRequest,
+        memory: &mut Option<Reservation>,
+    ) -> Result<(), EtcdError> {
+        for op in txn::branch(request, txn::succeeds(self, request)?) {
+            match &op.request {
+                Some(Request::RequestRange(range)) => drop(self.range(range, memory)?),
+                Some(Request::RequestDeleteRange(delete)) if delete.prev_kv => {
+                    self.range(&txn::deleted_range(delete), memory)?;
+                }
+                Some(Request::RequestTxn(nested)) => self.try_ranges(nested, memory)?,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn range(
+        &self,
+        request: &RangeRequest,
+        memory: &mut Option<Reservation>,
+    ) -> Result<RangeResponse, EtcdError> {
         let mut request = request.clone();
         if request.revision <= 0 {
             request.revision = self.revision;
         }
-        let response = self.view.range(&request)?;
+        let response = self.view.range_within(&request, memory)?;
         Ok(RangeResponse {
             header: txn::header(self.revision),
             ..response

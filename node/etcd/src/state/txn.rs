@@ -266,11 +266,20 @@ pub(crate) fn put(txn: &mut WriteTxn<'_>, request: PutRequest) -> Result<PutResp
         lease = previous.as_ref().map_or(0, |kv| kv.lease);
     }
     txn.put(&request.key, value, lease)?;
-    let prev_kv = if request.prev_kv { previous } else { None };
+    let prev_kv = previous.filter(|kv| request.prev_kv && txn.reserve(kv));
     Ok(PutResponse {
         header: header(txn.newest()),
         prev_kv,
     })
+}
+
+/// The read that returns a deletion's `prev_kvs`.
+pub(crate) fn deleted_range(request: &DeleteRangeRequest) -> RangeRequest {
+    RangeRequest {
+        key: request.key.clone(),
+        range_end: request.range_end.clone(),
+        ..RangeRequest::default()
+    }
 }
 
 /// Runs a deletion.
@@ -279,12 +288,7 @@ pub(crate) fn delete_range(
     request: &DeleteRangeRequest,
 ) -> Result<DeleteRangeResponse, EtcdError> {
     let prev_kvs = if request.prev_kv {
-        let range = RangeRequest {
-            key: request.key.clone(),
-            range_end: request.range_end.clone(),
-            ..RangeRequest::default()
-        };
-        txn.range(&range)?.kvs
+        txn.range(&deleted_range(request))?.kvs
     } else {
         Vec::new()
     };

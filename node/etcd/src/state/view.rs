@@ -27,10 +27,9 @@ use crate::error::EtcdError;
 use crate::limits::{
     READ_ATTEMPTS, WATCH_INDEX_KEYS_MAX, WATCH_SCAN_MAX_BYTES, WATCH_SEARCH_REVISIONS_MIN,
 };
-use crate::memory::Memory;
+use crate::memory::{Memory, Reservation};
 use crate::pb::etcdserverpb::{AlarmMember, RangeRequest, RangeResponse};
 use crate::pb::mirrorpb::Mirroring;
-use crate::pb::mvccpb::event::EventType;
 use crate::pb::mvccpb::{Event, KeyValue};
 use crate::watch::{
     History, HistoryChunk, HistoryError, Interest, KeyFilter, RevisionEvents, size_of_event,
@@ -214,28 +213,41 @@ impl ReadView {
     /// # Errors
     /// etcd's errors for a compacted or future revision, and storage failures.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResponse, EtcdError> {
-        let plan_in = |core: &Core| {
-            let mut memory = self.memory().response();
-            let revisions = (core.readable, core.compacted);
-            let plan = range::plan_within(core, revisions, request, memory.as_mut());
-            plan.map(|plan| (plan, memory))
+        self.range_within(request, &mut self.memory().response())
+    }
+
+    /// Like [`ReadView::range`], as part of a response that `memory` accounts for.
+    pub(super) fn range_within(
+        &self,
+        request: &RangeRequest,
+        memory: &mut Option<Reservation>,
+    ) -> Result<RangeResponse, EtcdError> {
+        let plan_in = |core: &Core, memory: Option<&mut Reservation>| {
+            range::plan(core, (core.readable, core.compacted), request, memory)
         };
+        let reserved = memory.as_ref().map_or(0, Reservation::bytes);
         for _ in 0..READ_ATTEMPTS {
-            let (plan, memory) = plan_in(&*self.readable()?)?;
+            let plan = plan_in(&*self.readable()?, memory.as_mut())?;
             let records = RefCell::new(ReadAhead::new(&*self.shared.engine));
             let fetch = |rev| records.borrow_mut().fetch(rev);
-            if let Some(response) = plan.finish(request, &fetch, memory)? {
+            if let Some(response) = plan.finish(request, &fetch, memory.as_mut())? {
                 return Ok(response);
+            }
+            if let Some(memory) = memory {
+                memory.shrink_to(reserved);
             }
         }
         // Compactions invalidated every attempt, so read from an engine snapshot, which they cannot
         // change.
-        let ((plan, memory), image) = {
+        let (plan, image) = {
             let core = self.readable()?;
-            (plan_in(&core)?, self.shared.engine.snapshot())
+            (
+                plan_in(&core, memory.as_mut())?,
+                self.shared.engine.snapshot(),
+            )
         };
         let fetch = |rev| fetch_from(&*image, rev);
-        plan.finish_pinned(request, &fetch, memory)
+        plan.finish_pinned(request, &fetch, memory.as_mut())
     }
 
     pub(super) fn readable(&self) -> Result<RwLockReadGuard<'_, Core>, EtcdError> {
@@ -281,7 +293,7 @@ impl ReadView {
         to: i64,
         filter: &dyn KeyFilter,
         limit_bytes: usize,
-    ) -> Result<HistoryChunk, EtcdError> {
+    ) -> Result<HistoryChunk, HistoryError> {
         let first = records::record_key(Rev { main: from, sub: 0 });
         let last = records::record_key(Rev {
             main: to,
@@ -298,7 +310,7 @@ impl ReadView {
             .engine
             .range(Bound::Included(&first[..]), Bound::Included(&last[..]));
         for pair in pairs {
-            let (key, record) = pair?;
+            let (key, record) = pair.map_err(EtcdError::from)?;
             let rev = records::record_rev(&key)
                 .ok_or_else(|| EtcdError::Storage(format!("{key:?} is not a valid record key")))?;
             let enough = bytes >= limit_bytes || scanned >= WATCH_SCAN_MAX_BYTES;
@@ -309,7 +321,7 @@ impl ReadView {
             seen = rev.main;
             scanned += key.len() + record.len();
             let kv = decode(rev, record)?;
-            let interest = filter.interest(&kv.key);
+            let interest = filter.interest_in(&kv);
             if interest == Interest::Skip {
                 continue;
             }
@@ -319,12 +331,18 @@ impl ReadView {
                 None
             };
             let weight = filter.weight(&kv.key);
-            bytes += push_event(&mut chunk.revisions, rev, kv, prev_kv).max(weight);
+            let event = records::event(kv, prev_kv);
+            let fits = filter.reserve(&event);
+            bytes += size_of_event(&event).max(weight);
+            push_event(&mut chunk.revisions, rev, event);
             // A chunk becomes one response, so a large revision must not join earlier ones.
-            if bytes > limit_bytes.saturating_add(limit_bytes) && chunk.revisions.len() > 1 {
+            if (!fits || bytes > limit_bytes.saturating_mul(2)) && chunk.revisions.len() > 1 {
                 chunk.revisions.pop();
                 chunk.covered = rev.main - 1;
                 break;
+            }
+            if !fits {
+                return Err(HistoryError::TooLarge { revision: rev.main });
             }
         }
         Ok(chunk)
@@ -349,24 +367,7 @@ fn first_change(core: &Core, (from, to): (i64, i64), filter: &dyn KeyFilter) -> 
     first.unwrap_or(from)
 }
 
-/// Returns the size of the event, which is at least its size on the wire.
-fn push_event(
-    revisions: &mut Vec<RevisionEvents>,
-    rev: Rev,
-    kv: KeyValue,
-    prev_kv: Option<KeyValue>,
-) -> usize {
-    let kind = if records::is_tombstone(&kv) {
-        EventType::Delete
-    } else {
-        EventType::Put
-    };
-    let event = Event {
-        r#type: kind.into(),
-        kv: Some(kv),
-        prev_kv,
-    };
-    let bytes = size_of_event(&event);
+fn push_event(revisions: &mut Vec<RevisionEvents>, rev: Rev, event: Event) {
     match revisions.last_mut() {
         Some(last) if last.revision == rev.main => last.events.push(event),
         _ => revisions.push(RevisionEvents {
@@ -374,7 +375,6 @@ fn push_event(
             events: vec![event],
         }),
     }
-    bytes
 }
 
 impl History for ReadView {
@@ -410,6 +410,16 @@ impl History for ReadView {
         if from < compacted {
             return Err(HistoryError::Compacted { compacted });
         }
-        read.map_err(|error| HistoryError::Storage(error.to_string()))
+        read
+    }
+
+    fn reservation(&self) -> Option<Reservation> {
+        self.memory().half_response()
+    }
+}
+
+impl From<EtcdError> for HistoryError {
+    fn from(error: EtcdError) -> Self {
+        Self::Storage(error.to_string())
     }
 }

@@ -11,12 +11,15 @@ use super::counters::{DELETES, PUTS};
 use super::index::{KeyRange, Located, Rev};
 use super::{EventSink, range, records};
 use crate::error::EtcdError;
-use crate::limits::{DELETE_KEYS_BYTES, RECORDS_PER_PART};
+use crate::limits::{
+    CHANGES_PER_APPLY, DELETE_KEYS_BYTES, MEMORY_PER_WRITE_BYTES, RECORDS_PER_APPLY_BYTES,
+    RECORDS_PER_PART,
+};
+use crate::memory::{Memory, Reservation};
 use crate::pb::etcdserverpb::{RangeRequest, RangeResponse};
-use crate::pb::mvccpb::event::EventType;
 use crate::pb::mvccpb::{Event, KeyValue};
 use crate::pb::statepb;
-use crate::watch::{Interest, RevisionEvents};
+use crate::watch::{Interest, RevisionEvents, delivery_bytes};
 
 /// The current and compacted revisions after all applied entries, including unpublished ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,8 +34,12 @@ pub(crate) struct Group {
     pub batch: Batch,
     /// Total size of the records in the batch.
     pub records_bytes: usize,
-    /// The events to publish; `None` if there are no watchers.
+    /// The events to publish; `None` if there are no watchers, or if they must read the history.
     pub events: Option<Vec<RevisionEvents>>,
+    /// The memory that delivering the events takes.
+    pub events_bytes: u64,
+    /// The limits on events and responses.
+    pub memory: Memory,
     /// Decides which events are collected.
     pub sink: Option<Arc<dyn EventSink>>,
     /// Whether some of the group's records are in the engine before its batch.
@@ -47,6 +54,20 @@ pub(crate) struct Group {
     pub changes_auth: bool,
 }
 
+impl Group {
+    /// Whether the group must end before the next entry.
+    pub fn is_full(&self) -> bool {
+        self.batch.changes.len() >= CHANGES_PER_APPLY
+            || self.is_partly_written
+            || self.events_bytes > MEMORY_PER_WRITE_BYTES
+            || self.records_bytes
+                >= self
+                    .memory
+                    .record_cache_bytes()
+                    .min(RECORDS_PER_APPLY_BYTES)
+    }
+}
+
 /// The changes of one entry. They all get the revision after `base`; if there are none, the
 /// revision does not advance.
 pub(crate) struct WriteTxn<'a> {
@@ -57,6 +78,9 @@ pub(crate) struct WriteTxn<'a> {
     compacted: i64,
     changes: u32,
     events: Vec<Event>,
+    events_bytes: u64,
+    response_memory: Option<Reservation>,
+    is_response_dropped: bool,
 }
 
 impl<'a> WriteTxn<'a> {
@@ -73,6 +97,9 @@ impl<'a> WriteTxn<'a> {
         Self {
             core,
             engine,
+            response_memory: group.memory.write_response(),
+            is_response_dropped: false,
+            events_bytes: 0,
             group,
             base,
             compacted,
@@ -207,24 +234,26 @@ impl<'a> WriteTxn<'a> {
             .batch
             .put(records::record_key(rev), record.clone());
         if interest != Interest::Skip {
-            let kind = if records::is_tombstone(kv) {
-                EventType::Delete
-            } else {
-                EventType::Put
-            };
             // Decode again, so that the event references the record and not the request buffer.
-            let kv = decode(rev, record.clone())?;
-            self.events.push(Event {
-                r#type: kind.into(),
-                kv: Some(kv),
-                prev_kv,
-            });
+            self.collect(records::event(decode(rev, record.clone())?, prev_kv));
         }
         self.core.cache.push(rev, record);
         if self.changes.is_multiple_of(RECORDS_PER_PART) {
             self.write_part()?;
         }
         Ok(())
+    }
+
+    /// Adds an event. Under a memory limit, watchers read a large revision from the history instead,
+    /// where its memory is reserved for each stream.
+    fn collect(&mut self, event: Event) {
+        let bytes = delivery_bytes(&event);
+        self.events_bytes += bytes;
+        self.group.events_bytes += bytes;
+        self.events.push(event);
+        if self.events_bytes > MEMORY_PER_WRITE_BYTES && self.group.memory.limit().is_some() {
+            (self.events, self.group.events) = (Vec::new(), None);
+        }
     }
 
     /// Moves the group's records so far to the engine. They are above the readable revision, and a
@@ -262,10 +291,37 @@ impl<'a> WriteTxn<'a> {
         self.group.batch.remove(records::lease_key(id));
     }
 
-    /// Reads a range, including this write's own changes.
-    pub fn range(&self, request: &RangeRequest) -> Result<RangeResponse, EtcdError> {
-        let plan = range::plan(self.core, self.newest(), self.compacted, request)?;
-        plan.finish_pinned(request, &|rev| fetch(self.engine, rev), None)
+    /// Reads a range for the response, including this write's own changes. The result is empty if
+    /// the response is dropped.
+    pub fn range(&mut self, request: &RangeRequest) -> Result<RangeResponse, EtcdError> {
+        if !self.is_response_dropped {
+            let (revisions, memory) = ((self.newest(), self.compacted), &mut self.response_memory);
+            let fetch = |rev| fetch(self.engine, rev);
+            let plan = range::plan(self.core, revisions, request, memory.as_mut());
+            match plan.and_then(|plan| plan.finish_pinned(request, &fetch, memory.as_mut())) {
+                Err(EtcdError::ResponseTooLarge) => self.is_response_dropped = true,
+                response => return response,
+            }
+        }
+        Ok(RangeResponse::default())
+    }
+
+    /// Reserves memory for `kv` in the response, and returns whether the response still fits.
+    pub fn reserve(&mut self, kv: &KeyValue) -> bool {
+        if let (Some(memory), false) = (&mut self.response_memory, self.is_response_dropped) {
+            self.is_response_dropped = !memory.grow(2 * (kv.key.len() + kv.value.len()) as u64);
+        }
+        !self.is_response_dropped
+    }
+
+    /// Returns `response` unless a part of it did not fit in memory. The write takes effect either
+    /// way, because free memory differs between nodes.
+    pub fn respond<T>(&self, response: T) -> Result<T, EtcdError> {
+        if self.is_response_dropped {
+            Err(EtcdError::ResponseDropped)
+        } else {
+            Ok(response)
+        }
     }
 
     /// Finishes the write and returns the newest revision.

@@ -72,6 +72,12 @@ impl WatchCore {
         self.interests.of(key)
     }
 
+    /// Whether a watcher of `key` asked for previous versions.
+    #[must_use]
+    pub fn wants_previous(&self, key: &Bytes) -> bool {
+        self.interests.wants_previous(key)
+    }
+
     /// The last applied revision.
     #[must_use]
     pub fn revision(&self) -> i64 {
@@ -332,8 +338,8 @@ impl WatchCore {
         !self.index.is_empty()
     }
 
-    /// Advances to `revision` without events, which were not collected because no watcher was
-    /// synced. Watchers created since must read history; their streams are added to `woken`.
+    /// Advances to `revision` without events, because no watcher was synced or there were too many.
+    /// Synced watchers must read history; their streams are added to `woken`.
     ///
     /// # Panics
     /// If the revision is not above the last one.
@@ -343,6 +349,7 @@ impl WatchCore {
             "revision {revision} was applied after {}",
             self.revision
         );
+        self.interests.take_late();
         if self.has_synced_watchers() {
             self.restored(revision, woken);
         } else {
@@ -422,7 +429,12 @@ impl WatchCore {
                 self.sync(plan, covered);
             }
             Err(HistoryError::Compacted { compacted }) => {
-                self.watchers -= stream.end_below(compacted);
+                self.watchers -= stream.end_below(compacted, |_| true);
+            }
+            // A revision cannot be delivered in part. Clients recover from a compaction by listing.
+            Err(HistoryError::TooLarge { revision }) => {
+                let largest = plan.largest_readers();
+                self.watchers -= stream.end_below(revision + 1, |it| largest.contains(&it));
             }
             Err(HistoryError::Replaced) => stream.replaced = Some(plan.restores),
             Err(HistoryError::Storage(_)) => {}

@@ -5,7 +5,8 @@ use std::collections::HashSet;
 use bytes::Bytes;
 
 use super::range::KeyRange;
-use crate::pb::mvccpb::Event;
+use crate::memory::Reservation;
+use crate::pb::mvccpb::{Event, KeyValue};
 
 /// All events of one revision, in operation order.
 #[derive(Clone, Debug, PartialEq)]
@@ -31,6 +32,16 @@ pub enum Interest {
 pub trait KeyFilter {
     /// Returns what the read needs for `key`.
     fn interest(&self, key: &Bytes) -> Interest;
+
+    /// Returns what the read needs of one change, which can be less than of its key.
+    fn interest_in(&self, change: &KeyValue) -> Interest {
+        self.interest(&change.key)
+    }
+
+    /// Reserves the memory to deliver `event`, and returns whether it fits.
+    fn reserve(&self, _event: &Event) -> bool {
+        true
+    }
 
     /// The least number of bytes that an event of `key` counts toward the limit of the read.
     fn weight(&self, _key: &Bytes) -> usize {
@@ -70,6 +81,12 @@ pub enum HistoryError {
     /// A snapshot is replacing the state, or replaced it during the read.
     #[error("the history is being replaced by a snapshot")]
     Replaced,
+    /// The first revision with matching events has more than [`KeyFilter::reserve`] allows.
+    #[error("the events of revision {revision} do not fit in the node's free memory")]
+    TooLarge {
+        /// That revision.
+        revision: i64,
+    },
     /// The storage failed.
     #[error("history: {0}")]
     Storage(String),
@@ -87,4 +104,9 @@ pub trait History: Send + Sync + 'static {
         filter: &dyn KeyFilter,
         limit_bytes: usize,
     ) -> Result<HistoryChunk, HistoryError>;
+
+    /// An empty reservation for the events of a read; `None` without a memory limit.
+    fn reservation(&self) -> Option<Reservation> {
+        None
+    }
 }

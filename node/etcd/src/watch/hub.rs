@@ -54,6 +54,12 @@ impl WatchHub {
         self.shared.lock().core.interest(key)
     }
 
+    /// Whether a watcher of `key` asked for previous versions.
+    #[must_use]
+    pub fn wants_previous(&self, key: &Bytes) -> bool {
+        self.shared.lock().core.wants_previous(key)
+    }
+
     /// Delivers applied revisions, which must already be readable from history.
     pub fn applied(&self, revisions: &[RevisionEvents]) {
         self.change(|core, woken| {

@@ -39,9 +39,13 @@ impl Interests {
         }
     }
 
+    pub fn wants_previous(&self, key: &Bytes) -> bool {
+        self.with_previous.is_watched(key)
+    }
+
     /// What the state must collect of a change to `key`.
     pub fn of(&mut self, key: &Bytes) -> Interest {
-        if self.with_previous.is_watched(key) {
+        if self.wants_previous(key) {
             return Interest::WithPrevious;
         }
         self.has_omitted = true;

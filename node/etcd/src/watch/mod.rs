@@ -19,6 +19,8 @@ pub use history::{History, HistoryChunk, HistoryError, Interest, KeyFilter, Revi
 pub use hub::{WatchHub, WatchStream};
 pub use metrics::register_metrics;
 pub use plan::{Deliveries, ReadPlan};
-pub use queue::{EventOptions, Item, ItemKind, NO_WATCH, fragments, responses, size_of_event};
+pub use queue::{
+    EventOptions, Item, ItemKind, NO_WATCH, delivery_bytes, fragments, responses, size_of_event,
+};
 pub use range::{EmptyRange, KeyRange, RangeIndex};
 pub use stream::StreamId;

@@ -5,12 +5,18 @@ use std::collections::HashSet;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::history::{HistoryChunk, Interest, KeyFilter};
+use super::queue::delivery_bytes;
 use super::range::{KeyRange, RangeIndex};
 use super::stream::{Serial, SharedEvents, StreamId, Watcher, WatcherState};
-use crate::limits::{WATCH_HISTORY_BYTES, WATCH_HISTORY_EVENTS_EACH, WATCH_HISTORY_WATCHERS_MIN};
-use crate::pb::mvccpb::Event;
+use crate::limits::{
+    MEMORY_EVENT_WATCHER_BYTES, WATCH_HISTORY_BYTES, WATCH_HISTORY_EVENTS_EACH,
+    WATCH_HISTORY_WATCHERS_MIN,
+};
+use crate::memory::Reservation;
+use crate::pb::mvccpb::{Event, KeyValue};
 
 /// A history read for one stream. Pass its result to [`super::WatchCore::complete_read`].
 #[derive(Debug)]
@@ -26,6 +32,15 @@ pub struct ReadPlan {
     readers: Vec<Watcher>,
     /// Built on first use, by the thread that reads.
     lookup: OnceLock<Lookup>,
+    budget: Option<Mutex<Budget>>,
+}
+
+/// The memory of the events that were read.
+#[derive(Debug)]
+struct Budget {
+    memory: Reservation,
+    /// What each of `readers` would need by itself.
+    by_reader: Vec<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -61,6 +76,55 @@ impl ReadPlan {
             to,
             readers,
             lookup: OnceLock::new(),
+            budget: None,
+        }
+    }
+
+    /// Makes the read fail if its events outgrow `memory`.
+    pub fn limit_memory(&mut self, memory: Option<Reservation>) {
+        let budget = |memory| Budget {
+            memory,
+            by_reader: vec![0; self.readers.len()],
+        };
+        self.budget = memory.map(budget).map(Mutex::new);
+    }
+
+    /// The reservation, which must be kept until the events are sent.
+    #[must_use]
+    pub fn into_memory(self) -> Option<Reservation> {
+        Some(self.budget?.into_inner().memory)
+    }
+
+    /// The watchers that needed more than half as much memory as any other.
+    pub(super) fn largest_readers(&self) -> HashSet<Serial> {
+        let Some(budget) = self.budget.as_ref().map(Mutex::lock) else {
+            return HashSet::new();
+        };
+        let most = budget.by_reader.iter().copied().max().unwrap_or(0);
+        let readers = self.readers.iter().zip(&budget.by_reader);
+        readers
+            .filter(|(_, bytes)| **bytes > most / 2)
+            .map(|(it, _)| it.serial)
+            .collect()
+    }
+
+    /// The positions in `readers` of the watchers that get `change`.
+    fn receivers(&self, change: &KeyValue) -> impl Iterator<Item = usize> {
+        self.lookup()
+            .index
+            .matching(&change.key)
+            .filter(|position| {
+                let reader = &self.readers[*position];
+                change.mod_revision >= next_revision(reader)
+                    && reader.wants_kind(change.version > 0)
+            })
+    }
+
+    fn interest_of(&self, positions: impl Iterator<Item = usize>) -> Interest {
+        match positions.map(|it| self.readers[it].options.prev_kv).max() {
+            Some(true) => Interest::WithPrevious,
+            Some(false) => Interest::Events,
+            None => Interest::Skip,
         }
     }
 
@@ -106,14 +170,33 @@ impl ReadPlan {
 
 impl KeyFilter for ReadPlan {
     fn interest(&self, key: &Bytes) -> Interest {
-        let wants = self.lookup().index.matching(key).map(|position| {
-            if self.readers[position].options.prev_kv {
-                Interest::WithPrevious
+        self.interest_of(self.lookup().index.matching(key))
+    }
+
+    fn interest_in(&self, change: &KeyValue) -> Interest {
+        self.interest_of(self.receivers(change))
+    }
+
+    fn reserve(&self, event: &Event) -> bool {
+        let (Some(budget), Some(kv)) = (&self.budget, &event.kv) else {
+            return true;
+        };
+        let (mut budget, whole) = (budget.lock(), delivery_bytes(event));
+        let previous = event
+            .prev_kv
+            .as_ref()
+            .map_or(0, |it| 2 * it.value.len() as u64);
+        let mut bytes = whole;
+        for position in self.receivers(kv) {
+            let unwanted = if self.readers[position].options.prev_kv {
+                0
             } else {
-                Interest::Events
-            }
-        });
-        wants.max().unwrap_or(Interest::Skip)
+                previous
+            };
+            budget.by_reader[position] += whole - unwanted;
+            bytes += MEMORY_EVENT_WATCHER_BYTES;
+        }
+        budget.memory.grow(bytes)
     }
 
     /// An event is queued once for each of its watchers, so it weighs by their number.

@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use prost::Message as _;
 
-use crate::limits::{WATCH_FRAGMENT_BYTES, WATCH_QUEUE_BYTES, WATCH_RESPONSE_BYTES};
+use crate::limits::{
+    MEMORY_EVENT_BYTES, WATCH_FRAGMENT_BYTES, WATCH_QUEUE_BYTES, WATCH_RESPONSE_BYTES,
+};
 use crate::pb::etcdserverpb::{ResponseHeader, WatchResponse};
 use crate::pb::mvccpb::Event;
 use crate::pb::mvccpb::event::EventType;
@@ -72,6 +74,12 @@ pub fn size_of_events(events: &[Arc<Event>]) -> usize {
 pub fn size_of_event(event: &Event) -> usize {
     let pair = |kv: &crate::pb::mvccpb::KeyValue| kv.key.len() + kv.value.len();
     EVENT_BYTES + event.kv.as_ref().map_or(0, pair) + event.prev_kv.as_ref().map_or(0, pair)
+}
+
+/// Approximate memory that an event takes on its way to one stream, including its encoding.
+#[must_use]
+pub fn delivery_bytes(event: &Event) -> u64 {
+    2 * size_of_event(event) as u64 + MEMORY_EVENT_BYTES
 }
 
 impl Item {

@@ -78,7 +78,11 @@ pub(super) struct Stream {
 impl Watcher {
     /// Whether the event passes the watcher's filters.
     pub fn wants(&self, event: &Event) -> bool {
-        let is_put = event.r#type == EventType::Put as i32;
+        self.wants_kind(event.r#type == EventType::Put as i32)
+    }
+
+    /// Whether puts, or else deletions, pass the watcher's filters.
+    pub const fn wants_kind(&self, is_put: bool) -> bool {
         !(is_put && self.no_put || !is_put && self.no_delete)
     }
 
@@ -128,8 +132,8 @@ impl Stream {
         watchers.filter(|watcher| watcher.state != WatcherState::Ended)
     }
 
-    /// Ends the unsynced watchers that need compacted revisions, and returns how many there were.
-    pub fn end_below(&mut self, compacted: i64) -> usize {
+    /// Ends the `selected` unsynced watchers that need compacted revisions, and returns their number.
+    pub fn end_below(&mut self, compacted: i64, selected: impl Fn(Serial) -> bool) -> usize {
         let unsynced_before = self.unsynced.len();
         let watchers = &mut self.watchers;
         let queue = &mut self.queue;
@@ -138,7 +142,7 @@ impl Stream {
                 return false;
             };
             match watcher.state {
-                WatcherState::Unsynced(next) if next < compacted => {
+                WatcherState::Unsynced(next) if next < compacted && selected(watcher.serial) => {
                     watcher.state = WatcherState::Ended;
                     // etcd leaves the header's revision at 0 here.
                     queue.push(Item::plain(*watch_id, 0, ItemKind::Compacted(compacted)));

@@ -89,3 +89,36 @@ fn large_writes_in_flight_are_bounded_and_do_not_lock_out_small_ones() {
     drop(alone);
     node.admit(1 << 20).unwrap();
 }
+
+#[tokio::test]
+async fn a_write_that_would_return_too_much_is_refused_without_effect() {
+    let fixture = limited();
+    let value = "v".repeat(1 << 20);
+    for n in 0..25 {
+        fixture.put(put(&n.to_string(), &value)).await.unwrap();
+    }
+    let mut deletion = delete("0", "a");
+    deletion.prev_kv = true;
+    let refused = fixture
+        .kv()
+        .delete_range(Request::new(deletion.clone()))
+        .await;
+    assert_eq!(rejection(refused.map(drop)).0, Code::ResourceExhausted);
+    let txn = |success, failure| TxnRequest {
+        compare: Vec::new(),
+        success,
+        failure,
+    };
+    let deleting = vec![op(Op::RequestDeleteRange(deletion.clone()))];
+    let nested = vec![op(Op::RequestTxn(txn(deleting.clone(), Vec::new())))];
+    let refused = fixture
+        .kv()
+        .txn(Request::new(txn(nested, Vec::new())))
+        .await;
+    assert_eq!(rejection(refused.map(drop)).0, Code::ResourceExhausted);
+    let other_branch = Request::new(txn(Vec::new(), deleting));
+    fixture.kv().txn(other_branch).await.unwrap();
+    deletion.range_end = bytes("2");
+    let part = fixture.kv().delete_range(Request::new(deletion)).await;
+    assert_eq!(part.unwrap().into_inner().prev_kvs.len(), 12);
+}

@@ -368,3 +368,34 @@ fn sorted_range_fetches_only_the_records_that_it_returns() {
     let read = || assert_eq!(m.range(&newest).unwrap().kvs[0].key, bytes("b"));
     assert_eq!(fetches(&engine, read), 1);
 }
+
+#[test]
+fn previous_values_of_a_large_state_are_fetched_before_the_index_is_locked() {
+    let (mut m, engine) = written();
+    m.put(put("c", &"v".repeat(RECORD_CACHE_BYTES))).unwrap();
+    m.put(put("d", "4")).unwrap();
+    m.reopen();
+    let locked = Arc::new(Mutex::new(Vec::new()));
+    for _ in 0..6 {
+        let (shared, locked) = (Arc::clone(&m.state.shared), Arc::clone(&locked));
+        engine.before_gets.lock().push_back(Box::new(move || {
+            std::thread::sleep(std::time::Duration::from_micros(
+                crate::limits::PREFETCH_SLOW_US,
+            ));
+            locked.lock().push(shared.core.is_locked());
+        }));
+    }
+    let entry = |(n, key)| {
+        m.entry(
+            n,
+            PutRequest {
+                prev_kv: key != "c",
+                ..put(key, "")
+            }
+            .into(),
+        )
+    };
+    let group: Vec<Entry> = (0..).zip(["a", "b", "c", "d"]).map(entry).collect();
+    m.state.apply(&group).unwrap();
+    assert_eq!(*locked.lock(), [false, false, false, true, true, true]);
+}

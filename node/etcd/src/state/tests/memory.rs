@@ -1,0 +1,138 @@
+//! Tests of writes whose responses or events are large for the memory limit.
+
+use standby_interface::limits::MEMORY_MIN_BYTES;
+
+use super::*;
+use crate::limits::WATCH_HISTORY_BYTES;
+use crate::pb::etcdserverpb::WatchCreateRequest;
+use crate::pb::etcdserverpb::watch_create_request::FilterType;
+use crate::watch::{History as _, ItemKind, WatchHub, WatchStream};
+
+/// The keys `a0`, `a1` and so on, with 1 MiB each. Responses may take 80 MiB, and count values twice.
+fn filled(keys: usize) -> Machine {
+    let (mut m, value) = (Machine::within(MEMORY_MIN_BYTES), "v".repeat(1 << 20));
+    for n in 0..keys {
+        m.put(put(&format!("a{n}"), &value)).unwrap();
+    }
+    m
+}
+
+fn all_of(ops: impl IntoIterator<Item = Request>) -> TxnRequest {
+    TxnRequest {
+        success: ops.into_iter().map(op).collect(),
+        ..TxnRequest::default()
+    }
+}
+
+fn with_previous(range_end: &str) -> DeleteRangeRequest {
+    DeleteRangeRequest {
+        prev_kv: true,
+        ..delete("a0", range_end)
+    }
+}
+
+#[test]
+fn a_committed_write_takes_effect_even_if_its_response_does_not_fit() {
+    let mut m = filled(45);
+    let read_then_put = all_of([
+        Request::RequestRange(range("a", "b")),
+        Request::RequestPut(put("b", "1")),
+    ]);
+    assert_eq!(m.txn(read_then_put).err(), Some(EtcdError::ResponseDropped));
+    assert_eq!(m.get("b").as_deref(), Some("1"));
+    let touch = |n| {
+        Request::RequestPut(PutRequest {
+            prev_kv: true,
+            ignore_value: true,
+            ..put(&format!("a{n}"), "")
+        })
+    };
+    assert_eq!(
+        m.txn(all_of((0..45).map(touch))).err(),
+        Some(EtcdError::ResponseDropped)
+    );
+    assert!(matches!(
+        m.run(with_previous("b")),
+        Outcome::DeleteRange(Err(EtcdError::ResponseDropped))
+    ));
+    assert_eq!(
+        (m.range(&range("a", "b")).unwrap().count, m.revision()),
+        (0, 49)
+    );
+}
+
+#[test]
+fn one_previous_value_is_returned_while_reads_hold_all_memory() {
+    let mut m = filled(1);
+    let mut reads = m.state.view().memory().response().unwrap();
+    assert!(!reads.grow(MEMORY_MIN_BYTES));
+    assert_eq!(m.delete(with_previous("")).prev_kvs.len(), 1);
+}
+
+#[test]
+fn the_ranges_of_a_read_only_transaction_add_up() {
+    let view = filled(1).state.view();
+    let read = |times| view.txn(&all_of(vec![Request::RequestRange(range("a", "b")); times]));
+    assert_eq!(
+        (read(30).err(), read(45).err()),
+        (None, Some(EtcdError::ResponseTooLarge))
+    );
+}
+
+/// Catches a stream up. Returns each watch's number of events, or the revision that ended it.
+fn received(m: &Machine, stream: &WatchStream) -> Vec<(i64, Result<usize, i64>)> {
+    let (view, mut found) = (m.state.view(), Vec::new());
+    while let Some(mut plan) = stream.plan() {
+        plan.limit_memory(view.reservation());
+        stream.complete_read(
+            &plan,
+            view.read(plan.from, plan.to, &plan, WATCH_HISTORY_BYTES),
+        );
+        while let Some(item) = stream.take() {
+            match item.kind {
+                ItemKind::Events(_, events) => found.push((item.watch_id, Ok(events.len()))),
+                ItemKind::Compacted(revision) => found.push((item.watch_id, Err(revision))),
+                _ => {}
+            }
+        }
+    }
+    found
+}
+
+#[test]
+fn a_large_revision_ends_only_the_watches_whose_events_do_not_fit() {
+    for (keys, outcome) in [(10, Ok(10)), (25, Err(28))] {
+        let mut m = filled(keys);
+        let hub = WatchHub::new(m.revision());
+        m.state.set_event_sink(Arc::new(hub.clone()));
+        let stream = hub.open();
+        let watch = |range_end, prev_kv| WatchCreateRequest {
+            key: bytes("a0"),
+            range_end: bytes(range_end),
+            prev_kv,
+            ..WatchCreateRequest::default()
+        };
+        let only_puts = WatchCreateRequest {
+            filters: vec![FilterType::Nodelete.into()],
+            ..watch("b", true)
+        };
+        for request in [
+            watch("b", true),
+            watch("b", false),
+            watch("", true),
+            only_puts,
+        ] {
+            stream.create(&request);
+        }
+        m.delete(delete("a", "b"));
+        assert_eq!(
+            received(&m, &stream),
+            [(0, outcome), (1, Ok(keys)), (2, Ok(1))]
+        );
+        let counts = hub.counts();
+        assert_eq!(
+            (counts.watchers, counts.unsynced),
+            (3 + usize::from(outcome.is_ok()), 0)
+        );
+    }
+}
