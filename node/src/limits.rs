@@ -80,6 +80,10 @@ pub const LAG_SMALL_LOG_DIVISOR: u64 = 64;
 /// Maximum log size kept for lagging followers. A longer log takes minutes to read at the next
 /// start, and a snapshot is faster to send.
 pub const LAG_LOG_MAX_BYTES: u64 = 8 << 30;
+/// How long a primary with a large state keeps the log for a disconnected candidate.
+pub const ABSENCE_MAX_MS: u64 = 30 * 60_000;
+/// One worker thread is allowed for each this much of the memory limit. Each has allocator caches.
+pub const MEMORY_PER_WORKER_BYTES: u64 = 16 << 20;
 /// Maximum amount of log released in one step: four checkpoint intervals.
 pub const RELEASE_STEP_BYTES: u64 = 4 * CHECKPOINT_EVERY_BYTES;
 /// Minimum configurable segment size: at least twice the largest client command.

@@ -27,7 +27,7 @@ use crate::config::{Config, InterfaceName};
 use crate::control::{MirrorTarget, Session};
 use crate::feed::FeedContext;
 use crate::interfaces::{Etcd, Zeo};
-use crate::limits::{DRAIN_MS, QUIESCE_MS, SHUTDOWN_SWITCHOVER_MS};
+use crate::limits::{DRAIN_MS, MEMORY_PER_WORKER_BYTES, QUIESCE_MS, SHUTDOWN_SWITCHOVER_MS};
 use crate::peers::network::Tcp;
 use crate::peers::{PeerContext, dialer, listener, views};
 use crate::probe;
@@ -52,17 +52,21 @@ pub(crate) fn run_until(config: &Config, stop: Option<CancellationToken>) -> any
     }
 }
 
+/// One worker for each CPU, unless a small container runs on a large host without a CPU limit.
+fn worker_threads(cpus: usize, memory_limit: Option<u64>) -> usize {
+    let affordable = memory_limit.unwrap_or(u64::MAX) / MEMORY_PER_WORKER_BYTES;
+    usize::try_from(affordable).map_or(cpus, |affordable| affordable.clamp(1, cpus))
+}
+
 fn run_with<I: Interface>(
     config: &Config,
     options: &I::Options,
     stop: Option<CancellationToken>,
 ) -> anyhow::Result<()> {
+    // This follows the cgroup's CPU quota and the affinity mask.
+    let cpus = std::thread::available_parallelism().map_or(2, usize::from);
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(
-            std::thread::available_parallelism()
-                .map_or(2, usize::from)
-                .min(8),
-        )
+        .worker_threads(worker_threads(cpus, config.memory_limit))
         .enable_all()
         .build()
         .context("cannot start the runtime")?;
@@ -402,3 +406,6 @@ impl<I: Interface> Engine<I> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

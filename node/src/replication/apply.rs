@@ -349,6 +349,8 @@ impl<M: StateMachine> ApplyThread<M> {
     }
 
     fn publish_checkpoint(&self, position: Position) {
+        let bytes = self.machine.disk_bytes();
+        self.shared.state_disk_bytes.store(bytes, Ordering::Relaxed);
         self.shared.set_checkpoint(position.index);
         self.notify(Notification::Checkpoint(position.index));
     }

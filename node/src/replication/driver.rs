@@ -4,6 +4,7 @@
 //! peer's socket and the replica. It never blocks on the disk, the network or the state machine, so
 //! heartbeats and reports continue when any of them hangs.
 
+mod absences;
 mod clients;
 mod feed;
 mod forwarding;
@@ -25,6 +26,7 @@ use standby_store::volume::{PeerAddress, StoredView};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use self::absences::Absences;
 use self::forwarding::Forwarding;
 use self::ordered::Ordered;
 use super::digest::Digest;
@@ -93,6 +95,7 @@ pub struct Driver<O> {
     /// Tracked here because the replica forgets them at each epoch change, and such a follower
     /// sends nothing until it is done.
     resyncing: BTreeSet<SessionId>,
+    absences: Absences,
     /// The connection whose snapshot this node last accepted.
     restoring_from: Option<SessionId>,
     /// The number of bytes received from the primary at the last check.
@@ -130,6 +133,7 @@ impl<O: Send + 'static> Driver<O> {
             next_ticket: 0,
             prune_due: Micros(0),
             resyncing: BTreeSet::new(),
+            absences: Absences::default(),
             restoring_from: None,
             from_primary_bytes: 0,
             answered_at: Micros(0),

@@ -122,6 +122,8 @@ pub struct Shared {
     pub disk_free: AtomicU64,
     /// Total bytes on the disk at the last poll.
     pub disk_total: AtomicU64,
+    /// The state's size on disk at the last checkpoint.
+    pub state_disk_bytes: AtomicU64,
     /// The disk's inodes at the last poll.
     pub inodes: Mutex<Inodes>,
     /// What a ZEO server last published.
@@ -198,6 +200,7 @@ impl Shared {
             disk: None,
             disk_free: AtomicU64::new(u64::MAX),
             disk_total: AtomicU64::new(u64::MAX),
+            state_disk_bytes: AtomicU64::new(0),
             inodes: Mutex::default(),
             zeo: Mutex::default(),
             terminating: AtomicBool::new(false),

@@ -1,6 +1,7 @@
 //! A node that falls behind the retained log resyncs from a snapshot, even if either side is killed
 //! during the transfer.
 
+use etcd_client::Client;
 use standby_control::v1::ScrubConfig;
 use standby_testkit::LoopbackCluster;
 
@@ -107,4 +108,34 @@ async fn new_primary_resends_a_snapshot_whose_sender_was_killed<W: Workload>() {
     cluster.start_node(0).await.expect("restart");
     take_over(&mut cluster, 2, 0).await;
     assert_all_keys::<W>(&cluster, 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "writes 640 MiB to each of three nodes"]
+async fn a_node_with_a_large_state_returns_from_the_log_beyond_the_normal_retention() {
+    let mut cluster = start_with::<Client>(3, &SHORT_LOG).await;
+    let mut writer = client::<Client>(&cluster, 0).await;
+    let mut write_mib = async |keys: std::ops::Range<u64>| {
+        for key in keys {
+            writer
+                .create(key, vec![7; 1 << 20])
+                .await
+                .expect("acknowledged");
+        }
+    };
+    write_mib(0..400).await;
+    let last = catch_up(&cluster, 2).await;
+    cluster.kill(2).expect("the node is running");
+    write_mib(400..560).await;
+    let first = cluster.fresh_report(0).await.expect("a report").log_first;
+    assert!((2..=last).contains(&first), "{first}, {last}");
+    cluster.start_node(2).await.expect("restart");
+    catch_up(&cluster, 2).await;
+    assert!(
+        cluster.node(2).data_dir().join("engine/1").exists(),
+        "no resync"
+    );
+    write_mib(560..640).await;
+    let released = cluster.wait(0, "a released log", |it| it.log_first > last);
+    released.await.expect("the allowance ends");
 }

@@ -72,12 +72,13 @@ impl<O: Send + 'static> Driver<O> {
     }
 
     /// Asks the log thread to release what is no longer needed after a checkpoint.
-    fn release(&self, checkpoint: Index) {
+    fn release(&mut self, checkpoint: Index) {
         let status = self.parts.replica.status(self.parts.clock.now());
         let connected = status.peers.iter().filter(|peer| peer.session.is_some());
         // A follower that is restoring a snapshot needs every entry after it.
         let resyncing = self.resyncing.first().map(|_| Index(0));
         let needed = connected.map(|peer| peer.durable).chain(resyncing);
+        let needed = needed.chain(self.needed_by_absent(&status));
         let peers = needed.chain(self.needed_by_subscribers()).min();
         self.log_job(LogJob::Release {
             checkpoint,
