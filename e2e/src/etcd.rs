@@ -23,21 +23,53 @@ pub struct Member {
 
 /// Starts a cluster of `count` members, with data and logs under `directory`.
 pub async fn start(programs: &Programs, directory: &Path, count: usize) -> Result<Vec<Member>> {
+    start_with(programs, &programs.path("etcd"), (directory, count), None).await
+}
+
+/// The flags for mutual TLS with the files in `tls`. `port` is empty for clients, or `peer-`.
+fn tls_flags(tls: &Path, port: &str) -> [String; 4] {
+    let tls = tls.display();
+    [
+        format!("--{port}cert-file={tls}/tls.crt"),
+        format!("--{port}key-file={tls}/tls.key"),
+        format!("--{port}trusted-ca-file={tls}/ca.crt"),
+        format!("--{port}client-cert-auth"),
+    ]
+}
+
+/// The flags that make `etcdctl` or etcd's load generator use the files in `tls`.
+pub fn client_flags(tls: &Path) -> [String; 3] {
+    [
+        ("cacert", "ca.crt"),
+        ("cert", "tls.crt"),
+        ("key", "tls.key"),
+    ]
+    .map(|(flag, file)| format!("--{flag}={}", tls.join(file).display()))
+}
+
+/// Like [`start`], through `program`, and with mutual TLS for clients and peers if `tls` is given.
+pub async fn start_with(
+    programs: &Programs,
+    program: &Path,
+    (directory, count): (&Path, usize),
+    tls: Option<&Path>,
+) -> Result<Vec<Member>> {
+    let scheme = if tls.is_some() { "https" } else { "http" };
     let ports = (0..2 * count).map(|_| standby_testkit::free_port());
     let ports = ports
         .collect::<anyhow::Result<Vec<_>>>()
         .map_err(|error| Error::Unexpected(error.to_string()))?;
     let peers: Vec<String> = (0..count)
-        .map(|i| format!("m{i}=http://127.0.0.1:{}", ports[count + i]))
+        .map(|i| format!("m{i}={scheme}://127.0.0.1:{}", ports[count + i]))
         .collect();
     let peers = peers.join(",");
     let mut members: Vec<Member> = (0..count)
         .map(|i| {
-            let url = format!("http://127.0.0.1:{}", ports[i]);
-            let peer = format!("http://127.0.0.1:{}", ports[count + i]);
+            let url = format!("{scheme}://127.0.0.1:{}", ports[i]);
+            let peer = format!("{scheme}://127.0.0.1:{}", ports[count + i]);
             let data = directory.join(format!("m{i}"));
             Member {
-                program: programs.path("etcd"),
+                program: program.to_owned(),
                 arguments: vec![
                     format!("--name=m{i}"),
                     format!("--data-dir={}", data.display()),
@@ -57,13 +89,20 @@ pub async fn start(programs: &Programs, directory: &Path, count: usize) -> Resul
         })
         .collect();
     for member in &mut members {
+        if let Some(tls) = tls {
+            member
+                .arguments
+                .extend([tls_flags(tls, ""), tls_flags(tls, "peer-")].concat());
+        }
         member.start()?;
     }
     let ctl = programs.text("etcdctl");
     let urls: Vec<&str> = members.iter().map(|member| member.url.as_str()).collect();
     let endpoints = format!("--endpoints={}", urls.join(","));
+    let mut arguments = vec![endpoints, "endpoint".to_owned(), "health".to_owned()];
+    arguments.extend(tls.into_iter().flat_map(client_flags));
     poll_until("etcd to become healthy", API_READY_TIMEOUT, async || {
-        let health = run(&ctl, &[&endpoints, "endpoint", "health"]).await;
+        let health = run(&ctl, &arguments).await;
         health.map(drop).map_err(|error| error.to_string())
     })
     .await?;
@@ -84,10 +123,9 @@ pub fn on_host(
         format!("https://{}:2379", layout.host_address(host)),
         peer(host),
     );
-    let tls = tls.display();
     Member {
         program: "nsenter".into(),
-        arguments: vec![
+        arguments: [
             format!("--net=/run/netns/{}", layout.node_name(host)),
             programs.text("etcd"),
             format!("--name={host}"),
@@ -97,12 +135,11 @@ pub fn on_host(
             format!("--listen-peer-urls={peer}"),
             format!("--initial-advertise-peer-urls={peer}"),
             format!("--initial-cluster={peers}"),
-            format!("--cert-file={tls}/tls.crt"),
-            format!("--key-file={tls}/tls.key"),
-            format!("--trusted-ca-file={tls}/ca.crt"),
-            "--client-cert-auth".to_owned(),
             "--log-level=warn".to_owned(),
-        ],
+        ]
+        .into_iter()
+        .chain(tls_flags(tls, ""))
+        .collect(),
         log: directory.join(format!("{host}.log")),
         child: None,
         url,
@@ -110,6 +147,11 @@ pub fn on_host(
 }
 
 impl Member {
+    /// The ID of the running process.
+    pub fn pid(&self) -> Option<u32> {
+        self.child.as_ref()?.id()
+    }
+
     /// Starts the member's process.
     pub fn start(&mut self) -> Result<()> {
         let log = std::fs::OpenOptions::new()

@@ -9,6 +9,8 @@ pub use standby_workload::limits::*;
 pub const API_READY_TIMEOUT: Duration = Duration::from_secs(90);
 /// Timeout for a server with millions of keys to answer after it starts.
 pub const BENCH_START_TIMEOUT: Duration = Duration::from_mins(5);
+/// Timeout for a step of a benchmark that writes or copies all of its data.
+pub const BENCH_STEP_TIMEOUT: Duration = Duration::from_hours(1);
 /// Timeout for a host's Node to become Ready after it starts.
 pub const NODE_READY_TIMEOUT: Duration = Duration::from_mins(2);
 /// Timeout for `containerd` to respond after it starts.

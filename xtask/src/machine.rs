@@ -58,6 +58,7 @@ const CLIENT_PACKAGES: &[(&str, &str)] = &[
     ("mvn", "maven"),
     ("node", "nodejs"),
     ("npm", "npm"),
+    ("pg_ctlcluster", "postgresql"),
 ];
 
 /// The oldest Go that builds Kubernetes.

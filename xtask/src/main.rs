@@ -44,7 +44,7 @@ enum Task {
     Demo(Forwarded),
     /// Build release images, and load them if the local Kubernetes is up.
     Images(Forwarded),
-    /// Run a benchmark: failover, detection, degraded, scrub, etcd, zeo, groups, backup, log,
+    /// Run a benchmark: failover, detection, degraded, scrub, etcd, large, zeo, groups, backup, log,
     /// footprint or operator.
     Bench(Forwarded),
     /// Inject random faults on the local Kubernetes and check every history.

@@ -32,7 +32,7 @@ pub struct Row {
     /// The label left of the axis.
     pub name: String,
     /// The samples.
-    pub times_ms: Vec<f64>,
+    pub samples: Vec<f64>,
     /// The text right of the axis.
     pub note: String,
     /// How it is drawn.
@@ -41,10 +41,10 @@ pub struct Row {
 
 impl Row {
     /// A plain row without a note.
-    pub fn new(name: String, times_ms: Vec<f64>) -> Self {
+    pub fn new(name: String, samples: Vec<f64>) -> Self {
         Self {
             name,
-            times_ms,
+            samples,
             note: String::new(),
             style: RowStyle::Plain,
         }
@@ -76,13 +76,15 @@ impl Row {
 
 /// Draws each row with a dot per time in milliseconds and a line at the median. The background is
 /// opaque, so that the chart is readable on a dark page too.
-///
-/// # Panics
-/// Never: writing to a `String` cannot fail.
 pub fn dot_plot(title: &str, rows: &[Row]) -> String {
-    let longest = rows.iter().flat_map(|row| &row.times_ms).copied();
+    dot_plot_in("ms", title, rows)
+}
+
+/// Like [`dot_plot`], for samples in `unit`.
+pub(crate) fn dot_plot_in(unit: &str, title: &str, rows: &[Row]) -> String {
+    let longest = rows.iter().flat_map(|row| &row.samples).copied();
     let end = round_up(longest.fold(1.0, f64::max));
-    let x_of = |time_ms: f64| LEFT + time_ms / end * WIDTH;
+    let x_of = |sample: f64| LEFT + sample / end * WIDTH;
     let height = rows.iter().fold(TOP, |height, _| height + ROW) + 40.0;
     let mut text = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{:.0}\" height=\"{height:.0}\" \
@@ -95,11 +97,11 @@ pub fn dot_plot(title: &str, rows: &[Row]) -> String {
         |element: String| writeln!(text, "{element}").expect("writing to a String cannot fail");
     let bottom = height - 36.0;
     for tick in 0..=TICKS {
-        let time_ms = end * f64::from(tick) / f64::from(TICKS);
-        let x = x_of(time_ms);
+        let sample = end * f64::from(tick) / f64::from(TICKS);
+        let x = x_of(sample);
         line(format!(
             "<line x1=\"{x:.1}\" y1=\"44\" x2=\"{x:.1}\" y2=\"{bottom:.1}\" stroke=\"#ddd\"/>\
-             <text x=\"{x:.1}\" y=\"{:.1}\" text-anchor=\"middle\">{time_ms:.0} ms</text>",
+             <text x=\"{x:.1}\" y=\"{:.1}\" text-anchor=\"middle\">{sample:.0} {unit}</text>",
             bottom + 20.0
         ));
     }
@@ -110,13 +112,13 @@ pub fn dot_plot(title: &str, rows: &[Row]) -> String {
             RowStyle::Baseline => "#d1570b",
             RowStyle::Plain | RowStyle::Heading => "#1f6feb",
         };
-        for time_ms in &row.times_ms {
-            let x = x_of(*time_ms);
+        for sample in &row.samples {
+            let x = x_of(*sample);
             line(format!(
                 "<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"4\" fill=\"{color}\" fill-opacity=\"0.45\"/>"
             ));
         }
-        if let Some(median) = super::percentile(&row.times_ms, 50) {
+        if let Some(median) = super::percentile(&row.samples, 50) {
             let x = x_of(median);
             line(format!(
                 "<line x1=\"{x:.1}\" y1=\"{:.1}\" x2=\"{x:.1}\" y2=\"{:.1}\" stroke=\"black\" stroke-width=\"2\"/>",

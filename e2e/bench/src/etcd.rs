@@ -1,10 +1,11 @@
 //! `bench etcd`: runs etcd's load generator alternately against a primary with a synchronous
 //! standby and against a three-member etcd. Both run on loopback, without TLS, with data on disk.
-//! [`scale`] has the loads that measure one process.
+//! [`scale`] has the loads that measure one process, and [`deployed`] those on the default deployment.
 
 mod auth;
+pub mod deployed;
 mod json;
-mod scale;
+pub(crate) mod scale;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,10 +14,10 @@ use serde::Serialize;
 use standby_testkit::LoopbackCluster;
 use tokio::process::Command;
 
-use super::{Case, percentile, save, select_by_name};
-use standby_e2e::cargo::{self, Profile};
+use super::rounds::{Report, Rounds};
+use super::{Case, failed, percentile, save, select_by_name};
 use standby_e2e::command;
-use standby_e2e::error::{Error, Result};
+use standby_e2e::error::{Error, Result, ensure};
 use standby_e2e::etcd;
 use standby_e2e::limits::COMMAND_TIMEOUT;
 use standby_e2e::paths::cache_directory;
@@ -83,14 +84,8 @@ struct Results {
     per_second_by_round: BTreeMap<String, Vec<f64>>,
     /// The figures of the loads at scale.
     scale: BTreeMap<String, f64>,
-}
-
-/// The load generator's report of one run.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Report {
-    pub per_second: f64,
-    p50_ms: f64,
-    p99_ms: f64,
+    /// The rounds of the loads on the default deployment.
+    deployed: BTreeMap<&'static str, Rounds>,
 }
 
 /// Runs the workloads named in `only`, or all of them, `rounds` times. Without `node`, it compiles a
@@ -99,9 +94,11 @@ pub async fn run(
     only: &[String],
     (rounds, size): (usize, Option<u32>),
     node: Option<PathBuf>,
+    options: &deployed::Options,
     json: Option<&Path>,
 ) -> Result<()> {
     let names = LOADS.iter().map(|(name, _)| *name);
+    let names = names.chain(deployed::LOADS.iter().map(|it| it.name));
     let names: Vec<&str> = names.chain(scale::LOADS.iter().map(|it| it.name)).collect();
     let names = select_by_name(&names, |name| *name, only)?;
     let loads: Vec<_> = LOADS.iter().filter(|it| names.contains(&&it.0)).collect();
@@ -109,13 +106,7 @@ pub async fn run(
     let at_scale: Vec<_> = at_scale.copied().collect();
     let progress = Progress::new();
     let programs = programs::build_benchmark(&progress)?;
-    let node = if let Some(node) = node {
-        std::fs::canonicalize(&node).map_err(Error::file("find", &node))?
-    } else {
-        let names = ["standby-node"];
-        cargo::compile(Profile::Release, &names, &names, &progress).await?;
-        Profile::Release.binary(names[0])
-    };
+    let node = crate::node_binary(node.as_deref(), &progress).await?;
     let directory = cache_directory().join(format!("bench-{}", std::process::id()));
     std::fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
     let outcome: Result<Results> = async {
@@ -124,6 +115,22 @@ pub async fn run(
         } else {
             measure(&programs, (&node, &directory), (&loads, rounds), &progress).await?
         };
+        let bench = deployed::Bench {
+            options,
+            programs: &programs,
+            node: &node,
+            directory: &directory,
+            progress: &progress,
+        };
+        for load in deployed::LOADS
+            .iter()
+            .filter(|it| names.contains(&&it.name))
+        {
+            let measured = Box::pin(bench.measure(load, rounds)).await;
+            let measured = measured.map_err(failed("measure the default deployment"))?;
+            results.ratios.extend(load.ratios(&measured));
+            results.deployed.insert(load.name, measured);
+        }
         let paths = (&*node, &*programs.path("etcd"), &*directory);
         let scaled = scale::measure(paths, (&at_scale, rounds, size), &progress).await?;
         results.ratios.extend(scaled.ratios);
@@ -134,7 +141,7 @@ pub async fn run(
     std::fs::remove_dir_all(&directory).map_err(Error::file("remove", &directory))?;
     let results = outcome?;
     for (name, ratio) in &results.ratios {
-        progress.println(&format!("{name:<16} {ratio:>6.2} times etcd"));
+        progress.println(&format!("{name:<24} {ratio:>6.2} times etcd"));
     }
     save(&results, json)
 }
@@ -231,8 +238,15 @@ pub(super) async fn once(programs: &Programs, endpoints: &str, load: &str) -> Re
         // This favors etcd: a follower would have to forward every write.
         command.arg("--target-leader");
     }
+    generate(command, load).await
+}
+
+async fn generate(mut command: Command, load: &str) -> Result<Report> {
     command.args(load.split_whitespace());
     let text = command::output(command, COMMAND_TIMEOUT * 10).await?;
+    ensure(!text.contains("Error distribution"), || {
+        format!("requests failed: {text}")
+    })?;
     parse(&text).ok_or_else(|| {
         Error::Unexpected(format!("cannot parse the load generator's output: {text}"))
     })

@@ -7,14 +7,19 @@ pub mod chart;
 pub mod degraded;
 pub mod demo;
 pub mod detection;
+mod disk;
 pub mod etcd;
 pub mod failover;
 mod false_positives;
 pub mod footprint;
+mod generator;
 pub mod groups;
+pub mod headline;
+pub mod large;
 pub mod log;
 pub mod operator;
 pub mod processes;
+mod rounds;
 pub mod scrub;
 pub mod soak;
 pub mod zeo;
@@ -76,6 +81,32 @@ pub fn select_by_name<'a, T>(
     Ok(all.iter().filter(wanted).collect())
 }
 
+/// The `given` standby-node, or else a release build.
+async fn node_binary(given: Option<&Path>, progress: &Progress) -> Result<PathBuf> {
+    if let Some(node) = given {
+        return std::fs::canonicalize(node).map_err(Error::file("find", node));
+    }
+    let names = ["standby-node"];
+    cargo::compile(Profile::Release, &names, &names, progress).await?;
+    Ok(Profile::Release.binary(names[0]))
+}
+
+fn positive(text: &str) -> std::result::Result<f64, String> {
+    let number = text.parse().ok();
+    let valid = number.filter(|number| *number > 0.0 && *number <= 3_600.0);
+    valid.ok_or_else(|| "must be a number above 0 and at most 3600".to_owned())
+}
+
+/// An adapter for `map_err` that says what failed.
+fn failed<E: std::fmt::Display>(what: &'static str) -> impl Fn(E) -> Error {
+    move |error| Error::Unexpected(format!("cannot {what}: {error:#}"))
+}
+
+/// Rounds a figure to two decimals.
+fn rounded(figure: f64) -> f64 {
+    (figure * 100.0).round() / 100.0
+}
+
 /// The nearest-rank percentile of `values`.
 pub fn percentile(values: &[f64], percent: usize) -> Option<f64> {
     let mut sorted = values.to_vec();
@@ -91,16 +122,6 @@ fn profile(fast: bool) -> Profile {
     } else {
         Profile::Release
     }
-}
-
-/// The given `standby-node`, or else a release build.
-async fn node_or_release(node: Option<&Path>, progress: &Progress) -> Result<PathBuf> {
-    if let Some(node) = node {
-        return Ok(node.to_owned());
-    }
-    let names = ["standby-node"];
-    cargo::compile(Profile::Release, &names, &names, progress).await?;
-    Ok(Profile::Release.binary(names[0]))
 }
 
 #[cfg(test)]

@@ -95,9 +95,15 @@ enum Bench {
         /// Run this standby-node instead of compiling a release build.
         #[arg(long, value_name = "FILE")]
         node: Option<PathBuf>,
+        #[command(flatten)]
+        options: bench::etcd::deployed::Options,
     },
-    /// Compare Standby with stock runzeo, and measure starts, large transactions, pack, resync and
-    /// failover of a ZEO cluster.
+    /// Measure starts, latency, failover, resync, backup and restore with many GiB of etcd data.
+    Large(bench::large::Options),
+    /// Draw the results of `bench etcd` and `bench zeo` as one chart.
+    Chart(bench::headline::Options),
+    /// Compare Standby with stock runzeo and `RelStorage`, and measure starts, large transactions, pack,
+    /// resync and failover of a ZEO cluster.
     Zeo(bench::zeo::Options),
     /// Measure what a remote replica group costs the writers at home, and how far it lags.
     Groups(bench::groups::Options),
@@ -203,7 +209,10 @@ async fn measure(number: u8, what: Bench, json: Option<&Path>) -> Result<()> {
             rounds,
             size,
             node,
-        } => bench::etcd::run(&only, (rounds, size), node, json).await?,
+            options,
+        } => bench::etcd::run(&only, (rounds, size), node, &options, json).await?,
+        Bench::Large(options) => bench::large::run(&options, json).await?,
+        Bench::Chart(options) => bench::headline::run(&options)?,
         Bench::Zeo(options) => bench::zeo::run(&options, number, json).await?,
         Bench::Backup(options) => bench::backup::run(&options, json).await?,
         Bench::Groups(options) => bench::groups::run(&options, json).await?,

@@ -1,6 +1,7 @@
 //! Measures the memory and CPU usage of local processes through `/proc`.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use procfs::ProcError;
 use procfs::process::{Process, Stat};
@@ -52,6 +53,81 @@ impl ProcessMeter {
             resident_mib: mib(status.vmrss),
             peak_mib: mib(status.vmhwm),
             cpu_percent: 100.0 * cpu_time / seconds,
+        })
+    }
+}
+
+/// The CPU usage of several processes during a measurement.
+#[derive(Clone, Debug)]
+pub struct GroupUsage {
+    /// The total time in user mode.
+    pub user: Duration,
+    /// The total time in the kernel.
+    pub system: Duration,
+    /// The time of the busiest thread, and its name.
+    pub busiest: (Duration, String),
+    /// The duration of the measurement.
+    pub elapsed: Duration,
+}
+
+/// Several processes under measurement.
+pub struct GroupMeter {
+    processes: Vec<u32>,
+    with_children: bool,
+    began: Instant,
+    /// In user mode and in the kernel.
+    ticks: [u64; 2],
+    threads: BTreeMap<i32, Stat>,
+}
+
+impl GroupMeter {
+    /// Starts measuring.
+    pub fn begin(processes: &[u32], with_children: bool) -> Result<Self> {
+        let members = processes.iter().map(|id| of(id.cast_signed()));
+        let mut members = members.collect::<Result<Vec<_>>>()?;
+        if with_children {
+            let is_child = |stat: Stat| processes.contains(&stat.ppid.cast_unsigned());
+            let all = procfs::process::all_processes()?.flatten();
+            members.extend(all.filter(|it| it.stat().is_ok_and(is_child)));
+        }
+        let (mut ticks, mut threads) = ([0; 2], BTreeMap::new());
+        for member in members {
+            // A child that has exited counts in its parent.
+            let (Ok(stat), Ok(tasks)) = (member.stat(), member.tasks()) else {
+                continue;
+            };
+            ticks[0] += stat.utime + stat.cutime.unsigned_abs();
+            ticks[1] += stat.stime + stat.cstime.unsigned_abs();
+            threads.extend(
+                tasks
+                    .flatten()
+                    .filter_map(|it| Some((it.tid, it.stat().ok()?))),
+            );
+        }
+        Ok(Self {
+            processes: processes.to_vec(),
+            with_children,
+            began: Instant::now(),
+            ticks,
+            threads,
+        })
+    }
+
+    /// Returns the usage since the start.
+    pub fn end(self) -> Result<GroupUsage> {
+        let elapsed = self.began.elapsed();
+        let now = Self::begin(&self.processes, self.with_children)?;
+        let [user, system] =
+            [0, 1].map(|at| duration(now.ticks[at].saturating_sub(self.ticks[at])));
+        let threads = now.threads.into_iter().map(|(id, stat)| {
+            let before = self.threads.get(&id).map(cpu_time).unwrap_or_default();
+            (cpu_time(&stat).saturating_sub(before), stat.comm)
+        });
+        Ok(GroupUsage {
+            user,
+            system,
+            busiest: threads.max().unwrap_or_default(),
+            elapsed,
         })
     }
 }

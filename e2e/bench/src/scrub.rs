@@ -12,7 +12,7 @@ use standby_e2e::paths::cache_directory;
 use standby_e2e::progress::Progress;
 use standby_testkit::LoopbackCluster;
 
-use crate::{existing_file, node_or_release, percentile, save};
+use crate::{existing_file, node_binary, percentile, save};
 
 /// A pass reads this much in the state, and again in the log.
 const DATA_MIB: u32 = 24;
@@ -39,7 +39,7 @@ struct Results {
 /// Runs the benchmark.
 pub async fn run(options: &Options, json: Option<&Path>) -> Result<()> {
     let progress = Progress::new();
-    let node = node_or_release(options.node.as_deref(), &progress).await?;
+    let node = node_binary(options.node.as_deref(), &progress).await?;
     let results = Box::pin(measure(&node, options.rounds))
         .await
         .map_err(|error| Error::Unexpected(format!("{error:#}")))?;

@@ -62,6 +62,21 @@ pub fn create(name: &str) -> Result<Vec<PathBuf>> {
         .collect())
 }
 
+/// Moves a process into the cgroup `name`, and limits its memory, including the page cache.
+pub fn limit_memory(name: &str, process: u32, bytes: u64) -> Result<()> {
+    create(name)?;
+    let (hierarchy, limit) = if is_unified() {
+        ("", "memory.max")
+    } else {
+        ("memory", "memory.limit_in_bytes")
+    };
+    for (file, value) in [(limit, bytes), ("cgroup.procs", process.into())] {
+        let file = Path::new(ROOT).join(hierarchy).join(name).join(file);
+        std::fs::write(&file, value.to_string()).map_err(Error::file("write", &file))?;
+    }
+    Ok(())
+}
+
 /// A v1 cpuset is unusable until every level lists its CPUs and memory nodes.
 fn init_cpuset(name: &str) -> Result<()> {
     let mut level = Path::new(ROOT).join("cpuset");

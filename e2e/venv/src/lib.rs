@@ -37,6 +37,15 @@ impl Venv {
         Self::get("zeo-6.2", include_str!("../requirements/zeo-6.2.txt"))
     }
 
+    /// [`Venv::zeo`] with `RelStorage` and its driver for `PostgreSQL`.
+    pub fn relstorage() -> io::Result<Self> {
+        let requirements = concat!(
+            include_str!("../requirements/zeo-6.2.txt"),
+            include_str!("../requirements/relstorage.txt")
+        );
+        Self::get("relstorage", requirements)
+    }
+
     fn get_in(cache: &Path, name: &str, requirements: &str) -> io::Result<Self> {
         check_pinned(requirements)?;
         let interpreter =

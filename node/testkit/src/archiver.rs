@@ -26,6 +26,8 @@ pub struct Archiver {
     dir: TempDir,
     session: Session,
     config: v1::ArchiveConfig,
+    /// The timeout of [`Archiver::wait`].
+    pub timeout: Duration,
 }
 
 impl LoopbackCluster {
@@ -101,6 +103,7 @@ impl LoopbackCluster {
             dir,
             session,
             config,
+            timeout: TIMEOUT,
         })
     }
 }
@@ -152,7 +155,7 @@ impl Archiver {
                 return Ok(archive);
             }
             ensure!(
-                started.elapsed() < TIMEOUT && !self.session.is_closed(),
+                started.elapsed() < self.timeout && !self.session.is_closed(),
                 "the archiver did not report {what}; its report: {archive:?}; its log: {}",
                 self.log()
             );

@@ -14,7 +14,7 @@ use standby_testkit::{Archiver, LoopbackCluster};
 
 use self::archiving::{Memory, PutRound};
 use self::restore::RestoreRound;
-use super::{existing_file, node_or_release, percentile, save};
+use super::{existing_file, percentile, save};
 use standby_e2e::error::{Error, Result};
 use standby_e2e::paths::cache_directory;
 use standby_e2e::programs::{self, Programs};
@@ -142,7 +142,7 @@ pub async fn run(options: &Options, json: Option<&Path>) -> Result<()> {
     }
     let progress = Progress::new();
     let programs = programs::build_benchmark(&progress)?;
-    let node = node_or_release(options.node.as_deref(), &progress).await?;
+    let node = crate::node_binary(options.node.as_deref(), &progress).await?;
     let cache = cache_directory();
     let directory =
         tempfile::tempdir_in(&cache).map_err(Error::file("create a directory in", &cache))?;

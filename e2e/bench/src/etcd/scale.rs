@@ -3,7 +3,7 @@
 //! single-member etcd.
 
 mod keys;
-mod server;
+pub mod server;
 mod watches;
 
 use std::collections::BTreeMap;

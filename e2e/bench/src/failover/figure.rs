@@ -75,6 +75,6 @@ fn row(case: &FailoverCase, samples: &[Sample]) -> Option<Row> {
             Client::EtcdMembers => RowStyle::Baseline,
             _ => RowStyle::Plain,
         },
-        times_ms,
+        samples: times_ms,
     })
 }

@@ -1,4 +1,4 @@
-//! `bench zeo`: compares Standby with stock `runzeo`, and measures what matters to large sites.
+//! `bench zeo`: compares Standby with stock `runzeo` and `RelStorage`, and measures what matters to large sites.
 
 #![allow(
     clippy::cast_precision_loss,
@@ -9,8 +9,10 @@ mod counter;
 mod kubernetes;
 mod load;
 mod maintenance;
+mod postgres;
 mod resync;
 mod servers;
+mod shootout;
 mod start;
 mod throughput;
 
@@ -23,7 +25,8 @@ use serde_json::{Value, to_value};
 
 use self::resync::Recovery;
 use self::throughput::Mix;
-use super::{existing_file, save, select_by_name};
+use super::disk::megabytes;
+use super::{existing_file, failed, positive, rounded, save, select_by_name};
 use standby_e2e::cargo::{self, Profile};
 use standby_e2e::error::{Error, Result, ensure};
 use standby_e2e::progress::Progress;
@@ -31,7 +34,10 @@ use standby_e2e::progress::Progress;
 /// The parts that are repeated in the report's `ratios`.
 const RATIOS: [&str; 3] = ["load-8", "commit-1", "commit-8"];
 
-const PARTS: [(&str, Part); 13] = [
+const PARTS: [(&str, Part); 16] = [
+    ("python-add", Part::Shootout("add")),
+    ("python-update", Part::Shootout("update")),
+    ("python-cold", Part::Shootout("cold")),
     ("load-8", Part::Throughput(Mix::Loads { in_flight: 32 })),
     (
         "load-8-serial",
@@ -61,8 +67,12 @@ const PARTS: [(&str, Part); 13] = [
 #[derive(Clone, Copy)]
 enum Part {
     Throughput(Mix),
+    /// A load of `shootout.py`.
+    Shootout(&'static str),
     Counter,
-    Start { records: u64 },
+    Start {
+        records: u64,
+    },
     LargeTransaction,
     Pack,
     Resync(Recovery),
@@ -88,6 +98,15 @@ pub struct Options {
     /// Multiply all data sizes by this factor.
     #[arg(long, default_value_t = 1.0, value_parser = positive)]
     scale: f64,
+    /// The number of client processes of the parts python-*.
+    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=32))]
+    clients: u32,
+    /// The objects in each transaction of python-add and python-update.
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    objects: u32,
+    /// Run the parts python-* without the other servers, for profiling.
+    #[arg(long)]
+    standby_only: bool,
     /// How many times to kill the primary on the local Kubernetes.
     #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..))]
     kills: u32,
@@ -95,12 +114,6 @@ pub struct Options {
     /// compiling release builds.
     #[arg(long, value_name = "FILE", value_parser = existing_file)]
     node: Option<PathBuf>,
-}
-
-fn positive(text: &str) -> std::result::Result<f64, String> {
-    let number = text.parse().ok();
-    let valid = number.filter(|number| *number > 0.0 && *number <= 3_600.0);
-    valid.ok_or_else(|| "must be a number above 0 and at most 3600".to_owned())
 }
 
 /// What a part runs with.
@@ -133,8 +146,8 @@ impl Setup<'_> {
 
 #[derive(Default, Serialize)]
 struct Results {
-    /// Standby's throughput divided by that of `runzeo`.
-    ratios: BTreeMap<&'static str, Value>,
+    /// Standby's throughput divided by that of `runzeo`, unless a suffix names another system or figure.
+    ratios: BTreeMap<String, Value>,
     scale: f64,
     parts: BTreeMap<&'static str, Value>,
     /// The parts that could not be measured.
@@ -172,7 +185,14 @@ pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<(
             Ok(figures) => {
                 progress.println(&format!("  {figures}"));
                 if RATIOS.contains(&name) {
-                    results.ratios.insert(name, figures["ratio"].clone());
+                    results
+                        .ratios
+                        .insert(name.to_owned(), figures["ratio"].clone());
+                }
+                for (suffix, ratio) in figures["ratios"].as_object().into_iter().flatten() {
+                    results
+                        .ratios
+                        .insert(format!("{name}{suffix}"), ratio.clone());
                 }
                 results.parts.insert(name, figures);
             }
@@ -184,7 +204,12 @@ pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<(
         save(&results, json)?;
     }
     for (name, ratio) in &results.ratios {
-        progress.println(&format!("{name:<10} {ratio} times runzeo"));
+        let rival = if name.contains("relstorage") {
+            "RelStorage"
+        } else {
+            "runzeo"
+        };
+        progress.println(&format!("{name:<30} {ratio} times {rival}"));
     }
     let failed: Vec<&str> = results.errors.into_keys().collect();
     ensure(failed.is_empty(), || {
@@ -215,6 +240,11 @@ async fn binaries(options: &Options, progress: &Progress) -> Result<(PathBuf, Pa
 async fn measure(part: Part, setup: &Setup<'_>) -> Result<Value> {
     Ok(match part {
         Part::Throughput(mix) => to_value(throughput::measure(setup, mix).await?),
+        Part::Shootout(load) => to_value(
+            shootout::measure(setup, load)
+                .await
+                .map_err(failed("run the Python clients"))?,
+        ),
         Part::Counter => to_value(counter::measure(setup).await?),
         Part::Start { records } => to_value(start::measure(setup, setup.scaled(records)).await?),
         Part::LargeTransaction => to_value(maintenance::large_transaction(setup).await?),
@@ -223,18 +253,4 @@ async fn measure(part: Part, setup: &Setup<'_>) -> Result<Value> {
         Part::KubernetesLargeTransaction => to_value(kubernetes::large_transaction(setup).await?),
         Part::KubernetesOutage => to_value(kubernetes::outage(setup).await?),
     }?)
-}
-
-/// An adapter for `map_err` that says what failed.
-fn failed<E: std::fmt::Display>(what: &'static str) -> impl Fn(E) -> Error {
-    move |error| Error::Unexpected(format!("cannot {what}: {error:#}"))
-}
-
-/// Rounds a figure to two decimals.
-fn rounded(figure: f64) -> f64 {
-    (figure * 100.0).round() / 100.0
-}
-
-fn megabytes(bytes: u64) -> f64 {
-    rounded(bytes as f64 / 1e6)
 }

@@ -1,15 +1,12 @@
 //! The speed at which an empty node resyncs, against sequential writes to the same disk.
 
-use std::fs::File;
-use std::io::Write;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
 use standby_testkit::LoopbackCluster;
-use standby_zeo_load::NOISE;
 
 use super::{Setup, failed, megabytes, rounded, servers};
+use crate::disk::disk_speed;
 use standby_e2e::error::{Error, Result, ensure};
 
 const OBJECTS: u64 = 250_000;
@@ -105,28 +102,4 @@ async fn catch_up(cluster: &mut LoopbackCluster) -> anyhow::Result<bool> {
             Err(_) => {}
         }
     }
-}
-
-/// Writes and syncs `bytes` sequentially, and returns the speed in MB/s.
-fn disk_speed(directory: &Path, bytes: u64) -> Result<f64> {
-    let path = directory.join("sequential");
-    let write = || {
-        // Earlier writes must not compete with this one, nor this one with the next measurement.
-        let sync_all_files =
-            || rustix::fs::syncfs(File::open(directory)?).map_err(std::io::Error::from);
-        sync_all_files()?;
-        let blocks = bytes.div_ceil(NOISE.len() as u64);
-        let began = Instant::now();
-        let mut file = File::create(&path)?;
-        for _ in 0..blocks {
-            file.write_all(&NOISE)?;
-        }
-        file.sync_data()?;
-        let speed = megabytes(blocks * NOISE.len() as u64) / began.elapsed().as_secs_f64();
-        drop(file);
-        std::fs::remove_file(&path)?;
-        sync_all_files()?;
-        Ok(rounded(speed))
-    };
-    tokio::task::block_in_place(write).map_err(Error::file("write", &path))
 }

@@ -122,13 +122,18 @@ pub fn venv() -> Result<Venv> {
 
 /// A command that runs a script of this directory with the stock ZEO client.
 pub fn python(script: &str) -> Result<tokio::process::Command> {
-    let mut command = venv()?.python();
+    Ok(python_in(&venv()?, script))
+}
+
+/// Like [`python`], in another environment.
+pub fn python_in(venv: &Venv, script: &str) -> tokio::process::Command {
+    let mut command = venv.python();
     command.arg(
         Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("src/zeo")
             .join(script),
     );
-    Ok(command.into())
+    command.into()
 }
 
 /// The current and the peak memory of a process.

@@ -134,11 +134,15 @@ impl Module {
     }
 }
 
-/// etcd's load generator, used only by `bench etcd`.
+/// The load generators and the sync delay of the benchmarks.
 pub const BENCHMARK: Module = Module {
     directory: "benchmark",
     title: "etcd's benchmark",
-    programs: &[("benchmark", "go.etcd.io/etcd/v3/tools/benchmark")],
+    programs: &[
+        ("benchmark", "go.etcd.io/etcd/v3/tools/benchmark"),
+        ("kubemix", "./kubemix"),
+        ("slowsync", "./slowsync"),
+    ],
     ..DEFAULTS
 };
 

@@ -1,6 +1,6 @@
 //! A standalone node or a single-member etcd on loopback, and what it uses.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
@@ -22,7 +22,7 @@ const WRITES_IN_FLIGHT: usize = 32;
 const CPU_MS_MIN: f64 = 500.0;
 
 /// Starts the servers of one side of the comparison.
-pub(super) struct Launcher<'a> {
+pub struct Launcher<'a> {
     pub name: &'static str,
     is_etcd: bool,
     program: &'a Path,
@@ -30,10 +30,10 @@ pub(super) struct Launcher<'a> {
 }
 
 /// A server with its own data. Dropping it kills the process and removes the data.
-pub(super) struct Server {
+pub struct Server {
     child: Child,
     command: Command,
-    url: String,
+    pub url: String,
     directory: TempDir,
 }
 
@@ -58,6 +58,12 @@ impl<'a> Launcher<'a> {
 
     /// Starts an empty server.
     pub async fn start(&self) -> Result<Server> {
+        self.start_with(&[format!("--quota-backend-bytes={QUOTA_BYTES}")])
+            .await
+    }
+
+    /// Starts an empty server with `flags`.
+    pub async fn start_with(&self, flags: &[String]) -> Result<Server> {
         let directory = tempfile::tempdir_in(self.parent);
         let directory = directory.map_err(Error::file("create a directory in", self.parent))?;
         let address = free_address()?;
@@ -78,7 +84,7 @@ impl<'a> Launcher<'a> {
         }
         let log = directory.path().join("log");
         command
-            .arg(format!("--quota-backend-bytes={QUOTA_BYTES}"))
+            .args(flags)
             .arg("--data-dir")
             .arg(directory.path().join("data"))
             .stdin(Stdio::null())
@@ -117,7 +123,7 @@ impl Server {
     }
 
     /// Waits until the server answers a linearizable read.
-    async fn await_read(&mut self) -> Result<()> {
+    pub async fn await_read(&mut self) -> Result<()> {
         let began = Instant::now();
         loop {
             let read = async { Ok::<_, Error>(self.client().await?.get("any", None).await?) };
@@ -136,14 +142,32 @@ impl Server {
 
     /// Kills the process with SIGKILL, and returns how long a new one takes to answer a read.
     pub async fn restart(&mut self) -> Result<Duration> {
+        self.kill().await?;
+        let began = Instant::now();
+        self.launch()?;
+        self.await_read().await?;
+        Ok(began.elapsed())
+    }
+
+    pub async fn kill(&mut self) -> Result<()> {
         tokio::time::timeout(GONE_TIMEOUT, self.child.kill())
             .await
             .map_err(|_| Error::Unexpected("the server did not exit after SIGKILL".to_owned()))?
-            .map_err(Error::file("kill the server of", self.directory.path()))?;
-        let began = Instant::now();
+            .map_err(Error::file("kill the server of", self.directory.path()))
+    }
+
+    /// Starts a new process, without waiting for it to serve.
+    pub fn launch(&mut self) -> Result<()> {
         self.child = spawn(&mut self.command)?;
-        self.await_read().await?;
-        Ok(began.elapsed())
+        Ok(())
+    }
+
+    pub fn pid(&self) -> u32 {
+        self.child.id().unwrap_or_default()
+    }
+
+    pub fn data_dir(&self) -> PathBuf {
+        self.directory.path().join("data")
     }
 
     /// Runs the transactions, several at a time.
@@ -157,11 +181,11 @@ impl Server {
         Ok(writes.try_collect::<()>().await?)
     }
 
-    fn inspect<T>(
+    pub fn inspect<T>(
         &self,
         read: impl Fn(&Process) -> std::result::Result<T, ProcError>,
     ) -> Result<T> {
-        let id = self.child.id().unwrap_or_default().cast_signed();
+        let id = self.pid().cast_signed();
         let found = Process::new(id).and_then(|process| read(&process));
         found.map_err(|error| Error::Unexpected(format!("cannot inspect process {id}: {error}")))
     }

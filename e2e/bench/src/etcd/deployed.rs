@@ -1,0 +1,243 @@
+//! The loads of `bench etcd` on the default deployment: three nodes with mutual TLS, addressed at the
+//! followers' HA ports. etcd has three members with mutual TLS, and clients use all, as with a Service.
+
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use standby_testkit::{ClusterSpec, LoopbackCluster};
+use tokio::process::Command;
+
+use crate::generator::Generator;
+use crate::processes::{GroupMeter, children_cpu_time};
+use crate::rounds::{Round, Rounds, STANDBY, rotating};
+use standby_e2e::etcd::{self, Member};
+use standby_e2e::programs::Programs;
+use standby_e2e::progress::Progress;
+
+const ETCD: &str = "etcd";
+const SYNC_DELAY: &str = "1ms";
+const OBJECTS: u64 = 10_000;
+/// A fixed rate counts as held down to this share of it.
+const RATE_MIN_SHARE: f64 = 0.9;
+
+/// The options of the loads on the default deployment.
+#[derive(Debug, clap::Args)]
+pub struct Options {
+    /// The approximate duration of one round of the loads default-*, slow-sync* and kubernetes.
+    #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..=120))]
+    seconds: u32,
+    /// The puts per second of default-cpu and slow-sync.
+    #[arg(long, default_value_t = 1_500, value_parser = clap::value_parser!(u32).range(100..=1_000_000))]
+    rate: u32,
+    /// Run the loads default-*, slow-sync* and kubernetes without etcd, for profiling.
+    #[arg(long)]
+    standby_only: bool,
+}
+
+#[derive(Clone, Copy)]
+enum Kind {
+    /// Puts without a pause: the connections, the clients, and the puts for each of `--seconds`.
+    Puts(u32, u32, u32),
+    /// Puts of 100 clients at `--rate`. It is compared by the ratio with this suffix.
+    FixedRate(&'static str),
+    Kubernetes,
+}
+
+pub(super) struct Load {
+    pub name: &'static str,
+    kind: Kind,
+    delays_syncs: bool,
+}
+
+const fn load(name: &'static str, kind: Kind, delays_syncs: bool) -> Load {
+    Load {
+        name,
+        kind,
+        delays_syncs,
+    }
+}
+
+pub(super) const LOADS: &[Load] = &[
+    load("default-put-1", Kind::Puts(1, 1, 500), false),
+    load("default-put-100", Kind::Puts(100, 100, 6_000), false),
+    load("default-put-shared", Kind::Puts(6, 100, 6_000), false),
+    load("default-cpu", Kind::FixedRate("-cpu"), false),
+    load("slow-sync", Kind::FixedRate("-p99"), true),
+    load("slow-sync-put-100", Kind::Puts(100, 100, 6_000), true),
+    load("kubernetes", Kind::Kubernetes, false),
+];
+
+impl Load {
+    pub fn ratios(&self, rounds: &Rounds) -> impl Iterator<Item = (String, f64)> {
+        let mut ratios = rounds.ratios(ETCD);
+        if let Kind::FixedRate(suffix) = self.kind {
+            ratios.extend(ratios.get(suffix).map(|ratio| ("", *ratio)));
+        }
+        ratios
+            .into_iter()
+            .map(|(suffix, ratio)| (format!("{}{suffix}", self.name), ratio))
+    }
+}
+
+struct System {
+    name: &'static str,
+    urls: Vec<String>,
+    pids: Vec<u32>,
+}
+
+pub(super) struct Bench<'a> {
+    pub options: &'a Options,
+    pub programs: &'a Programs,
+    pub node: &'a Path,
+    pub directory: &'a Path,
+    pub progress: &'a Progress,
+}
+
+impl Bench<'_> {
+    /// Runs one load on new clusters.
+    pub async fn measure(&self, load: &Load, rounds: usize) -> Result<Rounds> {
+        let step = self.progress.step(load.name);
+        let directory = tempfile::tempdir_in(self.directory)?;
+        let spec = ClusterSpec {
+            nodes: 3,
+            parent: Some(directory.path()),
+            client_tls: &["mutual"; 3],
+            ..ClusterSpec::default()
+        };
+        let cluster = LoopbackCluster::start_with(&self.launcher(load, self.node)?, spec).await?;
+        let tls = directory.path().join("tls");
+        cluster
+            .certificates()
+            .context("no CA")?
+            .for_peer("127.0.0.1", &tls)?;
+        for at in 1..3 {
+            cluster
+                .wait(at, "an open HA port", |it| it.forwards)
+                .await?;
+        }
+        let mut systems = vec![System {
+            name: STANDBY,
+            urls: (1..3).map(|at| cluster.node(at).ha_url()).collect(),
+            pids: (0..3).filter_map(|at| cluster.node(at).pid()).collect(),
+        }];
+        self.progress.println(&format!(
+            "  PIDs, the primary's first: {:?}",
+            systems[0].pids
+        ));
+        let members;
+        if !self.options.standby_only {
+            let program = self.launcher(load, &self.programs.path(ETCD))?;
+            members = etcd::start_with(self.programs, &program, (directory.path(), 3), Some(&tls))
+                .await?;
+            systems.push(System {
+                name: ETCD,
+                urls: members.iter().map(|it| it.url.clone()).collect(),
+                pids: members.iter().filter_map(Member::pid).collect(),
+            });
+        }
+        let mut results = Rounds::default();
+        for system in rotating(&systems, rounds) {
+            let round = match load.kind {
+                Kind::Puts(connections, clients, puts) => {
+                    self.puts(system, &tls, [connections, clients, puts, 0])
+                        .await
+                }
+                Kind::FixedRate(_) => {
+                    self.puts(
+                        system,
+                        &tls,
+                        [100, 100, self.options.rate, self.options.rate],
+                    )
+                    .await
+                }
+                Kind::Kubernetes => self.kubernetes(system, &tls).await,
+            };
+            let round = round.with_context(|| format!("{} on {}", load.name, system.name))?;
+            self.progress.println(&format!(
+                "  {:<8}{}",
+                system.name,
+                serde_json::to_string(&round)?
+            ));
+            results.push(system.name, round);
+        }
+        step.done();
+        Ok(results)
+    }
+
+    /// The program, or a script that executes it with delayed syncs.
+    fn launcher(&self, load: &Load, program: &Path) -> Result<PathBuf> {
+        if !load.delays_syncs {
+            return Ok(program.to_owned());
+        }
+        let script = self
+            .directory
+            .join(program.file_name().context("no file name")?);
+        let [wrapper, program] = [&self.programs.path("slowsync"), program]
+            .map(|path| path.to_string_lossy().replace('\'', r"'\''"));
+        std::fs::write(
+            &script,
+            format!("#!/bin/sh\nexec '{wrapper}' {SYNC_DELAY} '{program}' \"$@\"\n"),
+        )?;
+        std::fs::set_permissions(&script, std::fs::Permissions::from_mode(0o755))?;
+        Ok(script)
+    }
+
+    /// A `rate` of 0 is unlimited.
+    async fn puts(
+        &self,
+        system: &System,
+        tls: &Path,
+        [connections, clients, puts, rate]: [u32; 4],
+    ) -> Result<Round> {
+        let total = puts * self.options.seconds;
+        let mut command = Command::new(self.programs.path("benchmark"));
+        command
+            .args(["--endpoints", &system.urls.join(",")])
+            .args(etcd::client_flags(tls));
+        // The nodes' certificates do not name the loopback address.
+        let load = format!(
+            "--insecure-skip-tls-verify --precise --conns={connections} --clients={clients} put \
+             --total={total} --rate={rate} --key-size=8 --val-size=256 --key-space-size=100000"
+        );
+        let (servers, before) = (
+            GroupMeter::begin(&system.pids, false)?,
+            children_cpu_time()?,
+        );
+        let report = super::generate(command, &load).await?;
+        ensure!(
+            report.per_second >= f64::from(rate) * RATE_MIN_SHARE,
+            "--rate {rate}: only {:.0} puts per second were served; choose a lower rate",
+            report.per_second
+        );
+        Ok(Round::new(
+            report,
+            total,
+            servers.end()?,
+            children_cpu_time()?.saturating_sub(before),
+        ))
+    }
+
+    async fn kubernetes(&self, system: &System, tls: &Path) -> Result<Round> {
+        let duration = Duration::from_secs(self.options.seconds.into());
+        let flags = [
+            format!("-tls={}", tls.display()),
+            format!("-compact-every={}ms", duration.as_millis() / 3),
+        ];
+        let mut mix =
+            Generator::kubernetes(self.programs, &system.urls.join(","), OBJECTS, &flags).await?;
+        let (servers, generator) = (
+            GroupMeter::begin(&system.pids, false)?,
+            GroupMeter::begin(&[mix.pid], false)?,
+        );
+        let window = mix.during(duration, async { Ok(()) }).await?;
+        let generator = generator.end()?;
+        Ok(Round::new(
+            window.report,
+            window.writes,
+            servers.end()?,
+            generator.user + generator.system,
+        ))
+    }
+}
