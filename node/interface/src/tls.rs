@@ -2,10 +2,12 @@
 
 pub mod certificate;
 mod pem;
+mod provider;
 mod remedy;
 mod verifier;
 mod version_1;
 
 pub use pem::{PemError, PemFile};
+pub use provider::provider;
 pub use remedy::handshake_remedy;
 pub use verifier::{ClientVerifier, NODE_IDENTITY};

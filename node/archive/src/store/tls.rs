@@ -46,7 +46,7 @@ fn public_roots() -> RootCertStore {
 }
 
 fn verifying(roots: RootCertStore, pinned: Vec<CertificateDer<'static>>) -> Result<ClientConfig> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(standby_interface::tls::provider());
     let chains = WebPkiServerVerifier::builder_with_provider(roots.into(), Arc::clone(&provider));
     let chains = chains.build().map_err(Error::configuration)?;
     Ok(ClientConfig::builder_with_provider(provider)

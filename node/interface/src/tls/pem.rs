@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls::RootCertStore;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientCertVerifierBuilder, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 
+use super::provider::provider;
 use super::remedy::KEY_TYPES;
 use super::version_1::Version1;
 
@@ -114,9 +114,7 @@ impl PemFile {
     /// This certificate chain with its private key.
     pub fn with_key(&self, key: &Self) -> Result<CertifiedKey, PemError> {
         let chain = self.certificates()?;
-        let signer = default_provider()
-            .key_provider
-            .load_private_key(key.private_key()?);
+        let signer = provider().key_provider.load_private_key(key.private_key()?);
         let signer = signer.map_err(|error| key.error(format_args!("{error}: {KEY_TYPES}")))?;
         let pair = CertifiedKey::new(chain, signer);
         let matches = match Version1::parse(&pair.cert[0]) {
@@ -141,5 +139,5 @@ impl PemFile {
 }
 
 pub(super) fn trusting(roots: RootCertStore) -> ClientCertVerifierBuilder {
-    WebPkiClientVerifier::builder_with_provider(roots.into(), default_provider().into())
+    WebPkiClientVerifier::builder_with_provider(roots.into(), provider().into())
 }

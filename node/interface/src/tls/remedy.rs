@@ -1,10 +1,10 @@
-//! Explains the refusal of certificates that Go and OpenSSL accept, but ring and webpki do not.
+//! Explains the refusal of certificates that Go or OpenSSL may accept, but a node does not.
 
-use rustls::{AlertDescription, CertificateError, Error};
+use rustls::{CertificateError, Error};
 
 /// The usable private keys.
-pub(super) const KEY_TYPES: &str = "the key must be RSA with 2048 to 4096 bits, P-256, P-384 or \
-    Ed25519, and not P-521; issue the certificate again with such a key";
+pub(super) const KEY_TYPES: &str =
+    "the key must be RSA with 2048 to 4096 bits, P-256, P-384, P-521 or Ed25519";
 
 /// The likely cause of a client's failed handshake, and its remedy, if the error hides them.
 #[must_use]
@@ -14,14 +14,8 @@ pub fn handshake_remedy(error: &Error) -> Option<&'static str> {
             CertificateError::UnsupportedSignatureAlgorithmContext { .. }
             | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
         ) => {
-            "signatures with SHA-1, with ECDSA and SHA-512, or with a P-521 key are not supported; \
-             issue the client's certificate again with SHA-256 or SHA-384, and without P-521"
-        }
-        // A client whose key fits no offered signature scheme gives up, or sends no certificate.
-        Error::NoCertificatesPresented
-        | Error::AlertReceived(AlertDescription::HandshakeFailure) => {
-            "the client needs a certificate of a trusted CA with an RSA, P-256, P-384 or Ed25519 \
-             key; P-521 is not supported"
+            "issue the client's certificate again with SHA-256, SHA-384 or SHA-512, from a CA with \
+             an RSA, P-256, P-384, P-521 or Ed25519 key"
         }
         Error::InvalidCertificate(CertificateError::Other(other))
             if other.0.downcast_ref() == Some(&webpki::Error::UnsupportedCertVersion) =>

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::client::verify_server_name;
-use rustls::crypto::{self, WebPkiSupportedAlgorithms};
+use rustls::crypto;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, VerifierBuilderError};
@@ -18,6 +18,7 @@ use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Certific
 
 use super::certificate::{check_validity, dns_names, parse};
 use super::pem::{NO_CERTIFICATE, PemError, PemFile, trusting};
+use super::provider::ALGORITHMS;
 use super::version_1::Version1;
 
 /// The DNS name that marks a node's certificate.
@@ -127,7 +128,7 @@ impl ClientVerifier {
         let leaf = Version1::parse(leaf).filter(|_| !self.needs_crls);
         let mut issuers = self.listed.iter().filter_map(|der| parse(der).ok());
         leaf.is_some_and(|leaf| {
-            issuers.any(|it| !self.is_revoked(&it) && leaf.is_issued_by(&it, &algorithms()))
+            issuers.any(|it| !self.is_revoked(&it) && leaf.is_issued_by(&it, &ALGORITHMS))
         })
     }
 
@@ -187,10 +188,6 @@ fn chains(
     builder.only_check_end_entity_revocation().build().map(Some)
 }
 
-fn algorithms() -> WebPkiSupportedAlgorithms {
-    crypto::ring::default_provider().signature_verification_algorithms
-}
-
 impl ClientCertVerifier for ClientVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &self.hints
@@ -224,8 +221,8 @@ impl ClientCertVerifier for ClientVerifier {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         match Version1::parse(certificate) {
-            Some(old) => old.verify_tls12(message, signature, &algorithms()),
-            None => crypto::verify_tls12_signature(message, certificate, signature, &algorithms()),
+            Some(old) => old.verify_tls12(message, signature, &ALGORITHMS),
+            None => crypto::verify_tls12_signature(message, certificate, signature, &ALGORITHMS),
         }
     }
 
@@ -236,13 +233,13 @@ impl ClientCertVerifier for ClientVerifier {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         match Version1::parse(certificate) {
-            Some(old) => old.verify_tls13(message, signature, &algorithms()),
-            None => crypto::verify_tls13_signature(message, certificate, signature, &algorithms()),
+            Some(old) => old.verify_tls13(message, signature, &ALGORITHMS),
+            None => crypto::verify_tls13_signature(message, certificate, signature, &ALGORITHMS),
         }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        algorithms().supported_schemes()
+        ALGORITHMS.supported_schemes()
     }
 }
 

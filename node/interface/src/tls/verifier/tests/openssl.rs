@@ -1,6 +1,5 @@
 //! Certificates that only OpenSSL issues. The README next to them has the commands.
 
-use rustls::crypto::ring::{default_provider, sign};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{
@@ -9,7 +8,7 @@ use rustls::{
 };
 
 use super::*;
-use crate::tls::handshake_remedy;
+use crate::tls::{handshake_remedy, provider};
 
 /// A file with a certificate and, if a test needs it, the key.
 fn fixture(name: &str) -> Pair {
@@ -26,18 +25,28 @@ fn file(text: &str) -> PemFile {
 fn identity((certificate, key): &Pair) -> Arc<SingleCertAndKey> {
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
     let chain = file(certificate).certificates().unwrap();
-    Arc::new(CertifiedKey::new(chain, sign::any_supported_type(&key).unwrap()).into())
+    Arc::new(
+        CertifiedKey::new(
+            chain,
+            provider().key_provider.load_private_key(key).unwrap(),
+        )
+        .into(),
+    )
 }
 
-fn handshake(client: &Pair, version: &'static SupportedProtocolVersion) -> Result<(), Error> {
-    let ([verifier, _], ca) = (verifiers(&[&fixture("ca")], &[]), Ca::new("servers"));
-    let server = ServerConfig::builder_with_provider(default_provider().into())
+/// `ca` has issued the certificates of both.
+fn handshake(
+    [ca, server, client]: [&Pair; 3],
+    version: &'static SupportedProtocolVersion,
+) -> Result<(), Error> {
+    let [verifier, _] = verifiers(&[ca], &[]);
+    let server = ServerConfig::builder_with_provider(provider().into())
         .with_protocol_versions(&[version])?
         .with_client_cert_verifier(Arc::new(verifier))
-        .with_cert_resolver(identity(&ca.issue(1, "server", &["server"])));
-    let client = ClientConfig::builder_with_provider(default_provider().into())
+        .with_cert_resolver(identity(server));
+    let client = ClientConfig::builder_with_provider(provider().into())
         .with_protocol_versions(&[version])?
-        .with_root_certificates(file(&ca.own.0).roots().unwrap())
+        .with_root_certificates(file(&ca.0).roots().unwrap())
         .with_client_cert_resolver(identity(client));
     let mut ends: [Connection; 2] = [
         ClientConnection::new(client.into(), "server".try_into().unwrap())?.into(),
@@ -55,14 +64,14 @@ fn handshake(client: &Pair, version: &'static SupportedProtocolVersion) -> Resul
 
 #[test]
 fn version_1_client_connects_only_with_its_own_key() {
-    let client = fixture("version-1");
+    let [ca, server, client] = ["ca", "P-256-sha512", "version-1"].map(fixture);
     let other_key = (client.0.clone(), Ca::new("other").own.1);
     assert!(file(&client.0).with_key(&file(&client.1)).is_ok());
     assert!(file(&client.0).with_key(&file(&other_key.1)).is_err());
     for version in ALL_VERSIONS {
-        assert_eq!(handshake(&client, version), Ok(()));
+        assert_eq!(handshake([&ca, &server, &client], version), Ok(()));
         let refusal = Err(CertificateError::BadSignature.into());
-        assert_eq!(handshake(&other_key, version), refusal);
+        assert_eq!(handshake([&ca, &server, &other_key], version), refusal);
     }
 }
 
@@ -87,13 +96,41 @@ fn version_1_client_needs_a_valid_unrevoked_certificate_of_an_unconstrained_ca()
 }
 
 #[test]
+fn ecdsa_works_with_every_curve_and_hash_but_not_with_another_key() {
+    for (ca, leaf) in [
+        ("ca", "P-256-sha512"),
+        ("P-384", "P-384-sha512"),
+        ("P-521", "P-521-sha256"),
+        ("P-521", "P-521-sha384"),
+        ("P-521", "P-521-sha512"),
+    ] {
+        let [verifier, _] = verifiers(&[&fixture(ca)], &[]);
+        assert_eq!(verify(&verifier, &fixture(leaf)), Ok(()), "{leaf}");
+        let mut altered = file(&fixture(leaf).0).certificates().unwrap()[0].to_vec();
+        *altered.last_mut().unwrap() ^= 1;
+        let refusal = verifier.verify_client_cert(&altered.into(), &[], UnixTime::now());
+        assert_eq!(refusal.err(), Some(CertificateError::BadSignature.into()));
+    }
+    let [ca, leaf, sec1] = ["P-521", "P-521-sha512", "sec1"].map(fixture);
+    let other_key = (leaf.0.clone(), ca.1.clone());
+    for (key, matches) in [(&leaf, true), (&sec1, true), (&ca, false)] {
+        assert_eq!(file(&leaf.0).with_key(&file(&key.1)).is_ok(), matches);
+    }
+    for version in ALL_VERSIONS {
+        assert_eq!(handshake([&ca, &leaf, &leaf], version), Ok(()));
+        let refusal = Err(CertificateError::BadSignature.into());
+        assert_eq!(handshake([&ca, &leaf, &other_key], version), refusal);
+    }
+}
+
+#[test]
 fn unsupported_algorithms_are_refused_with_a_remedy() {
     let [verifier, _] = verifiers(&[&fixture("ca")], &[]);
-    let error = verify(&verifier, &fixture("sha-512")).unwrap_err();
+    let error = verify(&verifier, &fixture("P-256-sha1")).unwrap_err();
     assert!(handshake_remedy(&error).unwrap().contains("SHA-512"));
-    let server = file(&fixture("p-521").0);
+    let server = file(&fixture("P-224").0);
     let error = server.with_key(&server).unwrap_err().to_string();
-    assert!(error.contains("not P-521"), "{error}");
+    assert!(error.contains("the key must be"), "{error}");
 }
 
 #[test]
