@@ -77,9 +77,10 @@ fn evaluate_lost(
     let silence_min = observation.cluster.thresholds.silence_min;
     if let Some(link) = facts.live().and_then(|report| report.link.as_ref())
         && link_lost(observation, link)
-        // The standby may merely have adopted the view before the primary did.
-        && (link.state != LinkState::NotPrimary || link.silent >= silence_min)
-        && peer.is_some_and(|peer| peer.silent >= silence_min)
+        && let Some(peer) = peer
+        && peer.silent >= silence_min
+        // A standby that has not connected yet may have adopted the view before the primary did.
+        && (link.state != LinkState::NotPrimary || peer.silent != Micros(u64::MAX))
     {
         let why = format!("{lost}, and {name} has lost it: {}", describe_link(link));
         return StandbyHealth::Failed { why };

@@ -1,7 +1,7 @@
 //! The choice of two standbys. The simulator takes them through faults and maintenance.
 
 use standby_core::{Micros, View};
-use standby_operator_core::model::{LinkState, NodeFacts, Observation, PrimaryLink};
+use standby_operator_core::model::{LinkState, NodeFacts, Observation};
 
 use super::next_standbys;
 use crate::support::{ObservationExt, healthy_view, id, observed, peer, pod, pvc};
@@ -63,16 +63,14 @@ fn a_leaving_standby_stays_until_the_spare_node_has_caught_up() {
 
 #[test]
 fn a_standby_that_adopts_a_view_before_the_primary_keeps_its_role() {
-    for (silent_ms, is_replaced) in [(5, false), (5_000, true)] {
+    for (silent, is_replaced) in [
+        (Micros(u64::MAX), false),
+        (Micros::from_millis(5_000), true),
+    ] {
         let mut observation = four_nodes(full_view());
         let peer = &mut observation.report_of(1).peers[0];
-        (peer.connected, peer.silent) = (false, Micros(u64::MAX));
-        observation.report_of(2).link = Some(PrimaryLink {
-            state: LinkState::NotPrimary,
-            silent: Micros::from_millis(silent_ms),
-            phi: 0.0,
-            commits_stuck: Micros(0),
-        });
+        (peer.connected, peer.silent) = (false, silent);
+        observation.set_link(2, LinkState::NotPrimary);
         assert_eq!(next_standbys(&mut observation).is_some(), is_replaced);
     }
 }
