@@ -143,6 +143,7 @@ impl Model {
             Command::Sweep(_) => Change::default(),
             Command::Alarm(_) => return Err("no client activates alarms".to_owned()),
             Command::Auth(_) => return Err("no client changes users".to_owned()),
+            Command::Mirror(_) => return Err("no cluster follows another etcd".to_owned()),
         })
     }
 
