@@ -54,7 +54,7 @@ pub fn draw(panels: &[(&str, &[Recovery])], seconds: u32) -> String {
         r#"<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" font-family="sans-serif" font-size="13">
 <rect width="100%" height="100%" fill="white"/>
 <text x="20" y="28" font-size="16">Puts per second of one writer, with a fault from 0 s on:
-<tspan fill="{ours}">Standby</tspan> and <tspan fill="{theirs}">three-member etcd</tspan></text>
+ <tspan fill="{ours}">Standby</tspan> and <tspan fill="{theirs}">three-member etcd</tspan></text>
 {parts}
 </svg>
 "#

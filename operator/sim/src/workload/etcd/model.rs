@@ -141,9 +141,7 @@ impl Model {
                 Change::default()
             }
             Command::Sweep(_) => Change::default(),
-            Command::Alarm(_) => return Err("no client activates alarms".to_owned()),
-            Command::Auth(_) => return Err("no client changes users".to_owned()),
-            Command::Mirror(_) => return Err("no cluster follows another etcd".to_owned()),
+            other => return Err(format!("no simulated client sends {other:?}")),
         })
     }
 
