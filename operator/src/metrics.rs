@@ -106,7 +106,7 @@ impl Metrics {
         )?;
         let monitored_clusters = IntGauge::new(
             "standby_operator_monitored_clusters",
-            "Clusters with a primary on the leader's host that this follower is connected to",
+            "Clusters with a primary or standby on the leader's host that this follower is connected to",
         )?;
         let failovers = IntCounterVec::new(
             Opts::new(

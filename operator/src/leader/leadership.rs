@@ -1,4 +1,4 @@
-//! What the election and the cluster actors exchange: this replica's role, and the primaries that it
+//! What the election and the cluster actors exchange: this replica's role, and the nodes that it
 //! has lost on the leader's host.
 
 use std::collections::{BTreeSet, HashMap};
@@ -13,7 +13,7 @@ use crate::key::Key;
 pub enum Role {
     /// It writes nothing, and sends nodes nothing but pings.
     Follower {
-        /// The host whose primaries it monitors.
+        /// The host whose nodes it monitors.
         monitored_host: Option<String>,
     },
     /// It reconciles all clusters.
@@ -24,7 +24,7 @@ pub enum Role {
 #[derive(Debug)]
 pub struct Leadership {
     role: watch::Sender<Role>,
-    /// The host of each lost primary.
+    /// The host of each lost node.
     lost: Mutex<HashMap<Key, String>>,
     host_fell_silent: Notify,
 }
@@ -63,21 +63,21 @@ impl Leadership {
         });
     }
 
-    /// Records the host on which a cluster's primary is lost, or `None` if it is not lost.
-    pub fn set_lost_primary(&self, key: &Key, host: Option<String>) {
+    /// Records the host on which a cluster's primary or standby is lost, if any.
+    pub fn set_silent_host(&self, key: &Key, host: Option<String>) {
         let mut lost = self.lost.lock();
         let Some(host) = host else {
             lost.remove(key);
             return;
         };
-        // Each notification costs a read of the Lease, and a host can have hundreds of primaries.
+        // Each notification costs a read of the Lease, and a host can have hundreds of nodes.
         if !lost.values().any(|known| *known == host) {
             self.host_fell_silent.notify_one();
         }
         lost.insert(key.clone(), host);
     }
 
-    /// The hosts with a lost primary.
+    /// The hosts with a lost node.
     #[must_use]
     pub fn silent_hosts(&self) -> BTreeSet<String> {
         self.lost.lock().values().cloned().collect()

@@ -1,5 +1,5 @@
 //! Early takeover: a follower does not wait for the lease to expire once the leader's host has
-//! gone silent. The evidence is a primary on that host which both the follower and the standby have
+//! gone silent. The evidence is a node on that host which both the follower and its peer have
 //! lost, and an overdue renewal. A slow API server or a partitioned follower yields at most one.
 
 use std::collections::BTreeSet;
@@ -67,12 +67,12 @@ impl Election {
         self.evidence.holder = holder;
     }
 
-    /// Records the hosts of the primaries that are [lost](crate::reconciler::Monitoring) now.
+    /// Records the hosts of the nodes that are [lost](crate::reconciler::Monitoring) now.
     pub fn set_silent_hosts(&mut self, hosts: BTreeSet<String>) {
         self.evidence.silent_hosts = hosts;
     }
 
-    /// The host whose primaries a follower on `own_host` monitors: the leader's, unless both would
+    /// The host whose nodes a follower on `own_host` monitors: the leader's, unless both would
     /// fail together.
     ///
     /// A follower that cannot reach the API server monitors nothing. It could not take over, and its

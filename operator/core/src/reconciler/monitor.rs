@@ -1,16 +1,17 @@
-//! What a replica that does not lead does for a cluster whose primary is on the leader's host. It
-//! only pings the nodes, so that it notices the loss of that host and can then fail over at once.
+//! What a replica that does not lead does for a cluster with its primary or a standby on the leader's
+//! host. It only pings the nodes, so that it notices the loss of that host and can then act at once.
 
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use standby_api::reasons::Fault;
 use standby_core::detect::Loss;
-use standby_core::{Micros, View};
+use standby_core::{Micros, NodeId, View};
 
 use super::Reconciler;
 use super::messages::Requeue;
 use crate::health::primary::{self, PrimaryHealth};
+use crate::health::standby::{self, StandbyHealth};
 use crate::limits::REPLAN_MAX_MS;
 use crate::model::{ClusterFacts, NodeFacts, Observation, Recorded, Stream};
 
@@ -19,8 +20,8 @@ use crate::model::{ClusterFacts, NodeFacts, Observation, Recorded, Stream};
 pub struct Monitoring {
     /// The primary and its standbys are reachable.
     pub connected: bool,
-    /// The primary is silent, its standby has lost it too, and a leader may fail over.
-    pub primary_lost: bool,
+    /// A node on the leader's host is silent, its peer has lost it too, and a leader may replace it.
+    pub host_lost: bool,
     /// When to evaluate the cluster again.
     pub requeue: Requeue,
 }
@@ -29,13 +30,13 @@ impl Default for Monitoring {
     fn default() -> Self {
         Self {
             connected: false,
-            primary_lost: false,
+            host_lost: false,
             requeue: Requeue::after(Micros::from_millis(REPLAN_MAX_MS)),
         }
     }
 }
 
-/// The nodes to keep streams to: every candidate if the primary of `view` runs on `leader_host`.
+/// The nodes to keep streams to: every candidate if writes depend on a node on `leader_host`.
 /// A leader that has a report from each of them needs no takeover grace period.
 #[must_use]
 pub fn monitored_nodes(
@@ -44,9 +45,17 @@ pub fn monitored_nodes(
     leader_host: &str,
 ) -> Option<BTreeMap<String, NodeFacts>> {
     nodes.retain(|_, facts| !facts.never_promoted);
-    let pod = nodes.get(&view.primary.name)?.pod.as_ref()?;
-    let shares_host = pod.host.as_deref() == Some(leader_host);
+    let shares_host = awaited_nodes(view).any(|node| runs_on(&nodes, node, leader_host));
     shares_host.then_some(nodes)
+}
+
+fn awaited_nodes(view: &View) -> impl Iterator<Item = &NodeId> {
+    view.synchronous.iter().chain([&view.primary])
+}
+
+fn runs_on(nodes: &BTreeMap<String, NodeFacts>, node: &NodeId, host: &str) -> bool {
+    let pod = nodes.get(&node.name).and_then(|facts| facts.pod.as_ref());
+    pod.is_some_and(|pod| pod.host.as_deref() == Some(host))
 }
 
 impl Reconciler {
@@ -57,6 +66,7 @@ impl Reconciler {
         cluster: ClusterFacts,
         view: &View,
         nodes: BTreeMap<String, NodeFacts>,
+        leader_host: &str,
         wall: Timestamp,
     ) -> Monitoring {
         self.was_monitored = true;
@@ -64,10 +74,11 @@ impl Reconciler {
             recorded: Recorded::View(view.clone()),
             ..self.observation(cluster, nodes, wall)
         };
-        let mut pair = view.synchronous.iter().chain([&view.primary]);
         Monitoring {
-            connected: pair.all(|node| observation.live(node).is_some()),
-            primary_lost: is_primary_lost(&observation, view),
+            connected: awaited_nodes(view).all(|node| observation.live(node).is_some()),
+            host_lost: awaited_nodes(view).any(|node| {
+                runs_on(&observation.nodes, node, leader_host) && is_lost(&observation, view, node)
+            }),
             requeue: Requeue::watching(&observation, Micros::from_millis(REPLAN_MAX_MS)),
         }
     }
@@ -82,18 +93,25 @@ impl Reconciler {
     }
 }
 
-fn is_primary_lost(observation: &Observation, view: &View) -> bool {
+fn is_lost(observation: &Observation, view: &View, node: &NodeId) -> bool {
     let cluster = &observation.cluster;
     // A refused connection shows that the host is up.
     let is_silent = observation
-        .node(&view.primary.name)
+        .node(&node.name)
         .is_some_and(|facts| matches!(facts.stream, Stream::Lost(Loss::Silent { .. })));
+    if !is_silent || cluster.requests.paused {
+        return false;
+    }
+    if *node != view.primary {
+        let health = observation
+            .live(&view.primary)
+            .map(|primary| standby::evaluate(observation, primary, node));
+        return matches!(health, Some(StandbyHealth::Failed { .. }));
+    }
     // Without a standby, nothing tells a lost primary from a partition of this replica.
     let has_witness = !view.synchronous.is_empty();
-    let may_fail_over = cluster.automatic && !cluster.requests.paused;
-    is_silent
-        && has_witness
-        && may_fail_over
+    has_witness
+        && cluster.automatic
         && matches!(primary::evaluate(observation, view),
             PrimaryHealth::Failed(failure) if failure.fault == Fault::Unreachable)
 }

@@ -26,13 +26,18 @@ fn silence_primary(mut driver: Driver) -> Driver {
 }
 
 fn monitor(driver: &mut Driver, view: &View) -> Monitoring {
-    let world = driver.world.clone();
+    monitor_with_leader_beside(1, driver, view)
+}
+
+fn monitor_with_leader_beside(serial: u32, driver: &mut Driver, view: &View) -> Monitoring {
+    let mut world = driver.world.clone();
+    world.pod_of(serial).host = Some("leader".into());
     let reconciler = &mut driver.reconciler;
-    reconciler.monitor(world.cluster, view, world.nodes, world.wall)
+    reconciler.monitor(world.cluster, view, world.nodes, "leader", world.wall)
 }
 
 #[test]
-fn only_the_candidates_of_a_primary_on_the_leaders_host_are_monitored() {
+fn candidates_are_monitored_only_if_writes_depend_on_the_leaders_host() {
     let mut world = Driver::new().world;
     world.pod_of(1).host = Some("h1".into());
     world.pod_of(2).host = Some("h2".into());
@@ -42,16 +47,32 @@ fn only_the_candidates_of_a_primary_on_the_leaders_host_are_monitored() {
         Some(nodes.into_keys().collect::<Vec<_>>().join(" "))
     };
     assert_eq!(names("h1").as_deref(), Some("db-1 db-2"));
-    assert_eq!(names("h2"), None);
+    assert_eq!(names("h2"), names("h1"));
+    assert_eq!(names("h3"), None);
+}
+
+#[test]
+fn a_silent_standby_counts_if_the_primary_confirms_it_and_only_for_its_own_host() {
+    let is_lost = |serial, driver: &mut Driver| {
+        monitor_with_leader_beside(serial, driver, &healthy_view()).host_lost
+    };
+    let (mut driver, silence, phi) = (Driver::new(), SILENCE, 20.0);
+    driver.world.node_of(2).stream = Stream::Lost(Loss::Silent { silence, phi });
+    assert!(!is_lost(2, &mut driver));
+    let peer = &mut driver.world.report_of(1).peers[0];
+    (peer.silent, peer.phi) = (silence, phi);
+    assert!(is_lost(2, &mut driver));
+    assert!(!is_lost(1, &mut driver));
+    assert!(!is_lost(2, &mut silence_primary(Driver::new())));
 }
 
 #[test]
 fn a_primary_is_lost_only_if_its_standby_confirms_the_silence_and_a_failover_would_follow() {
     let healthy = monitor(&mut Driver::new(), &healthy_view());
-    assert!(healthy.connected && !healthy.primary_lost);
+    assert!(healthy.connected && !healthy.host_lost);
     assert_eq!(healthy.requeue.alive, ["db-1", "db-2", "db-3"]);
     let lost = monitor(&mut silence_primary(Driver::new()), &healthy_view());
-    assert!(lost.primary_lost && !lost.connected);
+    assert!(lost.host_lost && !lost.connected);
 
     let changes: [fn(&mut Driver); 6] = [
         |it| it.world.report_of(2).link = Some(up()),
@@ -65,10 +86,10 @@ fn a_primary_is_lost_only_if_its_standby_confirms_the_silence_and_a_failover_wou
         let mut driver = silence_primary(Driver::new());
         change(&mut driver);
         let monitoring = monitor(&mut driver, &healthy_view());
-        assert!(!monitoring.primary_lost, "case {case}");
+        assert!(!monitoring.host_lost, "case {case}");
     }
     let without_standby = healthy_view().promote(id(1));
-    assert!(!monitor(&mut silence_primary(Driver::new()), &without_standby).primary_lost);
+    assert!(!monitor(&mut silence_primary(Driver::new()), &without_standby).host_lost);
 }
 
 #[test]

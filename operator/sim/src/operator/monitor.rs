@@ -33,7 +33,7 @@ impl<W: Workload> World<W> {
         });
         let operator = &mut self.operators[which];
         let silent_host = operator.monitored_host.clone();
-        let silent_host = silent_host.filter(|_| monitoring.primary_lost);
+        let silent_host = silent_host.filter(|_| monitoring.host_lost);
         let is_new = silent_host.is_some() && silent_host != operator.silent_host;
         operator.silent_host = silent_host;
         // A read of the Lease that is in flight will see the evidence.
@@ -46,7 +46,7 @@ impl<W: Workload> World<W> {
     /// Evaluates the cluster, or returns `None` if it is not to be monitored.
     fn evaluate_monitored(&mut self, which: usize) -> Option<Monitoring> {
         let (moment, operator) = (self.operator_moment(which), &self.operators[which]);
-        let leader_host = operator.monitored_host.as_deref()?;
+        let leader_host = &operator.monitored_host.clone()?;
         let view = View::try_from(operator.cache.view.1.as_deref()?).ok()?;
         let resource = operator.cache.cluster.1.clone()?;
         let nodes = self.cached_nodes(which, &mut FirstSeen::default());
@@ -54,6 +54,6 @@ impl<W: Workload> World<W> {
         self.actor(which)?.load_spec(resource, &[], moment);
         let facts = self.observe_streams(which, &mut nodes)?;
         let reconciler = &mut self.actor(which)?.reconciler;
-        Some(reconciler.monitor(facts, &view, nodes, moment.wall))
+        Some(reconciler.monitor(facts, &view, nodes, leader_host, moment.wall))
     }
 }

@@ -1,5 +1,5 @@
-//! The actor's work until this replica leads. If the cluster's primary is on the leader's host, it keeps streams
-//! to the nodes and reports the primary's loss to the election. The streams carry over into the first pass.
+//! The actor's work until this replica leads. If the primary or a standby is on the leader's host, it keeps streams
+//! to the nodes and reports that node's loss to the election. The streams carry over into the first pass.
 
 use std::collections::BTreeMap;
 
@@ -36,8 +36,8 @@ impl Actor {
             let monitoring = Box::pin(self.monitor(cached, monitored_host.as_deref()));
             let monitoring = monitoring.instrument(span).await;
             let monitoring = monitoring.unwrap_or_else(|| self.stop_monitoring());
-            let lost_on = monitored_host.filter(|_| monitoring.primary_lost);
-            self.context.leadership.set_lost_primary(&self.key, lost_on);
+            let lost_on = monitored_host.filter(|_| monitoring.host_lost);
+            self.context.leadership.set_silent_host(&self.key, lost_on);
             let change = i64::from(monitoring.connected) - i64::from(connected);
             self.context.metrics.monitored_clusters.add(change);
             connected = monitoring.connected;
@@ -48,7 +48,7 @@ impl Actor {
                 () = stop.cancelled() => break false,
             }
         };
-        self.context.leadership.set_lost_primary(&self.key, None);
+        self.context.leadership.set_silent_host(&self.key, None);
         let gauge = &self.context.metrics.monitored_clusters;
         gauge.sub(i64::from(connected));
         self.reconciler.take_over();
@@ -79,7 +79,10 @@ impl Actor {
         let facts = cluster_facts(&cluster, &resource);
         self.observe_streams(&cluster, &facts.thresholds, &mut nodes);
         let wall = self.context.clock.moment().wall;
-        Some(self.reconciler.monitor(facts, &view, nodes, wall))
+        Some(
+            self.reconciler
+                .monitor(facts, &view, nodes, leader_host, wall),
+        )
     }
 
     /// The nodes without their history: the leader's timers start when it takes over.

@@ -46,7 +46,7 @@ async fn takeover_ms(annotated_by: &str, lost_after_ms: u64) -> u64 {
     tokio::spawn(candidate.run(CancellationToken::new()));
     tokio::spawn(async move {
         tokio::time::sleep(ms(lost_after_ms)).await;
-        leadership.set_lost_primary(&key(), Some("h2".into()));
+        leadership.set_silent_host(&key(), Some("h2".into()));
     });
     while serve(&mut server, 200, lease.clone()).await.0 == Method::GET {}
     clock.now().since(started).as_millis()

@@ -10,7 +10,7 @@ fn a_host_is_silent_while_any_of_its_primaries_is_lost_and_wakes_the_election_on
             namespace: "shop".into(),
             name: name.into(),
         };
-        leadership.set_lost_primary(&key, host.map(str::to_owned));
+        leadership.set_silent_host(&key, host.map(str::to_owned));
         leadership.host_fell_silent().now_or_never().is_some()
     };
     assert!(set("one", Some("h1")));
