@@ -156,13 +156,21 @@ impl SourceOptions {
         let flags = [
             ("ca.crt", " --cacert=ca.crt".to_owned()),
             ("tls.crt", " --cert=tls.crt --key=tls.key".to_owned()),
-            ("password", format!(" --user={user}")),
+            (
+                "password",
+                format!(" --user={}", quoted(user.trim_start_matches('\u{feff}'))),
+            ),
         ];
         let flags = flags.into_iter().filter(|it| files.contains_key(it.0));
         let flags: String = flags.map(|it| it.1).collect();
         format!(
             "etcdctl --endpoints={}{flags} alarm disarm",
-            self.etcd_endpoints.join(",")
+            quoted(&self.etcd_endpoints.join(","))
         )
     }
+}
+
+/// Quotes a word for a POSIX shell.
+fn quoted(word: &str) -> String {
+    format!("'{}'", word.replace('\'', r"'\''"))
 }

@@ -14,7 +14,7 @@ use crate::cli::{Cutover, Format};
 use crate::client::ApiClient;
 use crate::document::Header;
 use crate::error::{Error, Result};
-use crate::output::ProgressLine;
+use crate::output::quoted;
 use crate::render::{Render, one_line};
 use crate::terminal;
 
@@ -153,8 +153,12 @@ fn unconfirmed(steps: &Steps<'_>, cause: Error) -> Error {
         return cause;
     }
     let reported = steps.mirror().and_then(|it| it.thaw_command.clone());
-    let command = reported
-        .unwrap_or_else(|| format!("etcdctl --endpoints={} alarm disarm", steps.endpoints()));
+    let command = reported.unwrap_or_else(|| {
+        format!(
+            "etcdctl --endpoints={} alarm disarm",
+            quoted(&steps.endpoints())
+        )
+    });
     Error::Cutover {
         cause: Box::new(cause),
         source_state: format!(

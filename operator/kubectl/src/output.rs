@@ -105,3 +105,8 @@ impl ProgressLine {
         }
     }
 }
+
+/// Quotes a word for a POSIX shell.
+pub(crate) fn quoted(word: &str) -> String {
+    format!("'{}'", word.replace('\'', r"'\''"))
+}

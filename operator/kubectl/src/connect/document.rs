@@ -10,6 +10,7 @@ use standby_api::v1alpha1::{Interface, StandbyCluster};
 use super::credentials::{CA, CERTIFICATE, Credentials, KEY, PASSWORD};
 use crate::document::Header;
 use crate::limits::CONNECT_LOGIN_MS;
+use crate::output::quoted;
 use crate::render::Render;
 
 #[derive(Serialize)]
@@ -75,11 +76,6 @@ impl Render for ConnectionDocument<'_> {
             .chain(self.zconfig.clone())
             .collect()
     }
-}
-
-/// Quotes a word for a POSIX shell.
-fn quoted(word: &str) -> String {
-    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 fn zconfig(

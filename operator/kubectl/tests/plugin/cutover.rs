@@ -138,7 +138,7 @@ async fn unconfirmed_abort_prints_the_command_that_thaws_the_source() {
     ]);
     for line in ["cutover --yes --timeout 1s", "cutover --abort"] {
         let error = error(&server, line).await;
-        let command = "etcdctl --endpoints=http://etcd:2379 alarm disarm";
+        let command = "etcdctl --endpoints='http://etcd:2379' alarm disarm";
         assert!(error.hint().unwrap().ends_with(command));
         assert_eq!(error.exit_code(), 5);
     }
