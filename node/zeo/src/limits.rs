@@ -81,6 +81,10 @@ pub const TERM_RETRY: Duration = Duration::from_millis(10);
 /// How long a primary keeps its read-write clients while it cannot confirm its role. Stock clients
 /// would otherwise wait for a reply forever.
 pub const UNCONFIRMED_PRIMARY: Duration = Duration::from_secs(3);
+/// The same once reads have been blocked for that long. It outlasts a change of view.
+pub const UNCONFIRMED_BLOCKED: Duration = Duration::from_millis(250);
+/// How often a primary checks whether reads are blocked.
+pub const BLOCKED_POLL: Duration = Duration::from_millis(500);
 /// How long votes stay paused for a step-down that does not happen.
 pub const QUIESCE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval between checks for the end of a quiesce.

@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
@@ -20,7 +21,8 @@ use crate::clock::{Reading, time_ahead};
 use crate::event_log::EventLog;
 use crate::invalidations::Invalidations;
 use crate::limits::{
-    CLOCK_POLL, CONNECTIONS_MAX, QUIESCE_TIMEOUT, TERM_RETRY, TERM_WAIT, UNCONFIRMED_PRIMARY,
+    BLOCKED_POLL, CLOCK_POLL, CONNECTIONS_MAX, QUIESCE_TIMEOUT, TERM_RETRY, TERM_WAIT,
+    UNCONFIRMED_BLOCKED, UNCONFIRMED_PRIMARY,
 };
 use crate::metrics::{Metrics, register_gauges};
 use crate::options::ServerOptions;
@@ -224,12 +226,30 @@ impl Server {
         };
         let why = tokio::select! {
             () = term.writer.closed() => "this node can no longer write to the log",
-            () = unconfirmed(role) => "this node cannot confirm that it is the primary",
+            () = unconfirmed(role, UNCONFIRMED_PRIMARY) => "this node cannot confirm that it is the primary",
+            () = self.blocked_and_unconfirmed() => "this node has lost its standby and the operator",
             () = abandoned_step_down => "a step-down did not complete",
             () = term.enforce_deadlines() => "the lock's timer stopped",
         };
         tracing::info!(why, "closing read-write connections");
         Ok(())
+    }
+
+    /// An operator on this side of a partition confirms the role until it resigns. Clients have
+    /// waited long enough by then.
+    async fn blocked_and_unconfirmed(&self) {
+        let replication = &self.shared.replication;
+        loop {
+            sleep(BLOCKED_POLL).await;
+            let overdue = async {
+                sleep(UNCONFIRMED_PRIMARY).await;
+                unconfirmed(&mut replication.role(), UNCONFIRMED_BLOCKED).await;
+            };
+            tokio::select! {
+                _ = replication.read_barrier() => {}
+                () = overdue => return,
+            }
+        }
     }
 
     fn end_term(&self) {
@@ -239,12 +259,12 @@ impl Server {
     }
 }
 
-/// Resolves once the primary has been unable to serve for a while. It may have been replaced
+/// Resolves once the primary has been unable to serve for `limit`. It may have been replaced
 /// without knowing.
-async fn unconfirmed(role: &mut watch::Receiver<RoleInfo>) {
+async fn unconfirmed(role: &mut watch::Receiver<RoleInfo>, limit: Duration) {
     while role.wait_for(|info| !info.primary_alive).await.is_ok() {
         let confirmed = role.wait_for(|info| info.primary_alive);
-        if timeout(UNCONFIRMED_PRIMARY, confirmed).await.is_err() {
+        if timeout(limit, confirmed).await.is_err() {
             return;
         }
     }
