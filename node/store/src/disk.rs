@@ -6,6 +6,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
+use std::num::NonZeroU64;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -211,4 +212,15 @@ pub fn disk_space(path: &Path) -> io::Result<DiskSpace> {
             free: stat.f_favail,
         },
     })
+}
+
+/// Drops a range's clean pages from the cache and starts writing its dirty ones, as far as the
+/// system allows. Without `len`, the range ends with the file.
+#[cfg_attr(
+    not(target_os = "linux"),
+    expect(unused_variables, reason = "no fadvise")
+)]
+pub(crate) fn evict(file: &File, from: u64, len: Option<NonZeroU64>) {
+    #[cfg(target_os = "linux")]
+    let _ = rustix::fs::fadvise(file, from, len, rustix::fs::Advice::DontNeed);
 }

@@ -100,6 +100,19 @@ pub const ENGINE_FLUSH_POLL_MS: u64 = 10;
 /// Writes bypass the journal after a run of the memtable size divided by this.
 pub const ENGINE_BYPASS_AFTER_DIVISOR: u64 = 16;
 
+/// The run that is needed instead, in memtables, after a batch has had to wait for a flush because it
+/// could not bypass the journal.
+pub const ENGINE_BYPASS_BACKOFF_FACTOR: u64 = 4;
+
+/// The journal's writeback starts after this many bytes, so that its sync blocks writes only briefly.
+pub const ENGINE_WRITEBACK_BYTES: u64 = 1 << 20;
+
+/// A merge syncs its output after this many bytes.
+pub const ENGINE_MERGE_SYNC_BYTES: usize = 2 << 20;
+
+/// Runs in level 0 at which a writer merges the hot keyspace itself. fjall stalls writes from 20.
+pub const ENGINE_HOT_RUNS_MAX: usize = 16;
+
 /// A sync flushes the writes that bypassed the journal if they exceed the memtable size divided by
 /// this. Otherwise it journals them.
 pub const ENGINE_BYPASS_FLUSH_DIVISOR: u64 = 4;

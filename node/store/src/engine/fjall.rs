@@ -25,6 +25,8 @@ mod bypass;
 mod hints;
 mod image;
 mod journals;
+mod obsolete;
+mod pacing;
 mod reclaim;
 mod resync;
 mod scrub;

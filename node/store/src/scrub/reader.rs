@@ -3,11 +3,13 @@
 
 use std::fs::File;
 use std::io;
+use std::num::NonZeroU64;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use super::{Scan, damage};
+use crate::disk::evict;
 use crate::limits::SCRUB_READ_BYTES;
 
 /// Direct I/O needs the buffer, the offset and the length aligned to the disk's blocks.
@@ -82,7 +84,7 @@ impl<'a> ScrubReader<'a> {
         let from = self.offset - skipped as u64;
         let count = loop {
             if !self.is_direct {
-                evict(&self.file, from);
+                evict(&self.file, from, NonZeroU64::new(SCRUB_READ_BYTES as u64));
             }
             let buffer = &mut self.buffer[start..][..SCRUB_READ_BYTES];
             match self.file.read_at(buffer, from) {
@@ -120,13 +122,3 @@ fn set_direct(file: &File, direct: bool) -> io::Result<()> {
 fn set_direct(_: &File, _: bool) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
-
-/// Drops the pages of the next read from the cache, as far as the file system allows.
-#[cfg(target_os = "linux")]
-fn evict(file: &File, from: u64) {
-    let len = std::num::NonZeroU64::new(SCRUB_READ_BYTES as u64);
-    let _ = rustix::fs::fadvise(file, from, len, rustix::fs::Advice::DontNeed);
-}
-
-#[cfg(not(target_os = "linux"))]
-fn evict(_: &File, _: u64) {}

@@ -14,7 +14,7 @@ use fjall::{Database, OwnedWriteBatch, PersistMode, SeqNo};
 use parking_lot::Mutex;
 
 use super::{batches, journals};
-use crate::disk::sync_directory;
+use crate::disk::{evict, sync_directory};
 
 /// Version 0.1.0 takes this name for a length link and removes it (see [`journals`]). A rollback
 /// therefore leaves no outdated mark.
@@ -133,6 +133,15 @@ impl ActiveJournal {
         batch.commit()?;
         *unmarked = Some(seqno + 1);
         Ok(())
+    }
+
+    /// Has the kernel write the journal in the background. The next sync reports any error.
+    pub fn start_writeback(&self) {
+        if let Ok(Some((_, path))) = journals::active(&self.dir)
+            && let Ok(file) = File::open(path)
+        {
+            evict(&file, 0, None);
+        }
     }
 
     /// Syncs the journal, and then the mark.

@@ -15,7 +15,7 @@ use super::store::{Keyspaces, Store};
 use super::{engine_error, io_error};
 use crate::engine::{EngineError, Reclaimed};
 use crate::limits::{
-    ENGINE_CHANGE_OVERHEAD_BYTES, ENGINE_IDLE_POLL_MS, ENGINE_IDLE_POLLS_MAX,
+    ENGINE_CHANGE_OVERHEAD_BYTES, ENGINE_HOT_RUNS_MAX, ENGINE_IDLE_POLL_MS, ENGINE_IDLE_POLLS_MAX,
     ENGINE_MERGE_RESERVE_DIVISOR, ENGINE_MERGE_RESERVE_MARGIN_BYTES,
     ENGINE_MERGE_RESERVE_MAX_BYTES, ENGINE_SIZE_SCAN_PAIRS,
 };
@@ -43,6 +43,16 @@ impl Store {
         merged?;
         self.release_obsolete_files()?;
         Ok(Reclaimed::Done)
+    }
+
+    /// A full merge blocks fjall's workers, while each flush adds a run to the hot keyspace. Too many
+    /// would stop all writes until the merge ends.
+    pub(super) fn limit_hot_runs(&self) -> Result<(), EngineError> {
+        let hot = &self.keyspaces.hot;
+        if self.merging.load(Ordering::Relaxed) && hot.tree.l0_run_count() >= ENGINE_HOT_RUNS_MAX {
+            self.merge(hot)?;
+        }
+        Ok(())
     }
 
     /// Like `Keyspace::major_compact`, but with smaller output files, because reads and writes
@@ -122,3 +132,6 @@ impl Store {
         self.rotate_now()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::io;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::thread::sleep;
 use std::time::Duration;
@@ -18,13 +19,17 @@ use rustix::process::{Resource, getrlimit};
 use super::active_journal::ActiveJournal;
 use super::bypass::{Bypass, Target};
 use super::hints::Hints;
+use super::image::files_of;
+use super::obsolete::PinnedTables;
+use super::pacing::Pacing;
 use super::{FjallEngine, FjallOptions, engine_error, io_error, journals};
 use crate::disk::{DiskSpace, create_directory, disk_space, sync_directory};
 use crate::engine::{Batch, EngineError, Pair, PairIter, is_empty_range};
 use crate::limits::{
-    ENGINE_BYPASS_AFTER_DIVISOR, ENGINE_BYPASS_FLUSH_DIVISOR, ENGINE_BYPASS_FREE_FACTOR,
-    ENGINE_CHANGE_OVERHEAD_BYTES, ENGINE_FILES, ENGINE_FILES_DIVISOR, ENGINE_FLUSH_FREE_BYTES,
-    ENGINE_FLUSH_POLL_MS, ENGINE_IMAGE_FREE_BYTES, ENGINE_MERGE_MEMTABLE_FACTOR, ENGINE_SEALED_MAX,
+    ENGINE_BYPASS_AFTER_DIVISOR, ENGINE_BYPASS_BACKOFF_FACTOR, ENGINE_BYPASS_FLUSH_DIVISOR,
+    ENGINE_BYPASS_FREE_FACTOR, ENGINE_CHANGE_OVERHEAD_BYTES, ENGINE_FILES, ENGINE_FILES_DIVISOR,
+    ENGINE_FLUSH_FREE_BYTES, ENGINE_FLUSH_POLL_MS, ENGINE_IMAGE_FREE_BYTES,
+    ENGINE_MERGE_MEMTABLE_FACTOR, ENGINE_SEALED_MAX, ENGINE_WRITEBACK_BYTES,
 };
 
 const KEYSPACE: &str = "state";
@@ -183,6 +188,8 @@ struct Writer {
     unflushed: u64,
     /// Bytes written since the last sync, and since the last batch that needed the journal.
     bulk_bytes: u64,
+    /// The value of `bulk_bytes` from which batches bypass the journal.
+    bypass_after: u64,
     bypass: Bypass,
 }
 
@@ -190,6 +197,7 @@ struct Writer {
 pub(super) struct Store {
     /// Declared first, so that its thread exits before the database closes.
     pub hints: Option<Hints>,
+    pinned: Mutex<PinnedTables>,
     pub keyspaces: Keyspaces,
     pub database: Database,
     journal: ActiveJournal,
@@ -210,7 +218,12 @@ impl Store {
         create_directory(dir).map_err(io_error)?;
         let journal = ActiveJournal::recover(dir).map_err(|error| engine_error(error.into()))?;
         journals::record_lengths(dir).map_err(io_error)?;
+        let pacing = Arc::new(Pacing::default());
+        let filter = Arc::clone(&pacing);
         let database = Database::builder(dir)
+            .with_compaction_filter_factories(Arc::new(move |name| {
+                (name == KEYSPACE).then(|| filter.clone() as _)
+            }))
             .cache_size(options.cache_bytes)
             // Journals are deleted once their data is flushed, and both keyspaces flush together.
             .max_journaling_size(UNLIMITED_BYTES)
@@ -221,6 +234,7 @@ impl Store {
             .map_err(engine_error)?;
         journals::verify(dir).map_err(|error| engine_error(error.into()))?;
         let keyspaces = Keyspaces::open(&database, options).map_err(engine_error)?;
+        pacing.start(keyspaces.main.path());
         // The caller acts on what was recovered, so no later start may drop it.
         journal.sync(&database).map_err(engine_error)?;
         sync_directory(dir).map_err(io_error)?;
@@ -238,6 +252,7 @@ impl Store {
         let start = |summarize| Hints::start(dir, keyspaces.main.tree.clone(), summarize);
         Ok(Self {
             hints: options.summarize.map(start).transpose().map_err(io_error)?,
+            pinned: Mutex::default(),
             keyspaces,
             database,
             journal,
@@ -245,6 +260,7 @@ impl Store {
             writer: Mutex::new(Writer {
                 unflushed: recovered,
                 bulk_bytes: 0,
+                bypass_after: options.memtable_bytes / ENGINE_BYPASS_AFTER_DIVISOR,
                 bypass: Bypass::new(options.position_keys),
             }),
             rotations: AtomicU64::new(0),
@@ -293,7 +309,10 @@ impl Store {
     /// Rotates the memtables, so that everything written so far gets flushed.
     pub fn rotate_now(&self) -> Result<(), EngineError> {
         self.rotate_memtables(&mut self.writer.lock())
-            .map_err(engine_error)
+            .map_err(engine_error)?;
+        // The caller counts on the space. Writes go on while it waits.
+        let _released = std::mem::take(&mut *self.pinned.lock());
+        Ok(())
     }
 
     fn rotate_memtables(&self, writer: &mut Writer) -> fjall::Result<()> {
@@ -308,6 +327,7 @@ impl Store {
         self.rotations.fetch_add(1, Ordering::Relaxed);
         self.keyspaces.main.rotate_memtable()?;
         self.keyspaces.hot.rotate_memtable()?;
+        self.pinned.lock().replace(files_of(&self.keyspaces.main));
         writer.unflushed = 0;
         Ok(())
     }
@@ -377,9 +397,13 @@ impl Store {
         {
             self.write_journaled(&mut writer, batch)
                 .map_err(engine_error)?;
+            if writer.unflushed % ENGINE_WRITEBACK_BYTES + bytes >= ENGINE_WRITEBACK_BYTES {
+                self.journal.start_writeback();
+            }
         }
         writer.unflushed += bytes;
         if writer.unflushed >= self.memtables_max() {
+            self.limit_hot_runs()?;
             self.rotate_memtables(&mut writer).map_err(engine_error)?;
         }
         Ok(())
@@ -389,11 +413,14 @@ impl Store {
     /// did. A light or mixed load would have to catch up so often that it gained nothing.
     fn try_bypass(&self, writer: &mut Writer, batch: &Batch, bytes: u64) -> fjall::Result<bool> {
         if !writer.bypass.allows(&self.keyspaces, batch) {
+            if writer.bypass.bytes() > self.memtable_bytes / ENGINE_BYPASS_FLUSH_DIVISOR {
+                writer.bypass_after = self.memtable_bytes * ENGINE_BYPASS_BACKOFF_FACTOR;
+            }
             writer.bulk_bytes = 0;
             return Ok(false);
         }
         writer.bulk_bytes += bytes;
-        if writer.bulk_bytes < self.memtable_bytes / ENGINE_BYPASS_AFTER_DIVISOR {
+        if writer.bulk_bytes < writer.bypass_after {
             return Ok(false);
         }
         // On a nearly full disk, `persist` must have little left to write.
