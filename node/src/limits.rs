@@ -36,6 +36,13 @@ pub const SPIN_BATCH_ENTRIES_MAX: usize = 3;
 /// Maximum number of write batches in flight to the disk: one being synced and one queued, so that
 /// the disk never idles. Later commands accumulate into the next batch.
 pub const BATCHES_IN_FLIGHT_MAX: usize = 2;
+/// A forwarded batch has at least the number of forwarded commands in flight divided by this. Each
+/// batch costs every node a message and a sync.
+pub const FORWARD_BATCH_DIVISOR: usize = 4;
+/// After this long, a batch of any size is forwarded. The commands in flight may never be answered.
+pub const FORWARD_BATCH_WAIT_MS: u64 = 10;
+/// The driver does not spin for this long after a forwarded command.
+pub const SPIN_PAUSE_MS: u64 = 1_000;
 /// A follower stops reading from its primary while more than this is waiting for its disk.
 pub const LOG_BACKLOG_BYTES: u64 = 64 << 20;
 /// A follower stops reading a snapshot while more than this is waiting for the state machine.
@@ -57,6 +64,8 @@ pub const APPLY_BATCH_ENTRIES: usize = 1_024;
 pub const APPLY_BATCH_BYTES: usize = 4 << 20;
 /// How long to delay applying committed entries that no client is waiting for, to batch them.
 pub const APPLY_DELAY_MS: u64 = 2;
+/// How long that delay is off on a primary after one of its reads has had to wait.
+pub const APPLY_EAGERLY_MS: u64 = 10_000;
 /// The state is checkpointed after this many bytes have been applied.
 pub const CHECKPOINT_EVERY_BYTES: u64 = 64 << 20;
 /// The state is checkpointed after this long, if anything was applied.

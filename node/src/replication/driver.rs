@@ -114,6 +114,8 @@ pub struct Driver<O> {
     response_spin: SpinWait,
     /// Spinning for the next command of a client that writes sequentially.
     command_spin: SpinWait,
+    /// The driver does not spin before this time.
+    spins_from: Micros,
     /// The queue of the task that runs this node's feed connections, once it has started.
     feed_outputs: Option<mpsc::UnboundedSender<standby_core::feed::Output>>,
 }
@@ -144,6 +146,7 @@ impl<O: Send + 'static> Driver<O> {
             publish_pending: false,
             response_spin: SpinWait::within_quota(SPIN_FOR_RESPONSE_US),
             command_spin: SpinWait::within_quota(SPIN_FOR_COMMAND_US),
+            spins_from: Micros(0),
             feed_outputs: None,
         }
     }
@@ -199,8 +202,14 @@ impl<O: Send + 'static> Driver<O> {
             }
             self.prune_abandoned();
             self.forward();
-            self.propose();
-            self.process_outputs();
+            loop {
+                self.propose();
+                self.process_outputs();
+                // The answered commands may have held back others, which wake nobody.
+                if !self.forward() {
+                    break;
+                }
+            }
             if !self.parts.inbox.is_empty() {
                 // Let the connections send their output before taking more input.
                 tokio::task::yield_now().await;
@@ -237,7 +246,7 @@ impl<O: Send + 'static> Driver<O> {
         let now = self.parts.clock.now();
         // Under load the log is often briefly idle too, but a spinning thread yields to every other
         // one, and would see the command later than if it had slept.
-        let low_load = self.average_batch <= 16 * SPIN_BATCH_ENTRIES_MAX;
+        let low_load = now >= self.spins_from && self.average_batch <= 16 * SPIN_BATCH_ENTRIES_MAX;
         let few = in_flight > 0 && in_flight <= SPIN_IN_FLIGHT_MAX;
         self.response_spin.record(low_load && few, now);
         self.command_spin

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::TryFutureExt as _;
 use standby_core::forward::origin;
-use standby_core::{ClusterId, Epoch, Index, NodeId, Position, View};
+use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 use standby_interface::{
     LevelFuture, MemberInfo, Replication, ReplicationError, ReplicationFuture, Role, RoleInfo,
     StatusInfo,
@@ -20,8 +20,8 @@ use super::admission::{check_disk_space, check_entry_size};
 use super::pending::{ReadReply, Reply};
 use super::{Clock, Command, Notification, Proposals, Shared};
 use crate::limits::{
-    PROPOSAL_TIMEOUT_MS, PROPOSALS_IN_FLIGHT_BYTES, PROPOSALS_IN_FLIGHT_MAX, READ_TIMEOUT_MS,
-    SWITCHOVER_REQUEST_MS,
+    APPLY_EAGERLY_MS, PROPOSAL_TIMEOUT_MS, PROPOSALS_IN_FLIGHT_BYTES, PROPOSALS_IN_FLIGHT_MAX,
+    READ_TIMEOUT_MS, SWITCHOVER_REQUEST_MS,
 };
 
 /// The replication handle used by protocol servers.
@@ -152,6 +152,10 @@ impl<O: Send + 'static> NodeReplication<O> {
         if self.shared.applied() >= index {
             return Ok(());
         }
+        let until = self.clock.now().plus(Micros::from_millis(APPLY_EAGERLY_MS));
+        self.shared
+            .applies_eagerly_until
+            .store(until.0, Ordering::Relaxed);
         let mut applied = self.shared.watch_applied();
         let waited = applied.wait_for(|now| *now >= index);
         match tokio::time::timeout(Duration::from_millis(READ_TIMEOUT_MS), waited).await {

@@ -14,7 +14,7 @@ pub type Proposal<O> = (Bytes, Reply<O>);
 #[derive(Debug)]
 pub struct Proposals<O> {
     waiting: Mutex<Vec<Proposal<O>>>,
-    /// Commands to forward, each with whether it frees space. The driver takes them at once.
+    /// Commands to forward, each with whether it frees space.
     forwarded: Mutex<Vec<(Proposal<O>, bool)>>,
 }
 
@@ -45,9 +45,13 @@ impl<O> Proposals<O> {
         forwarded.len() == 1
     }
 
-    /// Removes all commands to forward, in arrival order.
-    pub fn take_forwarded(&self) -> Vec<(Proposal<O>, bool)> {
-        std::mem::take(&mut *self.forwarded.lock())
+    /// Removes all commands to forward, in arrival order, or none if there are fewer than `min`.
+    pub fn take_forwarded(&self, min: usize) -> Vec<(Proposal<O>, bool)> {
+        let mut forwarded = self.forwarded.lock();
+        if forwarded.len() < min {
+            return Vec::new();
+        }
+        std::mem::take(&mut *forwarded)
     }
 
     /// Drops the commands whose clients are no longer waiting.

@@ -96,6 +96,8 @@ pub struct Shared {
     checkpoint: AtomicU64,
     /// Bytes received from the primary, including partial messages.
     pub from_primary_bytes: AtomicU64,
+    /// Until this time, in microseconds, a primary applies forwarded commands without a delay.
+    pub applies_eagerly_until: AtomicU64,
     /// When the leading operator's last command arrived, on the process clock.
     last_operator_contact: AtomicU64,
     /// Number of client requests in flight.
@@ -187,6 +189,7 @@ impl Shared {
             applied: watch::Sender::new(applied),
             checkpoint: AtomicU64::new(0),
             from_primary_bytes: AtomicU64::new(0),
+            applies_eagerly_until: AtomicU64::new(0),
             last_operator_contact: AtomicU64::new(0),
             waiting: AtomicUsize::new(0),
             waiting_bytes: AtomicUsize::new(0),

@@ -49,10 +49,12 @@ impl<O: Send + 'static> Driver<O> {
     pub(super) fn commit(&mut self, index: Index) {
         self.parts.shared.set_commit(index);
         // A linearizable read on the primary waits for forwarded commands too.
-        let had_commands = self.pending.starts_by(index);
+        let until = &self.parts.shared.applies_eagerly_until;
+        let delays_reads = self.pending.starts_by(index)
+            && self.parts.clock.now().0 < until.load(Ordering::Relaxed);
         let mut waiters = self.pending.through(index);
         self.forwarding.add_committed(&mut waiters);
-        let awaited = self.commit_ordered(index) || had_commands || !waiters.is_empty();
+        let awaited = self.commit_ordered(index) || delays_reads || !waiters.is_empty();
         self.apply_job(ApplyJob::Apply {
             through: index,
             waiters,

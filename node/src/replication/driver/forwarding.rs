@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use standby_core::Index;
 use standby_core::forward::{Command, Failure, Output, Refusal, Ticket};
 use standby_core::replica::Input;
+use standby_core::{Index, Micros};
 use standby_interface::ReplicationError;
 
 use super::Driver;
+use crate::limits::{FORWARD_BATCH_DIVISOR, FORWARD_BATCH_WAIT_MS, SPIN_PAUSE_MS};
 use crate::metrics::meters::ForwardedWrites;
 use crate::replication::admission::check_disk_space;
 use crate::replication::pending::Reply;
@@ -19,6 +20,8 @@ pub(super) struct Forwarding<O> {
     waiting: BTreeMap<Ticket, Reply<O>>,
     /// Those whose commands the next commit covers, in index order.
     committed: Vec<(Index, Reply<O>)>,
+    /// When the last batch was passed to the replica.
+    sent_at: Micros,
 }
 
 impl<O> Default for Forwarding<O> {
@@ -26,11 +29,20 @@ impl<O> Default for Forwarding<O> {
         Self {
             waiting: BTreeMap::new(),
             committed: Vec::new(),
+            sent_at: Micros(0),
         }
     }
 }
 
 impl<O> Forwarding<O> {
+    /// The fewest commands that are worth a batch.
+    fn batch_min(&self, now: Micros) -> usize {
+        if now.since(self.sent_at).as_millis() >= FORWARD_BATCH_WAIT_MS {
+            return 0;
+        }
+        self.waiting.len() / FORWARD_BATCH_DIVISOR
+    }
+
     pub(super) fn settle(&mut self, output: Output, counters: &ForwardedWrites) {
         match output {
             Output::Committed(..) => counters.committed.inc(),
@@ -75,19 +87,34 @@ fn error_of(failure: Failure) -> ReplicationError {
 }
 
 impl<O: Send + 'static> Driver<O> {
-    /// Passes the queued commands to the replica, which sends them as one batch.
-    pub(super) fn forward(&mut self) {
-        let commands = self.parts.proposals.take_forwarded();
+    /// Passes the queued commands to the replica, which sends them as one batch. Under load they wait
+    /// for a larger batch, at most until those in flight are answered. Returns whether any was passed.
+    pub(super) fn forward(&mut self) -> bool {
+        let now = self.parts.clock.now();
+        let min = self.forwarding.batch_min(now);
+        let commands = self.parts.proposals.take_forwarded(min);
         if commands.is_empty() {
-            return;
+            return false;
         }
+        self.forwarding.sent_at = now;
+        self.pause_spinning();
         for ((payload, reply), frees_space) in commands {
             if !reply.is_closed() {
                 let ticket = self.parts.replica.forward(&payload, frees_space);
                 self.forwarding.waiting.insert(ticket, reply);
             }
         }
-        self.parts.replica.step(self.parts.clock.now(), Input::Tick);
+        self.parts.replica.step(now, Input::Tick);
+        true
+    }
+
+    /// Forwarding involves all nodes, so spinning would cost far more CPU time than it saves latency.
+    fn pause_spinning(&mut self) {
+        self.spins_from = self
+            .parts
+            .clock
+            .now()
+            .plus(Micros::from_millis(SPIN_PAUSE_MS));
     }
 
     /// Appends the commands that were forwarded to this node, within the limits of its own clients'
@@ -96,6 +123,7 @@ impl<O: Send + 'static> Driver<O> {
         if !self.parts.replica.has_forwarded() || !self.accepts_commands() {
             return None;
         }
+        self.pause_spinning();
         let shared = &self.parts.shared;
         let disk_bytes = shared.disk_total.load(Ordering::Relaxed);
         let has_capacity = self.pending.has_capacity(disk_bytes);

@@ -20,3 +20,12 @@ fn abandoned_commands_are_pruned() {
     proposals.prune_abandoned();
     assert_eq!(proposals.take().len(), 1);
 }
+
+#[test]
+fn forwarded_commands_stay_queued_until_they_fill_a_batch() {
+    let proposals = Proposals::<()>::default();
+    for taken in [0, 0, 3] {
+        let _ = proposals.add_forwarded((Bytes::new(), tokio::sync::oneshot::channel().0), false);
+        assert_eq!(proposals.take_forwarded(3).len(), taken);
+    }
+}
