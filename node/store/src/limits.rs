@@ -88,7 +88,7 @@ pub const HINT_RETRY_MS: u64 = 30_000;
 /// Maximum number of polls for recovered memtables to be flushed. After that a start ignores the hints.
 pub const HINT_FLUSH_POLLS_MAX: u32 = 3_000;
 
-/// Factor by which the memtable limit grows during a full merge.
+/// Factor by which the memtable limit grows while a rotation is postponed.
 pub const ENGINE_MERGE_MEMTABLE_FACTOR: u64 = 4;
 
 /// Number of sealed, unflushed memtables at which fjall stalls writes.

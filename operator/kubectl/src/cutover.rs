@@ -14,7 +14,7 @@ use crate::cli::{Cutover, Format};
 use crate::client::ApiClient;
 use crate::document::Header;
 use crate::error::{Error, Result};
-use crate::output::quoted;
+use crate::output::{ProgressLine, quoted};
 use crate::render::{Render, one_line};
 use crate::terminal;
 

@@ -35,14 +35,19 @@ impl Store {
         // Hold the old versions until the end. Their last owner deletes the old files, which is
         // slow and must not happen under a lock that reads and writes need.
         let _old = both.map(|keyspace| keyspace.tree.current_version());
-        self.merging.store(true, Ordering::Relaxed);
+        self.set_merging(true);
         let merged = both
             .into_iter()
             .try_for_each(|keyspace| self.merge(keyspace));
-        self.merging.store(false, Ordering::Relaxed);
+        self.set_merging(false);
         merged?;
         self.release_obsolete_files()?;
         Ok(Reclaimed::Done)
+    }
+
+    fn set_merging(&self, merging: bool) {
+        self.merging.store(merging, Ordering::Relaxed);
+        self.merging_alone.store(merging, Ordering::Relaxed);
     }
 
     /// A full merge blocks fjall's workers, while each flush adds a run to the hot keyspace. Too many

@@ -207,6 +207,8 @@ pub(super) struct Store {
     rotations: AtomicU64,
     /// Whether a full merge is running.
     pub merging: AtomicBool,
+    /// Whether no memtable has been sealed since that merge began.
+    pub merging_alone: AtomicBool,
     /// Number of images waiting for their data to be flushed.
     pub awaiting_flush: AtomicUsize,
     /// Declared last, so that the database is closed before its directory is removed.
@@ -265,6 +267,7 @@ impl Store {
             }),
             rotations: AtomicU64::new(0),
             merging: AtomicBool::new(false),
+            merging_alone: AtomicBool::new(false),
             awaiting_flush: AtomicUsize::new(0),
             cleanup,
         })
@@ -279,11 +282,12 @@ impl Store {
         (&self.database, &self.keyspaces, &self.journal)
     }
 
-    /// Whether a rotation is unwelcome: during a full merge, when a flush would make a fjall worker
+    /// Whether a rotation is unwelcome: during a full merge, when the first flush makes a fjall worker
     /// requeue its request in a busy loop, and while an image waits for a flush, when it would keep
     /// the image from pinning its files.
     fn postpones_rotation(&self) -> bool {
-        self.awaiting_flush.load(Ordering::Relaxed) > 0 || self.merging.load(Ordering::Relaxed)
+        self.awaiting_flush.load(Ordering::Relaxed) > 0
+            || self.merging_alone.load(Ordering::Relaxed)
     }
 
     /// The memtable size that triggers a rotation.
@@ -328,6 +332,7 @@ impl Store {
         self.keyspaces.main.rotate_memtable()?;
         self.keyspaces.hot.rotate_memtable()?;
         self.pinned.lock().replace(files_of(&self.keyspaces.main));
+        self.merging_alone.store(false, Ordering::Relaxed);
         writer.unflushed = 0;
         Ok(())
     }
