@@ -208,5 +208,10 @@ fn main() {
             Ok(())
         })
     });
-    libtest_mimic::run(&Arguments::from_args(), tests.into()).exit();
+    // Until its exec, one test's child would hold the lock of the other test's volume.
+    let arguments = Arguments {
+        test_threads: Some(1),
+        ..Arguments::from_args()
+    };
+    libtest_mimic::run(&arguments, tests.into()).exit();
 }

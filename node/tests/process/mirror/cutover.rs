@@ -189,8 +189,8 @@ async fn an_aborted_or_failed_cutover_leaves_the_source_writable() -> Result<()>
     assert_fails(source.put("a", "", None).await, FROZEN);
     let frozen = mirror.wait("its state", |_| true).await?;
     assert!(
-        frozen.thaw_command.contains(&etcd.urls[0])
-            && frozen.thaw_command.ends_with("' alarm disarm")
+        frozen.thaw_command.contains(&format!("'{}'", etcd.urls[0]))
+            && frozen.thaw_command.ends_with("alarm disarm")
     );
     mirror.reach(Follow, "").await?;
     mirror.restart().await?;

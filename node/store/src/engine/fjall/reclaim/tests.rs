@@ -5,7 +5,7 @@ use crate::engine::{Batch, FjallOptions};
 fn the_writer_merges_the_hot_keyspace_while_a_full_merge_blocks_the_workers() {
     let dir = tempfile::tempdir().expect("a directory");
     let options = FjallOptions {
-        memtable_bytes: 1 << 10,
+        memtable_bytes: 4 << 10,
         ..FjallOptions::with_hot_keys_from(b"s")
     };
     let store = Store::open(dir.path(), &options).expect("engine I/O");
