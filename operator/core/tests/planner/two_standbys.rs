@@ -64,7 +64,7 @@ fn a_leaving_standby_stays_until_the_spare_node_has_caught_up() {
 #[test]
 fn a_standby_that_adopts_a_view_before_the_primary_keeps_its_role() {
     for (silent, is_replaced) in [
-        (Micros(u64::MAX), false),
+        (Micros::from_millis(u64::MAX / 1_000), false),
         (Micros::from_millis(5_000), true),
     ] {
         let mut observation = four_nodes(full_view());
