@@ -15,7 +15,7 @@ pub struct Mirror {
     pub(crate) options: SourceOptions,
     pub(crate) config: watch::Sender<Option<MirrorConfig>>,
     report: watch::Sender<MirrorReport>,
-    /// The cluster has everything that the source had at this time.
+    /// The cluster has all writes that the source had at this time.
     pub(crate) current_at: Mutex<Instant>,
 }
 

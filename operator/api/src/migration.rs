@@ -84,7 +84,7 @@ pub struct MirrorStatus {
     /// The last revision that was copied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<i64>,
-    /// The cluster has everything that the source had this many milliseconds ago. Unset while the
+    /// The cluster has all writes that the source had this many milliseconds ago. Unset while the
     /// mirror does not report, and after the cutover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_ms: Option<i64>,

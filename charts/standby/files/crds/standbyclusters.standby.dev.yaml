@@ -2113,7 +2113,7 @@ spec:
                 description: The progress of spec.bootstrap.etcd with follow. Unset until the first copy is complete.
                 properties:
                   lagMs:
-                    description: The cluster has everything that the source had this many milliseconds ago. Unset while the mirror does not report, and after the cutover.
+                    description: The cluster has all writes that the source had this many milliseconds ago. Unset while the mirror does not report, and after the cutover.
                     format: int64
                     type: integer
                   pauseMs:
