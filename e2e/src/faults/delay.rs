@@ -124,6 +124,8 @@ fn serve(mut queue: Queue, delay: Delay, stop: &Receiver<()>) {
             let _ = queue.verdict(message);
         }
         if stopping {
+            // Closing is not enough: child processes inherit the socket, and a host's live on.
+            let _ = queue.unbind(QUEUE);
             return;
         }
         stopping = stop.recv_timeout(POLL_INTERVAL) != Err(RecvTimeoutError::Timeout);

@@ -1,14 +1,22 @@
 //! Tests the local Kubernetes itself: every host can run a pod with a volume, and a host keeps its
 //! volumes across a power cycle.
 
+use std::time::Duration;
+
 use k8s_openapi::api::core::v1::Pod;
 use standby_e2e::cluster::layout::HOSTS;
 use standby_e2e::command::poll_until;
 use standby_e2e::error::{Result, ensure};
+use standby_e2e::faults::{Delay, delay_packets};
 use standby_e2e::kubernetes::is_ready;
 use standby_e2e::limits::NODE_READY_TIMEOUT;
 
 use crate::runner::TestEnv;
+
+const DELAY: Delay = Delay {
+    min: Duration::ZERO,
+    max: Duration::from_millis(1),
+};
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let api = &env.cluster.api;
@@ -36,7 +44,12 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         format!("a powered-off host has loop devices: {devices:?}")
     })?;
 
+    // A host that starts during a delay must not keep the next delay from starting.
+    let delay = || delay_packets(&env.cluster, HOSTS[0], DELAY);
+    let fault = delay().await?;
     host.power_on().await?;
+    fault.undo();
+    delay().await?.undo();
     poll_until(
         "the host's container to restart",
         NODE_READY_TIMEOUT,
