@@ -14,7 +14,9 @@ use standby_workload::{Target, Tls, local_revision};
 use crate::runner::TestEnv;
 
 const SERVER_NAME: &str = "db.example.org";
-const OPTIONS: &str = "  tls: {serverSecret: {name: server}, clientCASecret: {name: server}}\n";
+/// The `NetworkPolicy` would drop connections to the peer and control ports before TLS rejects them.
+const OPTIONS: &str = "  tls: {serverSecret: {name: server}, clientCASecret: {name: server}}
+  networkPolicy: {enabled: false}\n";
 const PODS: &str = "kubectl get pods -o \
     'jsonpath={.items[*].metadata.uid} {.items[*].status.containerStatuses[*].containerID}'";
 
