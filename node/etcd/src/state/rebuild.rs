@@ -12,27 +12,9 @@ use standby_store::engine::{Engine, PairIter};
 use super::core::Core;
 use super::index::{Change, KeyIndex, LoadBatch};
 use super::leases::Leases;
-use super::{records, storage, undecodable};
+use super::records::{self, Metadata};
+use super::{storage, undecodable};
 use crate::limits::{INDEX_LOAD_BYTES, INDEX_LOAD_DIVISOR};
-
-/// The fields of `mvccpb.KeyValue` that the index needs. Decoding skips the value. Hint files store
-/// only these, so another field needs a new version of their format.
-#[derive(Message)]
-struct Metadata {
-    #[prost(bytes = "vec", tag = "1")]
-    key: Vec<u8>,
-    #[prost(int64, tag = "2")]
-    create_revision: i64,
-    #[prost(int64, tag = "4")]
-    version: i64,
-    #[prost(int64, tag = "6")]
-    lease: i64,
-}
-
-/// Reduces a record to its [`Metadata`]. An undecodable one stays whole, for a start to report.
-pub(super) fn summarize(record: &[u8]) -> Vec<u8> {
-    Metadata::decode(record).map_or_else(|_| record.to_vec(), |kv| kv.encode_to_vec())
-}
 
 /// Builds the index, and attaches keys to the leases, which must be loaded already.
 pub(super) fn index(engine: &dyn Engine, core: &mut Core) -> Result<(), MachineError> {

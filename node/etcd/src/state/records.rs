@@ -40,11 +40,30 @@ pub const HOT_KEYS_FROM: &[u8] = b"l";
 /// Where a restore stores its cursor until it finishes. It sorts after every key of the state.
 pub(crate) const RESTORE_CURSOR: &[u8] = b"\xffcursor";
 
+/// The fields of `mvccpb.KeyValue` that the index needs. Decoding skips the value. Hint files store
+/// only these, so another field needs a new version of their format.
+#[derive(Message)]
+pub(super) struct Metadata {
+    #[prost(bytes = "vec", tag = "1")]
+    pub key: Vec<u8>,
+    #[prost(int64, tag = "2")]
+    pub create_revision: i64,
+    #[prost(int64, tag = "4")]
+    pub version: i64,
+    #[prost(int64, tag = "6")]
+    pub lease: i64,
+}
+
+/// Reduces a record to its [`Metadata`]. An undecodable one stays whole, for a start to report.
+fn summarize(record: &[u8]) -> Vec<u8> {
+    Metadata::decode(record).map_or_else(|_| record.to_vec(), |kv| kv.encode_to_vec())
+}
+
 /// The engine's settings for this layout.
 pub(crate) fn engine_options() -> FjallOptions {
     FjallOptions {
         position_keys: &[META_APPLIED, META_REVISION, RESTORE_CURSOR],
-        summarize: Some(super::rebuild::summarize),
+        summarize: Some(summarize),
         ..FjallOptions::with_hot_keys_from(HOT_KEYS_FROM)
     }
 }
