@@ -40,11 +40,12 @@ impl BankLoad {
         Ok(load)
     }
 
-    /// Starts the readers, and a single writer that does not pause.
-    pub async fn start_single_writer(db: &Database<'_>) -> Result<Self> {
+    /// Starts the readers, and up to `writers` writers that do not pause.
+    pub async fn start_without_pauses(db: &Database<'_>, writers: usize) -> Result<Self> {
         let (python, service) = (Python::zeo(db.cluster.layout)?, db.target().await?);
         let mut clients = plan::clients(&service, &service, ServerSync::Off);
-        clients[0].pauses = false;
+        let all_writers = clients.iter_mut().filter(|it| it.role == Role::Writer);
+        all_writers.take(writers).for_each(|it| it.pauses = false);
         clients.retain(|client| client.role != Role::Writer || !client.pauses);
         let mut load = Self::start_clients(&python, &db.namespace, service, clients).await?;
         load.nodes = Some(db.node_lookup());

@@ -20,7 +20,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
             load.use_single_client().await;
             Box::new(load)
         }
-        Interface::Zeo => Box::new(BankLoad::start_single_writer(&db).await?),
+        Interface::Zeo => Box::new(BankLoad::start_without_pauses(&db, 1).await?),
     };
     let fixture = Fixture::with_load(db, load).await?;
     let fault = expect_replacement(&fixture, &fixture.standby, Degradation::PacketLoss).await?;
