@@ -48,5 +48,6 @@ pub const CACHE_LAG_MS: u64 = 1_000;
 pub const BACKGROUND_DEFERRED_POLL_MS: u64 = 100;
 /// Maximum number of Events remembered per cluster for deduplication.
 pub const EVENTS_REMEMBERED_MAX: usize = 256;
-/// How often commands are sent again to a node that refused them.
+/// How often commands are sent again. The node may have refused them, or a delayed push on an abandoned
+/// connection may have replaced its addresses and sources with older ones.
 pub const NODE_COMMAND_RETRY_MS: u64 = 5_000;

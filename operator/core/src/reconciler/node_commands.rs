@@ -100,7 +100,7 @@ impl NodeCommands {
     }
 }
 
-/// The current commands for one node. They are sent whenever they change and at the start of every session.
+/// The current commands for one node. They are sent when they change, at the start of a session, and periodically.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Commands<P> {
     /// The view to push, with the peers' addresses.

@@ -154,11 +154,11 @@ struct CommandRefusal {
 impl CommandRefusal {
     fn on_answer(&mut self, answer: Answer, refused: Option<String>, now: Micros) {
         self.in_this_attempt = refused.is_some() || (self.in_this_attempt && !answer.is_first);
+        self.retry_at = Some(now.plus(Micros::from_millis(NODE_COMMAND_RETRY_MS)));
         if refused.is_some() {
             self.why = refused;
-            self.retry_at = Some(now.plus(Micros::from_millis(NODE_COMMAND_RETRY_MS)));
         } else if answer.is_last && !self.in_this_attempt {
-            *self = Self::default();
+            self.why = None;
         }
     }
 }
@@ -206,8 +206,7 @@ impl NodeLink {
         was_refused || changed
     }
 
-    /// Whether the commands must be sent again now, because the node refused one. Returns `true`
-    /// once for each refusal.
+    /// Whether the commands must be sent again now. Returns `true` once for each answered attempt.
     pub fn take_retry(&mut self, now: Micros) -> bool {
         self.refusal.retry_at.take_if(|at| *at <= now).is_some()
     }

@@ -1,4 +1,4 @@
-//! A command that a node refused stays visible and is sent again until the node accepts it.
+//! Commands are sent again, and a refusal stays visible until the node accepts them.
 
 use standby_core::{Epoch, Micros};
 use standby_operator_core::model::NodeReport;
@@ -67,7 +67,6 @@ fn refusal_lasts_until_every_command_is_accepted() {
     let [push, step_down] = connection.send();
     assert!(connection.answer(push, None));
     assert!(!connection.answer(step_down, None));
-    assert!(!connection.link.take_retry(RETRY));
 }
 
 #[test]
@@ -86,4 +85,16 @@ fn refusal_of_a_superseded_command_is_ignored() {
     let [old, _] = connection.send();
     connection.send();
     assert!(!connection.answer(old, Some("no")));
+}
+
+/// After a partition, an older push can arrive late and replace a node's sources.
+#[test]
+fn accepted_commands_are_repeated_too() {
+    let mut connection = Connection::new();
+    for sequence in connection.send() {
+        connection.answer(sequence, None);
+    }
+    assert!(!connection.link.take_retry(HEARTBEAT));
+    assert!(connection.link.take_retry(RETRY));
+    assert!(!connection.link.take_retry(RETRY));
 }

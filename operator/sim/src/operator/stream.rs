@@ -222,7 +222,11 @@ impl<W: Workload> World<W> {
             return self.reconnect(which, pod);
         };
         let interval = stream.heartbeat.0;
+        let must_retry = stream.link.take_retry(now);
         self.send_command(which, conn, ping);
+        if must_retry {
+            self.send_commands(which, pod);
+        }
         self.schedule_for_operator(which, interval, OperatorEvent::Ping(pod.to_owned(), stamp));
     }
 
