@@ -55,7 +55,7 @@ pub(super) struct Metadata {
 }
 
 /// Reduces a record to its [`Metadata`]. An undecodable one stays whole, for a start to report.
-fn summarize(record: &[u8]) -> Vec<u8> {
+pub(super) fn summarize(record: &[u8]) -> Vec<u8> {
     Metadata::decode(record).map_or_else(|_| record.to_vec(), |kv| kv.encode_to_vec())
 }
 

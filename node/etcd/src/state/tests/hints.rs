@@ -8,8 +8,8 @@ use standby_store::engine::Batch;
 use super::property::commands;
 use super::*;
 use crate::pb::mvccpb::KeyValue;
-use crate::state::rebuild::summarize;
 use crate::state::records;
+use crate::state::records::summarize;
 
 #[test]
 fn a_summary_has_the_bytes_of_hint_version_1() {
