@@ -17,6 +17,8 @@ pub const NODE_READY_TIMEOUT: Duration = Duration::from_mins(2);
 pub const CONTAINERD_TIMEOUT: Duration = Duration::from_mins(1);
 /// Timeout for the deletion of a test's namespace.
 pub const NAMESPACE_GONE_TIMEOUT: Duration = Duration::from_mins(2);
+/// Timeout for deleting the files of a local Kubernetes, which take gigabytes after the full tier.
+pub const CLUSTER_REMOVAL_TIMEOUT: Duration = Duration::from_mins(10);
 /// Timeout for killed processes and their cgroups to disappear.
 pub const GONE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout of one plugin command. With `--wait` the plugin also applies its own.

@@ -24,11 +24,11 @@ use self::control_plane::Program;
 use self::host::Host;
 use self::layout::{HOSTS, HostName, Layout};
 use self::process::Daemon;
-use crate::command::{poll_until, run};
+use crate::command::{output, poll_until};
 use crate::error::{Error, Result};
 use crate::images;
 use crate::kubernetes::{self, Kubernetes};
-use crate::limits::{API_READY_TIMEOUT, NODE_READY_TIMEOUT};
+use crate::limits::{API_READY_TIMEOUT, CLUSTER_REMOVAL_TIMEOUT, NODE_READY_TIMEOUT};
 use crate::programs::{self, Programs};
 use crate::progress::Progress;
 
@@ -298,16 +298,10 @@ async fn remove(layout: Layout) -> Result<()> {
     try_join_all(names.iter().map(|name| cgroup::remove(name))).await?;
     let directory = layout.directory();
     if directory.exists() {
-        run(
-            "rm",
-            &[
-                "--recursive",
-                "--force",
-                "--one-file-system",
-                &directory.to_string_lossy(),
-            ],
-        )
-        .await?;
+        let mut remove = tokio::process::Command::new("rm");
+        remove.args(["--recursive", "--force", "--one-file-system"]);
+        remove.arg(directory);
+        output(remove, CLUSTER_REMOVAL_TIMEOUT).await?;
     }
     for mount_point in MOUNT_POINTS {
         // Removes only empty directories: a non-empty one may belong to the test machine.
