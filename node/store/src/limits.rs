@@ -110,6 +110,12 @@ pub const ENGINE_WRITEBACK_BYTES: u64 = 1 << 20;
 /// A merge syncs its output after this many bytes.
 pub const ENGINE_MERGE_SYNC_BYTES: usize = 2 << 20;
 
+/// After deleting a table, a full merge pauses for this multiple of the time that it took.
+pub const ENGINE_DELETE_PAUSE_FACTOR: u32 = 3;
+
+/// Upper bound of that pause.
+pub const ENGINE_DELETE_PAUSE_MAX_MS: u64 = 100;
+
 /// Runs in level 0 at which a writer merges the hot keyspace itself. fjall stalls writes from 20.
 pub const ENGINE_HOT_RUNS_MAX: usize = 16;
 

@@ -1,9 +1,24 @@
 //! Moves the deletion of merged tables off the writer's thread. A table's last owner deletes it, which
 //! takes tens of milliseconds, and fjall gives up its own references during a rotation.
 
-use std::thread::{Builder, JoinHandle};
+use std::thread::{Builder, JoinHandle, sleep};
+use std::time::{Duration, Instant};
+
+use lsm_tree::Table;
 
 use super::image::Run;
+use crate::limits::{ENGINE_DELETE_PAUSE_FACTOR, ENGINE_DELETE_PAUSE_MAX_MS};
+
+/// Releases tables with pauses for the log's syncs. On a file system that discards freed blocks at
+/// once, each deletion occupies the disk.
+pub(super) fn release_gradually(tables: Vec<Table>) {
+    for table in tables {
+        let start = Instant::now();
+        drop(table);
+        let pause = start.elapsed() * ENGINE_DELETE_PAUSE_FACTOR;
+        sleep(pause.min(Duration::from_millis(ENGINE_DELETE_PAUSE_MAX_MS)));
+    }
+}
 
 /// Keeps the tables of one rotation until the next. Dropping it finishes all deletions.
 #[derive(Default)]

@@ -11,6 +11,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use fjall::{AbstractTree, Keyspace};
 
+use super::image::files_of;
+use super::obsolete::release_gradually;
 use super::store::{Keyspaces, Store};
 use super::{engine_error, io_error};
 use crate::engine::{EngineError, Reclaimed};
@@ -32,9 +34,9 @@ impl Store {
         }
         self.await_workers();
         let both = [&self.keyspaces.main, &self.keyspaces.hot];
-        // Hold the old versions until the end. Their last owner deletes the old files, which is
+        // Hold the old tables until the end. Their last owner deletes their files, which is
         // slow and must not happen under a lock that reads and writes need.
-        let _old = both.map(|keyspace| keyspace.tree.current_version());
+        let old = both.map(files_of).concat().concat();
         self.set_merging(true);
         let merged = both
             .into_iter()
@@ -42,6 +44,7 @@ impl Store {
         self.set_merging(false);
         merged?;
         self.release_obsolete_files()?;
+        release_gradually(old);
         Ok(Reclaimed::Done)
     }
 
