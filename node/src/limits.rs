@@ -72,6 +72,10 @@ pub const CHECKPOINT_EVERY_BYTES: u64 = 64 << 20;
 pub const CHECKPOINT_EVERY_MS: u64 = 30_000;
 /// Interval between polls of a state that checkpoints itself in the background.
 pub const CHECKPOINT_POLL_MS: u64 = 500;
+/// Interval at which the state is asked for cleanup work.
+pub const CLEANUP_POLL_MS: u64 = 1_000;
+/// Pause between the steps of that work.
+pub const CLEANUP_STEP_MS: u64 = 30;
 /// Amount of log retained for returning nodes, if the disk is large enough.
 pub const LOG_RETAIN_BYTES: u64 = 256 << 20;
 /// Minimum configurable amount of retained log.

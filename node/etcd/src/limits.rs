@@ -89,6 +89,8 @@ pub const PREFETCH_THREADS_MAX: usize = 8;
 pub const SWEEP_KEYS_PER_APPLY: usize = 2_048;
 /// Versions that a compaction's sweep deletes per apply group.
 pub const SWEEP_VERSIONS_PER_APPLY: usize = 4_096;
+/// Interval of a physical compaction's sweep entries while the engine is backlogged.
+pub const SWEEP_PAUSE_MS: u64 = 100;
 /// Maximum number of sweep entries logged for one physical compaction.
 pub const SWEEP_ENTRIES_MAX: usize = 1_000_000;
 /// Sweep entries that the primary logs per lease tick, in addition to the sweeping done by every

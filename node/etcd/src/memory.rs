@@ -118,6 +118,8 @@ struct Used {
     history: AtomicU64,
     /// Whether the current revision is the compacted one.
     is_fully_compacted: AtomicBool,
+    /// The value of `state` at the last compaction.
+    at_compaction: AtomicU64,
     requests: Arc<AtomicU64>,
     responses: Arc<AtomicU64>,
 }
@@ -206,6 +208,18 @@ impl Memory {
         self.state_bytes() >= self.state_max()
             && load(&self.used.tombstones) >= self.share(MEMORY_OVERDRAFT_DIVISOR)
             && !self.used.is_fully_compacted.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn record_compaction(&self, state: Footprint) {
+        (self.used.at_compaction).store(state.total(), Ordering::Relaxed);
+    }
+
+    /// Whether the state has grown since the last compaction, and well past the size at which a
+    /// primary refuses writes. That happens on a follower whose deletions lag behind the primary's.
+    pub(crate) fn needs_sweep(&self) -> bool {
+        let state = self.state_bytes();
+        state > load(&self.used.at_compaction)
+            && state.saturating_sub(self.state_max()) / 2 >= self.share(MEMORY_OVERDRAFT_DIVISOR)
     }
 
     /// Whether at most an eighth of the state's share is left and a compaction is likely to free

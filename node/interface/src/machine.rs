@@ -83,6 +83,12 @@ pub trait StateMachine: Send + 'static {
     /// The position of the last applied entry.
     fn applied(&self) -> Position;
 
+    /// Deletes a bounded amount of data that is no longer readable, and returns whether there was
+    /// any to look at. It lets a node finish such work when no entries arrive.
+    fn clean_up(&mut self) -> Result<bool, MachineError> {
+        Ok(false)
+    }
+
     /// Makes the applied state durable and returns its position. The log may be released up to
     /// there.
     fn checkpoint(&mut self) -> Result<Position, MachineError>;

@@ -28,8 +28,8 @@ use super::{Closed, Command, Jobs, LogJob, Notification, PeerLink, Shared, fatal
 use crate::disk_watch::{may_apply, may_checkpoint, refresh_free_space};
 use crate::limits::{
     APPLY_BATCH_BYTES, APPLY_BATCH_ENTRIES, APPLY_DELAY_MS, CHECKPOINT_EVERY_BYTES,
-    CHECKPOINT_EVERY_MS, CHECKPOINT_POLL_MS, DISK_CHECK_MS, DISK_SPACE_TIMEOUT_MS,
-    RESPONSE_BATCH_MIN,
+    CHECKPOINT_EVERY_MS, CHECKPOINT_POLL_MS, CLEANUP_POLL_MS, CLEANUP_STEP_MS, DISK_CHECK_MS,
+    DISK_SPACE_TIMEOUT_MS, RESPONSE_BATCH_MIN,
 };
 
 /// A job for the apply thread.
@@ -133,12 +133,15 @@ impl<M: StateMachine> ApplyThread<M> {
             CHECKPOINT_EVERY_MS
         });
         let mut checkpoint_due = Instant::now() + every;
+        let mut cleanup_due = Instant::now();
         let mut snapshots = Snapshots::default();
         let mut deferred = Deferred::default();
         self.publish_holes();
         loop {
             let wake = deferred.due.unwrap_or(checkpoint_due).min(checkpoint_due);
-            let wait = wake.saturating_duration_since(Instant::now());
+            let wait = wake
+                .min(cleanup_due)
+                .saturating_duration_since(Instant::now());
             match self.jobs.next_within(wait) {
                 Ok(Some(ApplyJob::Apply {
                     through,
@@ -157,6 +160,9 @@ impl<M: StateMachine> ApplyThread<M> {
                 since_checkpoint += self.apply(deferred.take(), Vec::new());
             }
             self.open_snapshots(&mut snapshots);
+            if Instant::now() >= cleanup_due {
+                cleanup_due = self.clean_up(&snapshots);
+            }
             let due = Instant::now() >= checkpoint_due;
             if in_background {
                 if due {
@@ -195,6 +201,20 @@ impl<M: StateMachine> ApplyThread<M> {
             ApplyJob::Close(done) => self.close(&done),
         }
         0
+    }
+
+    /// Takes one step of the state's cleanup, and returns when the next one is due.
+    fn clean_up(&mut self, snapshots: &Snapshots) -> Instant {
+        let mut pause_ms = CLEANUP_POLL_MS;
+        if !snapshots.is_restoring() && may_apply(&self.shared) {
+            self.shared.applying.start();
+            let worked = self.machine.clean_up();
+            self.shared.applying.stop();
+            if worked.unwrap_or_else(|error| fatal("cleaning up the state", &error)) {
+                pause_ms = CLEANUP_STEP_MS;
+            }
+        }
+        Instant::now() + Duration::from_millis(pause_ms)
     }
 
     fn close(&mut self, done: &Sender<()>) {

@@ -148,6 +148,10 @@ impl Engine for Checked {
         self.engine.persist()
     }
 
+    fn is_backlogged(&self) -> bool {
+        self.engine.is_backlogged()
+    }
+
     fn durable_position(&self, key: &[u8]) -> Option<Bytes> {
         self.engine.durable_position(key)
     }

@@ -42,6 +42,8 @@ pub struct Store {
     pub steps: usize,
     /// Total number of calls that applied nothing.
     pub steps_taken: usize,
+    /// Remaining steps of cleanup.
+    pub cleanups: usize,
     /// Total number of blocking checkpoints.
     pub checkpoints: usize,
     /// The position of a checkpoint made in the background.
@@ -121,6 +123,13 @@ impl StateMachine for Machine {
 
     fn applied(&self) -> Position {
         self.store.lock().now.position
+    }
+
+    fn clean_up(&mut self) -> Result<bool, MachineError> {
+        let mut store = self.store.lock();
+        let worked = store.cleanups > 0;
+        store.cleanups -= usize::from(worked);
+        Ok(worked)
     }
 
     fn checkpoint(&mut self) -> Result<Position, MachineError> {

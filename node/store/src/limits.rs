@@ -116,6 +116,12 @@ pub const ENGINE_DELETE_PAUSE_FACTOR: u32 = 3;
 /// Upper bound of that pause.
 pub const ENGINE_DELETE_PAUSE_MAX_MS: u64 = 100;
 
+/// Runs in level 0 from which deletions that can wait should.
+pub const ENGINE_BACKLOG_RUNS: usize = 16;
+
+/// Runs in level 0 at which fjall halts writes.
+pub const ENGINE_HALT_RUNS: usize = 30;
+
 /// Runs in level 0 at which a writer merges the hot keyspace itself. fjall stalls writes from 20.
 pub const ENGINE_HOT_RUNS_MAX: usize = 16;
 

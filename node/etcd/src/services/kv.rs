@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::Stream;
@@ -9,6 +10,7 @@ use prost::Message;
 use standby_core::Position;
 use standby_interface::Replication;
 use tokio::sync::mpsc;
+use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
@@ -21,6 +23,7 @@ use crate::command;
 use crate::error::{AuthError, EtcdError};
 use crate::limits::{
     MAX_REQUEST_BYTES, RANGE_STREAM_FIRST_KEYS, RANGE_STREAM_QUEUE, SWEEP_ENTRIES_MAX,
+    SWEEP_PAUSE_MS,
 };
 use crate::pb::etcdserverpb::kv_server::Kv;
 use crate::pb::etcdserverpb::{
@@ -74,6 +77,9 @@ impl<R: Replication<Outcome>> KvService<R> {
         for _ in 0..SWEEP_ENTRIES_MAX {
             if !self.node.view().is_sweeping() {
                 return Ok(());
+            }
+            if !self.node.view().can_sweep() {
+                sleep(Duration::from_millis(SWEEP_PAUSE_MS)).await;
             }
             self.node.write(command::sweep()).await?;
         }

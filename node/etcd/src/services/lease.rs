@@ -152,7 +152,7 @@ impl<R: Replication<Outcome>> Node<R> {
             tracing::debug!(%error, "cannot compact to free deleted keys; will retry");
         }
         for _ in 0..SWEEPS_PER_TICK {
-            if self.role().role != Role::Primary || !self.view().is_sweeping() {
+            if self.role().role != Role::Primary || !view.can_sweep() {
                 break;
             }
             if let Err(error) = self.write(command::sweep()).await {

@@ -89,7 +89,9 @@ impl EtcdState {
         if self.head.compacted != before.compacted {
             // Start the sweep only now: until the group is published, readers are below the
             // compacted revision.
-            self.shared.core.write().sweep = Some(Sweep {
+            let mut core = self.shared.core.write();
+            self.shared.memory.record_compaction(core.footprint());
+            core.sweep = Some(Sweep {
                 revision: self.head.compacted,
                 after: None,
             });
@@ -237,6 +239,9 @@ impl EtcdState {
     /// Performs a bounded part of a compaction's deletions. The deleted versions are already
     /// unreadable, so the timing does not matter.
     fn sweep(&self, group: &mut Group) {
+        if !self.shared.can_sweep() {
+            return;
+        }
         let mut dropped = Vec::new();
         {
             let mut core = self.shared.core.write();

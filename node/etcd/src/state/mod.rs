@@ -353,6 +353,15 @@ impl StateMachine for EtcdState {
         self.applied
     }
 
+    fn clean_up(&mut self) -> Result<bool, MachineError> {
+        if !self.shared.can_sweep() {
+            return Ok(false);
+        }
+        let (_, group) = self.apply_group(&[], Responses::Unwanted)?;
+        self.publish(group);
+        Ok(true)
+    }
+
     fn checkpoint(&mut self) -> Result<Position, MachineError> {
         self.shared.engine.persist().map_err(storage)?;
         self.shared.refresh_size();

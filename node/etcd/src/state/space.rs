@@ -97,6 +97,12 @@ impl Shared {
         }
     }
 
+    /// Whether a compaction has deletions to do now. They wait for a backlogged engine if they can.
+    pub fn can_sweep(&self) -> bool {
+        let is_pending = self.core.read().sweep.is_some();
+        is_pending && (self.memory.needs_sweep() || !self.engine.is_backlogged())
+    }
+
     /// Whether at most an eighth of the quota is left and a compaction is likely to free space.
     pub fn needs_compaction(&self) -> bool {
         let quota = self.space.quota.load(Ordering::Relaxed);

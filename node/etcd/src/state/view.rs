@@ -82,6 +82,11 @@ impl ReadView {
         self.shared.core.read().sweep.is_some()
     }
 
+    /// Whether a sweep entry would advance those deletions.
+    pub(crate) fn can_sweep(&self) -> bool {
+        self.shared.can_sweep()
+    }
+
     /// The state's size on disk at the last refresh.
     #[must_use]
     pub fn disk_bytes(&self) -> u64 {

@@ -25,6 +25,10 @@ impl Snapshots {
     pub(super) fn request(&mut self, request: SnapshotRequest) {
         self.wanted.push(request);
     }
+
+    pub(super) const fn is_restoring(&self) -> bool {
+        self.restore.is_some()
+    }
 }
 
 /// A restore that has begun.

@@ -129,6 +129,18 @@ fn background_checkpoint_is_published_while_idle() {
 }
 
 #[test]
+fn cleanup_finishes_while_idle() {
+    let running = start(Store::default());
+    assert_eq!(running.read().blocking_recv(), Ok(Ok(())));
+    running.store.lock().cleanups = 3;
+    let begin = Instant::now();
+    while running.store.lock().cleanups > 0 {
+        assert!(begin.elapsed() < TIMEOUT, "the cleanup did not finish");
+        std::thread::sleep(Duration::from_millis(CLEANUP_STEP_MS));
+    }
+}
+
+#[test]
 fn flushed_position_replaces_a_checkpoint_if_it_is_new() {
     for (flushed, published, checkpoints) in [(2, 2, 0), (0, 3, 1)] {
         let store = Store {

@@ -8,6 +8,7 @@
 //! - Flushed data must be entirely in the synced journal, or a power loss leaves one keyspace ahead
 //!   of the other. fjall syncs before a flush but also flushes memtables sealed after that sync. So
 //!   only this module rotates memtables: both together, after a sync, with writes blocked.
+//! - fjall halts writes when its merges fall behind. See [`backlog`].
 //! - Bulk writes skip fjall's journal. See [`bypass`].
 //! - fjall silently truncates a corrupt sealed journal. See [`journals`].
 //! - fjall cannot tell a torn active journal from a corrupt one. See [`active_journal`].
@@ -20,6 +21,7 @@
 //! the stall.
 
 mod active_journal;
+mod backlog;
 mod batches;
 mod bypass;
 mod hints;
@@ -271,6 +273,10 @@ impl Engine for FjallEngine {
     fn persist(&self) -> Result<(), EngineError> {
         let store = self.store();
         store.persist().inspect_err(|_| store.discard_hints())
+    }
+
+    fn is_backlogged(&self) -> bool {
+        self.store().is_backlogged()
     }
 
     fn durable_position(&self, key: &[u8]) -> Option<Bytes> {

@@ -105,6 +105,11 @@ pub trait Engine: Send + Sync + 'static {
     /// Makes everything written so far durable.
     fn persist(&self) -> Result<(), EngineError>;
 
+    /// Whether deletions that can wait should, because more of them would soon block all writes.
+    fn is_backlogged(&self) -> bool {
+        false
+    }
+
     /// A value that one of the [position keys](FjallOptions::position_keys) has had, and whose batch
     /// is known to be durable. It costs no I/O.
     fn durable_position(&self, _key: &[u8]) -> Option<Bytes> {

@@ -33,6 +33,7 @@ struct HookedEngine {
     before_range: Mutex<Option<Hook>>,
     after_resync: Mutex<Option<Hook>>,
     disk_full: AtomicBool,
+    backlogged: AtomicBool,
     /// The contents after each write.
     versions: Mutex<Vec<Arc<Content>>>,
 }
@@ -70,6 +71,10 @@ impl Engine for HookedEngine {
 
     fn persist(&self) -> Result<(), EngineError> {
         self.engine.persist()
+    }
+
+    fn is_backlogged(&self) -> bool {
+        self.backlogged.load(Ordering::Relaxed)
     }
 
     fn snapshot(&self) -> Box<dyn EngineSnapshot> {
@@ -398,4 +403,52 @@ fn previous_values_of_a_large_state_are_fetched_before_the_index_is_locked() {
     let group: Vec<Entry> = (0..).zip(["a", "b", "c", "d"]).map(entry).collect();
     m.state.apply(&group).unwrap();
     assert_eq!(*locked.lock(), [false, false, false, true, true, true]);
+}
+
+#[test]
+fn a_sweep_waits_for_a_backlog_and_then_finishes_without_entries() {
+    let (mut m, engine) = written();
+    let records = || {
+        engine
+            .range(Bound::Unbounded, Bound::Excluded(b"l"))
+            .count()
+    };
+    m.put(put("a", "3")).unwrap();
+    engine.backlogged.store(true, Ordering::Relaxed);
+    m.compact(4).unwrap();
+    m.put(put("c", "4")).unwrap();
+    assert!(!m.state.clean_up().unwrap());
+    assert_eq!(records(), 4);
+    let before = (m.state.applied(), m.state.digest().unwrap());
+
+    engine.backlogged.store(false, Ordering::Relaxed);
+    assert!(m.state.clean_up().unwrap());
+    assert!(!m.state.clean_up().unwrap());
+    assert_eq!(records(), 3);
+    m.reopen();
+    assert!(!m.state.view().is_sweeping());
+    assert_eq!((m.state.applied(), m.state.digest().unwrap()), before);
+}
+
+#[test]
+fn a_sweep_does_not_wait_while_the_keys_outgrow_their_memory() {
+    let (mut m, engine) = written();
+    let memory = Memory::new(Some(128 << 20));
+    m.state = EtcdState::open_within(engine.clone(), memory.clone()).unwrap();
+    engine.backlogged.store(true, Ordering::Relaxed);
+    let grow = |m: &mut Machine| {
+        let key = format!("{}{}", m.revision(), "k".repeat(1 << 20));
+        m.put(put(&key, "")).unwrap();
+    };
+    m.compact(3).unwrap();
+    while !m.state.clean_up().unwrap() {
+        assert!(memory.state_bytes() < memory.state_max() + (10 << 20));
+        grow(&mut m);
+    }
+    assert!(memory.is_full());
+
+    m.compact(4).unwrap();
+    assert!(!m.state.clean_up().unwrap(), "the keys have not grown");
+    grow(&mut m);
+    assert!(m.state.clean_up().unwrap());
 }

@@ -6,13 +6,9 @@ use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::thread::sleep;
-use std::time::Duration;
 
 use bytes::Bytes;
-use fjall::{
-    Database, Guard, Keyspace, KeyspaceCreateOptions, PersistMode, Readable, Snapshot, UserValue,
-};
+use fjall::{Database, Guard, Keyspace, KeyspaceCreateOptions, Readable, Snapshot, UserValue};
 use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 
@@ -28,8 +24,8 @@ use crate::engine::{Batch, EngineError, Pair, PairIter, is_empty_range};
 use crate::limits::{
     ENGINE_BYPASS_AFTER_DIVISOR, ENGINE_BYPASS_BACKOFF_FACTOR, ENGINE_BYPASS_FLUSH_DIVISOR,
     ENGINE_BYPASS_FREE_FACTOR, ENGINE_CHANGE_OVERHEAD_BYTES, ENGINE_FILES, ENGINE_FILES_DIVISOR,
-    ENGINE_FLUSH_FREE_BYTES, ENGINE_FLUSH_POLL_MS, ENGINE_IMAGE_FREE_BYTES,
-    ENGINE_MERGE_MEMTABLE_FACTOR, ENGINE_SEALED_MAX, ENGINE_WRITEBACK_BYTES,
+    ENGINE_FLUSH_FREE_BYTES, ENGINE_IMAGE_FREE_BYTES, ENGINE_MERGE_MEMTABLE_FACTOR,
+    ENGINE_WRITEBACK_BYTES,
 };
 
 const KEYSPACE: &str = "state";
@@ -319,8 +315,21 @@ impl Store {
         Ok(())
     }
 
+    /// Must precede writes to the journal, which fjall may otherwise block forever.
+    fn await_journal(&self) -> fjall::Result<()> {
+        self.await_capacity(&self.keyspaces.main)?;
+        self.await_capacity(&self.keyspaces.hot)
+    }
+
+    fn prepare_flush(&self, writer: &mut Writer) -> fjall::Result<()> {
+        if writer.bypass.bytes() > 0 {
+            self.await_journal()?;
+        }
+        writer.bypass.prepare_flush(self.target())
+    }
+
     fn rotate_memtables(&self, writer: &mut Writer) -> fjall::Result<()> {
-        writer.bypass.prepare_flush(self.target())?;
+        self.prepare_flush(writer)?;
         self.seal_memtables(writer)
     }
 
@@ -359,7 +368,7 @@ impl Store {
             return (self.database.snapshot(), None);
         }
         // This repeats some puts, and the flush may keep only the repetitions.
-        let prepared = writer.bypass.prepare_flush(self.target());
+        let prepared = self.prepare_flush(&mut writer);
         let snapshot = self.database.snapshot();
         // Skip the rotation if nothing was written: the last one already covers this snapshot, and
         // another image may depend on it.
@@ -459,7 +468,6 @@ impl Store {
             }
         }
         self.catch_up(writer, deletes)?;
-        self.await_flushes()?;
         self.journal.commit(&self.database, inner)
     }
 
@@ -469,19 +477,8 @@ impl Store {
         if is_large && !self.postpones_rotation() {
             self.rotate_memtables(writer)?;
         }
+        self.await_journal()?;
         writer.bypass.catch_up(self.target(), deletes)
-    }
-
-    /// Waits while too many memtables await flushing. fjall would stall too, but forever if a flush
-    /// failed on a full disk; the `persist` call here reports that error.
-    fn await_flushes(&self) -> fjall::Result<()> {
-        let Keyspaces { main, hot, .. } = &self.keyspaces;
-        let stalled = |it: &Keyspace| it.sealed_memtable_count() >= ENGINE_SEALED_MAX;
-        while stalled(main) || stalled(hot) {
-            self.database.persist(PersistMode::Buffer)?;
-            sleep(Duration::from_millis(ENGINE_FLUSH_POLL_MS));
-        }
-        Ok(())
     }
 
     pub fn persist(&self) -> Result<(), EngineError> {
