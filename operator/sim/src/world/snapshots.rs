@@ -15,6 +15,10 @@ use crate::report::FaultKind;
 use crate::time::MS;
 use crate::workload::Workload;
 
+/// Reading pauses only within this many chunks, for about 20 s in all. The pauses also occur while a
+/// cluster heals, and would otherwise grow with the data until they use up its deadline.
+const SLOW_CHUNKS_MAX: usize = 1_000;
+
 /// The chunks of a snapshot that reach the receiver.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
@@ -78,7 +82,7 @@ impl<W: Workload> World<W> {
             return;
         };
         loop {
-            if self.rng.permille(100) {
+            if outgoing.chunks.len() < SLOW_CHUNKS_MAX && self.rng.permille(100) {
                 let after = self.rng.below(400 * MS);
                 self.schedule(after, Event::Node(proc, NodeEvent::ReadSnapshot(session)));
                 let process = self.proc_mut(proc).expect("checked above");
