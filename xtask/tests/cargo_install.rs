@@ -9,6 +9,8 @@ fn node_and_plugin_install_from_a_git_url() {
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let repository = repository.canonicalize().expect("the repository exists");
     let root = tempfile::tempdir().expect("a temporary directory");
+    // In a kept directory, cargo would reuse the crates of an earlier commit.
+    let target = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory");
     // The dev profile, because a release build takes several times as long.
     let status = Command::new(env!("CARGO"))
         .args(["install", "--locked", "--debug", "--git"])
@@ -16,7 +18,7 @@ fn node_and_plugin_install_from_a_git_url() {
         .args(["standby-node", "standby-kubectl", "--root"])
         .arg(root.path())
         .arg("--target-dir")
-        .arg(Path::new(env!("CARGO_TARGET_TMPDIR")).join("cargo-install"))
+        .arg(target.path())
         .current_dir(root.path())
         .status()
         .expect("cargo starts");
