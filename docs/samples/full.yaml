@@ -128,7 +128,7 @@ spec:
         podLabels:
           app: cart
   # Default: the operator's node image.
-  image: registry.example.org/standby-node:0.2.0
+  image: registry.example.org/standby-node:0.3.0
   imagePullPolicy: IfNotPresent
   imagePullSecrets: [registry-credentials]
   podMetadata:

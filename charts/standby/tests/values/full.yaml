@@ -1,10 +1,10 @@
 image:
   repository: registry.example.org/standby-operator
-  tag: "0.2.0"
+  tag: "0.3.0"
   pullPolicy: Always
 nodeImage:
   repository: registry.example.org/standby-node
-  tag: "0.2.0"
+  tag: "0.3.0"
 nodeRequests:
   cpu: 0
   memory: 268435456
