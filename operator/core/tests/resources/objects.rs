@@ -96,7 +96,8 @@ fn full() -> ValidatedCluster {
                 { "podLabels": { "app": "cart" } },
             ],
         },
-        "image": "registry.example.org/standby-node:0.3.0",
+        // Not the current version: the snapshot pins the hash of this spec across releases.
+        "image": "registry.example.org/standby-node:0.2.0",
         "imagePullPolicy": "Always",
         "imagePullSecrets": ["registry"],
         "podMetadata": { "labels": { "team": "web" }, "annotations": { "note": "ours" } },
@@ -263,12 +264,12 @@ pub(super) fn built_from(cluster: &ValidatedCluster) -> String {
 fn operator_version_does_not_change_the_pod_hash() {
     let old = minimal();
     let new = ValidatedCluster {
-        version: "0.3.0".into(),
+        version: "0.2.0".into(),
         ..minimal()
     };
     assert_eq!(built_from(&old), built_from(&new));
     let image = ValidatedCluster {
-        image: "standby-node:0.3.0".into(),
+        image: "standby-node:0.2.0".into(),
         ..minimal()
     };
     assert_ne!(built_from(&old), built_from(&image));
