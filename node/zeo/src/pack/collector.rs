@@ -14,7 +14,8 @@ pub enum PackError {
     /// A record's references cannot be found, so any object might be reachable.
     #[error(
         "cannot read the references of object {oid} in transaction {tid}: {problem}. If records \
-         are encrypted, pack without garbage collection (--zeo-pack-gc false)"
+         are encrypted, pack without garbage collection (pack.garbageCollection: false, or \
+         --zeo-pack-gc false)"
     )]
     Unreadable {
         /// The object.
@@ -27,7 +28,8 @@ pub enum PackError {
     /// An object is missing, so whatever only it refers to would pass for garbage.
     #[error(
         "object {referrer} in transaction {tid} refers to object {oid}, which is missing. Restore \
-         it, or remove all that only it referred to with `pack --allow-dangling-references`"
+         it, or remove all that only it referred to with `pack --allow-dangling-references`, \
+         after a --dry-run"
     )]
     Dangling {
         /// The missing object.
@@ -43,6 +45,10 @@ pub enum PackError {
 ///
 /// The roots are the root object at the pack time and every revision after it, including those
 /// committed during the search. Marking follows the revisions that were current at the pack time.
+///
+/// Only what the root reaches, at the pack time and now, must be free of dangling references.
+/// Marking begins with the former. It cannot tell the latter from deleted content, so a dangling
+/// reference that it meets later starts a second walk, over the newest revisions.
 pub struct Collector {
     reader: Reader,
     tid: Tid,
@@ -54,6 +60,11 @@ pub struct Collector {
     marked: RoaringTreemap,
     /// Marked objects whose references have not been followed.
     unvisited: RoaringTreemap,
+    /// Whether marking has covered all that the root reached at the pack time.
+    left_root: bool,
+    /// The objects that the second walk has reached, and those of them that it has yet to read.
+    live: RoaringTreemap,
+    unchecked: RoaringTreemap,
     /// The last transaction taken as roots, and its remaining records.
     scanned: Tid,
     scanning: Option<Records>,
@@ -81,6 +92,9 @@ impl Collector {
             missing: RoaringTreemap::new(),
             marked: RoaringTreemap::new(),
             unvisited: RoaringTreemap::new(),
+            left_root: false,
+            live: RoaringTreemap::new(),
+            unchecked: RoaringTreemap::new(),
             scanned: tid,
             scanning: None,
             sweep: collect.then_some(Oid::ROOT),
@@ -102,7 +116,7 @@ impl Collector {
     /// Reads up to `steps` records. Returns true once every published commit is accounted for.
     pub fn advance(&mut self, steps: usize) -> Result<bool, PackError> {
         for _ in 0..steps {
-            if !(self.visit()? || self.scan()? || self.sweep()?) {
+            if !(self.visit()? || self.scan()? || self.sweep()? || self.check()?) {
                 return Ok(true);
             }
         }
@@ -143,36 +157,37 @@ impl Collector {
         }
     }
 
-    fn mark_record(&mut self, found: Option<Record>) -> Result<(), PackError> {
-        let Some(Record { oid, tid, data, .. }) = found else {
-            return Ok(());
-        };
-        self.mark(oid);
-        let Some(data) = data else { return Ok(()) };
-        let mut followed = Ok(());
-        let read = record::references(&data, |reference| {
-            if followed.is_ok() && !self.marked.contains(reference.0) {
-                followed = self.follow(reference, oid, tid);
-            }
-        });
-        read.map_err(|error| {
-            let problem = error.to_string();
-            PackError::Unreadable { oid, tid, problem }
-        })?;
-        followed
+    fn reach(&mut self, oid: Oid) {
+        if self.live.insert(oid.0) {
+            self.unchecked.insert(oid.0);
+        }
     }
 
-    /// Marks `oid`, to which the revision `tid` of `referrer` refers.
-    fn follow(&mut self, oid: Oid, referrer: Oid, tid: Tid) -> Result<(), PackError> {
-        if exists(&self.reader, oid, self.tid)? {
+    fn mark_record(&mut self, found: Option<Record>) -> Result<(), PackError> {
+        let Some(record) = found else { return Ok(()) };
+        self.mark(record.oid);
+        for_each_reference(&record, |oid| self.follow(oid, &record))
+    }
+
+    /// Marks `oid`, to which `referrer` refers.
+    fn follow(&mut self, oid: Oid, referrer: &Record) -> Result<(), PackError> {
+        if self.marked.contains(oid.0) || exists(&self.reader, oid, self.tid)? {
             self.mark(oid);
             return Ok(());
         }
-        // Only the states at the pack time and now must be whole.
-        let newest = self.reader.revision(referrer, Tid::MAX)?;
-        if tid > self.tid && newest.is_some_and(|newest| newest.tid > tid) {
-            return Ok(());
+        if !self.left_root {
+            return self.dangling(oid, referrer);
         }
+        let newest = self.reader.revision(referrer.oid, Tid::MAX)?;
+        if newest.is_none_or(|newest| newest.tid <= referrer.tid) {
+            self.reach(Oid::ROOT);
+        }
+        Ok(())
+    }
+
+    /// Handles a reference to the missing object `oid` in a revision that the root reaches.
+    fn dangling(&mut self, oid: Oid, from: &Record) -> Result<(), PackError> {
+        let (referrer, tid) = (from.oid, from.tid);
         if !self.allow_dangling {
             return Err(PackError::Dangling { oid, referrer, tid });
         }
@@ -186,6 +201,7 @@ impl Collector {
     /// Follows the references of one object. Oid order approximates the order on disk.
     fn visit(&mut self) -> Result<bool, PackError> {
         let Some(oid) = self.unvisited.min().map(Oid) else {
+            self.left_root = true;
             return Ok(false);
         };
         self.unvisited.remove(oid.0);
@@ -198,7 +214,12 @@ impl Collector {
     /// Takes one record after the pack time as a root.
     fn scan(&mut self) -> Result<bool, PackError> {
         if let Some(record) = self.scanning.as_mut().and_then(Iterator::next) {
-            self.mark_record(Some(record?))?;
+            let record = record?;
+            // An undo may bring deleted content back after the second walk has passed its parent.
+            if self.live.contains(record.oid.0) {
+                self.unchecked.insert(record.oid.0);
+            }
+            self.mark_record(Some(record))?;
             return Ok(true);
         }
         self.scanning = None;
@@ -234,6 +255,49 @@ impl Collector {
         }
         Ok(true)
     }
+
+    /// Takes one step of the second walk.
+    fn check(&mut self) -> Result<bool, PackError> {
+        let Some(referrer) = self.unchecked.min().map(Oid) else {
+            return Ok(false);
+        };
+        self.unchecked.remove(referrer.0);
+        let Some(newest) = self.reader.revision(referrer, Tid::MAX)? else {
+            return Ok(true);
+        };
+        let Some(record) = self.reader.record(referrer, newest.tid)? else {
+            return Ok(true);
+        };
+        for_each_reference(&record, |oid| {
+            if self.marked.contains(oid.0) || exists(&self.reader, oid, self.tid)? {
+                self.reach(oid);
+                return Ok(());
+            }
+            self.dangling(oid, &record)
+        })?;
+        Ok(true)
+    }
+}
+
+fn for_each_reference(
+    found: &Record,
+    mut follow: impl FnMut(Oid) -> Result<(), PackError>,
+) -> Result<(), PackError> {
+    let Some(data) = &found.data else {
+        return Ok(());
+    };
+    let mut followed = Ok(());
+    let read = record::references(data, |reference| {
+        if followed.is_ok() {
+            followed = follow(reference);
+        }
+    });
+    read.map_err(|error| PackError::Unreadable {
+        oid: found.oid,
+        tid: found.tid,
+        problem: error.to_string(),
+    })?;
+    followed
 }
 
 /// Whether an object exists at `tid` or is written later.

@@ -137,6 +137,47 @@ async fn a_dangling_reference_fails_the_pack_until_the_object_is_restored() {
     assert_eq!(node.server.status().pack_failure, None);
 }
 
+/// Links object 1 to a new page 7, which refers to `targets`, and deletes the page again. Returns a
+/// pack time before that, and the serial of object 1.
+async fn add_and_delete_page(client: &mut Client, targets: &[u64]) -> (f64, Tid) {
+    let first = populate(client).await;
+    let (link, page) = (object(&[7]), object(targets));
+    let stores = [(Oid(1), first, &link[..]), (Oid(7), Tid::ZERO, &page)];
+    let added = client.commit(&stores).await.unwrap();
+    let deleted = client.commit(&[(Oid(1), added, &object(&[]))]).await;
+    (first.to_unix().midpoint(added.to_unix()), deleted.unwrap())
+}
+
+#[tokio::test]
+async fn a_dangling_reference_in_deleted_content_does_not_fail_the_pack() {
+    // The page refers to the missing object itself, or through a revision from before the pack time.
+    for target in [9, 8] {
+        let node = Node::start();
+        let mut client = node.client().await;
+        let old = [(Oid(8), Tid::ZERO, &object(&[9])[..])];
+        client.commit(&old).await.unwrap();
+        let (time, _) = add_and_delete_page(&mut client, &[target, 2]).await;
+        client.call("pack", (time, true)).await.unwrap();
+        assert_eq!(existing(&mut client).await, [0, 1, 2, 3]);
+    }
+}
+
+#[tokio::test]
+async fn a_dangling_reference_that_becomes_reachable_during_the_pack_fails_it() {
+    let node = Node::start();
+    let (mut writer, mut packer) = (node.client().await, node.client().await);
+    let (time, serial) = add_and_delete_page(&mut writer, &[9]).await;
+    let id = writer.begin();
+    writer.store(id, (Oid(1), serial, &object(&[7])));
+    writer.vote(id).await.unwrap();
+    let running = packer.request("pack", (time, true));
+    await_waiting(&mut packer, 1).await;
+    writer.finish(id).await.unwrap();
+    let error = packer.reply(running).await.unwrap_err().to_string();
+    assert!(error.contains(&format!("object {} in", Oid(7))), "{error}");
+    assert_eq!(existing(&mut packer).await, [0, 1, 2, 3, 4]);
+}
+
 #[tokio::test]
 async fn deleting_a_reachable_object_makes_nothing_else_garbage() {
     for deleted in [ROOT, Oid(1)] {
