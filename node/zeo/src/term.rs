@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock::unix_now;
 use crate::commit::{ClientId, Coordinator, Refusal, Step, Transaction, Vote, Voter};
-use crate::errors::{Failure, storage_error};
+use crate::errors::{Failure, storage_error, transaction_error};
 use crate::invalidations::Mailbox;
 use crate::limits::{LOCK_POLL, QUIESCE_POLL};
 use crate::space::{Claim, Need, Space};
@@ -153,6 +153,19 @@ impl Term {
     /// Fails if an import rules out a pack that `client` asks for.
     pub(crate) fn check_no_import(&self, client: Option<ClientId>) -> Result<(), Failure> {
         self.state.lock().check_no_import(client)
+    }
+
+    /// Fails while the import mark is set. An application's transaction would get a later ID than
+    /// those still to be imported, and its new objects could take their IDs.
+    pub(crate) fn check_open_to_applications(&self) -> Result<(), Failure> {
+        if !self.state.lock().importing {
+            return Ok(());
+        }
+        Err(transaction_error(
+            "cannot commit while an import is in progress: run it to its end, or keep what it has \
+             copied so far with the command `end-import`",
+        )
+        .into())
     }
 
     pub(crate) async fn new_oids(

@@ -344,7 +344,8 @@ impl Transaction {
         LOCK_KEPT * self.votes
     }
 
-    pub(super) fn tid(&self) -> Option<Tid> {
+    /// The ID of a transaction that is copied from another storage.
+    pub(crate) fn tid(&self) -> Option<Tid> {
         self.tid
     }
 

@@ -65,7 +65,7 @@ impl Connection {
         self.set_copying(importing);
         if importing != previous {
             let message = if importing {
-                "an import began; no pack runs until it ends"
+                "an import began; commits and packs are refused until it ends"
             } else {
                 "the import ended"
             };

@@ -119,6 +119,7 @@ impl Connection {
 
     async fn allocate(&mut self, count: u64) -> Outcome<Range<u64>> {
         let term = self.term()?;
+        term.check_open_to_applications()?;
         Ok(term.new_oids(count, &self.shared.reader).await?)
     }
 

@@ -75,6 +75,10 @@ impl Connection {
                     return Ok(None);
                 }
                 Ok(Step::Locked) => {
+                    // Not earlier, because an import may begin while the vote waits for the lock.
+                    if draft.transaction.tid().is_none() {
+                        participant.term.check_open_to_applications()?;
+                    }
                     let waited = since.elapsed().as_secs_f64();
                     self.shared.metrics.lock_wait.observe(waited);
                     self.deliver()?;

@@ -3,17 +3,18 @@
 use std::fs::{self, File};
 use std::path::Path;
 
+use standby_interface::Role;
 use standby_zeo::Access;
 use standby_zeo_protocol::datafs::{Magic, Record, Transaction, Writer};
 use standby_zeo_protocol::{Oid, Tid};
 use standby_zeo_store::blob_path;
 use standby_zeo_transfer::{
     CheckOptions, Client, ClientOptions, Export, ExportOptions, Import, ImportOptions, Summary,
-    TransferError, check,
+    TransferError, check, end_import,
 };
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::harness::{Node, record};
+use crate::harness::{Node, await_waiting, record};
 use crate::pack::{FUTURE, object};
 
 /// The objects of a transaction, each with its references.
@@ -79,6 +80,49 @@ async fn an_import_that_is_kept_open_is_not_packed_between_its_runs() {
             .is_empty()
     );
     assert!(packs(&node).await);
+}
+
+#[tokio::test]
+async fn applications_cannot_commit_until_the_import_has_ended() {
+    for abandoned in [false, true] {
+        let node = Node::start();
+        import(&node, &UNDONE[..2], true).await.unwrap();
+        // The next term knows of the import only from the store.
+        let mut earlier = node.client().await;
+        node.log.set_role(Role::Primary);
+        earlier.next_invalidation().await.unwrap_err();
+        let (mut client, page) = (node.client().await, object(&[]));
+        let write = [(Oid(50), Tid::ZERO, &page[..])];
+        let refused = [
+            client.commit(&write).await.unwrap_err(),
+            client.new_oids(1).await.unwrap_err(),
+        ];
+        for error in refused {
+            assert!(error.to_string().contains("`end-import`"), "{error}");
+        }
+        assert_eq!(node.reader.last_tid(), Tid(2));
+        if abandoned {
+            assert!(end_import(&mut node.client().await).await.unwrap());
+        } else {
+            import(&node, &UNDONE, false).await.unwrap();
+        }
+        client.commit(&write).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_vote_that_is_queued_when_an_import_begins_is_refused() {
+    let node = Node::start();
+    let (mut holder, mut queued) = (node.client().await, node.client().await);
+    let (first, second) = (holder.begin(), queued.begin());
+    holder.vote(first).await.unwrap();
+    let vote = queued.request("vote", (second,));
+    queued.flush().await.unwrap();
+    await_waiting(&mut holder, 1).await;
+    holder.call("set_importing", (true,)).await.unwrap();
+    holder.abort(first).await.unwrap();
+    let error = queued.reply(vote).await.unwrap_err();
+    assert!(error.to_string().contains("`end-import`"), "{error}");
 }
 
 #[tokio::test]

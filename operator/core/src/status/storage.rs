@@ -13,8 +13,9 @@ pub(super) fn conditions(inputs: Inputs<'_>) -> impl Iterator<Item = Condition> 
         build_condition(inputs, kind, "True", reason.as_str(), message)
     };
     let importing = is_importing(inputs).then(|| {
-        let message = "an import has not finished, and no pack runs until it has; if it was \
-                       interrupted, run it again, or abandon it with `kubectl standby end-import`";
+        let message = "an import has not finished, and commits and packs are refused until it has; \
+                       if it was interrupted, run it again, or abandon it with `kubectl standby \
+                       end-import`";
         holds(CONDITION_IMPORTING, Reason::ImportInProgress, message)
     });
     let (reasons, messages): (Vec<_>, Vec<_>) = warnings(inputs).into_iter().unzip();
