@@ -31,7 +31,7 @@ pub enum Command {
     ///
     /// The whole file is checked before any of it is imported. For a Data.fs, run the same command
     /// again to resume an interrupted import, or to add transactions that were appended since.
-    /// No pack runs until the import has ended with a comparison against the file.
+    /// Commits and packs are refused until the import has ended with a comparison against the file.
     Import {
         /// The source.
         #[command(flatten)]
@@ -74,7 +74,7 @@ pub enum Command {
         #[command(flatten)]
         database: Database,
     },
-    /// Let a ZEO database be packed again after an import that will not be completed.
+    /// Let a ZEO database accept commits and packs again after an import that will not be completed.
     ///
     /// The imported transactions stay. `check` shows whether they form a whole database.
     EndImport {
@@ -100,7 +100,8 @@ pub struct Database {
     #[arg(long, conflicts_with = "server")]
     name: Option<String>,
 
-    /// Address of a running server, or the path of its Unix socket.
+    /// Address of a running server, or the path of its Unix socket. Of several addresses, separated
+    /// by commas, the first that accepts the connection is used.
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "data_dir")]
     server: Option<String>,
 
@@ -174,7 +175,13 @@ impl Command {
                     other => other.into(),
                 })?;
                 let summary =
-                    database.session(&options, async |client| import.run(client).await)?;
+                    database.session(&options, async |client| match &database.server {
+                        Some(servers) => {
+                            let connect = async || database.connect(servers, &options).await;
+                            import.run_reconnecting(client, connect).await
+                        }
+                        None => import.run(client).await,
+                    })?;
                 Ok(format!("imported {summary}"))
             }
             Self::Export { files, database } => {
@@ -204,7 +211,7 @@ impl Command {
             Self::EndImport { database } => {
                 let ended = database.session(&database.existing(false)?, end_import)?;
                 let outcome = if ended {
-                    "ended the import; packs run again"
+                    "ended the import; commits and packs are accepted again"
                 } else {
                     "no import was in progress"
                 };
@@ -243,16 +250,34 @@ impl Database {
         let identity = certificate
             .as_deref()
             .map(|chain| (chain, key.as_deref().unwrap_or(chain)));
-        let host = self
-            .server
-            .as_deref()
-            .and_then(|server| server.rsplit_once(':'));
-        let host = host.map_or("localhost", |(host, _)| host.trim_matches(['[', ']']));
         Ok(Tls::from_pem(
             &read(ca)?,
             identity,
-            self.tls_server_name.as_deref().unwrap_or(host),
+            self.tls_server_name.as_deref().unwrap_or("localhost"),
         )?)
+    }
+
+    /// Connects to the first of `servers` that accepts. Only the primary does on a read-write port.
+    async fn connect(&self, servers: &str, options: &ClientOptions) -> anyhow::Result<Client> {
+        let is_path = servers.contains('/');
+        let mut failures = Vec::new();
+        for address in servers.split(|char| char == ',' && !is_path) {
+            let mut options = options.clone();
+            if let (Some(tls), None, Some((host, _))) = (
+                &mut options.tls,
+                &self.tls_server_name,
+                address.rsplit_once(':'),
+            ) {
+                let name = host.trim_matches(['[', ']']).to_owned().try_into();
+                tls.server_name = name.with_context(|| format!("--server {address}"))?;
+            }
+            match Client::connect(address, &options).await {
+                Ok(client) => return Ok(client),
+                Err(error) if address == servers => return Err(error.into()),
+                Err(error) => failures.push(format!("{address}: {error}")),
+            }
+        }
+        anyhow::bail!("no server accepts the connection: {}", failures.join("; "))
     }
 
     /// Runs `work` with a client of the database.
@@ -267,7 +292,7 @@ impl Database {
         let mut node = None;
         let result = runtime.block_on(interruptible(async {
             let mut client = match &self.server {
-                Some(address) => Client::connect(address, options).await?,
+                Some(servers) => self.connect(servers, options).await?,
                 None => {
                     node.insert(LocalNode::start(self)?)
                         .connect(options)

@@ -4,10 +4,12 @@ mod etcd_snapshot;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, kill_process};
 use standby_testkit::{ClusterSpec, Interface, LoopbackCluster};
 use standby_zeo_protocol::datafs::{Magic, Reader, Record, Transaction, Writer};
 use standby_zeo_protocol::{Oid, Tid};
@@ -340,7 +342,76 @@ async fn an_import_stays_in_progress_through_a_failover() {
             .unwrap_err()
             .contains("import is in progress")
     );
+    let mut application = Client::connect(&servers[1], &ClientOptions::default())
+        .await
+        .unwrap();
+    let refused = application.commit(&[]).await.unwrap_err();
+    assert!(refused.to_string().contains("`end-import`"), "{refused}");
     run(1, WITH_BLOBS).unwrap();
     run(1, "pack --days 0").unwrap();
     assert!(run(1, "check").unwrap().contains("no problems"));
+}
+
+/// Waits until `text` occurs `count` times in the file.
+async fn await_output(log: &Path, text: &str, count: usize) {
+    let started = Instant::now();
+    loop {
+        let output = fs::read_to_string(log).expect("a file");
+        if output.matches(text).count() >= count {
+            return;
+        }
+        let is_late = started.elapsed() > Duration::from_mins(1);
+        assert!(!is_late, "no `{text}` in: {output}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_import_follows_its_file_through_failovers() {
+    let (mut cluster, workspace) = (start::<Zeo>(4).await, Workspace::new());
+    let history = generated(6);
+    for count in [2, 4, 6] {
+        workspace.write(&format!("{count}.fs"), &history[..count]);
+    }
+    let mut live = File::create_new(workspace.path("Data.fs")).unwrap();
+    let mut grow_to = |count: usize| {
+        let whole = fs::read(workspace.path(&format!("{count}.fs"))).unwrap();
+        let size = usize::try_from(live.metadata().unwrap().len()).unwrap();
+        live.write_all(&whole[size..]).unwrap();
+    };
+    grow_to(2);
+    let servers = [0, 1, 2].map(|at| cluster.node(at).client_address());
+    let line = format!("import Data.fs --follow --server {}", servers.join(","));
+    let log = workspace.path("log");
+    let import = tokio::process::Command::from(workspace.command(&line))
+        .stdout(Stdio::piped())
+        .stderr(File::create(&log).unwrap())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    await_output(&log, "caught up", 1).await;
+
+    cluster.kill(0).unwrap();
+    grow_to(4);
+    take_over(&mut cluster, 1, 2).await;
+    await_output(&log, "caught up", 2).await;
+
+    // The signal to finish comes while there is no primary.
+    cluster.kill(1).unwrap();
+    await_output(&log, "; reconnecting", 2).await;
+    grow_to(6);
+    let pid = Pid::from_raw(import.id().unwrap().cast_signed()).unwrap();
+    kill_process(pid, Signal::USR1).unwrap();
+    take_over(&mut cluster, 2, 3).await;
+    let output = tokio::time::timeout(Duration::from_mins(1), import.wait_with_output());
+    let output = String::from_utf8(output.await.unwrap().unwrap().stdout).unwrap();
+    assert!(
+        output.starts_with("imported 6 transactions, 6 records") && !output.contains("already"),
+        "{output}{}",
+        fs::read_to_string(&log).unwrap()
+    );
+    let run = |line: &str| workspace.run(&format!("{line} --server {}", servers[2]));
+    assert!(run("end-import").unwrap().contains("no import was"));
+    run("export copy.fs").unwrap();
+    assert!(workspace.history("copy.fs") == history);
 }

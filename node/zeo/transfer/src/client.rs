@@ -70,6 +70,11 @@ impl ClientError {
     pub fn is(&self, class: &str) -> bool {
         matches!(self, Self::Server(raised) if raised.class.rsplit('.').next() == Some(class))
     }
+
+    /// Whether an established connection was lost, as in a failover.
+    pub fn is_disconnect(&self) -> bool {
+        matches!(self, Self::Io(_) | Self::Closed | Self::Timeout(_))
+    }
 }
 
 /// Converts a result, or reports it as unexpected.

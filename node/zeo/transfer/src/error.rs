@@ -7,6 +7,7 @@ use standby_zeo_protocol::{Oid, RecordError, Tid};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::ClientError;
+use crate::limits::RECONNECT_TIMEOUT;
 
 /// A failed import, export, check or pack.
 #[derive(Debug, thiserror::Error)]
@@ -38,8 +39,9 @@ pub enum TransferError {
     SourceReplaced(PathBuf),
     /// The target of an import has a transaction from elsewhere.
     #[error(
-        "another client wrote to the target during the import. Stop that client; unless it was a \
-         second import of this file, import into a new database"
+        "another client wrote to the target during the import. Stop that client. If it was a \
+         second import of this file, run the same command to resume. Otherwise import into a new \
+         database, and keep this one while you need that client's commits"
     )]
     OtherWriter,
     /// An export cannot continue this file.
@@ -117,7 +119,10 @@ pub enum TransferError {
         first: String,
     },
     /// The check at the end of an import failed.
-    #[error("the imported database differs from the file: {0}. Import into a new database")]
+    #[error(
+        "the imported database differs from the file: {0}. Keep the file, and import it into a new \
+         database"
+    )]
     Differs(String),
     /// A pack removed revisions of the state that was being checked.
     #[error("the database was packed during the check; run the command again")]
@@ -128,8 +133,9 @@ pub enum TransferError {
     /// The target of an import has other transactions.
     #[error(
         "the target is not empty and has another history: its last transaction {0} is not in the \
-         file. Import into a new database, before any application connects to it, or resume \
-         with the file and the --decompress setting of the first run"
+         file. Resume with the file and the --decompress setting of the first run, or import into \
+         a new database before any application connects to it. If an application has committed \
+         to this target, keep it: the file lacks those commits"
     )]
     OtherHistory(Tid),
     /// The target of an export is in use.
@@ -146,6 +152,12 @@ pub enum TransferError {
         /// The failure.
         cause: ClientError,
     },
+    /// An import lost its connection and got no other.
+    #[error(
+        "the import found no primary for {RECONNECT_TIMEOUT:?}: {0}; once there is one, run the \
+         same command to resume"
+    )]
+    NoPrimary(String),
     /// A call failed.
     #[error(transparent)]
     Client(#[from] ClientError),

@@ -2,6 +2,7 @@
 
 mod follow;
 mod manifest;
+mod reconnect;
 mod resume;
 mod source;
 
@@ -11,10 +12,11 @@ use std::path::PathBuf;
 
 use standby_zeo_protocol::datafs::{Record, Transaction};
 use standby_zeo_protocol::{Tid, Value};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::client::{Pending, TransactionId, parse};
 use crate::error::AtPath;
+use crate::history::transaction_after;
 use crate::limits::{IMPORT_WINDOW, TRANSFER_TIMEOUT};
 use crate::progress::Progress;
 use crate::remote::Remote;
@@ -50,12 +52,12 @@ pub struct ImportOptions {
     pub decompress: bool,
 
     /// Keep importing what is committed to the file. To finish, stop the old server and send this
-    /// process SIGUSR1.
+    /// process SIGUSR1. The import reconnects after a failover.
     #[arg(long)]
     pub follow: bool,
 
-    /// Leave the import in progress because another run follows. No pack runs until a run without
-    /// this flag succeeds.
+    /// Leave the import in progress because another run follows. Commits and packs are refused
+    /// until a run without this flag succeeds.
     #[arg(long)]
     pub keep_open: bool,
 
@@ -74,6 +76,15 @@ pub struct Import {
     /// The size of the blobs that are sent or already present.
     blob_bytes: u64,
     summary: Summary,
+    /// The target's last transaction when this run began.
+    began_at: Option<Tid>,
+    /// The signal that ends `--follow`, and whether it has come.
+    finish: Option<Signal>,
+    finishing: bool,
+    /// The last transaction, once all are sent and compared.
+    completed: Option<Tid>,
+    /// The connections lost since the import last caught up.
+    disconnects: u32,
 }
 
 /// A transaction that was sent but is not yet known to be committed.
@@ -95,30 +106,63 @@ impl Import {
             total_bytes,
             blob_bytes: 0,
             summary: Summary::default(),
+            began_at: None,
+            finish: None,
+            finishing: false,
+            completed: None,
+            disconnects: 0,
         })
     }
 
     /// Sends the transactions that the server lacks, and compares the result with the file. The
-    /// server must be empty or hold a prefix of the file. It does not pack until a run succeeds.
-    pub async fn run(self, client: &mut Client) -> Result<Summary, TransferError> {
-        let finish = self
-            .options
-            .follow
-            .then(|| signal(SignalKind::user_defined1()));
-        let finish = finish.transpose().map_err(TransferError::Signal)?;
-        Box::pin(self.run_until(client, async { finish?.recv().await })).await
+    /// server must be empty or hold a prefix of the file. It refuses the commits of applications,
+    /// and does not pack, until a run succeeds.
+    pub async fn run(mut self, client: &mut Client) -> Result<Summary, TransferError> {
+        Box::pin(self.session(client)).await
     }
 
-    /// An import that follows its file does so until `finish` resolves.
-    async fn run_until(
-        mut self,
-        client: &mut Client,
-        finish: impl Future,
-    ) -> Result<Summary, TransferError> {
+    /// Runs the import over one connection. After an error, it can be called with another.
+    async fn session(&mut self, client: &mut Client) -> Result<Summary, TransferError> {
+        if self.options.follow && self.finish.is_none() {
+            let finish = signal(SignalKind::user_defined1());
+            self.finish = Some(finish.map_err(TransferError::Signal)?);
+        }
         client.set_timeout(TRANSFER_TIMEOUT);
         let remote = Remote::describe(client).await?;
-        // A target that is refused must not be left unable to pack.
-        self.resume(client, &remote).await?;
+        if !self.is_complete(client).await? {
+            self.copy(client, &remote).await?;
+        }
+        let mut summary = Summary {
+            warnings: self.warnings(),
+            ..self.summary
+        };
+        let warning = if !remote.is_extended() {
+            "this server cannot suspend packs for an import; do not pack it before the last run"
+        } else if self.options.keep_open {
+            "the import stays in progress, so commits and packs are refused, until a run without \
+             --keep-open"
+        } else {
+            client.call("set_importing", (false,)).await?;
+            return Ok(summary);
+        };
+        summary.warnings.push(warning.to_owned());
+        Ok(summary)
+    }
+
+    /// Whether only the end of the import was interrupted. If that took effect, applications may
+    /// have committed since, so the target's last transaction need not be the file's.
+    async fn is_complete(&self, client: &mut Client) -> Result<bool, TransferError> {
+        let Some(last) = self.completed else {
+            return Ok(false);
+        };
+        let found = transaction_after(client, last.previous()).await?;
+        Ok(found.is_some_and(|found| found.tid == last))
+    }
+
+    async fn copy(&mut self, client: &mut Client, remote: &Remote) -> Result<(), TransferError> {
+        self.completed = None;
+        // A target that is refused must not be left unable to commit and pack.
+        self.resume(client, remote).await?;
         if remote.is_extended() {
             client.call("set_importing", (true,)).await?;
         }
@@ -128,22 +172,10 @@ impl Import {
             .compare(client, self.summary.last, quiet)
             .await?;
         if self.options.follow {
-            self.follow(client, finish).await?;
+            self.follow(client).await?;
         }
-        let mut summary = Summary {
-            warnings: self.warnings(),
-            ..self.summary
-        };
-        let warning = if !remote.is_extended() {
-            "this server cannot suspend packs for an import; do not pack it before the last run"
-        } else if self.options.keep_open {
-            "the import stays in progress, and no pack runs, until a run without --keep-open"
-        } else {
-            client.call("set_importing", (false,)).await?;
-            return Ok(summary);
-        };
-        summary.warnings.push(warning.to_owned());
-        Ok(summary)
+        self.completed = Some(self.summary.last);
+        Ok(())
     }
 
     fn warnings(&self) -> Vec<String> {
@@ -155,13 +187,19 @@ impl Import {
 
     /// Passes over the transactions that the target has, which must have their blobs.
     async fn resume(&mut self, client: &mut Client, remote: &Remote) -> Result<(), TransferError> {
-        let present = resume::skip_present(&mut self.source, &mut self.manifest, client).await?;
-        (self.summary.already_present, self.summary.last) = (present.transactions, present.last);
+        // Another node may answer now, so nothing that was compared before counts.
+        self.manifest = Manifest::default();
+        self.source.restart()?;
+        let after = self.began_at.unwrap_or(Tid::MAX);
+        let present =
+            resume::skip_present(&mut self.source, &mut self.manifest, client, after).await?;
+        self.summary = present.summary;
+        self.began_at.get_or_insert(self.summary.last);
         // These are from an earlier run, whose last commits were still arriving.
         if client
             .take_invalidations()
             .iter()
-            .any(|commit| commit.tid > present.last)
+            .any(|commit| commit.tid > self.summary.last)
         {
             return Err(TransferError::OtherWriter);
         }
@@ -279,8 +317,8 @@ impl Import {
     }
 }
 
-/// Declares an import abandoned or complete, so that packs run again. Returns whether one was in
-/// progress.
+/// Declares an import abandoned or complete, so that the server accepts commits and packs again.
+/// Returns whether one was in progress.
 pub async fn end_import(client: &mut Client) -> Result<bool, TransferError> {
     if !Remote::describe(client).await?.is_extended() {
         return Err(TransferError::Unsupported("end-import"));

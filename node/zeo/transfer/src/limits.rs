@@ -58,3 +58,15 @@ pub(crate) const FOLLOW_POLL: Duration = Duration::from_millis(100);
 
 /// An import has caught up once a round of new transactions takes no longer than this.
 pub(crate) const CAUGHT_UP: Duration = Duration::from_secs(1);
+
+/// A round of up to this size waits only for [`TIMEOUT`], so that a dead host is noticed soon.
+pub(crate) const SMALL_ROUND_BYTES: u64 = 16 << 20;
+
+/// How long an import that follows its file tries to reach a primary after it lost one.
+pub(crate) const RECONNECT_TIMEOUT: Duration = Duration::from_mins(10);
+
+/// The pause before each of those attempts.
+pub(crate) const RECONNECT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The most connections that such an import may lose without catching up in between.
+pub(crate) const RECONNECTS_MAX: u32 = 20;

@@ -108,6 +108,13 @@ impl<F: Read + Seek> Reader<F> {
         (self.next_transaction, self.tid) = self.start;
     }
 
+    /// Moves back to the start of the file, without taking in what was appended.
+    pub fn restart(&mut self) {
+        self.start = (Magic::LEN, Tid::ZERO);
+        (self.next_transaction, self.tid) = self.start;
+        (self.record, self.records_end) = (0, 0);
+    }
+
     /// Moves back to the start of the transaction that was read last.
     pub fn repeat_transaction(&mut self) -> Result<Option<Transaction>, FileError> {
         (self.next_transaction, self.tid) = (self.transaction.max(Magic::LEN), Tid::ZERO);

@@ -1,29 +1,25 @@
 //! Keeps an import current while the old server commits, so that little is left at the end.
 
 use std::io::{self, Write as _};
-use std::pin::pin;
 
 use tokio::time::{Instant, timeout};
 
 use super::{Import, check_sole_writer};
-use crate::limits::{CAUGHT_UP, FOLLOW_POLL, PROGRESS_INTERVAL};
+use crate::limits::{
+    CAUGHT_UP, FOLLOW_POLL, PROGRESS_INTERVAL, SMALL_ROUND_BYTES, TIMEOUT, TRANSFER_TIMEOUT,
+};
 use crate::{Client, TransferError};
 
 impl Import {
-    /// Imports new transactions in rounds. The last round begins after `finish` has resolved.
-    pub(super) async fn follow(
-        &mut self,
-        client: &mut Client,
-        finish: impl Future,
-    ) -> Result<(), TransferError> {
-        let mut finish = pin!(finish);
+    /// Imports new transactions in rounds. The last round begins after the signal to finish.
+    pub(super) async fn follow(&mut self, client: &mut Client) -> Result<(), TransferError> {
         let (mut caught_up, mut reported) = (false, (Instant::now(), self.summary.last));
-        while timeout(FOLLOW_POLL, &mut finish).await.is_err() {
+        while !self.poll_finish().await {
             let started = Instant::now();
             self.round(client).await?;
             let (lag, last) = (started.elapsed(), self.summary.last);
             if !caught_up && lag <= CAUGHT_UP {
-                caught_up = true;
+                (caught_up, self.disconnects) = (true, 0);
                 for warning in self.warnings() {
                     report(&format!("warning: {warning}"));
                 }
@@ -52,6 +48,14 @@ impl Import {
         self.source.check_not_replaced()
     }
 
+    /// Pauses between two rounds, and returns whether the signal to finish has come.
+    async fn poll_finish(&mut self) -> bool {
+        if let Some(finish) = self.finish.as_mut().filter(|_| !self.finishing) {
+            self.finishing = timeout(FOLLOW_POLL, finish.recv()).await.is_ok();
+        }
+        self.finishing
+    }
+
     async fn round(&mut self, client: &mut Client) -> Result<(), TransferError> {
         self.import_new(client).await.map_err(|error| match error {
             TransferError::Client(cause) => TransferError::Stopped {
@@ -64,7 +68,8 @@ impl Import {
 
     async fn import_new(&mut self, client: &mut Client) -> Result<(), TransferError> {
         let previous = self.summary.last;
-        self.source.refresh()?;
+        let is_small = self.source.refresh()? <= SMALL_ROUND_BYTES;
+        client.set_timeout(if is_small { TIMEOUT } else { TRANSFER_TIMEOUT });
         self.send(client, true).await?;
         if self.summary.last != previous {
             self.manifest
@@ -77,7 +82,7 @@ impl Import {
     }
 }
 
-fn report(line: &str) {
+pub(super) fn report(line: &str) {
     // A closed standard error must not stop the import.
     let _ = writeln!(io::stderr(), "{line}");
 }

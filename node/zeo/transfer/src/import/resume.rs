@@ -6,38 +6,45 @@ use super::manifest::Manifest;
 use super::source::{Blob, Source};
 use crate::fingerprint::Fingerprint;
 use crate::limits::{SETTLE_INTERVAL, SETTLE_POLLS_MAX};
-use crate::{Client, TransferError};
+use crate::{Client, Summary, TransferError};
 
 /// The part of the file that the target has.
 #[derive(Default)]
 pub(super) struct Present {
-    pub last: Tid,
-    pub transactions: u64,
+    pub summary: Summary,
     pub blob_bytes: u64,
 }
 
 /// Moves `source` past the target's last transaction, which must be the same on both sides.
+/// Transactions after `copied_after` count as copied: this run sent them on earlier connections.
 pub(super) async fn skip_present(
     source: &mut Source,
     manifest: &mut Manifest,
     client: &mut Client,
+    copied_after: Tid,
 ) -> Result<Present, TransferError> {
     let last = settled_last_transaction(client).await?;
-    let mut present = Present {
-        last,
-        ..Present::default()
-    };
+    let mut present = Present::default();
+    present.summary.last = last;
     if last == Tid::ZERO {
         return Ok(present);
     }
     while let Some(transaction) = source.next_transaction()?.filter(|next| next.tid <= last) {
-        present.transactions += 1;
-        let tid = transaction.tid;
+        let (tid, mut uncounted) = (transaction.tid, Summary::default());
+        let counts = if tid > copied_after {
+            &mut present.summary
+        } else {
+            present.summary.already_present += 1;
+            &mut uncounted
+        };
+        counts.transactions += 1;
         let mut fingerprint = (tid == last).then(|| Fingerprint::new(transaction, false));
         while let Some(record) = source.next_record()? {
             manifest.add_record(&record, tid);
+            counts.add_record(&record);
             if let Blob::File(_, size) = source.blob(&record, tid)? {
                 present.blob_bytes += size;
+                counts.add_blob(size);
                 manifest.add_blob(record.oid, tid, size);
             }
             if let Some(fingerprint) = &mut fingerprint {

@@ -140,9 +140,17 @@ impl Source {
         }
     }
 
+    /// Reads the checked transactions again, from the first.
+    pub fn restart(&mut self) -> Result<(), TransferError> {
+        self.reader.restart();
+        self.check_not_replaced()
+    }
+
     /// Checks the transactions that were committed since the last check, which are read next.
-    pub fn refresh(&mut self) -> Result<(), TransferError> {
+    /// Returns their size, with blobs.
+    pub fn refresh(&mut self) -> Result<u64, TransferError> {
         self.check_not_replaced()?;
+        let start = self.reader.end();
         if !self.reader.refresh().at(&self.options.file)? {
             return Err(TransferError::SourceReplaced(self.options.file.clone()));
         }
@@ -151,7 +159,7 @@ impl Source {
             // The directory may have been empty so far.
             self.layout = Layout::of(&self.blob_dir).at(&self.blob_dir)?;
         }
-        self.check(true).map(drop)
+        Ok(self.check(true)?.saturating_sub(start))
     }
 
     /// Whether a FileStorage has the file open for writing.
@@ -313,7 +321,8 @@ fn with_remedy(path: &Path, cause: FileError) -> TransferError {
              transactions before that offset, as runzeo would serve them"
         }
         FileError::Invalid { .. } => {
-            "`python -m ZODB.fsrecover` copies the intact transactions into a new file"
+            "if this is a copy, copy it again; otherwise `python -m ZODB.fsrecover` copies the \
+             intact transactions into a new file. Keep this one"
         }
         FileError::Magic if is_repozo => "`repozo --recover` turns a backup into a Data.fs",
         _ => return TransferError::File { path, cause },
