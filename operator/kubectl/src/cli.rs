@@ -134,7 +134,7 @@ pub enum Verb {
     Import(TransferArgs<ImportOptions>),
     /// Copy a ZEO cluster's database into a new local Data.fs and blob directory.
     Export(TransferArgs<ExportOptions>),
-    /// Abandon an unfinished import, so that packs run again. They may delete what was imported.
+    /// Abandon an unfinished import, and allow commits and packs. A pack may delete imported data.
     EndImport {
         /// The cluster.
         cluster: String,

@@ -16,6 +16,7 @@ use standby_zeo_transfer::{
     interruptible,
 };
 
+use forward::Forward;
 pub use forward::Kubectl;
 
 use crate::client::ApiClient;
@@ -87,8 +88,18 @@ pub(crate) async fn import(
     Target::find(api, &args.cluster, false).await?;
     let import = Import::check(&args.options)?;
     let target = Target::find(api, &args.cluster, false).await?;
-    let summary =
-        interruptible(target.session(api, async |client| import.run(client).await)).await?;
+    let mut forward = None;
+    let reconnect = async || {
+        let current = Target::find(api, &args.cluster, false).await?;
+        if current.cluster.uid() != target.cluster.uid() {
+            return Err(Error::Deleted(full_name(&target.cluster)));
+        }
+        let (opened, client) = current.connect(api).await?;
+        forward.replace(opened);
+        Ok(client)
+    };
+    let work = async |client: &mut Client| import.run_reconnecting(client, reconnect).await;
+    let summary = Box::pin(interruptible(target.session(api, work))).await?;
     Ok(TransferDocument::new(
         "Import",
         &target.cluster,
@@ -152,15 +163,21 @@ impl Target {
         api: &ApiClient,
         work: impl AsyncFnOnce(&mut Client) -> std::result::Result<T, TransferError>,
     ) -> Result<T> {
+        let (_forward, mut client) = self.connect(api).await?;
+        Ok(work(&mut client).await?)
+    }
+
+    /// The client works for as long as the forward is kept.
+    async fn connect(&self, api: &ApiClient) -> Result<(Forward, Client)> {
         let namespace = self.cluster.namespace().unwrap_or_default();
         let forward = api
             .kubectl
             .forward(&namespace, &self.pod, self.port)
             .await?;
-        let mut client = Client::connect(forward.address, &self.options)
+        let client = Client::connect(forward.address, &self.options)
             .await
             .map_err(TransferError::from)?;
-        Ok(work(&mut client).await?)
+        Ok((forward, client))
     }
 }
 

@@ -127,7 +127,7 @@ pub(crate) async fn end_import(api: &ApiClient, cluster: &str) -> Result<Documen
     let target = Target::find(api, cluster, false).await?;
     let changed = target.session(api, zeo::end_import).await?;
     let text = if changed {
-        "the import is abandoned, and packs run again"
+        "the import is abandoned; commits and packs are accepted again"
     } else {
         "no import is in progress"
     };

@@ -2,6 +2,7 @@
 //! tested against a node in `standby-node`.
 
 use std::path::Path;
+use std::time::Duration;
 
 use bytes::BytesMut;
 use clap::Parser;
@@ -29,16 +30,8 @@ fn zeo(tls: &str) -> Value {
 /// Runs a verb on `file`. kubectl is the shell script `kubectl`, which gets kubectl's arguments.
 async fn run(server: &Server, verb: &str, file: &Path, kubectl: &str) -> Result<Value> {
     let file = file.to_str().expect("text");
-    let line = [
-        "kubectl-standby",
-        "--context",
-        "a b",
-        "-o",
-        "json",
-        verb,
-        "db",
-        file,
-    ];
+    let line = ["kubectl-standby", "--context", "a b", "-o", "json"];
+    let line = line.into_iter().chain(verb.split(' ')).chain(["db", file]);
     let arguments = Arguments::try_parse_from(line).expect("the command line is valid");
     let mut client = server.client();
     client.kubectl = Kubectl::new(&arguments.global);
@@ -57,7 +50,10 @@ async fn run(server: &Server, verb: &str, file: &Path, kubectl: &str) -> Result<
     Ok(serde_json::from_slice(&printed).expect("JSON"))
 }
 
-/// Answers every request of one client with `last`, and returns the calls.
+/// More calls than an import of an empty file makes before it follows the file.
+const CALLS_MAX: usize = 8;
+
+/// Answers up to [`CALLS_MAX`] requests of one client with `last`, and returns the calls.
 async fn serve_last_transaction(listener: &TcpListener, last: Tid) -> Vec<String> {
     let (mut stream, _) = listener.accept().await.expect("a client");
     let (mut input, mut output, mut calls) = (BytesMut::new(), BytesMut::new(), Vec::new());
@@ -72,6 +68,7 @@ async fn serve_last_transaction(listener: &TcpListener, last: Tid) -> Vec<String
             .await
             .expect("the client writes")
             == 0
+            || calls.len() >= CALLS_MAX
         {
             return calls;
         }
@@ -109,6 +106,39 @@ async fn an_import_reaches_the_primary_through_kubectl() {
 
     let (refused, _) = tokio::join!(import(), serve_last_transaction(&listener, Tid(7)));
     assert_eq!(refused.unwrap_err().exit_code(), 4);
+}
+
+#[tokio::test]
+async fn an_import_that_follows_reconnects_to_the_new_primary() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("Data.fs");
+    std::fs::write(&file, "FS30").unwrap();
+    let old = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let new = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let kubectl = format!(
+        r#"case "$*" in *pod/db-2*) to={};; *pod/db-1*) to={};; esac
+           echo "Forwarding from $to -> 8100" && exec sleep 60"#,
+        old.local_addr().unwrap(),
+        new.local_addr().unwrap()
+    );
+    let server = Server::with(&[zeo("Disabled")]);
+    let failover = async {
+        serve_last_transaction(&old, Tid::ZERO).await;
+        server.with_state(|state| {
+            let cluster = state.objects.values_mut().next().unwrap();
+            cluster["status"]["primary"] = json!("db-1");
+        });
+        // The import must check the history of whoever answers now.
+        serve_last_transaction(&new, Tid(7)).await
+    };
+    let import = run(&server, "import --follow", &file, &kubectl);
+    let both = async { tokio::join!(import, failover) };
+    let (refused, calls) = tokio::time::timeout(Duration::from_mins(1), both)
+        .await
+        .unwrap();
+    assert_eq!(calls[0], "('main', False)");
+    let error = refused.unwrap_err().to_string();
+    assert!(error.contains("has another history"), "{error}");
 }
 
 #[tokio::test]
