@@ -488,3 +488,46 @@ fn corrupt_sealed_journal_fails_every_open() {
         assert!(open().unwrap_err().is_corruption());
     }
 }
+
+#[test]
+fn damaged_manifest_fails_the_open_and_loses_no_table() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = FjallOptions::default();
+    let engine = open(dir.path());
+    engine.write(one("flushed")).unwrap();
+    engine.reclaim().unwrap();
+    engine.write(one("journaled")).unwrap();
+    engine.persist().unwrap();
+    drop(engine);
+    // A start removes the replaced manifests.
+    drop(open(dir.path()));
+    let list = |dir: &Path| fs::read_dir(dir).unwrap().map(|it| it.unwrap().path());
+    let mut files = vec![dir.path().join("1/version")];
+    for keyspace in list(&dir.path().join("1/keyspaces")) {
+        files.extend(list(&keyspace).filter(|it| it.is_file()));
+    }
+    assert_eq!(files.len(), 7);
+    for file in files {
+        let intact = fs::read(&file).unwrap();
+        let is_refused = |damaged: Option<&[u8]>| {
+            damaged
+                .map_or_else(|| fs::remove_file(&file), |it| fs::write(&file, it))
+                .unwrap();
+            let opened = FjallEngine::open(dir.path(), &options).map(|it| keys(&it));
+            fs::write(&file, &intact).unwrap();
+            match &opened {
+                Ok(keys) => assert_eq!(keys, &["flushed", "journaled"]),
+                Err(error) => assert!(error.is_corruption(), "{}: {error}", file.display()),
+            }
+            opened.is_err()
+        };
+        assert!(is_refused(None) && is_refused(Some(&intact[..intact.len() / 2])));
+        for at in (0..intact.len()).step_by(intact.len() / 20 * 3 + 1) {
+            let mut flipped = intact.clone();
+            flipped[at] ^= 0x41;
+            let is_harmless = file.ends_with("current") && at >= 8;
+            assert_eq!(is_refused(Some(&flipped)), !is_harmless, "{at}");
+        }
+    }
+    assert_eq!(keys(&open(dir.path())), ["flushed", "journaled"]);
+}

@@ -11,6 +11,7 @@
 //! - fjall halts writes when its merges fall behind. See [`backlog`].
 //! - Bulk writes skip fjall's journal. See [`bypass`].
 //! - fjall silently truncates a corrupt sealed journal. See [`journals`].
+//! - fjall deletes the data that a damaged manifest omits. See [`manifests`].
 //! - fjall cannot tell a torn active journal from a corrupt one. See [`active_journal`].
 //! - A directory is renamed before it is removed, because a partly removed one would open as a
 //!   state with holes.
@@ -27,6 +28,7 @@ mod bypass;
 mod hints;
 mod image;
 mod journals;
+mod manifests;
 mod obsolete;
 mod pacing;
 mod reclaim;

@@ -20,7 +20,7 @@ use crate::scrub::Scrubbable;
 
 /// An engine failure. The caller must exit the process or rebuild the engine.
 #[derive(Debug, thiserror::Error)]
-#[error("engine: {0}")]
+#[error("engine: {}{}", if self.is_corruption() { "damaged data: " } else { "" }, .0)]
 pub struct EngineError(#[source] pub Box<dyn std::error::Error + Send + Sync>);
 
 impl EngineError {

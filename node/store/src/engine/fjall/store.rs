@@ -18,7 +18,7 @@ use super::hints::Hints;
 use super::image::files_of;
 use super::obsolete::PinnedTables;
 use super::pacing::Pacing;
-use super::{FjallEngine, FjallOptions, engine_error, io_error, journals};
+use super::{FjallEngine, FjallOptions, engine_error, io_error, journals, manifests};
 use crate::disk::{DiskSpace, create_directory, disk_space, sync_directory};
 use crate::engine::{Batch, EngineError, Pair, PairIter, is_empty_range};
 use crate::limits::{
@@ -214,6 +214,7 @@ pub(super) struct Store {
 impl Store {
     pub fn open(dir: &Path, options: &FjallOptions) -> Result<Self, EngineError> {
         create_directory(dir).map_err(io_error)?;
+        manifests::verify(dir).map_err(|error| engine_error(error.into()))?;
         let journal = ActiveJournal::recover(dir).map_err(|error| engine_error(error.into()))?;
         journals::record_lengths(dir).map_err(io_error)?;
         let pacing = Arc::new(Pacing::default());
