@@ -13,6 +13,7 @@ use clap::{CommandFactory as _, Parser, Subcommand as _};
 
 pub use self::serve::LimitAllocator;
 use crate::config::Config;
+use crate::repair::RepairOptions;
 
 #[derive(Debug, Parser)]
 #[command(name = "standby-node", max_term_width = 100)]
@@ -23,6 +24,11 @@ enum Command {
     Transfer(Box<transfer::Command>),
     #[command(flatten)]
     Backup(Box<backup::Command>),
+    /// Make a stopped node's data directory start again after damage to its log or metadata.
+    ///
+    /// This keeps every write that the state and the log still have without a gap, and deletes
+    /// nothing. Without --accept-data-loss, it makes only a repair that loses nothing.
+    Repair(Box<RepairOptions>),
     /// Proxy clients on this host to a cluster's primary, through failovers.
     ///
     /// The relay resets connections to a primary that is lost or replaced, and holds new ones until
@@ -61,6 +67,7 @@ pub fn run(limit_allocator: LimitAllocator) -> ExitCode {
         Command::Serve(config) => serve::run(&config, limit_allocator),
         Command::Transfer(command) => command.run(),
         Command::Backup(command) => command.run(),
+        Command::Repair(options) => options.run(),
         Command::Relay(flags) => flags.run(),
     }
 }

@@ -15,6 +15,7 @@ pub mod logging;
 pub mod metrics;
 pub mod peers;
 pub mod probe;
+mod repair;
 pub mod replication;
 pub mod run;
 mod scrub;

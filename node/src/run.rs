@@ -30,9 +30,9 @@ use crate::interfaces::{Etcd, Zeo};
 use crate::limits::{DRAIN_MS, MEMORY_PER_WORKER_BYTES, QUIESCE_MS, SHUTDOWN_SWITCHOVER_MS};
 use crate::peers::network::Tcp;
 use crate::peers::{PeerContext, dialer, listener, views};
-use crate::probe;
 use crate::replication::{ApplyJob, Command, LogJob, NodeReplication, Notification};
 use crate::tls::{ClientPortTls, Tls};
+use crate::{probe, repair};
 
 use engine::Engine;
 use host::NodeHost;
@@ -74,7 +74,7 @@ fn run_with<I: Interface>(
         Some(stop) => Signals::from_token(stop),
         None => Signals::watch(runtime.handle())?,
     };
-    let engine = engine::start::<I>(config, options, runtime.handle())?;
+    let engine = engine::start::<I>(config, options, runtime.handle()).map_err(repair::advise)?;
     let control_runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .thread_name("control")

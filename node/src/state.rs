@@ -170,7 +170,7 @@ impl StateDir for Directory {
 }
 
 /// Whether the state failed to open because its files are damaged.
-fn is_corruption(error: &anyhow::Error) -> bool {
+pub(crate) fn is_corruption(error: &anyhow::Error) -> bool {
     error.chain().any(|cause| {
         let machine = cause.downcast_ref::<MachineError>();
         let engine = cause.downcast_ref::<EngineError>();

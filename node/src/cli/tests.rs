@@ -25,7 +25,8 @@ fn help_lists_the_flags_of_a_node_and_every_command() {
     Command::command().debug_assert();
     let help = parse("--help").unwrap_err().to_string();
     assert!(help.contains("--peer-listen"), "{help}");
-    let names = "serve import export check pack end-import archive restore verify backups relay";
+    let names =
+        "serve import export check pack end-import archive restore verify backups repair relay";
     for name in names.split(' ') {
         assert!(help.contains(&format!("\n  {name} ")), "{name}: {help}");
         let own = parse(&format!("{name} --help")).unwrap_err().to_string();

@@ -17,6 +17,7 @@ use crate::config::{Config, Reads, STANDALONE_CLUSTER};
 use crate::disk_watch::{self, retry_while_disk_full};
 use crate::limits::{LOG_RETAIN_BYTES, LOG_RETAIN_DISK_DIVISOR};
 use crate::peers::dialer;
+use crate::repair::ADVICE;
 use crate::replication::memory::buffer_bytes;
 use crate::replication::{
     ApplyJob, ApplyThread, Capabilities, Clock, Command, Driver, DriverParts, LogJob, LogThread,
@@ -151,7 +152,7 @@ fn reconcile(
     Quarantine::of(volume).record_extent(last.unwrap_or_default());
     let reconciled = recovery::reconcile(log, recovered, applied)?;
     if let Some(refusal) = &reconciled.refusal {
-        tracing::error!(doubt = %refusal, "this volume cannot become primary");
+        tracing::error!(doubt = %refusal, advice = ADVICE, "this volume cannot become primary");
     }
     Ok(reconciled)
 }

@@ -3,9 +3,9 @@
 
 use anyhow::Context as _;
 use standby_core::replica::RefusalReason;
-use standby_core::{LogOutline, Position};
+use standby_core::{Epoch, LogOutline, Position, View};
 use standby_store::log::{LogError, LogWriter, Recovered};
-use standby_store::volume::{Restore, StoredView, Volume};
+use standby_store::volume::{Committed, Restore, StoredView, Volume};
 
 use crate::replication::Capabilities;
 
@@ -31,14 +31,29 @@ pub fn load_level(volume: &Volume, supported: &Capabilities) -> anyhow::Result<u
     let level = match volume.load_restore()? {
         None => volume.load_level()?,
         Some(Restore::Finished { level, .. }) => volume.load_level()?.max(level),
-        Some(Restore::Unfinished) => anyhow::bail!(
-            "--data-dir holds an unfinished restore; run `standby-node restore` again, or use an \
-             empty directory"
-        ),
+        Some(Restore::Unfinished) => {
+            anyhow::bail!("--data-dir holds an unfinished restore; run that restore again")
+        }
     };
     let checked = supported.check_level(level);
     checked.context("the volume was written by a newer version, and is left untouched")?;
     Ok(level)
+}
+
+/// How much of a log that ends at `last` the feed file records as committed.
+pub fn committed_through(marked: Option<Committed>, last: Position) -> Position {
+    match marked {
+        Some(Committed::All) => last,
+        Some(Committed::Through(position)) => position,
+        None => Position::START,
+    }
+}
+
+/// Whether the log has entries newer than the stored view. A node stores a view before it accepts
+/// entries of that epoch (V2), so the latest view must have been lost. Entries from the feed may
+/// precede their view, and came with no promise to a primary.
+pub fn has_lost_view(view: Option<&View>, last: Position, marked: Option<Committed>) -> bool {
+    committed_through(marked, last) != last && last.epoch > view.map_or(Epoch(0), |it| it.epoch)
 }
 
 fn outline(recovered: &Recovered) -> LogOutline {

@@ -5,7 +5,9 @@
 mod support;
 
 use standby_core::{Index, Position};
-use standby_store::log::{FRAME_HEADER_BYTES, FRAMES_START, FrameContext, LogError, frame_bytes};
+use standby_store::log::{
+    FRAME_HEADER_BYTES, FRAMES_START, FrameContext, Log, LogError, frame_bytes,
+};
 use support::{FaultyDisk, Rng, at, entries, entry, open, read_all, try_open};
 
 #[test]
@@ -303,4 +305,48 @@ fn entry_of_a_newer_version_is_neither_damage_nor_a_torn_tail() {
         assert!(error.to_string().contains("written by a newer version"));
         assert_eq!((disk.names(), disk.content(&name)), before);
     }
+}
+
+/// Flips a bit in each frame in turn, under a state at each position.
+#[test]
+fn salvage_keeps_the_entries_that_continue_the_state() {
+    const LAST: u64 = 12;
+    let (disk, written) = (FaultyDisk::default(), entries(1, 1..=LAST, 2000));
+    let (mut writer, ..) = open(&disk);
+    writer.append(&entries(1, 1..=5, 2000)).unwrap();
+    // These must not come back.
+    writer.append(&entries(1, 6..=7, 1000)).unwrap();
+    writer.truncate_after(Index(5)).unwrap();
+    writer.append(&written[5..]).unwrap();
+    writer.sync().unwrap();
+    writer.mark().unwrap();
+    drop(writer);
+    for bad in &written {
+        let (damaged, mut flips) = (disk.copy(), 0);
+        for name in disk.names().iter().filter(|it| it.ends_with(".segment")) {
+            damaged.edit(name, |bytes| {
+                let mut windows = bytes.windows(bad.payload.len());
+                if let Some(offset) = windows.position(|it| it == bad.payload) {
+                    bytes[offset] ^= 1;
+                    flips += 1;
+                }
+            });
+        }
+        assert_eq!(flips, 1);
+        let bad = bad.position.index.0;
+        for applied in 1..=LAST {
+            let mut kept = Vec::new();
+            let found = Log::salvage_on(&damaged, at(1, applied), &mut |entry| {
+                kept.push(entry);
+                Ok(())
+            });
+            let (found, case) = (found.unwrap(), format!("bad {bad}, applied {applied}"));
+            let last = if bad <= applied { LAST } else { bad - 1 };
+            assert_eq!(found.last, at(1, last), "{case}");
+            assert_eq!(kept, entries(1, applied + 1..=last, 2000), "{case}");
+            assert_eq!(found.is_lossless(), bad <= applied && bad < LAST, "{case}");
+        }
+    }
+    let other = Log::salvage_on(&disk, at(0, 3), &mut |_| panic!("another history was kept"));
+    assert!(!other.unwrap().is_lossless());
 }

@@ -41,7 +41,7 @@ async fn wait_quarantine_removed(cluster: &LoopbackCluster, at: usize) {
 }
 
 /// Starts a node as the only copy.
-async fn serve_alone(cluster: &mut LoopbackCluster, at: usize) {
+pub async fn serve_alone(cluster: &mut LoopbackCluster, at: usize) {
     cluster.start_node(at).await.expect("start");
     cluster.promote(at, true).await.expect("promote");
     cluster.go_alone(at).await.expect("go alone");
@@ -108,7 +108,7 @@ async fn node_with_a_damaged_state_rebuilds_it_from_its_log<W: Workload>() {
     wait_quarantine_removed(&cluster, 2).await;
 }
 
-/// The procedure that docs/troubleshooting.md gives for when the only copy is damaged.
+/// The procedure in the manual of 0.2.0, which `repair` replaces.
 async fn only_copy_resumes_from_its_state_once_the_damaged_log_is_moved<W: Workload>() {
     let mut cluster = start::<W>(1).await;
     create_all(&mut client::<W>(&cluster, 0).await, 0..1).await;

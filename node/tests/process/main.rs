@@ -31,6 +31,7 @@ mod lifecycle;
 mod metrics;
 mod mirror;
 mod relay;
+mod repair;
 mod resources;
 mod scrub;
 mod snapshot;

@@ -170,6 +170,12 @@ impl FjallEngine {
         })
     }
 
+    /// Whether `dir` holds an engine's database.
+    #[must_use]
+    pub fn exists(dir: &Path) -> bool {
+        matches!(resync::current(dir), Ok(Some(_)))
+    }
+
     /// Atomically removes the engine in `dir`, which must not be open.
     ///
     /// # Errors

@@ -22,6 +22,7 @@ pub use frame::{
     encode_frame, frame_bytes,
 };
 pub use reader::LogReader;
+pub use recovery::Salvaged;
 pub use scrub::LogFiles;
 pub use segment::FRAMES_START;
 pub use writer::LogWriter;

@@ -1,6 +1,10 @@
 //! Crash recovery: finds the live segments and the end of the log, and distinguishes a torn tail
 //! from corruption. It only reads; the writer makes the repairs.
 
+mod salvage;
+
+pub use salvage::Salvaged;
+
 use std::sync::Arc;
 
 use standby_core::{Epoch, Index, Position};
@@ -14,7 +18,7 @@ use super::segment::{
     FRAMES_START, FileKind, Header, HeaderError, Segment, StartKind, parse_name, read_mark,
     segment_name, spare_name,
 };
-use super::{Damage, LogError, TornTail};
+use super::{Damage, LogError, Recovered, TornTail};
 use crate::disk::{Disk, DiskFile};
 use crate::limits::{SCAN_CHUNK_BYTES, SEGMENT_MAX_BYTES};
 
@@ -45,6 +49,34 @@ pub(super) struct Scanned {
     pub damaged: Option<Damage>,
 }
 
+impl Scanned {
+    fn empty() -> Self {
+        Self {
+            segments: Vec::new(),
+            base: Position::START,
+            last: Position::START,
+            epochs: Vec::new(),
+            dead: Vec::new(),
+            spares: Vec::new(),
+            next_id: 1,
+            known_durable: FRAMES_START,
+            has_torn_tail: false,
+            torn: None,
+            damaged: None,
+        }
+    }
+
+    pub(super) fn recovered(&self) -> Recovered {
+        Recovered {
+            base: self.base,
+            last: self.last,
+            epochs: self.epochs.clone(),
+            torn: self.torn,
+            damaged: self.damaged.clone(),
+        }
+    }
+}
+
 /// A segment file and its header, if valid.
 struct Candidate {
     id: u64,
@@ -55,19 +87,7 @@ struct Candidate {
 
 /// Scans the directory and verifies every live frame.
 pub(super) fn recover(disk: &dyn Disk) -> Result<Scanned, LogError> {
-    let mut found = Scanned {
-        segments: Vec::new(),
-        base: Position::START,
-        last: Position::START,
-        epochs: Vec::new(),
-        dead: Vec::new(),
-        spares: Vec::new(),
-        next_id: 1,
-        known_durable: FRAMES_START,
-        has_torn_tail: false,
-        torn: None,
-        damaged: None,
-    };
+    let mut found = Scanned::empty();
     let mut candidates = list(disk, &mut found)?;
     discard_uninitialized(&mut candidates, &mut found)?;
     let live = discard_superseded(candidates, &mut found);

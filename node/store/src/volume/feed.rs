@@ -10,7 +10,7 @@ use standby_core::feed::Source;
 use super::checksummed::{self, Record};
 use super::{Volume, VolumeError};
 
-const FEED_FILE: &str = "feed";
+pub(super) const FEED_FILE: &str = "feed";
 
 /// A site that the feed port admits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

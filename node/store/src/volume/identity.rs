@@ -50,12 +50,32 @@ pub(super) fn random_volume_id() -> VolumeId {
 }
 
 impl Identity {
+    /// The interface whose data the volume holds.
+    #[must_use]
+    pub fn interface_name(&self) -> &str {
+        self.interface.as_deref().unwrap_or(DEFAULT_INTERFACE)
+    }
+
+    /// This identity, for the data of `interface`.
+    #[must_use]
+    pub fn with_interface(self, interface: &str) -> Self {
+        let interface = (interface != DEFAULT_INTERFACE).then(|| interface.to_owned());
+        Self { interface, ..self }
+    }
+
+    /// This identity, with a new random volume ID.
+    #[must_use]
+    pub fn renewed(self) -> Self {
+        let volume = random_volume_id();
+        Self { volume, ..self }
+    }
+
     /// Reads the identity, and checks that the volume holds the data of `interface`.
     pub(super) fn read(dir: Dir<'_>, interface: &str) -> Result<Option<Self>, VolumeError> {
         let Some(identity) = checksummed::read::<Self>(dir, IDENTITY_FILE)? else {
             return Ok(None);
         };
-        let actual = identity.interface.as_deref().unwrap_or(DEFAULT_INTERFACE);
+        let actual = identity.interface_name();
         if actual != interface {
             return Err(VolumeError::OtherInterface {
                 actual: actual.to_owned(),
@@ -91,8 +111,9 @@ impl Identity {
             cluster_id: None,
             node_name: node_name.to_owned(),
             view_stored: false,
-            interface: (interface != DEFAULT_INTERFACE).then(|| interface.to_owned()),
-        };
+            interface: None,
+        }
+        .with_interface(interface);
         identity.write(dir)?;
         Ok(identity)
     }

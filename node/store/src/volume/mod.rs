@@ -7,6 +7,7 @@
 mod checksummed;
 mod feed;
 mod identity;
+mod repair;
 mod restore;
 mod scrub;
 mod slots;
@@ -14,6 +15,7 @@ mod state;
 
 pub use feed::{Committed, FeedSettings, Site, StoredFeed};
 pub use identity::Identity;
+pub use repair::MetadataFile;
 pub use restore::Restore;
 pub use scrub::{ScrubFile, ScrubFinding, ScrubPass, ScrubPlace, StoredScrub};
 pub use state::{FIRST_LEVEL, PeerAddress, StoredView};
@@ -81,16 +83,18 @@ pub enum VolumeError {
         known: u32,
     },
     /// The directory holds data but no identity, so its owner is unknown.
-    #[error(
-        "data directory {} contains {found:?} but no {IDENTITY_FILE:?} file; use an empty \
-         directory or restore the complete one",
-        path.display()
-    )]
+    #[error("data directory {} contains {found:?} but no {IDENTITY_FILE:?} file", path.display())]
     IdentityMissing {
         /// The directory.
         path: PathBuf,
         /// One of the directory's entries.
         found: String,
+    },
+    /// A repair was given a directory that no node has used.
+    #[error("{} is not a node's data directory", path.display())]
+    NoVolume {
+        /// The directory.
+        path: PathBuf,
     },
     /// The volume belongs to another cluster.
     #[error("{FOREIGN_VOLUME_MESSAGE} {actual}, not {given}; its data is left untouched")]
@@ -102,8 +106,9 @@ pub enum VolumeError {
     },
     /// The volume holds the data of another client protocol.
     #[error(
-        "{OTHER_INTERFACE_MESSAGE}: {actual}, not {given}; its data is left untouched. Use an \
-         empty volume, or the interface {actual}"
+        "{OTHER_INTERFACE_MESSAGE}: {actual}, not {given}; its data is left untouched. Use the \
+         interface {actual}. If its file `identity` was written by hand, `standby-node repair` \
+         corrects it"
     )]
     OtherInterface {
         /// The interface in the volume's identity.
@@ -174,7 +179,9 @@ impl Volume {
         let lock = lock(path)?;
         // A killed process may have left names that are visible but not durable.
         disk.sync_dir().map_err(VolumeError::io("sync", path))?;
-        Self::begin(Arc::new(disk), path, (node_name, interface), Some(lock))
+        let volume = Self::begin(Arc::new(disk), path, (node_name, interface), Some(lock))?;
+        volume.finish_log_replacement()?;
+        Ok(volume)
     }
 
     /// Like [`Volume::open`], on the given disk and without locking. `path` is used in errors and

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::checksummed::{self, Record};
 use super::{Volume, VolumeError};
 
-const RESTORE_FILE: &str = "restore";
+pub(super) const RESTORE_FILE: &str = "restore";
 
 /// The contents of the restore file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -20,13 +20,7 @@ impl LogWriter {
         options: &LogOptions,
         found: Scanned,
     ) -> Result<(Self, LogReader, Recovered), LogError> {
-        let recovered = Recovered {
-            base: found.base,
-            last: found.last,
-            epochs: found.epochs.clone(),
-            torn: found.torn,
-            damaged: found.damaged.clone(),
-        };
+        let recovered = found.recovered();
         let end = found
             .segments
             .last()

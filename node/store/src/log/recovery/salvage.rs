@@ -1,0 +1,157 @@
+//! Reads what a damaged log still has after the state's position.
+//!
+//! Recovery stops at the first bad frame. But the state already includes the older entries, so
+//! damage among them loses nothing. This scan steps over bad frames, and keeps the entries that
+//! continue the state without a gap.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use standby_core::{Entry, Index, Position};
+
+use super::{
+    Candidate, Scanned, SegmentScanner, discard_superseded, discard_uninitialized, list, recover,
+};
+use crate::disk::{DirectoryDisk, Disk};
+use crate::log::frame::{FRAME_ALIGN_BYTES, FRAME_HEADER_BYTES, decode_frame, peek_segment};
+use crate::log::segment::{FRAMES_START, read_mark};
+use crate::log::{Log, LogError, LogOptions, Recovered};
+
+/// What remains of a damaged log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Salvaged {
+    /// The last entry that continues the state, or the state's own position.
+    pub last: Position,
+    /// The highest index that the log is known to have had.
+    pub highest: Index,
+    /// Whether the end of the log is intact, so that it had nothing after `highest`.
+    pub has_end: bool,
+}
+
+impl Salvaged {
+    /// Whether the state and the salvaged entries include all that the log had.
+    #[must_use]
+    pub fn is_lossless(&self) -> bool {
+        self.has_end && self.last.index >= self.highest
+    }
+}
+
+type Keep<'a> = &'a mut dyn FnMut(Entry) -> Result<(), LogError>;
+
+fn open(dir: &Path) -> Result<DirectoryDisk, LogError> {
+    DirectoryDisk::open(dir).map_err(LogError::io("open the log's directory"))
+}
+
+impl Log {
+    /// Returns what [`Log::open`] would find, and changes no file.
+    pub fn inspect(dir: &Path) -> Result<Recovered, LogError> {
+        Ok(recover(&open(dir)?)?.recovered())
+    }
+
+    /// Finds the entries in `dir` that continue a state at `applied`. With `copy`, which must be an
+    /// empty directory, it also writes them there as a durable log.
+    pub fn salvage(
+        dir: &Path,
+        applied: Position,
+        copy: Option<&Path>,
+    ) -> Result<Salvaged, LogError> {
+        let disk = open(dir)?;
+        let Some(copy) = copy else {
+            return Self::salvage_on(&disk, applied, &mut |_| Ok(()));
+        };
+        let options = LogOptions {
+            preallocate: false,
+            ..LogOptions::default()
+        };
+        let (mut log, ..) = Self::open(copy, options)?;
+        if applied != Position::START {
+            log.reset(applied)?;
+        }
+        let salvaged = Self::salvage_on(&disk, applied, &mut |entry| log.append(&[entry]))?;
+        log.sync()?;
+        log.mark()?;
+        Ok(salvaged)
+    }
+
+    /// Like [`Log::salvage`], on the given disk. Passes each entry to `keep`.
+    pub fn salvage_on(
+        disk: &dyn Disk,
+        applied: Position,
+        keep: Keep<'_>,
+    ) -> Result<Salvaged, LogError> {
+        let mut unused = Scanned::empty();
+        let mut candidates = list(disk, &mut unused)?;
+        discard_uninitialized(&mut candidates, &mut unused)?;
+        let mut salvage = Salvage {
+            found: Salvaged {
+                last: applied,
+                highest: Index(0),
+                has_end: false,
+            },
+            has_diverged: false,
+            keep,
+        };
+        for (candidate, limit) in discard_superseded(candidates, &mut unused) {
+            salvage.found.has_end = salvage.read(&candidate, limit)?;
+        }
+        Ok(salvage.found)
+    }
+}
+
+struct Salvage<'a> {
+    found: Salvaged,
+    /// The log has another entry at the index of `found.last`, so it does not continue that one.
+    has_diverged: bool,
+    keep: Keep<'a>,
+}
+
+impl Salvage<'_> {
+    /// Notes that the log has an entry at `position`, and returns whether it is the next to keep.
+    fn is_next(&mut self, position: Position) -> bool {
+        let last = self.found.last;
+        self.found.highest = self.found.highest.max(position.index);
+        self.has_diverged |= position.index == last.index && position != last;
+        !self.has_diverged && position.index == last.index.next() && position.epoch >= last.epoch
+    }
+
+    /// Reads a segment's valid frames up to the index `limit`. Returns whether no durable frame can
+    /// have followed them.
+    fn read(&mut self, segment: &Candidate, limit: Option<Index>) -> Result<bool, LogError> {
+        let Some(header) = segment.header else {
+            return Ok(false);
+        };
+        self.is_next(header.base);
+        let context = header.context();
+        let step = u32::try_from(FRAME_ALIGN_BYTES).expect("the alignment fits in 32 bits");
+        let mut scan = SegmentScanner::new(Arc::clone(&segment.file), segment.size);
+        let (mut offset, mut end) = (FRAMES_START, FRAMES_START);
+        // Whether a frame of this segment begins after `end`. Without a mark, it may be durable.
+        let mut has_bad_frame = false;
+        while offset < segment.size {
+            let is_frame = peek_segment(scan.at(offset, FRAME_HEADER_BYTES)?) == Some(header.id);
+            let frame = is_frame.then(|| scan.frame(context, offset)).transpose()?;
+            let Some(Ok(frame)) = frame else {
+                has_bad_frame |= is_frame && offset == end;
+                offset = offset.saturating_add(step);
+                continue;
+            };
+            if limit.is_some_and(|limit| frame.position.index > limit) {
+                break;
+            }
+            if self.is_next(frame.position) {
+                let bytes = Bytes::copy_from_slice(scan.at(offset, frame.bytes)?);
+                let index = frame.position.index;
+                let decoded = decode_frame(context, &bytes);
+                let decoded = decoded.map_err(|source| LogError::Corrupt { index, source })?;
+                (self.keep)(decoded.entry)?;
+                self.found.last = frame.position;
+            }
+            offset += u32::try_from(frame.bytes).expect("the frame lies within the segment");
+            (end, has_bad_frame) = (offset, false);
+        }
+        let mark = read_mark(segment.file.as_ref(), context);
+        let mark = mark.map_err(LogError::io("read a segment"))?;
+        Ok(!has_bad_frame && mark <= end && segment.size >= header.size)
+    }
+}

@@ -1,0 +1,139 @@
+//! The changes that `standby-node repair` makes to a volume. Each keeps what it replaces, as
+//! `NAME.damaged`.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::checksummed::{self, Dir};
+use super::feed::FEED_FILE;
+use super::identity::random_volume_id;
+use super::restore::RESTORE_FILE;
+use super::{FIRST_LEVEL, IDENTITY_FILE, Identity, STATE_FILE, Volume, VolumeError, lock};
+use crate::disk::{DirectoryDisk, sync_directory};
+
+/// The directory in which a replacement of the log is written.
+const NEW_LOG_DIR: &str = "log.new";
+
+/// A small file that a start needs, besides the identity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MetadataFile {
+    /// The adopted view.
+    View,
+    /// The feed's settings.
+    Feed,
+    /// The record of a restore.
+    Restore,
+}
+
+impl MetadataFile {
+    /// The file's name.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::View => STATE_FILE,
+            Self::Feed => FEED_FILE,
+            Self::Restore => RESTORE_FILE,
+        }
+    }
+}
+
+impl Volume {
+    /// Locks a used directory of any interface, and returns whether its identity is intact. If not,
+    /// the volume has a new one that is not stored.
+    ///
+    /// # Errors
+    /// [`VolumeError::NoVolume`], [`VolumeError::InUse`], [`VolumeError::Version`] or
+    /// [`VolumeError::Io`].
+    pub fn open_for_repair(path: &Path) -> Result<(Self, bool), VolumeError> {
+        let has = |name| path.join(name).exists();
+        let is_used = has(IDENTITY_FILE) || has(STATE_FILE) || (has("log") && has("engine"));
+        if !is_used {
+            let path = path.to_owned();
+            return Err(VolumeError::NoVolume { path });
+        }
+        let disk = DirectoryDisk::open(path).map_err(VolumeError::io("open", path))?;
+        let lock = lock(path)?;
+        let stored = match checksummed::read(Dir { disk: &disk, path }, IDENTITY_FILE) {
+            Err(VolumeError::Damaged { .. }) => None,
+            read => read?,
+        };
+        let is_intact = stored.is_some();
+        let identity = stored.unwrap_or_else(|| Identity {
+            volume: random_volume_id(),
+            cluster_id: None,
+            node_name: String::new(),
+            view_stored: false,
+            interface: None,
+        });
+        let volume = Self {
+            path: path.to_owned(),
+            disk: Arc::new(disk),
+            identity,
+            slots: None,
+            level: FIRST_LEVEL,
+            _lock: Some(lock),
+        };
+        volume.finish_log_replacement()?;
+        Ok((volume, is_intact))
+    }
+
+    /// Durably replaces the identity.
+    pub fn repair_identity(&mut self, identity: Identity) -> Result<(), VolumeError> {
+        let (file, kept) = (self.path.join(IDENTITY_FILE), self.kept_as(IDENTITY_FILE));
+        unless_missing(fs::copy(file, &kept).map(drop)).map_err(VolumeError::io("write", &kept))?;
+        self.replace_identity(identity)
+    }
+
+    /// Durably renames a file, if it exists.
+    pub fn set_aside(&self, file: MetadataFile) -> Result<(), VolumeError> {
+        self.rename(&self.path.join(file.name()), &self.kept_as(file.name()))
+    }
+
+    /// Returns the directory for a replacement of the log, without any unfinished earlier one.
+    pub fn begin_log_replacement(&self) -> Result<PathBuf, VolumeError> {
+        let dir = self.path.join(NEW_LOG_DIR);
+        unless_missing(fs::remove_dir_all(&dir)).map_err(VolumeError::io("remove", &dir))?;
+        Ok(dir)
+    }
+
+    /// Puts the durable replacement in the log's place. Returns where the old log is.
+    pub fn replace_log(&self) -> Result<PathBuf, VolumeError> {
+        let kept = self.kept_as("log");
+        self.rename(&self.log_dir(), &kept)?;
+        self.finish_log_replacement().map(|()| kept)
+    }
+
+    /// After an interruption between the two renames, a start would otherwise find no log.
+    pub(super) fn finish_log_replacement(&self) -> Result<(), VolumeError> {
+        let (log, new) = (self.log_dir(), self.path.join(NEW_LOG_DIR));
+        if new.exists() && !log.exists() {
+            return self.rename(&new, &log);
+        }
+        Ok(())
+    }
+
+    /// An unused path for the damaged `name`.
+    fn kept_as(&self, name: &str) -> PathBuf {
+        let mut path = self.path.join(format!("{name}.damaged"));
+        let mut number = 1;
+        while path.exists() {
+            number += 1;
+            path = self.path.join(format!("{name}.damaged-{number}"));
+        }
+        path
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> Result<(), VolumeError> {
+        unless_missing(fs::rename(from, to)).map_err(VolumeError::io("rename", from))?;
+        sync_directory(&self.path).map_err(VolumeError::io("sync", &self.path))
+    }
+}
+
+fn unless_missing(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
