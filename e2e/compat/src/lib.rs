@@ -24,10 +24,11 @@ pub use item::{Item, Surface};
 use source::Source;
 
 /// The sources of the node process. Each interface declares its own flags and metrics.
-const NODE: [&str; 6] = [
+const NODE: [&str; 7] = [
     "node/src",
     "node/archive/src",
     "node/etcd/src",
+    "node/mirror/src",
     "node/relay/src",
     "node/zeo/src",
     "node/zeo/transfer/src",
