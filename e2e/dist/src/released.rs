@@ -11,8 +11,10 @@ use standby_e2e_base::progress::Progress;
 
 /// The commit of the first release, which serves only etcd. A commit is also its images' tag.
 pub const FIRST: &str = "14e06c0";
+/// The commit of the second release, the first with ZEO, replica groups and backups.
+pub const SECOND: &str = "8fe2bd9";
 /// The commit of the latest release.
-pub const LATEST: &str = "8fe2bd9";
+pub const LATEST: &str = "a22bd781";
 
 const BINARIES: [&str; 2] = ["standby-operator", "standby-node"];
 

@@ -24,4 +24,5 @@ pub mod rolling_restart;
 pub mod scale;
 pub mod upgrade;
 pub mod upgrade_from_release;
+pub mod upgrade_skipping_release;
 pub mod upgrade_with_backups;
