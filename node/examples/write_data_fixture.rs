@@ -9,14 +9,17 @@ mod support;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use etcd_client::{
     Client, Compare, CompareOp, ConnectOptions, DeleteOptions, LeaseGrantOptions, Permission,
     PutOptions, Txn, TxnOp,
 };
-use standby_testkit::Interface;
-use support::{Build, Node, PASSWORD, output};
+use standby_control::v1::MirrorGoal;
+use standby_testkit::{ClusterSpec, Interface, LoopbackCluster};
+use support::{Build, FOLLOWER, Node, PASSWORD, STANDALONE, hints, output};
+use tempfile::TempDir;
 
 /// The longest TTL that etcd allows, so that no lease ever expires in a test.
 const LEASE_TTL_SECONDS: i64 = 9_000_000_000;
@@ -29,32 +32,79 @@ async fn main() -> Result<()> {
         .zip(arguments.next())
         .context("usage: BINARY DIR")?;
     for (name, interface) in [("etcd", Interface::Etcd), ("zeo", Interface::Zeo)] {
-        let binary = &binary;
-        write_fixture(Build { binary, interface }, &fixture.join(name)).await?;
+        let build = Build {
+            binary: &binary,
+            interface,
+            node: STANDALONE,
+        };
+        write_fixture(build, &fixture.join(name)).await?;
     }
-    Ok(())
+    let build = Build {
+        binary: &binary,
+        interface: Interface::Etcd,
+        node: FOLLOWER,
+    };
+    write_migrated_fixture(build, &fixture.join("migrated")).await
+}
+
+/// The files of a fixture that is being written.
+struct Scratch {
+    directory: TempDir,
+    data_dir: PathBuf,
+    backups: PathBuf,
+}
+
+impl Scratch {
+    fn new() -> Result<Self> {
+        let directory = tempfile::tempdir()?;
+        let [data_dir, backups] = ["data", "backups"].map(|name| directory.path().join(name));
+        for name in ["bucket", "keys"] {
+            std::fs::create_dir_all(backups.join(name))?;
+        }
+        std::fs::write(backups.join("keys/fixture"), "0123456789abcdef".repeat(4))?;
+        Ok(Self {
+            directory,
+            data_dir,
+            backups,
+        })
+    }
+
+    fn checkpoint(&self) -> PathBuf {
+        self.directory.path().join("checkpoint")
+    }
+
+    fn save_engine(&self) -> Result<()> {
+        copy(&self.data_dir.join("engine"), &self.checkpoint())
+    }
+
+    /// As after a power loss: the engine is back at its checkpoint, and only the log has the tail.
+    fn finish(self, contents: &str, fixture: &Path) -> Result<()> {
+        let engine = self.data_dir.join("engine");
+        std::fs::remove_dir_all(&engine)?;
+        std::fs::rename(self.checkpoint(), &engine)?;
+        std::fs::create_dir_all(fixture)?;
+        std::fs::write(fixture.join("contents.txt"), contents)?;
+        pack(&self.backups, &fixture.join("backups.tar.gz"))?;
+        pack(&self.data_dir, &fixture.join("data.tar.gz"))
+    }
 }
 
 /// The history ends up in the engine and in a base backup, and the tail only in the logs.
 async fn write_fixture(build: Build<'_>, fixture: &Path) -> Result<()> {
-    let scratch = tempfile::tempdir()?;
-    let (data_dir, backups) = (scratch.path().join("data"), scratch.path().join("backups"));
-    let (engine, checkpoint) = (data_dir.join("engine"), scratch.path().join("checkpoint"));
-    for directory in ["bucket", "keys"] {
-        std::fs::create_dir_all(backups.join(directory))?;
-    }
-    std::fs::write(backups.join("keys/fixture"), "0123456789abcdef".repeat(4))?;
-
-    let node = Node::start(build, &data_dir)?;
+    let scratch = Scratch::new()?;
+    let node = Node::start(build, &scratch.data_dir)?;
     match build.interface {
-        Interface::Etcd => write_history(&mut node.client().await?).await?,
+        Interface::Etcd => {
+            write_history(&mut node.client().await?).await?;
+            wait_for_hint(&scratch.data_dir).await?;
+        }
         Interface::Zeo => drop(node.run_zeo_client("write_history")?),
     }
-    build.archive(&node, &backups).await?;
+    build.archive(&node, &scratch.backups).await?;
     node.process.stop()?;
-    output(Command::new("cp").arg("-a").args([&engine, &checkpoint]))?;
+    scratch.save_engine()?;
 
-    let node = Node::start(build, &data_dir)?;
+    let node = Node::start(build, &scratch.data_dir)?;
     match build.interface {
         Interface::Etcd => {
             node.client().await?.auth_enable().await?;
@@ -65,17 +115,66 @@ async fn write_fixture(build: Build<'_>, fixture: &Path) -> Result<()> {
         }
         Interface::Zeo => drop(node.run_zeo_client("write_tail")?),
     }
-    build.archive(&node, &backups).await?;
+    build.archive(&node, &scratch.backups).await?;
     let expected = node.contents().await?;
     drop(node);
-    // As after a power loss: the engine is back at its checkpoint, and only the log has the tail.
-    std::fs::remove_dir_all(&engine)?;
-    std::fs::rename(&checkpoint, &engine)?;
+    scratch.finish(&expected, fixture)
+}
 
-    std::fs::create_dir_all(fixture)?;
-    std::fs::write(fixture.join("contents.txt"), expected)?;
-    pack(&backups, &fixture.join("backups.tar.gz"))?;
-    pack(&data_dir, &fixture.join("data.tar.gz"))
+/// A scrubbed volume at format level 3. The engine and the base backup have the copy of another
+/// etcd's history, and the logs have the mirror's commands for its tail and the cutover.
+async fn write_migrated_fixture(build: Build<'_>, fixture: &Path) -> Result<()> {
+    let scratch = Scratch::new()?;
+    let source = Node::start(build, &scratch.directory.path().join("source"))?;
+    write_history(&mut source.client().await?).await?;
+    let endpoints = [format!("--etcd-endpoints=http://{}", source.address)];
+    output(
+        Command::new(build.binary)
+            .args(["restore", "--follow", "--revisions=keep"])
+            .args(["--cluster-id", STANDALONE, "--name", build.node])
+            .args(&endpoints)
+            .arg("--data-dir")
+            .arg(&scratch.data_dir),
+    )?;
+    scratch.save_engine()?;
+
+    let spec = ClusterSpec {
+        nodes: 1,
+        flags: &["--log-segment-bytes=4194304"],
+        restored: Some(&scratch.data_dir),
+        ..ClusterSpec::default()
+    };
+    let mut cluster = LoopbackCluster::start_as(build.binary, STANDALONE, spec).await?;
+    cluster.enable_backups().await?;
+    let store = [("url", "bucket"), ("encryption-dir", "keys")]
+        .map(|(flag, name)| format!("--{flag}={}", scratch.backups.join(name).display()));
+    let archiver = cluster.start_archiver(&store).await?;
+    archiver.catch_up(&cluster).await?;
+    let mut mirror = cluster.start_mirror(&endpoints).await?;
+    write_tail(&mut source.client().await?).await?;
+    for goal in [MirrorGoal::Freeze, MirrorGoal::Finish] {
+        mirror.reach(goal, "fixture").await?;
+    }
+    cluster.scrub("fixture", 0).await?;
+    archiver.catch_up(&cluster).await?;
+    drop((archiver, mirror, source));
+    cluster.kill(0)?;
+
+    // Listing starts a node, which must not write to the fixture.
+    copy(cluster.node(0).data_dir(), &scratch.data_dir)?;
+    let expected = Node::start(build, cluster.node(0).data_dir())?
+        .contents()
+        .await?;
+    scratch.finish(&expected, fixture)
+}
+
+async fn wait_for_hint(data_dir: &Path) -> Result<()> {
+    let deadline = Instant::now() + Duration::from_mins(1);
+    while hints(data_dir)?.is_empty() {
+        ensure!(Instant::now() < deadline, "the node wrote no hint file");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    Ok(())
 }
 
 async fn write_history(client: &mut Client) -> Result<()> {
@@ -139,6 +238,10 @@ async fn put_with_lease(client: &mut Client, key: &str, id: i64) -> Result<()> {
         .put(key, "value", Some(PutOptions::new().with_lease(id)))
         .await?;
     Ok(())
+}
+
+fn copy(from: &Path, to: &Path) -> Result<()> {
+    output(Command::new("cp").arg("-a").args([from, to])).map(drop)
 }
 
 fn pack(data_dir: &Path, archive: &Path) -> Result<()> {

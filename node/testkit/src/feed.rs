@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use standby_control::v1;
 use standby_core::View;
 
-use crate::{Certificates, ClusterSpec, LoopbackCluster, POLL_MS, WAIT_MS};
+use crate::{CLUSTER_ID, Certificates, ClusterSpec, LoopbackCluster, POLL_MS, WAIT_MS};
 
 /// The subscription in a report; empty if the node is a candidate.
 #[must_use]
@@ -20,7 +20,7 @@ impl LoopbackCluster {
     /// Starts another site of the same cluster, with a CA of its own. Its nodes are never promoted,
     /// and have no sources yet.
     pub async fn start_replica_site(binary: &Path, spec: ClusterSpec<'_>) -> anyhow::Result<Self> {
-        Self::launch_all(binary, spec, true).await
+        Self::launch_all(binary, CLUSTER_ID, spec, true).await
     }
 
     /// A source that leads directly to node `at`. Replace its address to route through a proxy.

@@ -42,6 +42,7 @@ pub use relay::Relay;
 pub use session::Session;
 pub use tmpfs::Tmpfs;
 
+const CLUSTER_ID: &str = "loopback";
 /// Timeout for any condition that a test waits for.
 const WAIT_MS: u64 = 20_000;
 /// Interval between polls of a condition.
@@ -113,17 +114,27 @@ impl LoopbackCluster {
 
     /// Starts nodes of `binary`, with the first as primary and the second as synchronous standby.
     pub async fn start_with(binary: &Path, spec: ClusterSpec<'_>) -> anyhow::Result<Self> {
-        let mut cluster = Self::launch_all(binary, spec, false).await?;
+        Self::start_as(binary, CLUSTER_ID, spec).await
+    }
+
+    /// Like [`Self::start_with`], with the given cluster ID.
+    pub async fn start_as(
+        binary: &Path,
+        cluster_id: &str,
+        spec: ClusterSpec<'_>,
+    ) -> anyhow::Result<Self> {
+        let mut cluster = Self::launch_all(binary, cluster_id, spec, false).await?;
         cluster.begin().await?;
         Ok(cluster)
     }
 
     async fn launch_all(
         binary: &Path,
+        cluster_id: &str,
         spec: ClusterSpec<'_>,
         never_promoted: bool,
     ) -> anyhow::Result<Self> {
-        let mut cluster = Self::empty(binary, spec.parent)?;
+        let mut cluster = Self::empty(binary, cluster_id, spec.parent)?;
         if !spec.client_tls.is_empty() {
             cluster.certificates = Some(Certificates::make()?);
         }
@@ -148,7 +159,7 @@ impl LoopbackCluster {
         Ok(cluster)
     }
 
-    fn empty(binary: &Path, parent: Option<&Path>) -> anyhow::Result<Self> {
+    fn empty(binary: &Path, cluster_id: &str, parent: Option<&Path>) -> anyhow::Result<Self> {
         let dir = match parent {
             Some(parent) => tempfile::tempdir_in(parent)?,
             None => tempfile::tempdir()?,
@@ -157,7 +168,7 @@ impl LoopbackCluster {
             binary: binary.to_owned(),
             dir,
             logs: tempfile::tempdir()?,
-            cluster_id: ClusterId("loopback".into()),
+            cluster_id: ClusterId(cluster_id.into()),
             nodes: Vec::new(),
             sessions: Vec::new(),
             view: None,

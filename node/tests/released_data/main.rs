@@ -10,19 +10,29 @@ use std::process::Command;
 use anyhow::Result;
 use etcd_client::{Client, ConnectOptions};
 use standby_testkit::Interface;
-use support::{Build, Node, PASSWORD, output};
+use support::{Build, FOLLOWER, Node, PASSWORD, STANDALONE, hints, output};
 use tempfile::TempDir;
 
 struct Fixture {
     name: &'static str,
     interface: Interface,
+    node: &'static str,
 }
 
 impl Fixture {
+    fn new(name: &'static str, interface: Interface) -> Self {
+        Self {
+            name,
+            interface,
+            node: STANDALONE,
+        }
+    }
+
     fn build(&self) -> Build<'static> {
         Build {
             binary: Path::new(env!("CARGO_BIN_EXE_standby-node")),
             interface: self.interface,
+            node: self.node,
         }
     }
 
@@ -80,47 +90,72 @@ impl Fixture {
             build.restored_contents(backups.path()).await?,
             self.contents()?
         );
-        build.archive(node, backups.path()).await?;
+        // Run standalone, a cluster's volume would start an archive of its own.
+        if self.node == STANDALONE {
+            build.archive(node, backups.path()).await?;
+        }
         let mut verify = build.on_archive("verify", backups.path());
         output(verify.arg("--data-dir").arg(backups.path().join("scratch"))).map(drop)
+    }
+
+    async fn check_volume_and_archive(&self) -> Result<(TempDir, Node)> {
+        let (volume, node) = self.check_volume().await?;
+        self.check_archive(&node).await?;
+        Ok((volume, node))
+    }
+
+    /// Also logs in with a stored password.
+    async fn check_with_users(&self) -> Result<()> {
+        let (_volume, node) = self.check_volume_and_archive().await?;
+        node.client().await?.auth_enable().await?;
+        for (password, is_right) in [(PASSWORD, true), ("wrong", false)] {
+            let login = ConnectOptions::new().with_user("root", password);
+            assert_eq!(
+                Client::connect([&node.address], Some(login)).await.is_ok(),
+                is_right
+            );
+        }
+        Ok(())
     }
 }
 
 #[tokio::test]
 async fn the_data_directory_of_14e06c0_opens_whole_and_accepts_writes() -> Result<()> {
-    let fixture = Fixture {
-        name: "14e06c0",
-        interface: Interface::Etcd,
-    };
-    let (_volume, _node) = fixture.check_volume().await?;
-    Ok(())
+    let fixture = Fixture::new("14e06c0", Interface::Etcd);
+    fixture.check_volume().await.map(drop)
 }
 
 #[tokio::test]
 async fn the_etcd_volume_and_archive_of_8fe2bd9_are_whole_with_their_users() -> Result<()> {
-    let fixture = Fixture {
-        name: "8fe2bd9/etcd",
-        interface: Interface::Etcd,
-    };
-    let (_volume, node) = fixture.check_volume().await?;
-    fixture.check_archive(&node).await?;
-    node.client().await?.auth_enable().await?;
-    for (password, is_right) in [(PASSWORD, true), ("wrong", false)] {
-        let login = ConnectOptions::new().with_user("root", password);
-        assert_eq!(
-            Client::connect([&node.address], Some(login)).await.is_ok(),
-            is_right
-        );
-    }
-    Ok(())
+    Fixture::new("8fe2bd9/etcd", Interface::Etcd)
+        .check_with_users()
+        .await
 }
 
 #[tokio::test]
 async fn the_zeo_volume_and_archive_of_8fe2bd9_are_whole() -> Result<()> {
+    let fixture = Fixture::new("8fe2bd9/zeo", Interface::Zeo);
+    fixture.check_volume_and_archive().await.map(drop)
+}
+
+#[tokio::test]
+async fn the_etcd_volume_and_archive_of_a22bd781_are_whole_with_hints_and_users() -> Result<()> {
+    let fixture = Fixture::new("a22bd781/etcd", Interface::Etcd);
+    assert!(!hints(fixture.unpack("data.tar.gz")?.path())?.is_empty());
+    fixture.check_with_users().await
+}
+
+#[tokio::test]
+async fn the_zeo_volume_and_archive_of_a22bd781_are_whole() -> Result<()> {
+    let fixture = Fixture::new("a22bd781/zeo", Interface::Zeo);
+    fixture.check_volume_and_archive().await.map(drop)
+}
+
+#[tokio::test]
+async fn the_migrated_volume_and_archive_of_a22bd781_are_whole_at_format_level_3() -> Result<()> {
     let fixture = Fixture {
-        name: "8fe2bd9/zeo",
-        interface: Interface::Zeo,
+        node: FOLLOWER,
+        ..Fixture::new("a22bd781/migrated", Interface::Etcd)
     };
-    let (_volume, node) = fixture.check_volume().await?;
-    fixture.check_archive(&node).await
+    fixture.check_with_users().await
 }

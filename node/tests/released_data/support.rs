@@ -2,7 +2,7 @@
 //! example, so that the fixture's expected contents come from the release that wrote it.
 
 use std::fmt::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
@@ -17,6 +17,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The password of the etcd user `root`, where a fixture has one.
 pub const PASSWORD: &str = "fixture";
+
+/// The default name of a standalone node, and the ID of its cluster.
+pub const STANDALONE: &str = "standalone";
+/// The name of the node that followed another etcd, which only a cluster's node can do.
+pub const FOLLOWER: &str = "node-0";
 
 /// A process that is killed with SIGKILL when dropped.
 pub struct Process(Child);
@@ -42,6 +47,18 @@ pub fn output(command: &mut Command) -> Result<String> {
 pub struct Build<'a> {
     pub binary: &'a Path,
     pub interface: Interface,
+    /// The name of the node, which its volume must have.
+    pub node: &'a str,
+}
+
+/// The hint files of a volume.
+pub fn hints(data_dir: &Path) -> Result<Vec<PathBuf>> {
+    let mut find = Command::new("find");
+    let found = output(
+        find.arg(data_dir)
+            .args(["-path", "*/hints/*", "!", "-name", "new"]),
+    )?;
+    Ok(found.lines().map(PathBuf::from).collect())
 }
 
 impl Build<'_> {
@@ -60,7 +77,7 @@ impl Build<'_> {
         let mut restore = self.on_archive("restore", backups);
         output(
             restore
-                .args(["--revisions=keep", "--data-dir"])
+                .args(["--revisions=keep", "--name", self.node, "--data-dir"])
                 .arg(directory.path()),
         )?;
         Node::start(self, directory.path())?.contents().await
@@ -98,10 +115,12 @@ pub struct Node {
 }
 
 impl Node {
-    pub fn start(Build { binary, interface }: Build<'_>, data_dir: &Path) -> Result<Self> {
+    pub fn start(build: Build<'_>, data_dir: &Path) -> Result<Self> {
+        let interface = build.interface;
         let [address, feed] = [free_port()?, free_port()?].map(|port| format!("127.0.0.1:{port}"));
-        let process = Command::new(binary)
+        let process = Command::new(build.binary)
             .args(["--standalone", interface.flag(), "--log-level=warn"])
+            .args(["--name", build.node])
             .args(["--client-listen", &address, "--feed-listen", &feed])
             .args((interface == Interface::Etcd).then_some("--auto-compaction-retention-ms=0"))
             .args(["--log-segment-bytes=4194304", "--data-dir"])
