@@ -196,12 +196,12 @@ impl Cloud<'_> {
         if let Some(endpoint) = self.endpoint()? {
             builder = builder.with_endpoint(endpoint);
         }
-        if let Some(region) = &self.options.region {
+        if let Some((name, region)) = &self.secrets.region {
             if !region
                 .chars()
                 .all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
             {
-                let message = format!("--region is {region:?}, but must be like eu-west-1");
+                let message = format!("{name} is {region:?}, but must be like eu-west-1");
                 return Err(Error::configuration(message));
             }
             builder = builder.with_region(region);

@@ -9,6 +9,8 @@ use crate::format::Keys;
 pub(super) const AWS_KEY_ID: &str = "AWS_ACCESS_KEY_ID";
 pub(super) const AWS_SECRET: &str = "AWS_SECRET_ACCESS_KEY";
 pub(super) const AWS_TOKEN: &str = "AWS_SESSION_TOKEN";
+/// The variables with the S3 region, by precedence.
+const AWS_REGIONS: [&str; 2] = ["AWS_REGION", "AWS_DEFAULT_REGION"];
 pub(super) const GOOGLE_KEY: &str = "service-account.json";
 pub(super) const AZURE_ACCOUNT: &str = "AZURE_STORAGE_ACCOUNT";
 pub(super) const AZURE_KEY: &str = "AZURE_STORAGE_KEY";
@@ -30,7 +32,7 @@ pub struct StoreOptions {
     #[arg(long, value_name = "URL")]
     pub endpoint: Option<String>,
 
-    /// The S3 bucket's region. Default: us-east-1, or with --workload-identity that of AWS_REGION.
+    /// The S3 bucket's region. Default: AWS_REGION, AWS_DEFAULT_REGION, or else us-east-1.
     #[arg(long)]
     pub region: Option<String>,
 
@@ -84,12 +86,14 @@ pub enum Checksum {
     Sha256,
 }
 
-/// The contents of the files, which may change while an archiver runs.
+/// What the environment and the files hold. The files may change while an archiver runs.
 #[derive(PartialEq, Eq)]
 pub(super) struct Secrets {
     pub credentials: Files,
     pub authorities: Files,
     pub keys: Keys,
+    /// The S3 region, and the flag or variable that names it.
+    pub region: Option<(&'static str, String)>,
 }
 
 /// Looks up an environment variable.
@@ -110,7 +114,14 @@ impl StoreOptions {
             credentials,
             authorities: read("--ca-dir", &self.ca_dir)?.unwrap_or_default(),
             keys: keys.transpose()?.unwrap_or_default(),
+            region: self.region_in(environment),
         })
+    }
+
+    fn region_in(&self, environment: Environment<'_>) -> Option<(&'static str, String)> {
+        let variable = |name| Some((name, environment(name).filter(|it| !it.is_empty())?));
+        let given = self.region.clone().map(|region| ("--region", region));
+        given.or_else(|| AWS_REGIONS.into_iter().find_map(variable))
     }
 
     fn credentials_in(&self, environment: Environment<'_>) -> Result<Files> {

@@ -90,6 +90,32 @@ fn credentials_come_from_the_environment_without_a_directory() {
 }
 
 #[test]
+fn the_region_comes_from_the_flag_or_else_from_the_environment() {
+    let open = |flag: Option<&str>, region: &str, default: &str| {
+        let mut options = options("s3://bucket");
+        options.region = flag.map(str::to_owned);
+        let variables = [("AWS_DEFAULT_REGION", default), ("AWS_REGION", region)];
+        let environment = |name: &str| {
+            let found = variables.iter().chain(&AWS).find(|it| it.0 == name);
+            found.map(|it| it.1.trim().to_owned())
+        };
+        let store = Store::with_secrets(&options, options.secrets(&environment)?);
+        store.map(|it| format!("{:?}", it.client))
+    };
+    for (flag, region, default, used) in [
+        (Some("eu-west-1"), "not valid", "eu-west-3", "eu-west-1"),
+        (None, "eu-west-2", "eu-west-3", "eu-west-2"),
+        (None, "", "eu-west-3", "eu-west-3"),
+        (None, "", "", "us-east-1"),
+    ] {
+        let client = open(flag, region, default).unwrap();
+        assert!(client.contains(&format!("region: {used:?}")), "{client}");
+    }
+    let error = open(None, "not valid", "").unwrap_err();
+    assert!(error.message.starts_with("AWS_REGION is"), "{error}");
+}
+
+#[test]
 fn virtual_hosted_addressing_needs_s3_and_dns_names() {
     for (url, endpoint, text) in [
         ("gs://bucket", "http://localhost", "needs s3://"),
