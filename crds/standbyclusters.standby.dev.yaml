@@ -411,7 +411,7 @@ spec:
                     description: Restores a backup of a StandbyCluster with the same interface.
                     properties:
                       clusterId:
-                        description: ID of the source cluster, as in its status.backup.clusterId. Needed if several clusters of that name have backups, and none was restored from all the others.
+                        description: ID of the source cluster, as in its status.backup.clusterId. Needed if several clusters of that name have backups, unless a chain of restores has replaced all but one.
                         maxLength: 64
                         minLength: 1
                         type: string

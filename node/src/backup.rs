@@ -9,10 +9,17 @@ pub(crate) mod restore;
 mod state;
 pub(crate) mod verify;
 
-use standby_archive::{Archive, Catalog, Cluster, Error, Result, Store, target};
+use standby_archive::{Archive, Catalog, Cluster, Error, Result, Store};
 use standby_control::archive::VOLUME_ERROR;
+use standby_core::VolumeId;
 
+use crate::config::STANDALONE_CLUSTER;
 use crate::limits::RESTORE_THREADS_MAX;
+
+/// The name of a standalone node's archive. All such nodes have the same cluster ID.
+fn standalone_archive_id(volume: &VolumeId) -> String {
+    format!("{STANDALONE_CLUSTER}-{volume}")
+}
 
 fn process_error(error: &std::io::Error) -> Error {
     Error::caused_by(VOLUME_ERROR, "cannot start", error)
@@ -61,14 +68,12 @@ async fn open_source(
     interface: &str,
     require_encryption: bool,
 ) -> Result<(Archive, Cluster)> {
-    let clusters = standby_archive::clusters(&store, ids.0).await?;
-    let (id, cluster) = target::source(&clusters, ids, &store.to_string())?;
-    let mut archive = Archive::new(store, id);
-    archive.check_interface(cluster, interface)?;
+    let (mut archive, cluster) = standby_archive::find_source(store, ids).await?;
+    archive.check_interface(&cluster, interface)?;
     if require_encryption {
         archive.require_encryption();
     }
-    Ok((archive, cluster.clone()))
+    Ok((archive, cluster))
 }
 
 /// What a command that has read `archive` appends to its message of success.

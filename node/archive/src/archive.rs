@@ -3,6 +3,7 @@
 
 mod audit;
 mod listing;
+mod restores;
 
 use std::sync::{Arc, OnceLock};
 
@@ -15,6 +16,7 @@ use standby_core::{Entry, Epoch, Position};
 
 pub use self::audit::Audit;
 pub use self::listing::clusters;
+pub use self::restores::find_source;
 use crate::batch::Cursor;
 use crate::catalog::Base;
 use crate::error::{Error, Result};

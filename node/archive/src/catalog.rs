@@ -9,7 +9,7 @@ use standby_core::{Epoch, Index, Position};
 use crate::clock::is_future;
 use crate::error::Error;
 use crate::format::names::{BaseId, LogId, TipId};
-use crate::format::record::{Cluster, Manifest};
+use crate::format::record::{Cluster, End, Manifest};
 use crate::limits::CLOCKS_AGREE_MS;
 
 /// A complete base backup.
@@ -286,6 +286,19 @@ impl Catalog {
             }
         }
         ranges
+    }
+
+    /// Where the archive ends, whether or not that can be restored.
+    pub(crate) fn end(&self) -> End {
+        let Some((&history, objects)) = self.histories.last_key_value() else {
+            return End::default();
+        };
+        let index = objects.highest_index();
+        End {
+            history,
+            index,
+            tip: objects.tip_at(index).map_or(0, |tip| tip.sequence),
+        }
     }
 
     /// Whether a clock went backwards within `range`, so that its times may be wrong.

@@ -32,6 +32,7 @@ pub fn decode_anything(bytes: &[u8]) {
     let _ = (names::BaseId::parse(&text), names::LogId::parse(&text));
     let _ = (names::TipId::parse(&text), object::key_id(bytes));
     let _ = record::decode::<record::Manifest>("name", bytes);
+    let _ = record::decode::<record::End>("name", bytes);
     let files = [("k".to_owned(), vec![0; crate::limits::KEY_MIN_BYTES])];
     let keys = Keys::from_files(files.into()).unwrap_or_default();
     let object = [bytes, checksum("name", &[bytes]).as_ref()].concat();

@@ -2,7 +2,7 @@
 //!
 //! [`Batch`], [`Progress`], [`Catalog`], [`target`], [`time`] and [`retention`] make the decisions,
 //! without I/O. [`Store`] and [`Archive`] read and write the objects, and [`replay`] restores them.
-//! Comments cite the rules B1 to B8 of `docs/dev/backups.md`.
+//! Comments cite the rules B1 to B9 of `docs/dev/backups.md`.
 
 #![forbid(unsafe_code)]
 
@@ -14,6 +14,7 @@ mod error;
 pub mod files;
 pub mod format;
 pub mod limits;
+mod lineage;
 mod progress;
 pub mod replay;
 pub mod retention;
@@ -22,7 +23,7 @@ mod store;
 pub mod target;
 pub mod time;
 
-pub use archive::{Archive, Audit, Sealed, clusters};
+pub use archive::{Archive, Audit, Sealed, clusters, find_source};
 pub use batch::{Batch, Break, Cursor};
 pub use catalog::{Base, Catalog, Clusters, History, Range, Unusable, rfc3339};
 pub use clock::SteadyClock;

@@ -39,6 +39,8 @@ pub const REQUEST_RETRIES_MAX: usize = 3;
 pub const FETCH_ATTEMPTS_MAX: u32 = 40;
 /// Pause between those attempts.
 pub const FETCH_RETRY_MS: u64 = 3_000;
+/// Timeout for recording a restore in its source's archive.
+pub const RECORD_RESTORE_MS: u64 = 20_000;
 /// Number of objects that a restore fetches ahead.
 pub const FETCHES_IN_FLIGHT_MAX: usize = 4;
 /// Number of manifests that are read, or of objects that are deleted, at once.

@@ -1,18 +1,13 @@
 //! Chooses the objects that restore a target, or that verify the newest base backup.
 
-use standby_control::archive::{
-    ARCHIVE_AMBIGUOUS, ARCHIVE_DAMAGED, ARCHIVE_NOT_FOUND, TARGET_OUT_OF_RANGE,
-};
+use standby_control::archive::{ARCHIVE_DAMAGED, ARCHIVE_NOT_FOUND, TARGET_OUT_OF_RANGE};
 use standby_core::{Epoch, Index, NewHistory};
 use standby_interface::Jump;
 
-use crate::catalog::{Base, Catalog, Clusters, Range, rfc3339};
+use crate::catalog::{Base, Catalog, Range};
 use crate::error::{Error, Result};
 use crate::format::names::{BaseId, LogId};
-use crate::format::record::Cluster;
 use crate::limits::{JUMP_ENTRIES, JUMP_ENTRIES_PER_MS, LISTED_MAX};
-
-const CHOOSE: &str = "choose the source with --source-cluster-id, or clusterId in the manifest";
 
 /// Where a restore stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -202,53 +197,6 @@ pub fn jump(catalog: &Catalog, created_ms: u64, now_ms: u64) -> Jump {
         highest_mark: marks.max().unwrap_or(0),
         entries: entries.min(NewHistory::BEYOND_MAX),
     }
-}
-
-/// Chooses among the archives at one URL: the named one, or else the only one from which no other
-/// was restored. It never guesses. `new_id` is the ID that the restored cluster gets.
-pub fn source<'a>(
-    found: &'a Clusters,
-    (named, new_id): (Option<&str>, Option<&str>),
-    url: &str,
-) -> Result<&'a (String, Cluster)> {
-    let clusters = &found.intact;
-    if let Some((id, _)) = clusters.iter().find(|(id, _)| Some(id.as_str()) == new_id)
-        && named.is_none_or(|named| named == id)
-    {
-        let message = format!(
-            "--cluster-id is the ID of the new cluster, but {url} already holds an archive of {id}; \
-             give a new ID or none, and {CHOOSE}"
-        );
-        return Err(Error::new(ARCHIVE_AMBIGUOUS, message));
-    }
-    let has_successor = |id: &str| {
-        let mut sources = clusters.iter().map(|(_, it)| it.restored_from.as_deref());
-        sources.any(|source| source == Some(id))
-    };
-    let is_candidate = |id: &str| named.map_or_else(|| !has_successor(id), |named| named == id);
-    if let Some((id, error)) = found.damaged.iter().find(|(id, _)| is_candidate(id)) {
-        let message = format!("{error}; to restore another cluster than {id}, {CHOOSE}");
-        return Err(Error::new(error.reason, message));
-    }
-    let candidates: Vec<_> = clusters.iter().filter(|(id, _)| is_candidate(id)).collect();
-    if let [only] = candidates[..] {
-        return Ok(only);
-    }
-    let listed = clusters.iter().take(LISTED_MAX);
-    let listed = listed.map(|(id, it)| format!("{id} (since {})", rfc3339(it.created_unix_ms)));
-    let listed = listed.collect::<Vec<_>>().join(", ");
-    let (reason, what) = match named {
-        _ if clusters.is_empty() => (ARCHIVE_NOT_FOUND, "no archive".to_owned()),
-        Some(id) => (
-            ARCHIVE_NOT_FOUND,
-            format!("no archive of the cluster {id}, only of {listed}"),
-        ),
-        None => (
-            ARCHIVE_AMBIGUOUS,
-            format!("the archives of several clusters; {CHOOSE}: {listed}"),
-        ),
-    };
-    Err(Error::new(reason, format!("{url} holds {what}")))
 }
 
 #[cfg(test)]

@@ -31,8 +31,8 @@ pub struct Options {
     #[arg(long, value_enum, default_value_t = InterfaceName::Etcd)]
     interface: InterfaceName,
 
-    /// The cluster whose archive to verify. Default: the only one at --url from which no other was
-    /// restored.
+    /// The cluster whose archive to verify. Default: the only one at --url that no cluster which was
+    /// restored from it has replaced.
     #[arg(long, value_name = "ID")]
     source_cluster_id: Option<String>,
 

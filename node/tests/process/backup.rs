@@ -3,6 +3,7 @@
 mod bad_input;
 mod bucket;
 mod clocks;
+mod drills;
 mod faults;
 mod repair;
 mod s3;
@@ -216,10 +217,14 @@ async fn archives_of_format_1_are_restored<W: Workload>() {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/archives/1");
     let mut bucket = Bucket::new();
     let interface = format!("{:?}", W::INTERFACE).to_lowercase();
-    bucket.flags = vec![
-        format!("--url={}", fixtures.join(interface).display()),
-        format!("--encryption-dir={}", fixtures.join("keys").display()),
-    ];
+    // A restore leaves a record in the archive.
+    let mut copy = Command::new("cp");
+    copy.arg("-r")
+        .arg(fixtures.join(interface).join("loopback"));
+    let copied = copy.arg(bucket.scratch("bucket")).status().await;
+    assert!(copied.expect("run").success());
+    let keys = format!("--encryption-dir={}", fixtures.join("keys").display());
+    bucket.flags.push(keys);
     for flags in [&[][..], &["--base", &bucket::first_base(&bucket).await]] {
         assert_holds::<W>(&bucket.restore::<W>(flags, 1).await, 0, 9).await;
     }

@@ -98,7 +98,10 @@ async fn an_archive_without_its_record_is_damaged_and_a_foreign_directory_is_ign
         found.damaged,
         [("c".to_owned(), Error::missing("c/cluster"))]
     );
-    let error = crate::target::source(&found, (None, None), "url").unwrap_err();
+    let error = find_source(archive.store.clone(), (None, None))
+        .await
+        .err()
+        .unwrap();
     assert_eq!(error.reason, ARCHIVE_DAMAGED);
 }
 
@@ -156,4 +159,40 @@ async fn stored_tips_and_stamps_keep_their_meaning() {
         let located = located.await.unwrap();
         assert_eq!((located.indexes, located.is_certain), (vec![index], true));
     }
+}
+
+#[tokio::test]
+async fn the_first_record_of_a_restore_counts_while_it_is_intact() {
+    let bucket = Bucket::new();
+    let source = bucket.open(&[]);
+    let successor = Archive::new(source.store.clone(), "d");
+    for (archive, restored_from) in [(&source, None), (&successor, Some("c".to_owned()))] {
+        let cluster = Cluster {
+            interface: "etcd".to_owned(),
+            created_unix_ms: 0,
+            restored_from,
+        };
+        archive.create(&cluster).await.unwrap();
+        put_base(archive, 1).await;
+    }
+    let restore = async || {
+        let catalog = source.catalog().await.unwrap();
+        source.record_restore("d", &catalog).await.unwrap();
+    };
+    let chosen = async || match find_source(source.store.clone(), (None, None)).await {
+        Ok((archive, _)) => archive.cluster_id,
+        Err(error) => error.message,
+    };
+    assert!(chosen().await.contains("no record shows"));
+    restore().await;
+    assert_eq!(chosen().await, "d");
+    let record = bucket.path("c/restores/d");
+    let stored = include_str!("../../../tests/archives/1-restores/c/restores/d");
+    assert_eq!(fs::read_to_string(&record).unwrap(), stored);
+
+    put_logs(&source, 2..3).await;
+    restore().await;
+    assert!(chosen().await.contains("and c kept running"));
+    fs::write(record, stored.replace(":1,", ":2,")).unwrap();
+    assert!(chosen().await.contains("no record shows"));
 }

@@ -6,6 +6,8 @@ use standby_core::{Epoch, Index, Position};
 
 /// The record that describes a cluster's archive.
 pub const CLUSTER: &str = "cluster";
+/// The directory of the records that restores leave, each named after the new cluster.
+pub const RESTORES: &str = "restores";
 /// The directory of the records that say until when a history's log is complete.
 pub const TIPS: &str = "tips";
 /// The one such record that version 0.1 kept replacing.

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use standby_core::Index;
+use standby_core::{Epoch, Index};
 
 use super::{VERSION, checksum};
 use crate::error::{Error, Result};
@@ -24,6 +24,18 @@ pub struct Cluster {
     pub created_unix_ms: u64,
     /// The cluster from whose archive this one was restored.
     pub restored_from: Option<String>,
+}
+
+/// Where an archive ends. It only rises while its cluster runs, and no clock is part of it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct End {
+    /// The newest history.
+    pub history: Epoch,
+    /// Its highest index.
+    pub index: Index,
+    /// The sequence number of the last tip at that index, which rises while the cluster is idle.
+    pub tip: u64,
 }
 
 /// Completes a base backup.

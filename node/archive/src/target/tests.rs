@@ -89,54 +89,6 @@ fn the_jump_covers_every_history_and_grows_with_time() {
 }
 
 #[test]
-fn the_source_is_the_named_archive_or_the_only_one_without_a_successor() {
-    let cluster = |id: &str, from: Option<&str>| {
-        let (interface, restored_from) = ("etcd".into(), from.map(str::to_owned));
-        (
-            id.to_owned(),
-            Cluster {
-                interface,
-                created_unix_ms: 0,
-                restored_from,
-            },
-        )
-    };
-    let all = [
-        cluster("a", None),
-        cluster("b", Some("a")),
-        cluster("c", None),
-    ];
-    let choose = |count, ids| {
-        let found = Clusters {
-            intact: all[..count].to_vec(),
-            damaged: Vec::new(),
-        };
-        source(&found, ids, "url").map(|it| it.0.clone())
-    };
-    let chosen = |count, named| choose(count, (named, Some("new")));
-    assert_eq!(
-        [chosen(2, None).unwrap(), chosen(3, Some("a")).unwrap()],
-        ["b", "a"]
-    );
-    let mistaken = choose(2, (None, Some("b"))).unwrap_err();
-    assert!(
-        mistaken.message.contains("--source-cluster-id"),
-        "{mistaken}"
-    );
-    for (count, named, reason, text) in [
-        (3, None, ARCHIVE_AMBIGUOUS, "c (since 1970"),
-        (1, Some("x"), ARCHIVE_NOT_FOUND, "cluster x, only of a"),
-        (0, None, ARCHIVE_NOT_FOUND, "url holds no archive"),
-    ] {
-        let error = chosen(count, named).unwrap_err();
-        assert!(
-            error.reason == reason && error.message.contains(text),
-            "{error}"
-        );
-    }
-}
-
-#[test]
 fn an_older_base_replaces_a_damaged_one_only_if_the_log_connects_them() {
     let connected = catalog(&[10, 20], &[(11, 20)]).without_part(20);
     let apart = catalog(&[10, 20], &[(11, 19)]).without_part(20);

@@ -52,7 +52,7 @@ pub struct Options {
     pub(super) deletion_delay: u64,
 
     /// The cluster from whose archive this one was restored. A later restore from the same --url
-    /// then needs no cluster ID.
+    /// then needs no cluster ID, unless that cluster kept running.
     #[arg(long, value_name = "ID")]
     pub(super) restored_from: Option<String>,
 

@@ -9,6 +9,7 @@ use standby_core::feed::{Failure, FailureKind, Reply, Request, Source, Subscribe
 use standby_core::{ClusterId, Index, LogOutline, Micros, Position};
 
 use super::{Archiver, NAME};
+use crate::backup::standalone_archive_id;
 use crate::config::{InterfaceName, STANDALONE_CLUSTER};
 use crate::feed::Client;
 use crate::feed::wire::Packet;
@@ -160,8 +161,7 @@ impl Archiver {
         client.map_err(|failure| source_error(source, &failure))
     }
 
-    /// The name of the archive's directory. All standalone nodes have the same cluster ID, so their
-    /// volume's ID tells them apart.
+    /// The name of the archive's directory.
     pub(super) async fn archive_id(&self, source: Option<&Source>) -> Result<String> {
         if let Some(id) = &self.options.cluster_id {
             return Ok(id.clone());
@@ -172,10 +172,8 @@ impl Archiver {
             _ => None,
         };
         let starting = || source_error(source, &Failure::unreachable("it is still starting"));
-        Ok(format!(
-            "{STANDALONE_CLUSTER}-{}",
-            view.ok_or_else(starting)?.primary.volume
-        ))
+        let volume = view.ok_or_else(starting)?.primary.volume;
+        Ok(standalone_archive_id(&volume))
     }
 }
 

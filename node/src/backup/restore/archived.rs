@@ -11,7 +11,7 @@ use standby_store::volume::Volume;
 
 use super::{Filled, Options, empty_state};
 use crate::backup::state::describe_mark;
-use crate::backup::{open_source, warnings};
+use crate::backup::{open_source, standalone_archive_id, warnings};
 use crate::replication::unix_ms;
 
 struct Restorer<'a, I: Interface> {
@@ -62,6 +62,16 @@ pub(super) async fn fill<I: Interface>(
             format!("the archive does not have {wanted}; the log before it ends at {found}")
         };
         return Err(target::out_of_range(&catalog, &what));
+    }
+    let new_id = options.cluster_id.clone();
+    let new_id = new_id.unwrap_or_else(|| standalone_archive_id(&volume.identity().volume));
+    // A restore needs only read access. Without the record, a later one asks for the source (B9).
+    if let Err(error) = archive.record_restore(&new_id, &catalog).await {
+        tracing::warn!(
+            %error,
+            "cannot record the restore; if the new cluster backs up to the same URL, a later \
+             restore from there needs the source's cluster ID"
+        );
     }
     let id = archive.cluster_id();
     let filled = Filled {

@@ -36,8 +36,8 @@ pub struct Options {
     #[arg(long, value_name = "ID")]
     pub(super) cluster_id: Option<String>,
 
-    /// The cluster whose archive to restore. Default: the only one at --url from which no other was
-    /// restored.
+    /// The cluster whose archive to restore. Default: the only one at --url that no cluster which was
+    /// restored from it has replaced.
     #[arg(long, value_name = "ID")]
     pub(super) source_cluster_id: Option<String>,
 

@@ -44,7 +44,7 @@ pub struct Restore {
     #[schemars(length(min = 1, max = 63))]
     pub name: Option<String>,
     /// ID of the source cluster, as in its status.backup.clusterId. Needed if several clusters of
-    /// that name have backups, and none was restored from all the others.
+    /// that name have backups, unless a chain of restores has replaced all but one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub cluster_id: Option<String>,

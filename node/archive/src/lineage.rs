@@ -1,0 +1,123 @@
+//! Chooses among the archives at one URL (B9).
+//!
+//! A cluster that was restored from an archive may have replaced its source, or may be a drill that
+//! the source outlived. Each restore therefore records where the source's archive ended. The new
+//! cluster's archive supersedes the source's only while that one still ends there.
+
+use std::collections::BTreeMap;
+
+use standby_control::archive::{ARCHIVE_AMBIGUOUS, ARCHIVE_NOT_FOUND};
+
+use crate::catalog::{Clusters, rfc3339};
+use crate::error::{Error, Result};
+use crate::format::record::{Cluster, End};
+use crate::limits::LISTED_MAX;
+
+const CHOOSE: &str = "choose the source with --source-cluster-id, or clusterId in the manifest";
+
+/// How far an archive reaches.
+#[derive(Debug, Default)]
+pub(crate) struct Extent {
+    pub end: End,
+    /// The last restorable time. It is shown to the user, and decides nothing.
+    pub until_ms: Option<u64>,
+    /// Where it ended when each of its successors was restored, if that is recorded.
+    pub restores: BTreeMap<String, End>,
+}
+
+/// The archives at one URL. A single or a named archive needs no extent.
+pub(crate) struct Lineage {
+    pub clusters: Clusters,
+    pub extents: BTreeMap<String, Extent>,
+}
+
+impl Lineage {
+    /// The archives of the clusters that were restored from `id`.
+    pub fn successors<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a str> {
+        let all = self.clusters.intact.iter();
+        all.filter(move |(_, it)| it.restored_from.as_deref() == Some(id))
+            .map(|(successor, _)| successor.as_str())
+    }
+
+    /// Whether `id` has grown since `successor` was restored from it; `None` without a record.
+    fn has_grown(&self, id: &str, successor: &str) -> Option<bool> {
+        let extent = self.extents.get(id)?;
+        Some(extent.end > *extent.restores.get(successor)?)
+    }
+
+    fn is_superseded(&self, id: &str) -> bool {
+        self.successors(id)
+            .any(|successor| self.has_grown(id, successor) == Some(false))
+    }
+
+    /// The named archive, or else the only one that no other supersedes. It never guesses. `new_id`
+    /// is the ID that the restored cluster gets.
+    pub fn source(
+        &self,
+        (named, new_id): (Option<&str>, Option<&str>),
+        url: &str,
+    ) -> Result<&(String, Cluster)> {
+        let Clusters { intact, damaged } = &self.clusters;
+        if let Some((id, _)) = intact.iter().find(|(id, _)| Some(id.as_str()) == new_id)
+            && named.is_none_or(|named| named == id)
+        {
+            let message = format!(
+                "--cluster-id is the ID of the new cluster, but {url} already holds an archive of {id}; \
+                 give a new ID or none, and {CHOOSE}"
+            );
+            return Err(Error::new(ARCHIVE_AMBIGUOUS, message));
+        }
+        let is_candidate = |id: &str| named.map_or_else(|| !self.is_superseded(id), |it| it == id);
+        if let Some((id, error)) = damaged.iter().find(|(id, _)| is_candidate(id)) {
+            let message = format!("{error}; to restore another cluster than {id}, {CHOOSE}");
+            return Err(Error::new(error.reason, message));
+        }
+        let candidates: Vec<_> = intact.iter().filter(|(id, _)| is_candidate(id)).collect();
+        let (reason, what) = match (named, &candidates[..]) {
+            (_, [only]) => return Ok(only),
+            _ if intact.is_empty() => (ARCHIVE_NOT_FOUND, "no archive".to_owned()),
+            (Some(id), _) => {
+                let listed = self.list(intact.iter());
+                let what = format!("no archive of the cluster {id}, only of {listed}");
+                (ARCHIVE_NOT_FOUND, what)
+            }
+            (None, _) => {
+                let doubt = candidates.iter().rev().find_map(|(id, _)| self.doubt(id));
+                let (doubt, listed) = (doubt.unwrap_or_default(), self.list(candidates));
+                let what = format!("the archives of several clusters{doubt}; {CHOOSE}: {listed}");
+                (ARCHIVE_AMBIGUOUS, what)
+            }
+        };
+        Err(Error::new(reason, format!("{url} holds {what}")))
+    }
+
+    /// Why the newest successor of `id` does not supersede it.
+    fn doubt(&self, id: &str) -> Option<String> {
+        let successor = self.successors(id).last()?;
+        Some(match self.has_grown(id, successor) {
+            Some(_) => format!(", and {id} kept running after {successor} was restored from it"),
+            None => format!(
+                ", and no record shows whether {id} kept running after {successor} was restored from it"
+            ),
+        })
+    }
+
+    /// Describes the newest of `archives`.
+    fn list<'a>(&self, archives: impl IntoIterator<Item = &'a (String, Cluster)>) -> String {
+        let describe = |(id, cluster): &(String, Cluster)| {
+            let until = self.extents.get(id).map(|extent| match extent.until_ms {
+                Some(ms) => format!(", until {}", rfc3339(ms)),
+                None => ", not restorable".to_owned(),
+            });
+            let since = rfc3339(cluster.created_unix_ms);
+            format!("{id} (since {since}{})", until.unwrap_or_default())
+        };
+        let mut listed: Vec<_> = archives.into_iter().map(describe).collect();
+        let omitted = listed.len().saturating_sub(LISTED_MAX);
+        listed.splice(..omitted, (omitted > 0).then(|| format!("{omitted} older")));
+        listed.join(", ")
+    }
+}
+
+#[cfg(test)]
+mod tests;
