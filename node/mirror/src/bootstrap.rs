@@ -94,11 +94,11 @@ impl Bootstrap<'_> {
                 last: None,
             });
         }
-        let (file, name) = if is_kine {
+        let ((file, warning), name) = if is_kine {
             (kine::download(&source, self.dir).await?, "kine".to_owned())
         } else {
             (
-                self.download(&source).await?,
+                (self.download(&source).await?, ""),
                 format!("etcd {}", source.version),
             )
         };
@@ -106,7 +106,7 @@ impl Bootstrap<'_> {
         let description = format!("{name} at {}", source.url);
         // The token may have expired meanwhile.
         let source = Source::connect(self.source, Some(source.cluster_id)).await?;
-        let warnings = self.verify(&source, is_kine, state).await?;
+        let warnings = self.verify(&source, is_kine, state).await? + warning;
         Ok(Copied {
             description,
             warnings,

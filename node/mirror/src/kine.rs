@@ -1,5 +1,17 @@
 //! Builds a snapshot file from kine, which writes none, by listing its keys at one revision.
+//!
+//! kine does not report its version, and the versions list differently:
+//!
+//! | kine | order | range |
+//! |---|---|---|
+//! | before 0.11.9 | by revision | a prefix that ends in `/`, as a pattern of SQL's `LIKE` |
+//! | before 0.16.3 | by the database's collation | the same |
+//! | later | the same | any, unless it is open |
+//!
+//! So no order is assumed: a page continues after the last key of the one before, and a key is known
+//! by its revision, which no other has. kine's counts and a second listing then check the first.
 
+use std::collections::{BTreeMap, HashSet};
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
 use std::os::unix::fs::FileExt as _;
@@ -11,127 +23,235 @@ use standby_control::mirror::SOURCE_UNSUPPORTED;
 use standby_etcd::pb::etcdserverpb::{RangeRequest, RangeResponse};
 use standby_etcd::pb::mvccpb::KeyValue;
 use standby_etcd::state::write_snapshot;
+use tonic::Status;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::bootstrap::volume_error;
 use crate::connection::{is_oversized, within};
-use crate::limits::{PAGE_KEYS, SCAN_TIMEOUT};
+use crate::limits::{PAGE_KEYS, RESPONSE_BYTES_MAX, SCAN_TIMEOUT};
 use crate::source::Source;
 
-/// kine cannot page through an open range, and older versions list only prefixes that end in `/`.
-const RANGES: [(&str, &str); 3] = [("/", "0"), ("\x01", "/"), ("0", "\x7f")];
+type Range = (&'static str, &'static str);
+
+/// The prefix `%/`. As a pattern, it matches every key that contains a `/`.
+const PATTERN: Range = ("%/", "%0");
+/// The keys that start with an ASCII character. The first range is a prefix, which any kine can list.
+const RANGES: [Range; 3] = [("/", "0"), ("\x01", "/"), ("0", "\x7f")];
 /// Both kine's and the apiserver's record of the last compaction, which the jump makes obsolete.
 const COMPACTION_KEYS: [&str; 2] = ["compact_rev_key", "compact_rev_key_apiserver"];
 
-/// The keys so far. They arrive in key order, and a snapshot needs them by revision.
+/// The one call that a copy needs.
+trait Kine {
+    async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Status>;
+}
+
+impl Kine for Source {
+    async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Status> {
+        Ok(self.kv().range(request).await?.into_inner())
+    }
+}
+
+/// Where a key is in the spool.
+struct Spooled {
+    offset: u64,
+    size: usize,
+    hash: u64,
+}
+
+/// kine's keys at one revision.
 struct Listing {
-    /// 0 until the first page.
     revision: i64,
     spool: File,
-    /// Each key's revision, and its offset and size in the spool.
-    records: Vec<(i64, u64, usize)>,
-    listed: u64,
+    /// By revision, as a snapshot needs them.
+    keys: BTreeMap<i64, Spooled>,
+    /// Empty, or a warning that starts with a semicolon.
+    warning: &'static str,
 }
 
-pub(crate) async fn download(source: &Source, dir: &Path) -> Result<File> {
+/// Returns the file, and a warning or nothing.
+pub(crate) async fn download(source: &Source, dir: &Path) -> Result<(File, &'static str)> {
     let temporary = || tempfile::tempfile_in(dir).map_err(volume_error);
-    let mut listing = Listing {
-        revision: 0,
-        spool: temporary()?,
-        records: Vec::new(),
-        listed: 0,
-    };
-    let mut counted = 0;
-    for range in RANGES {
-        counted += listing.list(source, range).await?;
-    }
-    // Older versions answer this with 0 or an error.
-    let counted = counted.max(source.count(listing.revision).await.unwrap_or(0));
-    if listing.listed < counted {
-        let message = format!(
-            "kine has {counted} keys, but lists only {}; keys must start with an ASCII character",
-            listing.listed
-        );
-        return Err(Error::new(SOURCE_UNSUPPORTED, message));
-    }
-    listing.records.sort_unstable();
-    let keys = || {
-        listing.records.iter().map(|&(_, offset, size)| {
-            let mut record = vec![0; size];
-            listing.spool.read_exact_at(&mut record, offset)?;
-            Ok(KeyValue::decode(&record[..])?)
-        })
-    };
+    let listing = Listing::read(source, temporary()?).await?;
     let mut file = BufWriter::new(temporary()?);
     // kine's lease IDs are their TTLs.
-    write_snapshot(listing.revision, keys, |id| id, &mut file).map_err(volume_error)?;
-    file.into_inner()
-        .map_err(|error| volume_error(error.into_error()))
+    write_snapshot(listing.revision, || listing.keys(), |id| id, &mut file)
+        .map_err(volume_error)?;
+    let file = file.into_inner();
+    let file = file.map_err(|error| volume_error(error.into_error()))?;
+    Ok((file, listing.warning))
 }
 
-/// Reads the next page. The limit shrinks until a page fits in a response.
-async fn page(source: &Source, request: &mut RangeRequest) -> Result<RangeResponse> {
+fn request((from, to): Range, limit: i64, revision: i64) -> RangeRequest {
+    RangeRequest {
+        key: from.into(),
+        range_end: to.into(),
+        limit,
+        revision,
+        ..RangeRequest::default()
+    }
+}
+
+/// Reads a page. The limit shrinks until the page fits in a response.
+async fn page(kine: &impl Kine, request: &mut RangeRequest) -> Result<RangeResponse> {
     let reading = async {
         loop {
-            match source.kv().range(request.clone()).await {
+            match kine.range(request.clone()).await {
                 Err(status) if is_oversized(&status) && request.limit > 1 => request.limit /= 2,
-                result => return result.map(tonic::Response::into_inner),
+                result => return result,
             }
         }
     };
     within(SCAN_TIMEOUT, "list kine's keys", reading).await
 }
 
-impl Listing {
-    /// Adds the keys of a range, and returns how many kine counts in it.
-    async fn list(
-        &mut self,
-        source: &Source,
-        (from, to): (&'static str, &'static str),
-    ) -> Result<u64> {
-        let mut request = RangeRequest {
-            key: from.into(),
-            range_end: to.into(),
-            limit: PAGE_KEYS,
-            ..RangeRequest::default()
-        };
-        let mut counted = 0;
-        loop {
-            request.revision = self.revision;
-            let page = page(source, &mut request).await?;
-            if self.revision == 0 {
-                self.revision = page.header.unwrap_or_default().revision;
-            }
-            counted = counted.max(page.count.unsigned_abs());
-            let start = request.key.clone();
+fn unreliable(what: &str) -> Error {
+    let message = format!("kine {what}, so a copy could lack keys; upgrade kine, and try again");
+    Error::new(SOURCE_UNSUPPORTED, message)
+}
+
+/// Passes each key of the request's range to `visit` once.
+async fn list(
+    kine: &impl Kine,
+    mut request: RangeRequest,
+    mut visit: impl FnMut(KeyValue) -> Result<()>,
+) -> Result<()> {
+    let (mut seen, mut counted) = (HashSet::new(), 0);
+    loop {
+        let (page, before) = (page(kine, &mut request).await?, seen.len());
+        // Before 0.11.4, this is only a lower bound.
+        counted = counted.max(page.count);
+        for kv in page.kvs {
+            request.key = [&kv.key[..], &[0]].concat().into();
             // Some versions repeat the last key of the previous page.
-            for kv in page.kvs.into_iter().filter(|kv| kv.key >= start) {
-                request.key = [&kv.key[..], &[0]].concat().into();
-                self.add(kv)?;
+            if seen.insert(kv.mod_revision) {
+                visit(kv)?;
             }
-            if !page.more {
-                return Ok(counted);
-            } else if request.key == start {
-                return Err(Error::new(
-                    SOURCE_UNSUPPORTED,
-                    "kine does not list its keys in order; upgrade it",
-                ));
+        }
+        let listed = seen.len();
+        if page.more && listed == before {
+            return Err(unreliable("repeats a page of its keys"));
+        } else if !page.more && usize::try_from(counted).is_ok_and(|it| it > listed) {
+            let what = format!("counts {counted} keys, but lists only {listed}");
+            return Err(unreliable(&what));
+        } else if !page.more {
+            return Ok(());
+        }
+    }
+}
+
+impl Listing {
+    async fn read(kine: &impl Kine, spool: File) -> Result<Self> {
+        // A page's keys can be older than its header, so these pages are not part of the copy.
+        let first = page(kine, &mut request(RANGES[0], 1, 0)).await?;
+        let revision = first.header.unwrap_or_default().revision;
+        let matched = page(kine, &mut request(PATTERN, 1, revision)).await?.kvs;
+        let has_patterns = matched.iter().any(|kv| !kv.key.starts_with(b"%/"));
+        let ranges = if has_patterns {
+            &[PATTERN]
+        } else {
+            &RANGES[..]
+        };
+        let mut listing = Self {
+            revision,
+            spool,
+            keys: BTreeMap::new(),
+            warning: "",
+        };
+        listing.fill(kine, ranges).await?;
+        listing.compare(kine, ranges).await?;
+        listing.warning = if has_patterns {
+            "; warning: kine before 0.16.3 cannot list keys that contain no `/`, so the copy lacks \
+             any; Kubernetes needs none"
+        } else {
+            listing.check_total(kine).await?
+        };
+        Ok(listing)
+    }
+
+    async fn fill(&mut self, kine: &impl Kine, ranges: &[Range]) -> Result<()> {
+        let mut offset = 0;
+        for range in ranges {
+            list(kine, request(*range, PAGE_KEYS, self.revision), |kv| {
+                let record = kv.encode_to_vec();
+                let (size, hash) = (record.len(), xxh3_64(&record));
+                let spooled = Spooled { offset, size, hash };
+                self.keys.insert(kv.mod_revision, spooled);
+                offset += size as u64;
+                self.spool.write_all(&record).map_err(volume_error)
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    /// Lists the keys again, in pages of half a response. Those end at other keys than the first
+    /// listing's, and a small database needs no paging at all.
+    async fn compare(&self, kine: &impl Kine, ranges: &[Range]) -> Result<()> {
+        let bytes: usize = self.keys.values().map(|it| it.size).sum();
+        let average = bytes.div_ceil(self.keys.len().max(1)).max(1);
+        let limit = i64::try_from(RESPONSE_BYTES_MAX / 2 / average).expect("it is small") | 1;
+        let mut seen = HashSet::new();
+        for range in ranges {
+            list(kine, request(*range, limit, self.revision), |kv| {
+                let first = self.keys.get(&kv.mod_revision).map(|it| it.hash);
+                if first != Some(xxh3_64(&kv.encode_to_vec())) {
+                    let key = kv.key.escape_ascii();
+                    let what = format!("gives two listings that differ at \"{key}\"");
+                    return Err(unreliable(&what));
+                }
+                seen.insert(kv.mod_revision);
+                Ok(())
+            })
+            .await?;
+        }
+        let (first, second) = (self.keys.len(), seen.len());
+        if first != second {
+            let what = format!("lists first {first} keys and then {second}");
+            return Err(unreliable(&what));
+        }
+        Ok(())
+    }
+
+    /// Compares the listing with the number of all keys. Returns a warning if kine has none.
+    async fn check_total(&self, kine: &impl Kine) -> Result<&'static str> {
+        let mut all = request(("\0", "\0"), 0, self.revision);
+        all.count_only = true;
+        // Older versions answer this with 0 or an error.
+        let counted = page(kine, &mut all).await.map_or(0, |it| it.count);
+        let listed = self.keys.len();
+        match usize::try_from(counted).unwrap_or(0) {
+            0 => Ok(
+                "; warning: this kine cannot count all its keys, so the copy may lack some that do \
+                 not start with `/`; Kubernetes needs none",
+            ),
+            counted if counted > listed => {
+                let message = format!(
+                    "kine has {counted} keys, but lists only {listed}; keys must start with an \
+                     ASCII character"
+                );
+                Err(Error::new(SOURCE_UNSUPPORTED, message))
             }
+            _ => Ok(""),
         }
     }
 
-    fn add(&mut self, mut kv: KeyValue) -> Result<()> {
-        self.listed += 1;
-        if COMPACTION_KEYS.iter().any(|key| kv.key == key) {
-            return Ok(());
-        }
-        // kine counts no versions, and here version 0 is a deletion.
-        kv.version = kv.version.max(1);
-        if kv.create_revision == 0 {
-            kv.create_revision = kv.mod_revision;
-        }
-        let record = kv.encode_to_vec();
-        let offset = self.records.last().map_or(0, |it| it.1 + it.2 as u64);
-        self.records.push((kv.mod_revision, offset, record.len()));
-        self.spool.write_all(&record).map_err(volume_error)
+    /// The keys to store, by ascending revision.
+    fn keys(&self) -> impl Iterator<Item = std::io::Result<KeyValue>> {
+        let keys = self.keys.values().map(|spooled| {
+            let mut record = vec![0; spooled.size];
+            self.spool.read_exact_at(&mut record, spooled.offset)?;
+            let mut kv = KeyValue::decode(&record[..])?;
+            // kine counts no versions, and here version 0 is a deletion.
+            kv.version = kv.version.max(1);
+            if kv.create_revision == 0 {
+                kv.create_revision = kv.mod_revision;
+            }
+            Ok(kv)
+        });
+        let is_obsolete = |kv: &KeyValue| COMPACTION_KEYS.iter().any(|key| kv.key == key);
+        keys.filter(move |kv| !kv.as_ref().is_ok_and(is_obsolete))
     }
 }
+
+#[cfg(test)]
+mod tests;
