@@ -27,17 +27,28 @@ impl ReadView {
     /// # Errors
     /// etcd's errors for a compacted or future revision, and storage failures.
     pub fn hash_kv(&self, revision: i64) -> Result<HashKvResponse, EtcdError> {
-        self.hash_kv_paced(revision, &mut |_| true)
+        self.hash_records(revision, true, &mut |_| true)
     }
 
-    /// Like [`ReadView::hash_kv`]. `pace` gets each record's size, and returns whether to continue.
+    /// The hash that nodes compare. It omits the record of a bump, as versions up to 0.2.0 do.
+    /// `pace` gets each record's size, and returns whether to continue.
     pub(crate) fn hash_kv_paced(
         &self,
         revision: i64,
         pace: &mut dyn FnMut(u64) -> bool,
     ) -> Result<HashKvResponse, EtcdError> {
+        self.hash_records(revision, false, pace)
+    }
+
+    fn hash_records(
+        &self,
+        revision: i64,
+        with_bump: bool,
+        pace: &mut dyn FnMut(u64) -> bool,
+    ) -> Result<HashKvResponse, EtcdError> {
         for _ in 0..READ_ATTEMPTS {
-            let image = self.image()?;
+            let mut image = self.image()?;
+            image.bump = image.bump.filter(|_| with_bump);
             let head = image.head;
             let revision = match revision {
                 0 => head.revision,
@@ -72,7 +83,7 @@ impl Image {
         let mut hash = crc32c(KEY_BUCKET);
         // The hash for the case that no key exists, until one is found.
         let mut unfiltered = Some(hash);
-        for record in self.records(revision) {
+        for record in self.etcd_records(revision) {
             let Record { rev, kv, encoded } = record?;
             if !pace(encoded.len() as u64) {
                 return Err(EtcdError::Timeout);
@@ -83,7 +94,8 @@ impl Image {
             }
             let key = record_key(rev, is_tombstone);
             let extend = |hash| crc32c_append(crc32c_append(hash, &key), &encoded);
-            let is_current = || self.version_at(&kv.key, revision) == Some(rev);
+            let is_current =
+                || encoded.is_empty() || self.version_at(&kv.key, revision) == Some(rev);
             unfiltered = unfiltered.filter(|_| !is_current()).map(extend);
             if rev.main > compacted || is_current() {
                 hash = extend(hash);

@@ -30,6 +30,8 @@ pub(crate) struct Image {
     /// The state's number of restores when the image was taken.
     restores: u64,
     pub(super) head: Head,
+    /// See [`records::META_BUMP`].
+    pub(super) bump: Option<i64>,
     /// The stored records that the compaction deletes, in ascending order.
     dead: Vec<Rev>,
 }
@@ -65,6 +67,7 @@ impl Image {
             compacted: number(&*pairs, records::META_COMPACTED)?.unwrap_or(NOT_COMPACTED),
         };
         Ok(Self {
+            bump: number(&*pairs, records::META_BUMP)?,
             pairs,
             shared: Arc::clone(shared),
             restores,
@@ -113,6 +116,30 @@ impl Image {
         stored.filter(|record| {
             let is_dead = |record: &Record| self.dead.binary_search(&record.rev).is_ok();
             !record.as_ref().is_ok_and(is_dead)
+        })
+    }
+
+    /// Like [`Image::records`], but with the empty record of a bump, as etcd has them.
+    pub(super) fn etcd_records(
+        &self,
+        revision: i64,
+    ) -> impl Iterator<Item = Result<Record, EtcdError>> {
+        let mut stored = self.records(revision).peekable();
+        let mut bump = self.bump.filter(|main| *main <= revision);
+        std::iter::from_fn(move || {
+            let next = stored.peek().and_then(|it| it.as_ref().ok());
+            let Some(main) = bump.take_if(|main| next.is_none_or(|it| it.rev.main > *main)) else {
+                return stored.next();
+            };
+            Some(Ok(Record {
+                rev: Rev { main, sub: 0 },
+                // Without a version, it would count as a deletion.
+                kv: KeyValue {
+                    version: 1,
+                    ..KeyValue::default()
+                },
+                encoded: Bytes::new(),
+            }))
         })
     }
 

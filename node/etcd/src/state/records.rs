@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `k` revision (8 bytes, big-endian) sub (4 bytes, big-endian) | the `mvccpb.KeyValue`; a tombstone has only its key |
 //! | `l` lease ID (8 bytes, big-endian) | `statepb.Lease` |
-//! | `m` + name | format, applied position, revision, compacted and swept revision, history, partial, mirror |
+//! | `m` + name | format, applied position, revision, compacted and swept revision, history, partial, mirror, bump |
 //! | `n` alarm type (4 bytes) member ID (8 bytes) | empty; from format level 2 on |
 //! | `u` + name | users and roles; see [`crate::auth`]; from format level 2 on |
 //!
@@ -33,6 +33,9 @@ pub(crate) const META_HISTORY: &[u8] = b"mhistory";
 pub(crate) const META_PARTIAL: &[u8] = b"mpartial";
 /// A `mirrorpb.Mirroring`, while the cluster follows another etcd. From format level 3 on.
 pub(crate) const META_MIRROR: &[u8] = b"mmirror";
+/// The revision of the empty record that `etcdutl snapshot restore --bump-revision` left in an imported
+/// etcd. etcd takes it for a key without a name, and so never compacts it and always hashes it.
+pub(crate) const META_BUMP: &[u8] = b"mbump";
 
 /// Keys from here on are rewritten often. The records below are written once, in ascending order.
 pub const HOT_KEYS_FROM: &[u8] = b"l";

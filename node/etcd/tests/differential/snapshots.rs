@@ -196,6 +196,22 @@ async fn an_empty_store_and_a_bumped_revision_survive_a_round_trip() {
     let mut pair = Pair::connect(&real.url, &ours.url, Transport::Grpc, STREAMS).await;
     run(&mut pair, [put("a", 1)]).await;
     assert_eq!(pair.revision, 1_001);
+    assert_same_hashes(&real.url, &ours.url).await;
+
+    // etcd keeps the bump's empty record through compactions, even as its only record.
+    let steps = [put("a", 2), put("b", 1), compact(1_003), delete_all()];
+    run(&mut pair, steps).await;
+    assert_same_hashes(&real.url, &ours.url).await;
+    run(&mut pair, [put("c", 1)]).await;
+
+    // Only the last of two bumps stays.
+    let real = restore(snapshot(&ours.url).await, &bump).await;
+    let ours = import(snapshot(&real.url).await).await;
+    let mut pair = Pair::connect(&real.url, &ours.url, Transport::Grpc, STREAMS).await;
+    run(&mut pair, [put("d", 1)]).await;
+    assert_same_hashes(&real.url, &ours.url).await;
+    let back = restore(snapshot(&ours.url).await, &[]).await;
+    assert_same_hashes(&back.url, &ours.url).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

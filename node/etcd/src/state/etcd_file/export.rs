@@ -59,7 +59,7 @@ fn write(image: &Image, mut file: Writer<impl Write>) -> io::Result<Layout> {
     }
     file.bucket(b"cluster")?;
     file.bucket(KEY_BUCKET)?;
-    for record in image.records(image.head.revision) {
+    for record in image.etcd_records(image.head.revision) {
         let Record { rev, kv, encoded } = record.map_err(io::Error::other)?;
         file.put(record_key(rev, records::is_tombstone(&kv)), encoded)?;
     }

@@ -198,8 +198,11 @@ fn convert(database: &Database, emit: Emit<'_>) -> Result<ImportSummary, ImportE
         bytes += (pair.0.len() + pair.1.len()) as u64;
         emit(pair)
     };
-    let versions = convert_records(database, &mut head, emit)?;
+    let (versions, bump) = convert_records(database, &mut head, emit)?;
     let leases = convert_leases(database, emit)?;
+    if let Some(bump) = bump {
+        emit((records::META_BUMP.into(), records::encode_number(bump)))?;
+    }
     // The swept revision stays unset, because etcd may not have finished the compaction.
     for (key, number) in [
         (records::META_COMPACTED, head.compacted),
@@ -254,19 +257,18 @@ fn check_alarms(database: &Database) -> Result<(), ImportError> {
     Ok(())
 }
 
-/// Emits the records, raises `head` to the last one, and returns their number.
+/// Emits the records, and raises `head` to the last one. Returns their number, and the revision of
+/// the last bump.
 fn convert_records(
     database: &Database,
     head: &mut Head,
     emit: Emit<'_>,
-) -> Result<u64, ImportError> {
-    let (mut count, mut last) = (
-        0,
-        Rev {
-            main: 0,
-            sub: u32::MAX,
-        },
-    );
+) -> Result<(u64, Option<i64>), ImportError> {
+    let (mut count, mut bump) = (0, None);
+    let mut last = Rev {
+        main: 0,
+        sub: u32::MAX,
+    };
     for pair in pairs_of(database, KEY_BUCKET)? {
         let (key, value) = pair?;
         let (rev, is_tombstone) = parse_revision(&key)?;
@@ -279,6 +281,7 @@ fn convert_records(
         head.revision = head.revision.max(main);
         // `etcdutl snapshot restore --bump-revision` marks the new revision with an empty record.
         if value.is_empty() && main <= head.compacted {
+            bump = Some(main);
             continue;
         }
         let kv = KeyValue::decode(value.clone()).map_err(|_| damaged("cannot be decoded"))?;
@@ -295,7 +298,7 @@ fn convert_records(
         emit((records::record_key(rev), value))?;
         count += 1;
     }
-    Ok(count)
+    Ok((count, bump))
 }
 
 /// Emits the leases, and returns their number. Each starts again with its full TTL.

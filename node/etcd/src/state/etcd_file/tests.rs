@@ -188,14 +188,30 @@ fn etcds_initial_auth_state_is_not_imported() {
 }
 
 #[test]
-fn a_bumped_revision_is_kept_without_its_empty_record() {
-    let mut buckets = buckets_of(sample_with(KEY_BUCKET, key_at(1_009), ""));
-    let meta = buckets.get_mut(META_BUCKET).unwrap();
-    meta.insert(SCHEDULED_COMPACTION_KEY.into(), key_at(1_009));
-    let machine = import(file_of(&buckets), false).unwrap();
+fn the_last_bump_is_hashed_and_exported_but_is_no_key() {
+    let bumped = |empty_records: &[i64]| {
+        let mut buckets = buckets_of(export(&sample()));
+        let keys = buckets.get_mut(KEY_BUCKET).unwrap();
+        keys.extend(empty_records.iter().map(|it| (key_at(*it), Bytes::new())));
+        let meta = buckets.get_mut(META_BUCKET).unwrap();
+        meta.insert(SCHEDULED_COMPACTION_KEY.into(), key_at(1_009));
+        import(file_of(&buckets), false).unwrap()
+    };
+    let (machine, plain) = (bumped(&[509, 1_009]), bumped(&[]));
     assert_eq!(machine.revision(), 1_009);
     assert_eq!(machine.state.view().compacted_revision(), 1_009);
     assert_eq!(machine.range(&range("\0", "\0")).unwrap().count, 4);
+
+    let mut expected = buckets_of(export(&plain));
+    let keys = expected.get_mut(KEY_BUCKET).unwrap();
+    keys.insert(key_at(1_009), Bytes::new());
+    assert_eq!(buckets_of(export(&machine)), expected);
+
+    let view = machine.state.view();
+    let without = plain.state.view().hash_kv(0).unwrap();
+    let with = crc32c::crc32c_append(without.hash, &key_at(1_009));
+    assert_eq!(view.hash_kv(0).unwrap().hash, with);
+    assert_eq!(view.hash_kv_paced(0, &mut |_| true).unwrap(), without);
 }
 
 #[test]
