@@ -377,7 +377,8 @@ impl Progress {
         if let Some((cursor, _)) = before.filter(differs) {
             let message = format!(
                 "the archive ends at {}, which is not in the cluster's log although no promotion \
-                 was forced; the cluster was rolled back or cloned, so use another URL",
+                 was forced; the cluster was rolled back or cloned, so back up to another URL, and \
+                 keep this archive, which may have writes that the cluster lacks",
                 cursor.position
             );
             return Err(Error::new(ARCHIVE_CONFLICT, message));

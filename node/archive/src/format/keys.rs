@@ -26,7 +26,8 @@ impl Keys {
             if key.len() < KEY_MIN_BYTES || id.len() > usize::from(u8::MAX) {
                 return Err(invalid(format!(
                     "the key {id:?} has {} bytes, but needs at least {KEY_MIN_BYTES} and a name of \
-                     at most 255; generate one with `openssl rand -hex 32`",
+                     at most 255; if backups were written with it, put the original back, and \
+                     otherwise generate one with `openssl rand -hex 32`",
                     key.len()
                 )));
             }

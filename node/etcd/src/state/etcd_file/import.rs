@@ -55,8 +55,10 @@ pub enum ImportError {
     Invalid(String),
     /// The source had found a difference between its members.
     #[error(
-        "the file was taken while etcd's CORRUPT alarm was active; repair that cluster, disarm \
-         the alarm, and take a new snapshot"
+        "the file was taken while etcd's CORRUPT alarm was active: its members differed, or a \
+         cutover had frozen it and the new cluster has newer data. To use the file anyway, start a \
+         temporary etcd from it (`etcdutl snapshot restore`), run `etcdctl alarm disarm` there, and \
+         take a new snapshot"
     )]
     CorruptAlarm,
     /// The state could not be written.
