@@ -373,11 +373,11 @@ async fn an_import_follows_its_file_through_failovers() {
     for count in [2, 4, 6] {
         workspace.write(&format!("{count}.fs"), &history[..count]);
     }
-    let mut live = File::create_new(workspace.path("Data.fs")).unwrap();
+    let mut file = File::create_new(workspace.path("Data.fs")).unwrap();
     let mut grow_to = |count: usize| {
         let whole = fs::read(workspace.path(&format!("{count}.fs"))).unwrap();
-        let size = usize::try_from(live.metadata().unwrap().len()).unwrap();
-        live.write_all(&whole[size..]).unwrap();
+        let size = usize::try_from(file.metadata().unwrap().len()).unwrap();
+        file.write_all(&whole[size..]).unwrap();
     };
     grow_to(2);
     let servers = [0, 1, 2].map(|at| cluster.node(at).client_address());
