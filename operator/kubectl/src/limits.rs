@@ -4,6 +4,8 @@ use std::time::Duration;
 
 /// Timeout of one Kubernetes API call.
 pub const API_CALL_MS: u64 = 15_000;
+/// Shortest pause between renewals of rejected credentials. Each may run an exec plugin.
+pub const RENEW_PAUSE_MS: u64 = 5_000;
 /// Timeout for fetching one container log.
 pub const LOG_CALL_MS: u64 = 60_000;
 /// Timeout for `kubectl port-forward` to listen.

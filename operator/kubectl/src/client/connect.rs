@@ -1,44 +1,138 @@
 //! Creates the client from the kubeconfig and the global flags.
+//!
+//! A verb can run for days. It stays with the context that it started in, whatever becomes of
+//! `current-context`, and renews its credentials when the API server rejects them.
 
-use kube::config::{KubeConfigOptions, Kubeconfig};
+use std::process::Stdio;
+use std::sync::Arc;
+
+use http::{Request, Response, StatusCode};
+use kube::client::Body;
+use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
 use kube::{Client, Config};
+use tokio::process::Command;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
 
 use super::ApiClient;
 use crate::cli::Global;
 use crate::error::{Error, Result};
-use crate::limits;
+use crate::limits::{API_CALL_MS, RENEW_PAUSE_MS, ms};
 use crate::transfer::Kubectl;
 
 /// Creates a client for the selected context and namespace.
 pub async fn connect(global: &Global) -> Result<ApiClient> {
-    let options = KubeConfigOptions {
-        context: global.context.clone(),
-        ..KubeConfigOptions::default()
-    };
-    let mut config = match &global.kubeconfig {
-        Some(path) => {
-            Config::from_custom_kubeconfig(Kubeconfig::read_from(path)?, &options).await?
+    let mut global = global.clone();
+    let config = load(&mut global).await?;
+    let namespace = global.namespace.as_ref();
+    let namespace = namespace.unwrap_or(&config.default_namespace).clone();
+    let kubectl = Kubectl::new(&global);
+    let client = Client::try_from(config.clone());
+    let session = Arc::new(Mutex::new(Session {
+        client: client.map_err(|error| Error::Connect(Box::new(error)))?,
+        global,
+        config,
+        renewed: None,
+    }));
+    let service = tower::service_fn(move |request| send(session.clone(), request));
+    Ok(ApiClient {
+        kube: Client::new(service, &namespace),
+        namespace,
+        kubectl,
+    })
+}
+
+/// Reads the configuration, and sets `global.context` to the context that it came from.
+async fn load(global: &mut Global) -> Result<Config> {
+    let mut config = match from_kubeconfig(global).await {
+        Ok(config) => config,
+        // Fall back to the in-cluster configuration. If that fails too, the kubeconfig error is the
+        // more useful one.
+        Err(error) if global.context.is_none() && global.kubeconfig.is_none() => {
+            Config::incluster().map_err(|_| error)?
         }
-        None => match Config::from_kubeconfig(&options).await {
-            Ok(config) => config,
-            // Fall back to the in-cluster configuration. If that fails too, the kubeconfig error is
-            // the more useful one.
-            Err(error) if global.context.is_none() => Config::incluster().map_err(|_| error)?,
-            Err(error) => return Err(error.into()),
-        },
+        Err(error) => return Err(error.into()),
     };
     if let Some(user) = &global.impersonate {
         config.auth_info.impersonate = Some(user.clone());
     }
-    config.connect_timeout = Some(limits::ms(limits::API_CALL_MS));
-    let namespace = global
-        .namespace
-        .clone()
-        .unwrap_or_else(|| config.default_namespace.clone());
-    let kube = Client::try_from(config).map_err(|error| Error::Connect(Box::new(error)))?;
-    Ok(ApiClient {
-        kube,
-        namespace,
-        kubectl: Kubectl::new(global),
-    })
+    config.connect_timeout = Some(ms(API_CALL_MS));
+    Ok(config)
+}
+
+async fn from_kubeconfig(global: &mut Global) -> std::result::Result<Config, KubeconfigError> {
+    let kubeconfig = match &global.kubeconfig {
+        Some(path) => Kubeconfig::read_from(path)?,
+        None => Kubeconfig::read()?,
+    };
+    let context = global.context.as_ref();
+    let options = KubeConfigOptions {
+        context: context.or(kubeconfig.current_context.as_ref()).cloned(),
+        ..KubeConfigOptions::default()
+    };
+    let config = Config::from_custom_kubeconfig(kubeconfig, &options).await?;
+    global.context = options.context;
+    Ok(config)
+}
+
+struct Session {
+    global: Global,
+    /// The configuration at the start.
+    config: Config,
+    client: Client,
+    /// When the last renewal ended, whether or not it succeeded.
+    renewed: Option<Instant>,
+}
+
+impl Session {
+    /// A client with new credentials for the same server. kube-client itself renews neither exec
+    /// certificates, exec tokens without an expiry, nor the tokens of an OIDC provider.
+    async fn new_client(&self) -> Option<Client> {
+        if self.config.auth_info.auth_provider.is_some() {
+            // Any request makes kubectl refresh the provider's token in the kubeconfig.
+            let kubectl = Kubectl::new(&self.global);
+            let mut command = Command::new(kubectl.program);
+            command.args(kubectl.flags).args(["get", "--raw=/version"]);
+            let refresh = command.stdin(Stdio::null()).kill_on_drop(true).output();
+            let _ = timeout(ms(API_CALL_MS), refresh).await;
+        }
+        let config = load(&mut self.global.clone()).await.ok()?;
+        if config.cluster_url != self.config.cluster_url {
+            return None;
+        }
+        // This runs the exec plugin.
+        let build = tokio::task::spawn_blocking(|| Client::try_from(config).ok());
+        build.await.ok()?
+    }
+}
+
+/// Sends a request, and repeats it once if it was unauthorized and therefore had no effect.
+async fn send(
+    session: Arc<Mutex<Session>>,
+    request: Request<Body>,
+) -> kube::Result<Response<Body>> {
+    let (parts, body) = request.into_parts();
+    let body = body.collect_bytes().await?;
+    let request = Request::from_parts(parts.clone(), body.clone().into());
+    let client = session.lock().await.client.clone();
+    let response = client.send(request).await?;
+    if response.status() != StatusCode::UNAUTHORIZED {
+        return Ok(response);
+    }
+    // A login can outlast the call's timeout. The task keeps its result for later calls.
+    let renewal = tokio::spawn(async move {
+        let mut session = session.lock().await;
+        let is_due = |last: Instant| last.elapsed() >= ms(RENEW_PAUSE_MS);
+        if session.renewed.is_none_or(is_due) {
+            if let Some(client) = session.new_client().await {
+                session.client = client;
+            }
+            session.renewed = Some(Instant::now());
+        }
+        session.client.clone()
+    });
+    match renewal.await {
+        Ok(client) => client.send(Request::from_parts(parts, body.into())).await,
+        Err(_) => Ok(response),
+    }
 }

@@ -5,6 +5,7 @@ mod connect;
 mod cutover;
 mod docs;
 mod fixtures;
+mod kubeconfig;
 mod operator;
 mod output;
 mod report;
