@@ -90,6 +90,26 @@ impl RealEtcd {
         Ok(())
     }
 
+    /// Restores the only member from its own snapshot, with `--bump-revision`.
+    pub async fn restore_with_bump(&mut self, amount: u64) -> anyhow::Result<()> {
+        let (mut parts, mut file) = (self.client().await?.snapshot().await?, Vec::new());
+        while let Some(part) = parts.message().await? {
+            file.extend(part.blob());
+        }
+        self.kill(0).await?;
+        std::fs::write(self.dir.path().join("snapshot.db"), file)?;
+        std::fs::remove_dir_all(self.dir.path().join("m0.etcd"))?;
+        let flags = format!(
+            "snapshot restore snapshot.db --data-dir=m0.etcd --mark-compacted \
+             --bump-revision={amount}"
+        );
+        let mut restore = Command::new(crate::programs::etcdutl());
+        let output = restore.args(flags.split(' ')).current_dir(&self.dir);
+        let output = output.output().await?;
+        ensure!(output.status.success(), "{output:?}");
+        self.restart().await
+    }
+
     /// A client of the first member, once that serves linearizable reads.
     pub async fn client(&self) -> anyhow::Result<Client> {
         let started = Instant::now();

@@ -49,6 +49,27 @@ async fn import_copies_a_running_etcd_and_restore_clones_the_copy() -> Result<()
 }
 
 #[tokio::test]
+async fn an_etcd_that_was_restored_with_a_bump_is_copied_and_followed() -> Result<()> {
+    let (mut etcd, mut source) = one_member().await?;
+    put(&mut source, "before", "x").await?;
+    etcd.restore_with_bump(1_000_000_000).await?;
+    let (cluster, mut mirror) = follow(&etcd, 1, &[]).await?;
+    let mut source = etcd.client().await?;
+    let revision = write_mixed(&mut source).await?;
+    mirror
+        .wait("the writes", |it| it.target_revision == revision)
+        .await?;
+    source.compact(revision, None).await?;
+    assert!(put(&mut source, "after", "x").await? > 1_000_000_000);
+    mirror.reach(Finish, "cutover").await?;
+    assert_eq!(
+        contents(&mut cluster.client(0).await).await?,
+        contents(&mut source).await?
+    );
+    Ok(())
+}
+
+#[tokio::test]
 #[ignore = "installs etcd 3.4 from conda-forge"]
 async fn etcd_3_4_moves_in() -> Result<()> {
     let prefix = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("etcd-3.4");
