@@ -1,6 +1,8 @@
 //! Monitors the volume. Refuses writes before the disk is completely full, accepts them again once
 //! space is freed, and exits if the volume's files are deleted.
 
+pub(crate) mod restart;
+
 use std::error::Error;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use standby_store::disk::disk_space;
+use standby_store::disk::{DiskSpace, disk_space};
 use standby_store::log::LogError;
 use standby_store::volume::Volume;
 use tokio::sync::mpsc::UnboundedSender;
@@ -35,6 +37,11 @@ pub struct DiskTooSmall {
 #[must_use]
 pub fn reserve_bytes(total_bytes: u64) -> u64 {
     (total_bytes / DISK_RESERVE_DIVISOR).clamp(DISK_RESERVE_MIN_BYTES, DISK_RESERVE_BYTES)
+}
+
+/// Whether the disk has too few bytes or inodes left to accept writes.
+fn is_short(space: &DiskSpace) -> bool {
+    space.free_bytes < reserve_bytes(space.total_bytes) || space.inodes.are_exhausted()
 }
 
 /// Checks that the disk holding `data_dir` has the minimum size.
@@ -74,6 +81,7 @@ pub fn start(
     shared: Arc<Shared>,
     driver: UnboundedSender<Command>,
 ) -> io::Result<()> {
+    let mut monitor = restart::Monitor::start();
     std::thread::Builder::new()
         .name("disk-watch".into())
         .spawn(move || {
@@ -90,6 +98,9 @@ pub fn start(
                 if shared.disk_full.load(Ordering::Relaxed) != before || shared.needs_space() {
                     // The driver stops only when the process exits.
                     let _ = driver.send(Command::Notification(Notification::ReportNow));
+                }
+                if let Ok(space) = &seen {
+                    monitor.poll(space);
                 }
             }
         })?;
@@ -108,7 +119,7 @@ fn exit_if_volume_deleted(data_dir: &Path) {
 }
 
 /// Updates the free space and the disk-full flag.
-pub fn poll(data_dir: &Path, shared: &Shared) -> io::Result<()> {
+pub fn poll(data_dir: &Path, shared: &Shared) -> io::Result<DiskSpace> {
     let space = disk_space(data_dir)?;
     shared.disk_free.store(space.free_bytes, Ordering::Relaxed);
     shared
@@ -119,9 +130,7 @@ pub fn poll(data_dir: &Path, shared: &Shared) -> io::Result<()> {
     if inodes.are_low() && !before.are_low() {
         tracing::warn!(free_inodes, "the volume is running out of inodes");
     }
-    let full = space.free_bytes < reserve_bytes(space.total_bytes)
-        || inodes.are_exhausted()
-        || shared.log_awaits_space.load(Ordering::Relaxed);
+    let full = is_short(&space) || shared.log_awaits_space.load(Ordering::Relaxed);
     if shared.disk_full.swap(full, Ordering::Relaxed) != full {
         let free_bytes = space.free_bytes;
         if full {
@@ -137,7 +146,7 @@ pub fn poll(data_dir: &Path, shared: &Shared) -> io::Result<()> {
             );
         }
     }
-    Ok(())
+    Ok(space)
 }
 
 /// Updates the free space, but not the disk-full flag, which the polling thread maintains.

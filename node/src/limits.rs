@@ -113,12 +113,14 @@ pub const DISK_RESERVE_MIN_BYTES: u64 = 96 << 20;
 /// Minimum disk size: enough for the log, the state, the reserve and some data. A 512 MiB volume
 /// has this much after formatting.
 pub const DISK_MIN_BYTES: u64 = 448 << 20;
-/// Applying pauses below this much free space, because running out inside the engine is fatal.
+/// Applying pauses below this much free space, because running out inside the engine takes a restart.
 pub const APPLY_MIN_FREE_BYTES: u64 = 40 << 20;
 /// Free space needed for a checkpoint. It writes little, but fails on a completely full disk.
 pub const CHECKPOINT_MIN_FREE_BYTES: u64 = 8 << 20;
 /// How long to wait for disk space for already accepted work before the process exits.
 pub const DISK_SPACE_TIMEOUT_MS: u64 = 600_000;
+/// The pause before a node restarts to recover from a full disk, while the space is still doubtful.
+pub const DISK_RESTART_PAUSE_MS: u64 = 30_000;
 /// A log or state machine operation that runs this long is reported to the operator.
 pub const STALL_REPORT_MS: u64 = 1_000;
 /// Interval between polls of the free disk space.

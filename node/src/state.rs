@@ -17,7 +17,7 @@ use standby_store::volume::Volume;
 pub(crate) use self::checked::tolerate_damage_on_this_thread;
 use self::checked::{Checked, DamagePolicy};
 use self::quarantine::Quarantine;
-use crate::disk_watch::retry_while_disk_full;
+use crate::disk_watch::{restart, retry_while_disk_full};
 use crate::replication::{Fatal, LogSpace, Rebuildable, ScrubShared, exit_fatally};
 
 /// A file in the state's directory that records damage found at run time, because a start does not
@@ -146,12 +146,14 @@ impl StateDir for Directory {
         options: &FjallOptions,
     ) -> Result<Arc<dyn Engine>, MachineError> {
         let opened = FjallEngine::open(path, options);
-        Ok(Arc::new(Checked {
+        let engine = Arc::new(Checked {
             engine: opened.map_err(|error| MachineError::Storage(error.into()))?,
             policy: Arc::clone(&self.policy),
             log_space: Arc::clone(&self.log_space),
             quarantine: self.quarantine.clone(),
-        }))
+        });
+        restart::watch(&engine);
+        Ok(engine)
     }
 
     fn damage_handler(&self) -> DamageHandler {
@@ -161,6 +163,7 @@ impl StateDir for Directory {
 
     fn failure_handler(&self) -> Box<dyn Fn(MachineError) + Send + Sync> {
         Box::new(|error| {
+            restart::await_if_disk_full(&error);
             exit_fatally(&Fatal {
                 what: "maintaining the state",
                 error: error.to_string(),

@@ -25,7 +25,7 @@ use tokio::sync::oneshot;
 pub(crate) use self::snapshots::Snapshots;
 use super::pending::Reply;
 use super::{Closed, Command, Jobs, LogJob, Notification, PeerLink, Shared, fatal};
-use crate::disk_watch::{may_apply, may_checkpoint, refresh_free_space};
+use crate::disk_watch::{may_apply, may_checkpoint, refresh_free_space, restart};
 use crate::limits::{
     APPLY_BATCH_BYTES, APPLY_BATCH_ENTRIES, APPLY_DELAY_MS, CHECKPOINT_EVERY_BYTES,
     CHECKPOINT_EVERY_MS, CHECKPOINT_POLL_MS, CLEANUP_POLL_MS, CLEANUP_STEP_MS, DISK_CHECK_MS,
@@ -259,6 +259,7 @@ impl<M: StateMachine> ApplyThread<M> {
                 outcomes.map(|outcomes| (outcomes.len(), outcomes))
             };
             timer.observe_duration();
+            let done = done.inspect_err(|error| restart::await_if_disk_full(error));
             self.shared.applying.stop();
             let (count, outcomes) = done.unwrap_or_else(|error| fatal("applying", &error));
             assert!(
@@ -287,7 +288,7 @@ impl<M: StateMachine> ApplyThread<M> {
         bytes
     }
 
-    /// Blocks while disk space is low. Running out inside the engine is fatal, and a restart would
+    /// Blocks while disk space is low. Running out inside the engine takes a restart, which would
     /// find the same disk. Reads of applied data continue meanwhile. Returns `false` if the wait
     /// was `canceled`.
     fn wait_for_space(&self, canceled: impl Fn() -> bool) -> bool {

@@ -9,6 +9,8 @@ use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
+use crate::disk_watch::restart;
+
 /// Watches for SIGTERM and SIGINT.
 pub(super) struct Signals {
     requested: CancellationToken,
@@ -25,11 +27,14 @@ impl Signals {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let (requested, serves) = (CancellationToken::new(), Arc::new(AtomicBool::new(false)));
         let (request, serving) = (requested.clone(), Arc::clone(&serves));
+        restart::allow(true);
         runtime.spawn(async move {
             tokio::select! {
                 _ = terminate.recv() => {}
                 _ = interrupt.recv() => {}
             }
+            // A new process would not know of the signal.
+            restart::allow(false);
             if !serving.load(Ordering::SeqCst) {
                 tracing::info!("termination requested during startup");
                 std::process::exit(0);

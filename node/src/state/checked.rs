@@ -18,6 +18,7 @@ use standby_store::engine::{
 use standby_store::limits::ENGINE_RESYNC_RESERVE_BYTES;
 use standby_store::scrub::Scrubbable;
 
+use crate::disk_watch::restart;
 use crate::limits::{DISK_CHECK_MS, LOG_RELEASE_POLLS_MAX};
 use crate::replication::{Fatal, LogSpace, Rebuildable, ScrubShared, exit_fatally};
 
@@ -123,6 +124,17 @@ impl Checked {
     }
 }
 
+impl AsRef<FjallEngine> for Checked {
+    fn as_ref(&self) -> &FjallEngine {
+        &self.engine
+    }
+}
+
+/// Returns the result of a write, unless a full disk failed it. The caller then sees a stalled disk.
+fn written(result: Result<(), EngineError>) -> Result<(), EngineError> {
+    result.inspect_err(|error| restart::await_if_disk_full(error))
+}
+
 impl Engine for Checked {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         self.policy.check(self.engine.get(key))
@@ -141,11 +153,11 @@ impl Engine for Checked {
     }
 
     fn write(&self, batch: Batch) -> Result<(), EngineError> {
-        self.engine.write(batch)
+        written(self.engine.write(batch))
     }
 
     fn persist(&self) -> Result<(), EngineError> {
-        self.engine.persist()
+        written(self.engine.persist())
     }
 
     fn is_backlogged(&self) -> bool {
@@ -176,12 +188,12 @@ impl Engine for Checked {
 
     fn begin_resync(&self) -> Result<(), EngineError> {
         self.free_up_space()?;
-        self.engine.begin_resync()
+        written(self.engine.begin_resync())
     }
 
     fn write_resync(&self, batch: Batch) -> Result<(), EngineError> {
         self.free_up_space()?;
-        self.engine.write_resync(batch)
+        written(self.engine.write_resync(batch))
     }
 
     /// Unchecked, because damage here does not affect the state.
@@ -198,7 +210,7 @@ impl Engine for Checked {
     }
 
     fn finish_resync(&self) -> Result<(), EngineError> {
-        self.engine.finish_resync()
+        written(self.engine.finish_resync())
     }
 
     fn disk_bytes(&self) -> u64 {
@@ -210,13 +222,16 @@ impl Engine for Checked {
     }
 
     fn reclaim(&self) -> Result<Reclaimed, EngineError> {
-        match self.policy.check(self.engine.reclaim())? {
+        // Only a start removes the output of a merge that ran out of space.
+        let merge = || {
+            let merged = self.policy.check(self.engine.reclaim());
+            merged.inspect_err(|error| _ = restart::request(error))
+        };
+        match merge()? {
             Reclaimed::InsufficientSpace {
                 needed_bytes,
                 free_bytes,
-            } if self.reclaim_log_space(needed_bytes.saturating_sub(free_bytes)) => {
-                self.policy.check(self.engine.reclaim())
-            }
+            } if self.reclaim_log_space(needed_bytes.saturating_sub(free_bytes)) => merge(),
             outcome => Ok(outcome),
         }
     }

@@ -25,6 +25,7 @@ mod data_loss;
 mod etcd_limits;
 mod failover;
 mod feed;
+mod full_disk;
 mod ha;
 mod kill_loop;
 mod lifecycle;

@@ -1,7 +1,7 @@
 //! Behavior that only ZEO nodes have.
 
 pub mod client;
-mod inodes;
+pub mod inodes;
 mod ports;
 mod resync;
 mod standalone;

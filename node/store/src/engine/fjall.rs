@@ -16,6 +16,7 @@
 //! - A directory is renamed before it is removed, because a partly removed one would open as a
 //!   state with holes.
 //! - A resync writes to a separate database. See [`resync`].
+//! - A failed flush or merge makes every later write fail. See [`failure`].
 //! - fjall cannot list keys without reading their values. See [`hints`].
 //!
 //! A write can block indefinitely if flushing is stuck, so another thread must be able to report
@@ -25,6 +26,7 @@ mod active_journal;
 mod backlog;
 mod batches;
 mod bypass;
+mod failure;
 mod hints;
 mod image;
 mod journals;
@@ -157,8 +159,8 @@ impl FjallEngine {
     /// Opens the engine in `dir`, creating it if it is missing.
     ///
     /// # Errors
-    /// If the directory does not hold a readable engine. Call [`FjallEngine::destroy`] and rebuild
-    /// it from the log or from a peer.
+    /// If the directory does not hold a readable engine. It may still be the only copy of most
+    /// of its data.
     pub fn open(dir: &Path, options: &FjallOptions) -> Result<Self, EngineError> {
         finish_removal(dir).map_err(io_error)?;
         let (current, resync) = resync::open(dir, options)?;
@@ -273,14 +275,13 @@ impl Engine for FjallEngine {
     }
 
     fn write(&self, batch: Batch) -> Result<(), EngineError> {
-        // A merge that meets damage fails later writes, without naming the cause.
         let store = self.store();
-        store.write(&batch).inspect_err(|_| store.discard_hints())
+        store.write(&batch).map_err(|it| store.write_failed(it))
     }
 
     fn persist(&self) -> Result<(), EngineError> {
         let store = self.store();
-        store.persist().inspect_err(|_| store.discard_hints())
+        store.persist().map_err(|it| store.write_failed(it))
     }
 
     fn is_backlogged(&self) -> bool {

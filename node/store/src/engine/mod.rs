@@ -18,7 +18,7 @@ use bytes::Bytes;
 
 use crate::scrub::Scrubbable;
 
-/// An engine failure. The caller must exit the process or rebuild the engine.
+/// An engine failure. The caller must restart the process or rebuild the engine.
 #[derive(Debug, thiserror::Error)]
 #[error("engine: {}{}", if self.is_corruption() { "damaged data: " } else { "" }, .0)]
 pub struct EngineError(#[source] pub Box<dyn std::error::Error + Send + Sync>);
@@ -28,6 +28,12 @@ impl EngineError {
     #[must_use]
     pub fn is_corruption(&self) -> bool {
         fjall::is_corruption(&*self.0)
+    }
+
+    /// Whether an earlier write failed, perhaps in the background, and its cause is unknown.
+    #[must_use]
+    pub fn is_poisoned(&self) -> bool {
+        matches!(self.0.downcast_ref(), Some(::fjall::Error::Poisoned))
     }
 }
 

@@ -12,8 +12,8 @@ use tempfile::TempDir;
 use super::client::Zeo;
 use super::standalone;
 use crate::metrics::http_get;
-use crate::support::{catch_up, client, shut_down, start, take_over};
-use crate::workload::Workload as _;
+use crate::support::{SMALL_SEGMENTS, catch_up, client, shut_down, start_with, take_over};
+use crate::workload::Workload;
 
 const RECORD: &[u8] = b"cZODB.blob\nBlob\n.N.";
 const CONTENT: &[u8] = b"thumbnail";
@@ -27,8 +27,8 @@ fn remount(disk: &Tmpfs, option: &str) {
 }
 
 /// A cluster whose node 2 has a volume of its own with 400 inodes.
-async fn cluster_with_small_follower() -> (Tmpfs, LoopbackCluster) {
-    let (disk, mut cluster) = (Tmpfs::mount(512), start::<Zeo>(3).await);
+pub async fn cluster_with_small_follower<W: Workload>(flags: &[&str]) -> (Tmpfs, LoopbackCluster) {
+    let (disk, mut cluster) = (Tmpfs::mount(512), start_with::<W>(3, flags).await);
     remount(&disk, "nr_inodes=400");
     shut_down(&mut cluster, 2);
     let (data, moved) = (cluster.node(2).data_dir(), disk.path().join("data"));
@@ -46,7 +46,7 @@ async fn cluster_with_small_follower() -> (Tmpfs, LoopbackCluster) {
 }
 
 /// Takes all free inodes until the result is dropped.
-fn exhaust(disk: &Tmpfs) -> TempDir {
+pub fn exhaust(disk: &Tmpfs) -> TempDir {
     let ballast = tempfile::tempdir_in(disk.path()).expect("a directory");
     let mut files = 0;
     while File::create(ballast.path().join(files.to_string())).is_ok() {
@@ -79,7 +79,7 @@ async fn assert_blobs(cluster: &LoopbackCluster, tids: &[Tid]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_primary_that_is_low_on_inodes_refuses_blobs_until_a_pack() {
-    let (disk, mut cluster) = cluster_with_small_follower().await;
+    let (disk, mut cluster) = cluster_with_small_follower::<Zeo>(&[SMALL_SEGMENTS]).await;
     cluster.pair_with(2).await.unwrap();
     cluster.kill(0).unwrap();
     take_over(&mut cluster, 2, 1).await;
@@ -114,7 +114,7 @@ async fn a_primary_that_is_low_on_inodes_refuses_blobs_until_a_pack() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_without_inodes_starts_and_applies_and_later_restores_its_layout() {
-    let (disk, mut cluster) = cluster_with_small_follower().await;
+    let (disk, mut cluster) = cluster_with_small_follower::<Zeo>(&[SMALL_SEGMENTS]).await;
     let (Zeo(mut writer), mut tids) = (client(&cluster, 0).await, Vec::new());
     for oid in 1..=80 {
         tids.push(commit_blob(&mut writer, oid, CONTENT).await.unwrap());
@@ -137,7 +137,7 @@ async fn a_node_without_inodes_starts_and_applies_and_later_restores_its_layout(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_cannot_free_inodes_reports_a_full_disk_and_waits() {
-    let (disk, cluster) = cluster_with_small_follower().await;
+    let (disk, cluster) = cluster_with_small_follower::<Zeo>(&[SMALL_SEGMENTS]).await;
     catch_up(&cluster, 2).await;
     let (Zeo(mut writer), ballast) = (client(&cluster, 0).await, exhaust(&disk));
     let tid = commit_blob(&mut writer, 1, CONTENT).await.unwrap();
