@@ -154,6 +154,11 @@ pub trait StateDir {
     /// The handler for damage in files other than the engine's.
     fn damage_handler(&self) -> DamageHandler;
 
+    /// Whether nothing could replace the state, so that it must open even if it is partly damaged.
+    fn is_only_copy(&self) -> bool {
+        false
+    }
+
     /// Returns a function that exits the process, for the failure of a background thread.
     fn failure_handler(&self) -> Box<dyn Fn(MachineError) + Send + Sync>;
 }

@@ -38,6 +38,13 @@ pub trait SnapshotSource: Send {
     fn mark(&self) -> Option<u64> {
         None
     }
+    /// Lets the snapshot name parts of the state that are unreadable, instead of failing. Call it
+    /// before the first chunk, and only for a receiver that knows losses.
+    fn allow_losses(&mut self) {}
+    /// The number of parts that the chunks so far name as lost.
+    fn losses(&self) -> u64 {
+        0
+    }
     /// The next chunk; `None` at the end. A snapshot has at least one.
     fn next_chunk(&mut self) -> Result<Option<SnapshotChunk>, MachineError>;
 }
@@ -130,6 +137,12 @@ pub trait StateMachine: Send + 'static {
     /// Whether the state lacks old revisions that a fast recovery skipped.
     fn has_holes(&self) -> bool {
         false
+    }
+
+    /// The number of parts that a snapshot from or to this state named as lost, and that it still
+    /// lacks.
+    fn losses(&self) -> u64 {
+        0
     }
 
     /// Starts restoring a snapshot, which arrives through [`StateMachine::restore_chunk`]. Reads

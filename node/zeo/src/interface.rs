@@ -197,6 +197,7 @@ fn open_store(
         file_bytes: StoreOptions::record_file_bytes(disk.total_bytes),
         fast_recovery: options.recovery == Recovery::Fast,
         on_damage: Some(Arc::new(move |damage| report_damage(damage))),
+        is_only_copy: dir.is_only_copy(),
         ..StoreOptions::default()
     };
     ZeoState::open(index, files, store)

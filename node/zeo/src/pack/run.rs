@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use standby_zeo_protocol::Tid;
+use standby_zeo_store::StoreError;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
@@ -21,7 +22,14 @@ use crate::term::Term;
 
 impl From<PackError> for Failure {
     fn from(error: PackError) -> Self {
-        Self::Raise(storage_error(error))
+        Self::Raise(match error {
+            PackError::Store(StoreError::Unreadable { .. }) => storage_error(format!(
+                "{error}. The pack stops, because its references are unknown. A pack works \
+                 again once the object has a newer revision from before the pack time; \
+                 `export --skip-damaged` copies all that is intact"
+            )),
+            _ => storage_error(error),
+        })
     }
 }
 
@@ -188,6 +196,11 @@ async fn remove(
         term.writer.flush().await?;
     }
     while shared.reader.info().compacting {
+        if let Some(cause) = shared.reader.compaction_failure() {
+            return Err(
+                storage_error(format!("cannot remove the packed revisions: {cause}")).into(),
+            );
+        }
         sleep(PACK_POLL).await;
     }
     Ok(removed)

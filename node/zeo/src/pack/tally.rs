@@ -49,11 +49,13 @@ impl Tally {
             while let Some(dead) = reader.revision(oid, through)? {
                 self.revisions += 1;
                 self.bytes += u64::from(dead.size);
-                if dead.blob
-                    && let Some(blob) = reader.record(oid, dead.tid)?.and_then(|it| it.blob)
-                {
+                if dead.blob {
                     self.blobs += 1;
-                    self.bytes += blob.size;
+                    self.bytes += match reader.record(oid, dead.tid) {
+                        // The pack removes it all the same.
+                        Err(StoreError::Unreadable { .. }) => 0,
+                        record => record?.and_then(|it| it.blob).map_or(0, |blob| blob.size),
+                    };
                 }
                 through = dead.tid.previous();
             }

@@ -6,6 +6,11 @@ use standby_core::Position;
 use standby_interface::MachineError;
 use standby_store::engine::EngineError;
 
+use crate::damage::Part;
+
+/// The error number of a bad sector.
+const EIO: i32 = 5;
+
 /// A failure of the store.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
@@ -18,6 +23,14 @@ pub enum StoreError {
     /// A checksum or a structure is wrong, or a file is missing.
     #[error("damaged data: {0}")]
     Damaged(String),
+    /// One record, blob or transaction header cannot be read. Others may still be intact.
+    #[error("cannot read {part}: {cause}")]
+    Unreadable {
+        /// What cannot be read.
+        part: Part,
+        /// Why not.
+        cause: Box<StoreError>,
+    },
     /// A newer version wrote the data.
     #[error("format {found} is newer than this version supports ({known})")]
     Newer {
@@ -38,6 +51,7 @@ impl StoreError {
     pub fn is_corruption(&self) -> bool {
         match self {
             Self::Damaged(_) => true,
+            Self::Unreadable { cause, .. } => cause.is_corruption(),
             Self::Engine(error) => error.is_corruption(),
             Self::Io(error) => matches!(
                 error.kind(),
@@ -45,6 +59,28 @@ impl StoreError {
             ),
             Self::Newer { .. } | Self::Behind => false,
         }
+    }
+
+    /// Whether data is corrupt or the disk cannot return it. The latter may pass.
+    pub(crate) fn is_unreadable(&self) -> bool {
+        match self {
+            Self::Io(error) if error.raw_os_error() == Some(EIO) => true,
+            Self::Unreadable { .. } => true,
+            _ => self.is_corruption(),
+        }
+    }
+
+    pub(crate) fn is_disk_full(&self) -> bool {
+        matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::StorageFull)
+    }
+
+    /// Names the part in the error of reading its file, if the data is at fault.
+    pub(crate) fn reading(self, part: Part) -> Self {
+        if !self.is_unreadable() {
+            return self;
+        }
+        let cause = Box::new(self);
+        Self::Unreadable { part, cause }
     }
 
     pub(crate) fn damaged(what: impl Into<String>) -> Self {

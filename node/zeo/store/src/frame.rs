@@ -148,6 +148,16 @@ impl Frame {
     }
 }
 
+/// Turns a valid frame into the placeholder of a loss, and back. With its checksum inverted, a
+/// placeholder is damage to every reader of every release, and yet can be parsed.
+pub(crate) fn invert_checksum(frame: &[u8]) -> Bytes {
+    let mut frame = frame.to_vec();
+    for byte in frame.iter_mut().rev().take(CHECKSUM_BYTES) {
+        *byte = !*byte;
+    }
+    frame.into()
+}
+
 /// The size of the frame that starts with `prefix`; `None` if that is not a frame.
 pub(crate) fn frame_len(prefix: &[u8]) -> Option<usize> {
     let len_at = |at: usize| Some(u32::from_be_bytes(*prefix.get(at..)?.first_chunk()?) as usize);
@@ -210,11 +220,7 @@ fn verified(mut frame: Bytes, tag: u8, tid: Tid) -> Result<Decoder> {
         body.first() == Some(&tag) && checksum(tid, body) == u32::from_be_bytes(*stored)
     });
     if !intact {
-        return Err(StoreError::damaged(if tag == RECORD {
-            format!("a record of transaction {tid} has a wrong checksum")
-        } else {
-            "a transaction header has a wrong checksum".to_owned()
-        }));
+        return Err(StoreError::damaged("a frame has a wrong checksum"));
     }
     frame.truncate(frame.len() - CHECKSUM_BYTES);
     let mut input = Decoder::new(frame, "record file");

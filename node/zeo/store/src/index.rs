@@ -1,5 +1,6 @@
 //! The index in the engine: its keys, its values and typed access to them.
 
+use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Included};
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use bytes::{BufMut, Bytes};
 use standby_store::engine::{Batch, Engine, Pair};
 use standby_zeo_protocol::{Oid, Tid};
 
+use crate::damage::Part;
 use crate::decode::{Decoder, stored_len};
 use crate::error::Result;
 use crate::frame::Record;
@@ -23,6 +25,8 @@ const GARBAGE: u8 = 3;
 /// file ID → [`FileInfo`].
 const FILE: u8 = 4;
 const META: &[u8] = &[5];
+/// tid, and oid for a revision → nothing: a [`Part`] that is lost. Releases before 0.3.0 ignore it.
+const LOSS: u8 = 6;
 
 /// The first key that is not written in ascending order.
 pub const HOT_KEYS_FROM: &[u8] = &[REVISION];
@@ -140,6 +144,16 @@ impl Changes {
         self.0.remove(key(FILE, id.into()).to_vec());
     }
 
+    pub fn set_lost(&mut self, part: Part, is_lost: bool) {
+        let mut key = key(LOSS, part.tid.0).to_vec();
+        key.extend(part.oid.into_iter().flat_map(Oid::to_bytes));
+        if is_lost {
+            self.0.put(key, Bytes::new());
+        } else {
+            self.0.remove(key);
+        }
+    }
+
     pub fn put_meta(&mut self, meta: &Meta) {
         self.0.put(META, meta.encode());
     }
@@ -182,6 +196,16 @@ impl Index {
     pub fn files(&self) -> Result<Vec<(u32, FileInfo)>> {
         let pairs = self.0.range(Included(&[FILE]), Excluded(&[FILE + 1]));
         pairs.map(|pair| decode_file(pair?)).collect()
+    }
+
+    pub fn losses(&self) -> Result<BTreeSet<Part>> {
+        let pairs = self.0.range(Included(&[LOSS]), Excluded(&[LOSS + 1]));
+        let decode = |(key, _): Pair| {
+            let mut key = key_fields(key)?;
+            let (tid, oid) = (key.tid()?, key.oid().ok());
+            key.finish(Part { tid, oid })
+        };
+        pairs.map(|pair| decode(pair?)).collect()
     }
 
     /// The newest revision of `oid` up to `through`.

@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 
 mod command;
+mod damage;
 mod decode;
 mod digest;
 mod error;
@@ -30,6 +31,7 @@ mod walk;
 mod writer;
 
 pub use command::{Change, Command, Commit, Metadata, StageId};
+pub use damage::Part;
 pub use error::StoreError;
 #[cfg(any(test, feature = "memory"))]
 pub use files::MemoryFiles;

@@ -42,6 +42,8 @@ pub const MAINTENANCE_MIN_FREE_BYTES: u64 = 16 << 20;
 pub const SYNC_FILES_MAX: usize = 64;
 /// Number of index entries that are scanned or changed in one batch.
 pub const INDEX_BATCH: usize = 4_096;
+/// Number of revisions that one scan of the index locates for reads past damaged frames.
+pub const LOCATED_REVISIONS_MAX: usize = 65_536;
 /// A record file is rewritten once its size divided by this is dead.
 pub const REWRITE_DEAD_DIVISOR: u64 = 8;
 /// A record file up to this size is rewritten if it has any dead record.

@@ -15,7 +15,7 @@ use standby_interface::MachineError;
 
 use compaction::Compaction;
 
-use crate::error::{Result, StoreError};
+use crate::error::Result;
 use crate::limits::{CHECKPOINT_AGE_MS, CHECKPOINT_QUIET_MS, COMPACTION_RETRY_MS};
 use crate::store::Store;
 
@@ -47,6 +47,7 @@ impl Maintenance {
 
     /// Does a part of the last pack's compaction, and returns whether to call again. Compaction
     /// pauses while a snapshot is open, because a later pack may remove what it has yet to send.
+    /// After a failure other than a full disk, it rests until the next pack or start.
     pub fn compact_step(&self) -> Result<bool> {
         let store = &self.0.store;
         let mut running = self.0.compaction.lock();
@@ -57,7 +58,8 @@ impl Maintenance {
             }
             view.summary.pack
         };
-        if !store.has_space() {
+        let failed = &store.shared.damage.failed_compaction;
+        if !store.has_space() || failed.lock().as_ref().is_some_and(|(of, _)| *of == pack) {
             return Ok(false);
         }
         if store.durable.lock().pack != pack {
@@ -71,33 +73,39 @@ impl Maintenance {
             Some(compaction) => compaction,
             None => Compaction::start(store, pack)?,
         };
-        let more = compaction.step(store, &self.0.stopping)?;
+        let more = compaction.step(store, &self.0.stopping);
+        let more = more.inspect_err(|error| {
+            if !error.is_disk_full() {
+                store.shared.report(error);
+                *failed.lock() = Some((pack, error.to_string()));
+            }
+        })?;
         *running = more.then_some(compaction);
         Ok(more)
     }
 
-    /// Starts the threads. They end when the state is dropped, or after calling `on_error`.
+    /// Starts the threads, which end when the state is dropped. Only a failed checkpoint calls
+    /// `on_error`, because nothing can become durable after it.
     pub fn spawn(self, on_error: impl Fn(MachineError) + Send + Sync + 'static) -> io::Result<()> {
-        type Work = fn(&Maintenance) -> Result<()>;
-        let on_error = Arc::new(on_error);
-        let works: [(&str, Work); 2] = [
-            ("checkpoint", Self::run_checkpoints),
-            ("compaction", Self::run_compactions),
-        ];
-        for (name, work) in works {
-            let (this, on_error) = (self.clone(), Arc::clone(&on_error));
-            let thread = thread::Builder::new()
-                .name(name.to_owned())
-                .spawn(move || {
-                    if let Err(error) = work(&this)
-                        && !this.is_stopping()
-                    {
-                        let position = this.0.store.durable.lock().applied;
-                        on_error(error.at(position));
-                    }
-                })?;
-            self.0.threads.lock().push(thread);
-        }
+        self.start_thread("checkpoint", move |this| {
+            if let Err(error) = this.run_checkpoints()
+                && !this.is_stopping()
+            {
+                let position = this.0.store.durable.lock().applied;
+                on_error(error.at(position));
+            }
+        })?;
+        self.start_thread("compaction", Self::run_compactions)
+    }
+
+    fn start_thread(
+        &self,
+        name: &str,
+        work: impl FnOnce(&Self) + Send + 'static,
+    ) -> io::Result<()> {
+        let (this, thread) = (self.clone(), thread::Builder::new().name(name.to_owned()));
+        let thread = thread.spawn(move || work(&this))?;
+        self.0.threads.lock().push(thread);
         Ok(())
     }
 
@@ -161,20 +169,23 @@ impl Maintenance {
         Ok(())
     }
 
-    fn run_compactions(&self) -> Result<()> {
+    fn run_compactions(&self) {
         let mut retry_at = Instant::now();
         while !self.is_stopping() {
             match (Instant::now() >= retry_at).then(|| self.compact_step()) {
                 Some(Ok(true)) => continue,
                 None | Some(Ok(false)) => {}
-                Some(Err(StoreError::Io(error))) if error.kind() == io::ErrorKind::StorageFull => {
+                Some(Err(error)) if error.is_disk_full() => {
                     tracing::warn!(%error, "the pack is waiting for disk space");
                     retry_at = Instant::now() + Duration::from_millis(COMPACTION_RETRY_MS);
                 }
-                Some(Err(error)) => return Err(error),
+                Some(Err(_)) if self.is_stopping() => {}
+                // The node can still serve. If it cannot write, the next checkpoint fails too.
+                Some(Err(error)) => {
+                    tracing::error!(%error, "cannot remove the packed revisions");
+                }
             }
             thread::park_timeout(Duration::from_millis(CHECKPOINT_QUIET_MS));
         }
-        Ok(())
     }
 }

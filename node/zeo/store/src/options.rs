@@ -28,19 +28,11 @@ pub struct StoreOptions {
     pub chunk_bytes: usize,
     /// Lets the node replace a damaged state.
     pub on_damage: Option<DamageHook>,
+    /// Whether to open even with missing or short files, because nothing can replace them.
+    pub is_only_copy: bool,
 }
 
 impl StoreOptions {
-    /// Returns `result`, after reporting any damage in it.
-    pub(crate) fn checked<T>(&self, result: Result<T, StoreError>) -> Result<T, StoreError> {
-        if let (Err(error), Some(hook)) = (&result, &self.on_damage)
-            && error.is_corruption()
-        {
-            hook(error);
-        }
-        result
-    }
-
     /// The record file size for a disk of this size.
     pub fn record_file_bytes(disk_total_bytes: u64) -> u64 {
         (disk_total_bytes / RECORD_FILE_DISK_DIVISOR)
@@ -58,6 +50,7 @@ impl Default for StoreOptions {
             step_bytes: APPLY_STEP_BYTES,
             chunk_bytes: CHUNK_BYTES,
             on_damage: None,
+            is_only_copy: false,
         }
     }
 }

@@ -14,11 +14,10 @@ pub use blob::Blob;
 pub use transactions::{Records, Transaction};
 
 use crate::command::StageId;
-use crate::error::{Result, StoreError};
+use crate::error::Result;
 use crate::files::FileName;
 use crate::frame::Record;
 use crate::index::Revision;
-use crate::limits::READ_ATTEMPTS;
 use crate::store::Store;
 use crate::view::{Info, Shared};
 
@@ -174,7 +173,7 @@ impl Reader {
         match Blob::open(self.shared(), FileName::Blob(oid, tid), info) {
             // A running compaction removes a blob before its index entry.
             Err(error) if error.is_corruption() && self.may_be_dead(oid, tid)? => Ok(None),
-            opened => self.shared().options.checked(opened).map(Some),
+            opened => self.shared().checked(opened).map(Some),
         }
     }
 
@@ -221,6 +220,13 @@ impl Reader {
         view.holes.iter().any(|hole| hole.through > tid)
     }
 
+    /// Why this node cannot remove the revisions of the last pack. Never waits.
+    pub fn compaction_failure(&self) -> Option<String> {
+        let pack = self.shared().view.read().summary.pack;
+        let failure = self.shared().damage.failed_compaction.lock().clone();
+        failure.filter(|(of, _)| *of == pack).map(|(_, why)| why)
+    }
+
     fn in_hole(&self, tid: Tid) -> bool {
         self.shared().view.read().holes.containing(tid).is_some()
     }
@@ -234,32 +240,8 @@ impl Reader {
 
     /// Reads a revision's record; `None` if a pack has just removed it.
     fn read(&self, oid: Oid, revision: Revision) -> Result<Option<Record>> {
-        let options = &self.shared().options;
-        options.checked(self.read_unchecked(oid, revision))
-    }
-
-    fn read_unchecked(&self, oid: Oid, mut revision: Revision) -> Result<Option<Record>> {
-        let tid = revision.tid;
-        for _ in 0..READ_ATTEMPTS {
-            if let Some(file) = self.shared().file(revision.file) {
-                let mut frame = vec![0; revision.frame_len as usize];
-                file.handle.read_at(&mut frame, revision.offset)?;
-                let record = Record::decode(frame.into(), tid)?;
-                if record.oid != oid {
-                    break;
-                }
-                return Ok(Some(record));
-            }
-            // A rewrite replaced the file.
-            self.shared().heads.remove(&oid);
-            match self.revision(oid, tid)? {
-                Some(moved) if moved.tid == tid => revision = moved,
-                _ => return Ok(None),
-            }
-        }
-        Err(StoreError::damaged(format!(
-            "the index entry of object {oid} at {tid} does not lead to its record"
-        )))
+        let read = self.shared().read_record(oid, revision);
+        Ok(self.shared().checked(read)?.map(|it| it.value))
     }
 }
 

@@ -197,6 +197,10 @@ impl StateMachine for ZeoState {
         self.store.shared.view.read().info().holes > 0
     }
 
+    fn losses(&self) -> u64 {
+        self.store.shared.damage.losses.lock().len() as u64
+    }
+
     fn disk_bytes(&self) -> u64 {
         let view = self.store.shared.view.read();
         let records: u64 = view.files().values().map(|file| file.info.len).sum();

@@ -3,7 +3,9 @@
 //! Locks are taken in this order: `checkpoints`, `writer`, the view.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 use quick_cache::sync::Cache;
@@ -11,9 +13,10 @@ use standby_core::Position;
 use standby_store::engine::Engine;
 use standby_zeo_protocol::{Oid, Tid};
 
+use crate::damage::Damage;
 use crate::error::{Result, StoreError};
 use crate::files::{File, FileName, FileSystem};
-use crate::frame::{FILE_HEADER, Frame};
+use crate::frame::{FILE_HEADER, Frame, invert_checksum};
 use crate::index::{Changes, Index};
 use crate::limits::{CACHE_ENTRY_BYTES, MAINTENANCE_MIN_FREE_BYTES};
 use crate::meta::{Meta, PackPoint};
@@ -38,6 +41,8 @@ pub(crate) struct Store {
     pub durable: Mutex<Durable>,
     /// For each open snapshot, a number above the stage files that it may read.
     pub snapshots: Mutex<Vec<u64>>,
+    /// A checkpoint has taken changes and not stored them, so no later one may succeed.
+    checkpoint_failed: AtomicBool,
 }
 
 impl Store {
@@ -50,9 +55,16 @@ impl Store {
         let meta = index.meta()?.unwrap_or_default();
         let mut view = View::default();
         view.publish(&meta);
+        let damage = Damage::default();
+        *damage.losses.lock() = index.losses()?;
         for (id, info) in index.files()? {
-            let handle = open_truncated(&*files, FileName::Records(id), info.len)?;
-            check_file_header(&*handle, id)?;
+            let name = FileName::Records(id);
+            let opened = open_truncated(&*files, name, info.len)
+                .and_then(|handle| check_file_header(&*handle, id).map(|()| handle));
+            if opened.is_err() {
+                damage.files.lock().insert(id);
+            }
+            let handle = opened.or_else(|error| open_damaged(&*files, name, error, &options))?;
             view.set_file(id, RecordFile { handle, info });
         }
         let mut known: BTreeSet<_> = view
@@ -61,8 +73,10 @@ impl Store {
             .map(|id| FileName::Records(*id))
             .collect();
         for stage in meta.stage_files() {
-            open_truncated(&*files, FileName::Stage(stage.file), stage.contents.size)?;
-            known.insert(FileName::Stage(stage.file));
+            let name = FileName::Stage(stage.file);
+            open_truncated(&*files, name, stage.contents.size)
+                .or_else(|error| open_damaged(&*files, name, error, &options))?;
+            known.insert(name);
         }
         for name in files.list()? {
             if !known.contains(&name) {
@@ -76,12 +90,14 @@ impl Store {
             options,
             view: RwLock::new(view),
             heads: Cache::new(heads.max(1)),
+            damage,
         });
         let store = Self {
             durable: Mutex::new(Durable::of(&meta)),
             writer: Mutex::new(Writer::new(&shared, meta)),
             checkpoints: Mutex::default(),
             snapshots: Mutex::default(),
+            checkpoint_failed: AtomicBool::new(false),
             shared,
         };
         store.discard_tail()?;
@@ -97,11 +113,15 @@ impl Store {
     /// in one batch. Applying continues meanwhile.
     pub fn checkpoint(&self) -> Result<()> {
         let mut released = self.checkpoints.lock();
+        if self.checkpoint_failed.load(Ordering::Relaxed) {
+            return Err(io::Error::other("an earlier checkpoint failed").into());
+        }
         let mut writer = self.writer.lock();
         let (unsynced, meta) = (std::mem::take(&mut writer.unsynced), writer.meta.clone());
         if !unsynced.any {
             return Ok(());
         }
+        self.checkpoint_failed.store(true, Ordering::Relaxed);
         let mut changes = Changes::default();
         let frozen = self.freeze(&unsynced.files, &mut changes);
         drop(writer);
@@ -125,6 +145,7 @@ impl Store {
         }
         changes.put_meta(&meta);
         index.write_durably(&mut changes)?;
+        self.checkpoint_failed.store(false, Ordering::Relaxed);
 
         let mut view = self.shared.view.write();
         (view.frozen, view.generation) = (Arc::default(), view.generation + 1);
@@ -185,7 +206,8 @@ impl Store {
         let mut scanner = Scanner::new(Arc::clone(&file.handle), end..file.info.len);
         let (mut changes, mut tid) = (Changes::default(), Tid::ZERO);
         while let Some(frame) = scanner.next_frame()? {
-            match Frame::decode(frame, tid)? {
+            let placeholder = |_| Frame::decode(invert_checksum(&frame), tid);
+            match Frame::decode(frame.clone(), tid).or_else(placeholder)? {
                 Frame::Header(header) => {
                     tid = header.tid;
                     changes.remove_transaction(tid);
@@ -230,7 +252,8 @@ impl Store {
         }
         writer.publish()?;
         drop(writer);
-        self.discard_tail()
+        self.discard_tail()?;
+        self.recheck_losses()
     }
 
     /// Durably removes everything. No compaction may be running.
@@ -243,6 +266,7 @@ impl Store {
         self.shared.heads.clear();
         drop(view);
         self.shared.index.clear()?;
+        self.shared.damage.clear();
         *writer = Writer::new(&self.shared, Meta::default());
         *self.durable.lock() = Durable::default();
         released.clear();
@@ -275,6 +299,23 @@ fn open_truncated(files: &dyn FileSystem, name: FileName, len: u64) -> Result<Ar
         file.truncate(len)?;
     }
     Ok(file)
+}
+
+/// Opens what is left of a file of the only copy. Checksums catch every read of the rest.
+fn open_damaged(
+    files: &dyn FileSystem,
+    name: FileName,
+    error: StoreError,
+    options: &StoreOptions,
+) -> Result<Arc<dyn File>> {
+    if !(options.is_only_copy && error.is_corruption()) {
+        return Err(error);
+    }
+    tracing::error!(%error, file = ?name, "a file is damaged; serving what is intact");
+    match files.open(name) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(files.create(name)?),
+        handle => Ok(handle?),
+    }
 }
 
 fn check_file_header(file: &dyn File, id: u32) -> Result<()> {

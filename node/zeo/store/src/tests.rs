@@ -1,5 +1,6 @@
 //! Tests of the whole store, against a model and with injected crashes.
 
+mod damage;
 mod formats;
 mod import;
 mod model;

@@ -5,16 +5,21 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use parking_lot::RwLock;
 use quick_cache::sync::Cache;
 use standby_zeo_protocol::{Oid, Tid};
 
 use crate::command::StageId;
-use crate::error::Result;
+use crate::damage::{Damage, Part};
+use crate::error::{Result, StoreError};
 use crate::files::{File, FileSystem};
+use crate::frame::Record;
 use crate::index::{Extent, FileInfo, Index, Revision};
+use crate::limits::READ_ATTEMPTS;
 use crate::meta::{Holes, Meta, PackPoint, Summary};
 use crate::options::StoreOptions;
+use crate::walk::Framed;
 
 /// The store's counters and flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +59,14 @@ pub(crate) struct Overlay {
 pub(crate) struct RecordFile {
     pub handle: Arc<dyn File>,
     pub info: FileInfo,
+}
+
+impl RecordFile {
+    pub fn read(&self, offset: u64, len: usize) -> Result<Bytes> {
+        let mut bytes = vec![0; len];
+        self.handle.read_at(&mut bytes, offset)?;
+        Ok(bytes.into())
+    }
 }
 
 #[derive(Default)]
@@ -133,6 +146,7 @@ pub(crate) struct Shared {
     pub view: RwLock<View>,
     /// The newest published revision of recently used objects. Changed under the view's lock.
     pub heads: Cache<Oid, Revision>,
+    pub damage: Damage,
 }
 
 impl Shared {
@@ -168,6 +182,34 @@ impl Shared {
             }
         }
         Ok(stored)
+    }
+
+    /// Reads a revision's record, without reporting damage; `None` if a pack has just removed it.
+    pub fn read_record(&self, oid: Oid, mut revision: Revision) -> Result<Option<Framed<Record>>> {
+        let (tid, part) = (revision.tid, Part::revision(oid, revision.tid));
+        for _ in 0..READ_ATTEMPTS {
+            if let Some(file) = self.file(revision.file) {
+                let read = file.read(revision.offset, revision.frame_len as usize);
+                let read = read.and_then(|frame| Ok((Record::decode(frame.clone(), tid)?, frame)));
+                let (record, frame) = read.map_err(|error| error.reading(part))?;
+                if record.oid != oid {
+                    break;
+                }
+                return Ok(Some(Framed::new(
+                    record,
+                    frame,
+                    revision.file,
+                    revision.offset,
+                )));
+            }
+            // A rewrite replaced the file.
+            self.heads.remove(&oid);
+            match self.newest(oid, tid)? {
+                Some(moved) if moved.tid == tid => revision = moved,
+                _ => return Ok(None),
+            }
+        }
+        Err(StoreError::damaged("the index entry does not lead to the record").reading(part))
     }
 
     /// The first revision in the range, published or not.

@@ -1,19 +1,27 @@
 //! Reads a range of transactions in order. The index says where each one is, so a walk continues
 //! correctly when a rewrite replaces a file.
+//!
+//! Frames are read one after another until one is damaged. Its length cannot be trusted, so the rest
+//! of that transaction is read through the index, which also shows whether the frame was still live.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use standby_zeo_protocol::Tid;
+use standby_zeo_protocol::{Oid, Tid};
 
+use crate::command::Metadata;
+use crate::damage::Part;
 use crate::error::{Result, StoreError};
-use crate::frame::{Header, Record};
+use crate::frame::{Header, PREFIX_BYTES, Record, frame_len};
 use crate::index::Extent;
 use crate::limits::{INDEX_BATCH, READ_ATTEMPTS};
 use crate::scanner::Scanner;
-use crate::view::Shared;
+use crate::view::{RecordFile, Shared};
+
+/// The description of a transaction whose header is unreadable.
+const LOST_DESCRIPTION: &str = "The metadata of this transaction was lost.";
 
 /// A decoded frame, its stored bytes and their location.
 pub(crate) struct Framed<T> {
@@ -21,6 +29,36 @@ pub(crate) struct Framed<T> {
     pub frame: Bytes,
     pub file: u32,
     pub offset: u64,
+    /// Why the stored frame is unreadable; the walk has not reported it. `value` and `frame` are then
+    /// a substitute without data, which must never pass for the original.
+    pub damage: Option<StoreError>,
+}
+
+impl<T> Framed<T> {
+    pub fn new(value: T, frame: Bytes, file: u32, offset: u64) -> Self {
+        Self {
+            value,
+            frame,
+            file,
+            offset,
+            damage: None,
+        }
+    }
+
+    fn substitute(
+        value: T,
+        encode: fn(&T, &mut Vec<u8>),
+        (file, offset): (u32, u64),
+        damage: StoreError,
+    ) -> Self {
+        let mut frame = Vec::new();
+        encode(&value, &mut frame);
+        let damage = Some(damage);
+        Self {
+            damage,
+            ..Self::new(value, frame.into(), file, offset)
+        }
+    }
 }
 
 /// The transaction that a walk is in.
@@ -28,14 +66,19 @@ pub(crate) struct Framed<T> {
 struct Current {
     tid: Tid,
     extent: Extent,
-    scanner: Scanner,
+    /// `None` after a damaged frame.
+    scanner: Option<Scanner>,
+    /// The objects that the scanner has returned.
+    scanned: Vec<Oid>,
+    /// The remaining objects, once they come from the index.
+    unread: Option<std::vec::IntoIter<Oid>>,
     /// Whether the file has records that a pack removed from the index.
     has_dead: bool,
 }
 
 #[derive(Clone)]
 pub(crate) struct Walk {
-    shared: Arc<Shared>,
+    pub shared: Arc<Shared>,
     /// The transactions not yet visited.
     rest: RangeInclusive<Tid>,
     /// The first ones of `rest`.
@@ -56,19 +99,27 @@ impl Walk {
     /// Moves to the next transaction.
     pub fn next_transaction(&mut self) -> Result<Option<(Framed<Header>, Extent)>> {
         let header = self.read_transaction();
-        self.shared.options.checked(header)
+        self.shared.checked(header)
     }
 
     /// The next record of the current transaction.
     pub fn next_record(&mut self) -> Result<Option<Framed<Record>>> {
-        let record = self.read_record();
-        self.shared.options.checked(record)
+        let Some(current) = &mut self.current else {
+            return Ok(None);
+        };
+        if current.unread.is_none() {
+            match current.scan(&self.shared) {
+                Err(error) if error.is_unreadable() => current.use_index(&self.shared)?,
+                scanned => return scanned,
+            }
+        }
+        current.look_up(&self.shared)
     }
 
     /// Passes over the current transaction's remaining records without reading them.
     pub fn skip_records(&mut self) {
         if let Some(current) = &mut self.current {
-            current.extent.len = 0;
+            current.unread = Some(Vec::new().into_iter());
         }
     }
 
@@ -95,53 +146,117 @@ impl Walk {
         let Some(file) = self.shared.file(extent.file) else {
             return Ok(None);
         };
-        let reused = self.current.take().and_then(|mut it| {
-            let covers = it.extent.file == extent.file && it.scanner.skip_to(&extent.range());
-            covers.then_some(it.scanner)
-        });
+        let reused = self
+            .current
+            .take()
+            .filter(|it| it.extent.file == extent.file);
+        let reused = reused.and_then(|it| it.scanner);
+        let reused = reused.and_then(|mut it| it.skip_to(&extent.range()).then_some(it));
         let mut scanner = reused.unwrap_or_else(|| {
             let ahead = self.queue.values().take_while(|it| it.file == extent.file);
             let end = ahead.last().unwrap_or(&extent).range().end;
-            Scanner::new(file.handle, extent.offset..end)
+            Scanner::new(Arc::clone(&file.handle), extent.offset..end)
         });
-        let frame = scanner.next_frame()?.unwrap_or_default();
-        let value = Header::decode(frame.clone())?;
-        if value.tid != tid {
-            return Err(StoreError::damaged(format!(
-                "the index entry of transaction {tid} points to {}",
-                value.tid
-            )));
-        }
+        let decode = |frame: Bytes| match Header::decode(frame.clone())? {
+            header if header.tid == tid => {
+                Ok(Framed::new(header, frame, extent.file, extent.offset))
+            }
+            _ => Err(StoreError::damaged(
+                "the index entry leads to another transaction",
+            )),
+        };
+        let first = scanner
+            .next_frame()
+            .and_then(|it| decode(it.unwrap_or_default()));
+        let scanner = first.is_ok().then_some(scanner);
+        // The scanner reads ahead, and may have failed beyond the header.
+        let header = match first.or_else(|_| decode(read_header(&file, extent)?)) {
+            Err(error) if error.is_unreadable() => {
+                self.shared.damage.files.lock().insert(extent.file);
+                let metadata = Metadata {
+                    description: LOST_DESCRIPTION.into(),
+                    ..Metadata::default()
+                };
+                let damage = error.reading(Part::metadata(tid));
+                let place = (extent.file, extent.offset);
+                Framed::substitute(Header { tid, metadata }, Header::encode, place, damage)
+            }
+            header => header?,
+        };
         self.current = Some(Current {
             tid,
             extent,
             scanner,
+            scanned: Vec::new(),
+            unread: None,
             has_dead: file.info.dead_bytes > 0,
         });
-        Ok(Some(Framed {
-            value,
-            frame,
-            file: extent.file,
-            offset: extent.offset,
-        }))
+        Ok(Some(header))
+    }
+}
+
+/// Reads a transaction's first frame, and nothing else.
+fn read_header(file: &RecordFile, extent: Extent) -> Result<Bytes> {
+    let len = frame_len(&file.read(extent.offset, PREFIX_BYTES)?);
+    let len = len.filter(|len| *len as u64 <= extent.len);
+    let len = len.ok_or_else(|| StoreError::damaged("a frame has a wrong tag or length"))?;
+    file.read(extent.offset, len)
+}
+
+impl Current {
+    fn scan(&mut self, shared: &Shared) -> Result<Option<Framed<Record>>> {
+        let Some(scanner) = &mut self.scanner else {
+            return Err(StoreError::damaged("the first record cannot be found"));
+        };
+        while scanner.offset() < self.extent.range().end {
+            let offset = scanner.offset();
+            let frame = scanner.next_frame()?.unwrap_or_default();
+            let value = Record::decode(frame.clone(), self.tid)?;
+            let key = (value.oid, value.tid);
+            if !self.has_dead || shared.first_revision(key..=key)?.is_some() {
+                self.scanned.push(value.oid);
+                return Ok(Some(Framed::new(value, frame, self.extent.file, offset)));
+            }
+        }
+        Ok(None)
     }
 
-    fn read_record(&mut self) -> Result<Option<Framed<Record>>> {
-        let Some(current) = &mut self.current else {
-            return Ok(None);
-        };
-        while current.scanner.offset() < current.extent.range().end {
-            let (file, offset) = (current.extent.file, current.scanner.offset());
-            let frame = current.scanner.next_frame()?.unwrap_or_default();
-            let value = Record::decode(frame.clone(), current.tid)?;
-            let key = (value.oid, value.tid);
-            if !current.has_dead || self.shared.first_revision(key..=key)?.is_some() {
-                return Ok(Some(Framed {
-                    value,
-                    frame,
-                    file,
-                    offset,
-                }));
+    fn use_index(&mut self, shared: &Shared) -> Result<()> {
+        self.scanner = None;
+        shared.damage.files.lock().insert(self.extent.file);
+        let scanned: HashSet<_> = self.scanned.iter().collect();
+        let mut unread = shared.objects_of(self.tid)?;
+        unread.retain(|oid| !scanned.contains(oid));
+        self.unread = Some(unread.into_iter());
+        Ok(())
+    }
+
+    fn look_up(&mut self, shared: &Shared) -> Result<Option<Framed<Record>>> {
+        let tid = self.tid;
+        for oid in self.unread.iter_mut().flatten() {
+            let Some((_, revision)) = shared.first_revision((oid, tid)..=(oid, tid))? else {
+                continue;
+            };
+            match shared.read_record(oid, revision) {
+                Ok(None) => {}
+                Err(damage @ StoreError::Unreadable { .. }) => {
+                    let data = (!revision.deleted).then(Bytes::new);
+                    let record = Record {
+                        oid,
+                        tid,
+                        data,
+                        data_txn: None,
+                        blob: None,
+                    };
+                    let place = (revision.file, revision.offset);
+                    return Ok(Some(Framed::substitute(
+                        record,
+                        Record::encode,
+                        place,
+                        damage,
+                    )));
+                }
+                read => return read,
             }
         }
         Ok(None)

@@ -72,6 +72,7 @@ impl Compaction {
 }
 
 fn finish(store: &Store, pack: PackPoint) -> Result<()> {
+    store.recheck_losses()?;
     let mut writer = store.writer.lock();
     writer.meta.compacted = pack;
     writer.meta.holes.remove_through(pack.tid);

@@ -1,7 +1,7 @@
 //! Reclaims dead space by copying the live records of a few files into a new one.
 //!
 //! The old and the new files are both registered while the index moves over. After a crash they
-//! overlap, and the next compaction merges them.
+//! overlap, and the next compaction merges them. Files with a damaged live record stay as they are.
 
 use std::io;
 use std::sync::Arc;
@@ -9,7 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use standby_zeo_protocol::Tid;
 
-use crate::error::Result;
+use crate::damage::Part;
+use crate::error::{Result, StoreError};
 use crate::files::FileName;
 use crate::frame::{FILE_HEADER, Frame};
 use crate::index::{Changes, Extent, FileInfo, Revision};
@@ -31,6 +32,17 @@ pub(super) struct Group {
 impl Group {
     fn live_bytes(&self) -> u64 {
         self.total.len.saturating_sub(self.total.dead_bytes)
+    }
+
+    /// Whether a rewrite may get rid of damage, however little space it gains.
+    fn is_damaged(&self, shared: &Shared) -> bool {
+        let tids = Part::metadata(self.total.first)..Part::metadata(self.total.last.next());
+        let has_losses = shared.damage.losses.lock().range(tids).next().is_some();
+        has_losses
+            || self
+                .files
+                .iter()
+                .any(|id| shared.damage.files.lock().contains(id))
     }
 
     fn is_worth_rewriting(&self) -> bool {
@@ -69,7 +81,7 @@ pub(super) fn plan(shared: &Shared, packed: Tid) -> Vec<Group> {
             _ => groups.push(file),
         }
     }
-    groups.retain(Group::is_worth_rewriting);
+    groups.retain(|group| group.is_worth_rewriting() || group.is_damaged(shared));
     groups.sort_by_key(|group| std::cmp::Reverse(group.live_bytes()));
     groups
 }
@@ -91,10 +103,18 @@ pub(super) fn rewrite(
         return Ok(());
     }
     let id = store.writer.lock().appender.allocate_file();
-    let mut file = copy(shared, group, id, (packed, stopping)).inspect_err(|_| {
+    let copied = copy(shared, group, id, (packed, stopping)).inspect_err(|_| {
         // The next start removes it otherwise.
         let _ = shared.files.remove(FileName::Records(id));
-    })?;
+    });
+    let mut file = match copied {
+        Err(error @ StoreError::Unreadable { .. }) => {
+            shared.report(&error);
+            tracing::error!(%error, "the pack leaves a damaged record file as it is");
+            return Ok(());
+        }
+        copied => copied?,
+    };
     let is_empty = file.info.len == FILE_HEADER.len() as u64;
     if !is_empty {
         // While entries point to either file, reads of both must check the index.
@@ -149,9 +169,19 @@ fn copy(
     while let Some((header, _)) = walk.next_transaction()? {
         let mut record = walk.next_record()?;
         if record.is_some() || header.value.tid >= packed {
+            match header.damage {
+                // Nothing else would ever clear this damage, and a packed transaction cannot be undone.
+                Some(error) if error.is_corruption() && header.value.tid <= packed => {
+                    shared.report(&error);
+                    tracing::warn!(%error, "the pack replaces a damaged transaction header");
+                }
+                Some(error) => return Err(error),
+                None => {}
+            }
             buffer.extend_from_slice(&header.frame);
         }
         while let Some(live) = record {
+            live.damage.map_or(Ok(()), Err)?;
             buffer.extend_from_slice(&live.frame);
             write(&mut buffer, REWRITE_SYNC_BYTES)?;
             record = walk.next_record()?;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::damage::Part;
 use crate::error::{Result, StoreError};
 use crate::files::{File, FileName};
 use crate::frame::BlobInfo;
@@ -24,7 +25,7 @@ impl Blob {
         Ok(Self {
             shared: Arc::clone(shared),
             name,
-            file: shared.files.open(name)?,
+            file: (shared.files.open(name)).map_err(|error| named(error.into(), name))?,
             expected,
             read: BlobInfo::default(),
             reports_damage: true,
@@ -35,8 +36,8 @@ impl Blob {
     pub(super) fn inspected(mut self) -> Result<Self> {
         let (name, size, expected) = (self.name, self.file.size()?, self.expected.size);
         if size < expected {
-            let problem = format!("{name:?} has {size} of its {expected} bytes");
-            return Err(StoreError::damaged(problem));
+            let problem = format!("the blob has {size} of its {expected} bytes");
+            return Err(named(StoreError::damaged(problem), name));
         }
         self.reports_damage = false;
         Ok(self)
@@ -62,26 +63,34 @@ impl Blob {
     pub fn next_chunk(&mut self, max_bytes: usize) -> Result<Option<Bytes>> {
         let chunk = self.read_chunk(max_bytes);
         if self.reports_damage {
-            self.shared.options.checked(chunk)
+            self.shared.checked(chunk)
         } else {
             chunk
         }
     }
 
-    fn read_chunk(&mut self, max_bytes: usize) -> Result<Option<Bytes>> {
+    /// Like [`Blob::next_chunk`], but damage is only returned.
+    pub(crate) fn read_chunk(&mut self, max_bytes: usize) -> Result<Option<Bytes>> {
         let rest = usize::try_from(self.expected.size - self.read.size).unwrap_or(usize::MAX);
         if rest == 0 {
             return Ok(None);
         }
         let mut chunk = vec![0; rest.min(max_bytes.max(1))];
-        self.file.read_at(&mut chunk, self.read.size)?;
+        let read = self.file.read_at(&mut chunk, self.read.size);
+        read.map_err(|error| named(error.into(), self.name))?;
         self.read.extend(&chunk);
         if self.read.size == self.expected.size && self.read != self.expected {
-            let name = self.name;
-            return Err(StoreError::damaged(format!(
-                "{name:?} has a wrong checksum"
-            )));
+            let error = StoreError::damaged("the file has a wrong checksum");
+            return Err(named(error, self.name));
         }
         Ok(Some(chunk.into()))
+    }
+}
+
+/// Names the revision in the error of reading its blob.
+fn named(error: StoreError, name: FileName) -> StoreError {
+    match name {
+        FileName::Blob(oid, tid) => error.reading(Part::revision(oid, tid)),
+        FileName::Records(_) | FileName::Stage(_) => error,
     }
 }

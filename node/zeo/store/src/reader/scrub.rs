@@ -35,6 +35,9 @@ impl Scrubbable for RecordFiles {
     }
 
     fn scrub(&self, keys: RangeInclusive<u64>, scan: &mut dyn Scan) -> io::Result<()> {
+        if let Err(error) = self.reader.store.recheck_losses() {
+            tracing::warn!(%error, "cannot check whether lost revisions were restored");
+        }
         let mut tids = Tid(*keys.start())..=Tid(*keys.end()).min(self.reader.last_tid());
         while let Some((last, files)) = self.next_files(&tids) {
             let mut are_done = true;
@@ -91,6 +94,8 @@ impl RecordFiles {
         // A truncation holds this lock until it has replaced the handle.
         let is_live = || {
             let _checkpoints = self.reader.store.checkpoints.lock();
+            // Only a failure leads here.
+            self.reader.shared().damage.files.lock().insert(id);
             let current = self.reader.shared().file(id);
             Ok(current.is_some_and(|it| Arc::ptr_eq(&it.handle, &file.handle)))
         };

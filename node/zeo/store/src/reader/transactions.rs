@@ -23,9 +23,12 @@ pub struct Transaction {
     pub size: u64,
     /// Whether it is neither packed nor in a hole.
     pub undoable: bool,
+    /// Why its metadata cannot be read. `metadata` then only says that it is lost.
+    pub damage: Option<String>,
 }
 
-/// The records of one transaction, in the order in which they were stored.
+/// The records of one transaction, in the order in which they were stored. The iteration continues
+/// after [`StoreError::Unreadable`](crate::StoreError::Unreadable).
 pub struct Records {
     walk: Walk,
     started: bool,
@@ -41,7 +44,8 @@ impl Iterator for Records {
             return Some(Err(error));
         }
         let record = self.walk.next_record().transpose()?;
-        Some(record.map(|record| record.value))
+        let record = record.and_then(|it| it.damage.map_or(Ok(it.value), Err));
+        Some(self.walk.shared.checked(record))
     }
 }
 
@@ -52,6 +56,7 @@ impl Reader {
         let Some((header, extent)) = walk.next_transaction()? else {
             return Ok(None);
         };
+        let damage = header.damage.inspect(|error| self.shared().report(error));
         // Copied, so that the caller does not keep the read buffer alive.
         let Metadata {
             status,
@@ -75,7 +80,8 @@ impl Reader {
             metadata,
             records: extent.records,
             size: extent.len,
-            undoable: status != b'p' && !self.in_hole(tid),
+            undoable: status != b'p' && !self.in_hole(tid) && damage.is_none(),
+            damage: damage.map(|error| error.to_string()),
         }))
     }
 

@@ -9,9 +9,10 @@ use standby_zeo_protocol::{Oid, Tid};
 
 use super::wire::{Cursor, Item, Start};
 use crate::command::StageId;
+use crate::damage::Part;
 use crate::error::{Result, StoreError};
 use crate::files::FileName;
-use crate::frame::Frame;
+use crate::frame::{Frame, Header, invert_checksum};
 use crate::index::{Changes, RevisionScan};
 use crate::maintenance::Maintenance;
 use crate::meta::{Meta, OpenBlob, Progress, Stage, Summary};
@@ -82,6 +83,7 @@ impl Receiver {
                 }
                 (Item::Start(_), _) | (_, None) => return Err(invalid("a misplaced start")),
                 (Item::Frame(frame), _) => append_frame(&mut writer, &frame)?,
+                (Item::Lost(frame), _) => append_loss(&mut writer, &frame)?,
                 (
                     Item::BlobPiece {
                         oid,
@@ -189,6 +191,8 @@ impl Receiver {
         writer.expect_unseen_revisions();
         writer.publish()?;
         drop(writer);
+        // An interrupted transaction may have come again, from an intact source.
+        self.store.recheck_losses()?;
         self.store.checkpoint()
     }
 
@@ -222,15 +226,7 @@ fn progress(writer: &mut Writer) -> Result<&mut Progress> {
 fn append_frame(writer: &mut Writer, frame: &Bytes) -> Result<()> {
     let open = writer.appender.open.map_or(Tid::ZERO, |open| open.tid);
     match Frame::decode(frame.clone(), open)? {
-        Frame::Header(header) => {
-            if let Some(tid) = writer.appender.finish() {
-                progress(writer)?.received = tid;
-            }
-            if header.tid <= progress(writer)?.received {
-                return Err(invalid("transactions out of order"));
-            }
-            writer.appender.begin(&header, writer.meta.summary.pack.tid)
-        }
+        Frame::Header(header) => begin_transaction(writer, &header, None),
         Frame::Record(record) => {
             if let Some(info) = record.blob {
                 let blob = progress(writer)?.blob.take();
@@ -245,6 +241,40 @@ fn append_frame(writer: &mut Writer, frame: &Bytes) -> Result<()> {
             writer.appender.push(&record, Some(frame))
         }
     }
+}
+
+fn begin_transaction(writer: &mut Writer, header: &Header, frame: Option<&[u8]>) -> Result<()> {
+    if let Some(tid) = writer.appender.finish() {
+        progress(writer)?.received = tid;
+    }
+    if header.tid <= progress(writer)?.received {
+        return Err(invalid("transactions out of order"));
+    }
+    writer
+        .appender
+        .begin(header, frame, writer.meta.summary.pack.tid)
+}
+
+/// Leaves this copy as unreadable as the source: a frame fails its checksum, or a blob has no file.
+fn append_loss(writer: &mut Writer, frame: &Bytes) -> Result<()> {
+    let open = writer.appender.open.map_or(Tid::ZERO, |open| open.tid);
+    let placeholder = invert_checksum(frame);
+    let part = match Frame::decode(frame.clone(), open)? {
+        Frame::Header(header) => {
+            begin_transaction(writer, &header, Some(&placeholder))?;
+            Part::metadata(header.tid)
+        }
+        Frame::Record(record) => {
+            if let Some(partial) = progress(writer)?.blob.take() {
+                writer.release_stage(partial.stage);
+            }
+            let stored = record.blob.map_or(&placeholder, |_| frame);
+            writer.appender.push(&record, Some(stored))?;
+            Part::revision(record.oid, open)
+        }
+    };
+    tracing::error!("the source has lost {part}, so this copy lacks it too");
+    writer.shared.set_lost(part, true)
 }
 
 fn extend_blob(

@@ -14,7 +14,7 @@ use super::wire::{Cursor, Item, Start};
 use crate::command::StageId;
 use crate::error::{Result, StoreError};
 use crate::files::FileName;
-use crate::frame::Record;
+use crate::frame::{Header, Record};
 use crate::index::RevisionScan;
 use crate::limits::PIECE_BYTES;
 use crate::meta::{Hole, Holes, Meta, OpenTransaction, RecordDigest, Stage};
@@ -44,9 +44,13 @@ pub(crate) struct Source {
     walk: Walk,
     blocks: Option<BlockMap>,
     /// The current transaction's header, until one of its records is sent.
-    header: Option<Bytes>,
+    header: Option<Framed<Header>>,
     /// The blob being sent, and the record that follows it.
     blob: Option<(Blob, Framed<Record>)>,
+    /// Whether that blob continues a prefix which the receiver holds.
+    is_resumed: bool,
+    /// The number of parts sent as lost; `None` if the receiver does not accept any.
+    losses: Option<u64>,
     /// The stream's next bytes: `unsent`, then `encoded`.
     unsent: Bytes,
     encoded: Vec<u8>,
@@ -74,6 +78,8 @@ impl Source {
             blocks: None,
             header: None,
             blob: None,
+            is_resumed: false,
+            losses: None,
             unsent: Bytes::new(),
             encoded: Vec::new(),
         })
@@ -242,7 +248,12 @@ impl Source {
         }
         if let Some((mut blob, record)) = self.blob.take() {
             let (Record { oid, tid, .. }, offset) = (record.value.clone(), blob.offset());
-            let bytes = blob.next_chunk(self.piece_bytes())?.unwrap_or_default();
+            let bytes = match blob.read_chunk(self.piece_bytes()) {
+                Ok(bytes) => bytes.unwrap_or_default(),
+                // The receiver's prefix may have come from a damaged file elsewhere.
+                Err(_) if self.is_resumed => return self.begin_record(record).map(|()| true),
+                Err(error) => return self.send_frame(record.frame, Some(error)).map(|()| true),
+            };
             self.emit(&Item::BlobPiece {
                 oid,
                 tid,
@@ -256,16 +267,17 @@ impl Source {
             }
         } else if let Some(record) = self.walk.next_record()? {
             if self.wants(&record)? {
-                self.send_header();
+                self.send_header()?;
                 self.begin_record(record)?;
             }
         } else if let Some((header, extent)) = self.walk.next_transaction()? {
             if self.are_current(extent.file, extent.range()) == Some(false) {
                 self.walk.skip_records();
             }
-            self.header = Some(header.frame);
-            if !self.may_omit(header.value.tid) {
-                self.send_header();
+            let may_omit = self.may_omit(header.value.tid);
+            self.header = Some(header);
+            if !may_omit {
+                self.send_header()?;
             }
         } else {
             return Ok(false);
@@ -273,25 +285,43 @@ impl Source {
         Ok(true)
     }
 
-    fn send_header(&mut self) {
-        if let Some(frame) = self.header.take() {
+    fn send_header(&mut self) -> Result<()> {
+        let header = self.header.take();
+        header.map_or(Ok(()), |it| self.send_frame(it.frame, it.damage))
+    }
+
+    /// Sends a frame, as a loss if there is `damage`.
+    fn send_frame(&mut self, frame: Bytes, damage: Option<StoreError>) -> Result<()> {
+        let Some(error) = damage else {
             self.emit(&Item::Frame(frame));
-        }
+            return Ok(());
+        };
+        // This does not return if the node can be repaired from another copy.
+        self.store.shared.report(&error);
+        let (StoreError::Unreadable { part, .. }, Some(losses)) = (&error, &mut self.losses) else {
+            return Err(error);
+        };
+        tracing::error!(%error, "sending a snapshot without a damaged part");
+        *losses += 1;
+        self.store.shared.set_lost(*part, true)?;
+        self.emit(&Item::Lost(frame));
+        Ok(())
     }
 
     fn begin_record(&mut self, record: Framed<Record>) -> Result<()> {
         let Record { oid, tid, blob, .. } = record.value;
         let Some(info) = blob else {
-            self.emit(&Item::Frame(record.frame));
-            return Ok(());
+            return self.send_frame(record.frame, record.damage);
         };
-        let shared = &self.store.shared;
-        let opened = Blob::open(shared, FileName::Blob(oid, tid), info);
-        let mut blob = shared.options.checked(opened)?;
+        let mut blob = match Blob::open(&self.store.shared, FileName::Blob(oid, tid), info) {
+            Ok(blob) => blob,
+            Err(error) => return self.send_frame(record.frame, Some(error)),
+        };
         let held = self.cursor.progress.blob.take();
         if let Some(held) = held.filter(|held| (held.oid, held.tid) == (oid, tid)) {
             blob.skip(held.stage.contents);
         }
+        self.is_resumed = blob.offset() > 0;
         self.blob = Some((blob, record));
         Ok(())
     }
@@ -354,6 +384,14 @@ impl Source {
 impl SnapshotSource for Source {
     fn position(&self) -> Position {
         self.meta.applied
+    }
+
+    fn allow_losses(&mut self) {
+        self.losses.get_or_insert(0);
+    }
+
+    fn losses(&self) -> u64 {
+        self.losses.unwrap_or(0)
     }
 
     fn next_chunk(&mut self) -> std::result::Result<Option<SnapshotChunk>, MachineError> {

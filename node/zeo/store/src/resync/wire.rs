@@ -17,6 +17,9 @@ const BLOB_PIECE: u8 = 3;
 const LIVE: u8 = 4;
 const STAGE_PIECE: u8 = 5;
 const END: u8 = 6;
+/// What precedes the frame of a loss. Releases before 0.3.0 take it for the start of a stream of
+/// version 2, and so report a newer format instead of damage.
+const LOST: [u8; 2] = [START, 2];
 
 /// What a receiver holds and wants.
 #[derive(Debug, Default)]
@@ -67,6 +70,9 @@ pub(super) enum Item {
     Start(Start),
     /// A frame of a record file.
     Frame(Bytes),
+    /// A frame that stands for a part which the source cannot read. It is the stored record if only
+    /// the blob is lost, and otherwise a substitute without data.
+    Lost(Bytes),
     /// A part of the blob of the next record.
     BlobPiece {
         oid: Oid,
@@ -99,6 +105,10 @@ impl Item {
             }
             Self::Frame(frame) => {
                 out.put_u8(FRAME);
+                out.put_slice(frame);
+            }
+            Self::Lost(frame) => {
+                out.extend(LOST);
                 out.put_slice(frame);
             }
             Self::BlobPiece {
@@ -138,7 +148,11 @@ impl Item {
             return Ok(None);
         };
         buffer.advance(4);
-        let mut input = Decoder::new(buffer.split_to(len).freeze(), "resync stream");
+        let bytes = buffer.split_to(len).freeze();
+        if bytes.starts_with(&LOST) {
+            return Ok(Some(Self::Lost(bytes.slice(LOST.len()..))));
+        }
+        let mut input = Decoder::new(bytes, "resync stream");
         let item = match input.u8()? {
             START => {
                 input.version(VERSION)?;

@@ -31,9 +31,13 @@ fn model() -> Model {
 }
 
 fn lines(kind: &str) -> impl Iterator<Item = Vec<Bytes>> {
+    lines_of(FIXTURE, kind)
+}
+
+fn lines_of(fixture: &'static str, kind: &str) -> impl Iterator<Item = Vec<Bytes>> {
     let byte = |pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();
     let field = move |hex: &'static str| hex.as_bytes().chunks(2).map(byte).collect();
-    let rests = FIXTURE
+    let rests = fixture
         .lines()
         .filter_map(move |line| line.strip_prefix(kind));
     rests.map(move |rest| rest.split_whitespace().map(field).collect())
@@ -90,6 +94,27 @@ fn version_1_resync_streams_are_received() {
         .finish_restore(model().log.last().unwrap().position)
         .unwrap();
     check(&state);
+}
+
+/// A stream with a lost header, record and blob, and the index that its receiver wrote.
+#[test]
+fn losses_of_version_2_are_received_and_stored() {
+    let fixture = include_str!("losses-2.txt");
+    let mut node = Node::new(tiny());
+    node.state.begin_restore().unwrap();
+    for fields in lines_of(fixture, "chunk") {
+        node.state.restore_chunk(fields[0].clone()).unwrap();
+    }
+    let position = Position::new(Epoch(1), Index(9));
+    node.state.finish_restore(position).unwrap();
+    node.crash(false);
+    assert_eq!(node.state.losses(), 3);
+    for fields in lines_of(fixture, "loss") {
+        assert!(node.disk.get(&fields[0]).unwrap().is_some());
+    }
+    assert!(node.reader().record(Oid(1), Tid(20)).is_err());
+    let intact = node.reader().record(Oid(3), Tid(30)).unwrap().unwrap();
+    assert_eq!(intact.data.unwrap(), "last");
 }
 
 #[test]

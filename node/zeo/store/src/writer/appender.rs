@@ -66,14 +66,18 @@ impl Appender {
     }
 
     /// Starts a transaction. Files that begin at or before `packed` belong to the compaction.
-    pub fn begin(&mut self, header: &Header, packed: Tid) -> Result<()> {
+    /// `frame` is stored in place of the header's encoding.
+    pub fn begin(&mut self, header: &Header, frame: Option<&[u8]>, packed: Tid) -> Result<()> {
         let has_room = self.active.as_ref().is_some_and(|(_, file)| {
             file.info.first > packed && file.info.len < self.shared.options.file_bytes
         });
         if !has_room {
             self.start_file(header.tid)?;
         }
-        let (_, offset, _) = self.append(header.tid, |out| header.encode(out))?;
+        let (_, offset, _) = self.append(header.tid, |out| match frame {
+            Some(frame) => out.extend_from_slice(frame),
+            None => header.encode(out),
+        })?;
         self.open = Some(OpenTransaction {
             tid: header.tid,
             offset,

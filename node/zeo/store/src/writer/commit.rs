@@ -92,7 +92,7 @@ impl Writer {
             && pending.changes.checksum() != Some(stage.contents.checksum)
         {
             let error = StoreError::damaged("a stage file has a wrong checksum");
-            return self.shared.options.checked(Err(error));
+            return self.shared.checked(Err(error));
         }
         if !pending.blob_stages.iter().all(|id| stages.contains_key(id)) {
             return Ok(false);
@@ -102,7 +102,8 @@ impl Writer {
             tid: commit.tid,
             metadata: commit.metadata.clone(),
         };
-        self.appender.begin(&header, self.meta.summary.pack.tid)?;
+        self.appender
+            .begin(&header, None, self.meta.summary.pack.tid)?;
         Ok(true)
     }
 
