@@ -54,6 +54,7 @@ pub(crate) fn open<I: Interface>(
             marker: Some(dir.join(DAMAGE_MARKER)),
         }),
         path: dir.clone(),
+        is_only_copy: !can_rebuild,
         quarantine: quarantine.clone(),
         log_space: Arc::clone(&flags.log_space),
     };
@@ -113,7 +114,7 @@ fn truncate_journal<I: Interface>(
     })
 }
 
-/// Opens the state for a process that is no node. Damage is an error.
+/// Opens the state for a process that is no node. A damaged one is left in place.
 pub(crate) fn open_offline<I: Interface>(
     volume: &Volume,
     options: &I::Options,
@@ -131,6 +132,7 @@ pub(crate) fn open_offline<I: Interface>(
 struct Directory {
     path: PathBuf,
     quarantine: PathBuf,
+    is_only_copy: bool,
     policy: Arc<DamagePolicy>,
     log_space: Arc<LogSpace>,
 }
@@ -145,7 +147,11 @@ impl StateDir for Directory {
         path: &Path,
         options: &FjallOptions,
     ) -> Result<Arc<dyn Engine>, MachineError> {
-        let opened = FjallEngine::open(path, options);
+        let options = FjallOptions {
+            is_only_copy: self.is_only_copy,
+            ..options.clone()
+        };
+        let opened = FjallEngine::open(path, &options);
         let engine = Arc::new(Checked {
             engine: opened.map_err(|error| MachineError::Storage(error.into()))?,
             policy: Arc::clone(&self.policy),
@@ -159,6 +165,10 @@ impl StateDir for Directory {
     fn damage_handler(&self) -> DamageHandler {
         let policy = Arc::clone(&self.policy);
         Arc::new(move |error| policy.report(error))
+    }
+
+    fn is_only_copy(&self) -> bool {
+        self.is_only_copy
     }
 
     fn failure_handler(&self) -> Box<dyn Fn(MachineError) + Send + Sync> {

@@ -78,6 +78,8 @@ pub struct FjallOptions {
     pub position_keys: &'static [&'static [u8]],
     /// If set, tables of large values below `hot_keys_from` get hint files for [`Engine::summaries`].
     pub summarize: Option<Summarize>,
+    /// Whether nothing could replace the data, so that the hints are used even after damage was found.
+    pub is_only_copy: bool,
 }
 
 impl FjallOptions {
@@ -100,6 +102,7 @@ impl Default for FjallOptions {
             hot_keys_from: None,
             position_keys: &[],
             summarize: None,
+            is_only_copy: false,
         }
     }
 }

@@ -29,6 +29,8 @@ use crate::limits::{
 
 /// Inside the database's directory, so that every version removes the hints along with it.
 const DIRECTORY: &str = "hints";
+/// Where the hints wait for the next start once a table may be damaged.
+const DISCARDED_DIRECTORY: &str = "hints.discarded";
 const UNFINISHED_FILE: &str = "new";
 
 fn checksum(table: &Table) -> u128 {
@@ -59,6 +61,16 @@ struct Files {
 }
 
 impl Hints {
+    /// Removes discarded hints, except for the only copy. A start that reads the damaged table would
+    /// fail forever, whereas with its hint only the reads of the damaged values fail.
+    pub fn recover(database: &Path, is_only_copy: bool) {
+        let discarded = database.join(DISCARDED_DIRECTORY);
+        if !(is_only_copy && fs::rename(&discarded, database.join(DIRECTORY)).is_ok()) {
+            // Usually there are none.
+            let _ = fs::remove_dir_all(discarded);
+        }
+    }
+
     pub fn start(database: &Path, tree: AnyTree, summarize: Summarize) -> io::Result<Self> {
         let files = Arc::new(Files {
             dir: database.join(DIRECTORY),
@@ -206,14 +218,16 @@ impl Writer {
 
 impl Store {
     /// Makes the next start read and verify every table, because one may be damaged. Otherwise a node
-    /// that exits on that damage could restart into it forever.
+    /// that exits on that damage could restart into it forever. See [`Hints::recover`].
     pub(super) fn discard_hints(&self) {
         let Some(Hints { files, .. }) = &self.hints else {
             return;
         };
         let _adding = files.adding.lock();
         if !files.is_stopped.swap(true, Ordering::Relaxed)
-            && let Err(error) = fs::remove_dir_all(&files.dir)
+            && let Err(error) =
+                fs::rename(&files.dir, files.dir.with_file_name(DISCARDED_DIRECTORY))
+                    .or_else(|_| fs::remove_dir_all(&files.dir))
             && error.kind() != io::ErrorKind::NotFound
         {
             tracing::warn!(%error, "cannot remove the hints");

@@ -248,6 +248,7 @@ impl Store {
             dir: dir.to_owned(),
             remove: AtomicBool::new(false),
         };
+        Hints::recover(dir, options.is_only_copy);
         let start = |summarize| Hints::start(dir, keyspaces.main.tree.clone(), summarize);
         Ok(Self {
             hints: options.summarize.map(start).transpose().map_err(io_error)?,

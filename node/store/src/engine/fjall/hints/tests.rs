@@ -18,7 +18,12 @@ fn summarize(value: &[u8]) -> Vec<u8> {
 }
 
 fn open(dir: &Path) -> FjallEngine {
+    open_as(dir, false)
+}
+
+fn open_as(dir: &Path, is_only_copy: bool) -> FjallEngine {
     let options = FjallOptions {
+        is_only_copy,
         memtable_bytes: 64 << 10,
         position_keys: &[b"s"],
         summarize: Some(summarize),
@@ -186,6 +191,20 @@ fn a_start_skips_a_damaged_value_until_a_read_has_found_it() {
         .summaries(ALL.0, ALL.1)
         .find_map(Result::err);
     assert!(error.unwrap().is_corruption());
+}
+
+#[test]
+fn the_only_copy_still_starts_after_damage_was_found() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_, table) = hinted(dir.path());
+    flip_bit(&table).unwrap();
+    for _ in 0..3 {
+        let engine = open_as(dir.path(), true);
+        let listed = engine.summaries(ALL.0, ALL.1).map(Result::unwrap);
+        assert_eq!(listed.count(), 20);
+        assert!(engine.get(b"k\0").unwrap_err().is_corruption());
+        assert!(engine.get(b"k\x13").unwrap().is_some());
+    }
 }
 
 #[test]
