@@ -168,6 +168,21 @@ pub fn find_file(dir: &Path, content: &[u8]) -> Option<PathBuf> {
     })
 }
 
+/// Flips a bit in the first occurrence of `text` in a ZEO node's record files.
+pub fn damage_record(data_dir: &Path, text: &str) {
+    let files = std::fs::read_dir(data_dir.join("engine/records")).expect("list the records");
+    let found = files.into_iter().find_map(|file| {
+        let path = file.ok()?.path();
+        let bytes = std::fs::read(&path).ok()?;
+        let at = bytes
+            .windows(text.len())
+            .position(|it| it == text.as_bytes());
+        Some((path, at?))
+    });
+    let (path, at) = found.expect("a record has the text");
+    flip_bits(&path, at, 1);
+}
+
 /// Commits the objects 0 and 1, each with its [`value`] as a blob.
 pub async fn commit_blobs(cluster: &LoopbackCluster) -> Tid {
     let Zeo(mut writer) = client(cluster, 0).await;
@@ -215,23 +230,28 @@ async fn different_damaged_blobs_on_two_nodes_leave_an_intact_copy_of_each() {
         .run_until_exit(1)
         .await
         .expect("the node discards its volume");
-    // No resync gets past the primary's damaged blob, and no restart counts as a repair.
+    // The resync passes the primary's loss on, and no restart counts as a repair.
     for _ in 0..2 {
-        let failures = |cluster: &LoopbackCluster| cluster.node(0).log().matches("damaged").count();
-        let before = failures(&cluster);
-        cluster.launch(1).expect("restart");
-        let failed = cluster.wait(0, "a failed resync", |_| failures(&cluster) > before);
-        failed.await.expect("the primary finds its damage");
-        cluster.kill(1).expect("the node was started");
+        cluster.start_node(1).await.expect("restart");
+        catch_up(&cluster, 1).await;
+        for at in 0..2 {
+            let reported = cluster.wait_scrub(at, |scrub| !scrub.findings.is_empty());
+            reported.await.expect("a loss starts a scrub");
+            assert_eq!(load_blob(&cluster, at, 0, tid).await, None);
+            assert_eq!(load_blob(&cluster, at, 1, tid).await, Some(value(1)));
+        }
+        assert!(cluster.node(1).log().contains("keeping the quarantined"));
+        cluster.kill(1).expect("the node is running");
     }
-    let reported = cluster.wait_scrub(0, |scrub| !scrub.findings.is_empty());
-    reported.await.expect("the failed read starts a scrub");
-    assert!(find_file(&blobs[0], &value(1)).is_some());
-    let kept = find_file(&quarantine(&cluster, 1).join("blobs"), &value(0));
 
-    std::fs::copy(kept.expect("the last intact copy"), &damaged[0]).expect("repair the blob");
+    let kept = find_file(&quarantine(&cluster, 1).join("blobs"), &value(0));
+    let kept = kept.expect("the last intact copy");
     cluster.start_node(1).await.expect("restart");
-    catch_up(&cluster, 1).await;
+    let name = damaged[0].strip_prefix(&blobs[0]).expect("a blob");
+    for file in blobs.iter().map(|dir| dir.join(name)) {
+        std::fs::create_dir_all(file.parent().expect("a directory")).expect("create");
+        std::fs::copy(&kept, file).expect("repair the blob");
+    }
     wait_quarantine_removed(&cluster, 1).await;
     for key in 0..2 {
         assert_eq!(load_blob(&cluster, 1, key, tid).await, Some(value(key)));

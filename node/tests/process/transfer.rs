@@ -1,5 +1,6 @@
 //! `standby-node import` and `export`, with files that ZODB wrote.
 
+mod damaged;
 mod etcd_snapshot;
 
 use std::collections::BTreeMap;

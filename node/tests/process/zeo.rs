@@ -4,5 +4,5 @@ pub mod client;
 pub mod inodes;
 mod ports;
 mod resync;
-mod standalone;
+pub mod standalone;
 mod volume;

@@ -47,6 +47,8 @@ pub struct TransferDocument {
     records: u64,
     blobs: u64,
     bytes: u64,
+    /// Damaged parts that an export left out.
+    skipped: u64,
     last_transaction: String,
     warnings: Vec<String>,
     #[serde(skip)]
@@ -68,6 +70,7 @@ impl TransferDocument {
             records: summary.records,
             blobs: summary.blobs,
             bytes: summary.bytes,
+            skipped: summary.skipped,
             last_transaction: summary.last.to_string(),
             warnings: summary.warnings,
         }

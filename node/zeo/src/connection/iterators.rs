@@ -1,9 +1,12 @@
 //! Iterators over transactions and their records.
+//!
+//! Damage raises an error. An export passes an extra argument, and then gets an item whose extra
+//! last field says what is wrong.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use standby_zeo_protocol::{Tid, Value, extension};
-use standby_zeo_store::{Reader, Record, Records, Transaction};
+use standby_zeo_store::{Part, Reader, Record, Records, StoreError, Transaction};
 
 use super::arguments::Arguments;
 use super::{Connection, NONE, Outcome, Reply};
@@ -20,7 +23,8 @@ struct TransactionCursor {
 struct RecordCursor {
     /// `None` once every record has been read.
     unread: Option<Records>,
-    ahead: VecDeque<Record>,
+    ahead: VecDeque<Value>,
+    names_damage: bool,
 }
 
 /// A connection's open iterators. Both kinds share one sequence of IDs.
@@ -59,6 +63,7 @@ impl Iterators {
         let cursor = RecordCursor {
             unread: Some(reader.records(transaction)),
             ahead: VecDeque::new(),
+            names_damage: args.value(2).is_true(),
         };
         let id = self.new_id()?;
         self.records.insert(id, cursor);
@@ -106,6 +111,11 @@ impl Connection {
         let Some(transaction) = found.filter(|found| found.tid <= cursor.stop) else {
             return Ok(NONE);
         };
+        if let Some(damage) = &transaction.damage
+            && !args.value(2).is_true()
+        {
+            return Err(storage_error(damage).into());
+        }
         let metadata = &transaction.metadata;
         // An export passes an extra argument, to get the stored pickle in either encoding.
         let extension = if args.value(1).is_true() {
@@ -113,17 +123,18 @@ impl Connection {
         } else {
             Value::Dict(extension::items(&metadata.extension))
         };
-        let item = Value::Tuple(vec![
+        let mut item = vec![
             transaction.tid.into(),
             char::from(metadata.status).to_string().into(),
             metadata.user.clone().into(),
             metadata.description.clone().into(),
             extension,
-        ]);
+        ];
+        item.extend(transaction.damage.clone().map(Value::from));
         cursor.next = transaction.tid.next();
         cursor.current = Some(transaction);
         self.iterators.transactions.insert(id, cursor);
-        Ok(Some(item))
+        Ok(Some(Value::Tuple(item)))
     }
 
     pub(super) async fn next_record(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
@@ -136,23 +147,11 @@ impl Connection {
         if cursor.ahead.is_empty() && cursor.unread.is_some() {
             cursor = self.shared.read(move |_| cursor.read_ahead()).await?;
         }
-        let Some(Record {
-            oid,
-            tid,
-            data,
-            data_txn,
-            ..
-        }) = cursor.ahead.pop_front()
-        else {
+        let Some(item) = cursor.ahead.pop_front() else {
             return Ok(NONE);
         };
         self.iterators.records.insert(id, cursor);
-        Ok(Some(Value::Tuple(vec![
-            oid.into(),
-            tid.into(),
-            data.into(),
-            data_txn.into(),
-        ])))
+        Ok(Some(item))
     }
 }
 
@@ -160,12 +159,33 @@ impl RecordCursor {
     fn read_ahead(mut self) -> Outcome<Self> {
         let mut bytes = 0;
         while bytes < ITERATOR_READ_AHEAD_BYTES && self.ahead.len() < BATCH_ITEMS {
-            let Some(record) = self.unread.as_mut().and_then(Iterator::next).transpose()? else {
-                self.unread = None;
-                break;
+            let item = match self.unread.as_mut().and_then(Iterator::next) {
+                Some(Ok(Record {
+                    oid,
+                    tid,
+                    data,
+                    data_txn,
+                    ..
+                })) => {
+                    bytes += data.as_ref().map_or(0, bytes::Bytes::len);
+                    vec![oid.into(), tid.into(), data.into(), data_txn.into()]
+                }
+                Some(Err(
+                    error @ StoreError::Unreadable {
+                        part: Part { tid, oid },
+                        ..
+                    },
+                )) if self.names_damage => {
+                    let damage = error.to_string().into();
+                    vec![oid.into(), tid.into(), Value::None, Value::None, damage]
+                }
+                Some(Err(error)) => return Err(error.into()),
+                None => {
+                    self.unread = None;
+                    break;
+                }
             };
-            bytes += record.data.as_ref().map_or(0, bytes::Bytes::len);
-            self.ahead.push_back(record);
+            self.ahead.push_back(Value::Tuple(item));
         }
         Ok(self)
     }

@@ -96,7 +96,8 @@ pub enum TransferError {
     /// The server's file of a blob is lost or damaged.
     #[error(
         "the server cannot read the blob of object {oid} in transaction {tid}: {cause}. Another \
-         node or a backup may have it; --allow-missing-blobs exports the record without it"
+         node or a backup may have it; --skip-damaged or --allow-missing-blobs exports the \
+         record without it"
     )]
     DamagedBlob {
         /// The object.
@@ -106,6 +107,12 @@ pub enum TransferError {
         /// The server's error.
         cause: String,
     },
+    /// The server cannot read a record or a transaction's metadata.
+    #[error(
+        "the server {0}. Another node or a backup may have it; --skip-damaged exports the rest, \
+         and lists what it leaves out"
+    )]
+    DamagedPart(String),
     /// An earlier import went without blobs that the source has now.
     #[error(
         "the target lacks {count} blobs of transactions that it already has (the first: {first}). \

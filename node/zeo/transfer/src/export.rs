@@ -2,6 +2,7 @@
 
 mod append;
 mod destination;
+mod skipped;
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -10,7 +11,7 @@ use standby_zeo_protocol::datafs::{Magic, Record, Writer};
 use standby_zeo_protocol::{Oid, Tid, record};
 
 use crate::error::AtPath;
-use crate::history::{History, Item};
+use crate::history::{Damage, History, Item};
 use crate::limits::TRANSFER_TIMEOUT;
 use crate::progress::Progress;
 use crate::remote::{BlobState, Remote, is_packed_beyond};
@@ -18,6 +19,7 @@ use crate::summary::Findings;
 use crate::{Client, ClientError, Summary, TransferError};
 use append::ExistingFile;
 use destination::{Blobs, NewFile};
+use skipped::Skipped;
 
 /// Where to export to.
 #[derive(Debug, Clone, Default, clap::Args)]
@@ -39,6 +41,11 @@ pub struct ExportOptions {
     /// Export blob records whose content is missing or damaged on the server.
     #[arg(long)]
     pub allow_missing_blobs: bool,
+
+    /// Leave out the records, blobs and transaction metadata that the server cannot read, and list
+    /// them. An object whose newest record is damaged gets the one before.
+    #[arg(long)]
+    pub skip_damaged: bool,
 
     /// Mark the file as one for ZODB on Python 2. Records are not converted.
     #[arg(long)]
@@ -63,6 +70,7 @@ pub struct Export {
     summary: Summary,
     blob_bytes: u64,
     missing_blobs: Findings,
+    skipped: Skipped,
 }
 
 impl Export {
@@ -81,6 +89,7 @@ impl Export {
             summary: Summary::default(),
             blob_bytes: 0,
             missing_blobs: Findings::default(),
+            skipped: Skipped::default(),
         })
     }
 
@@ -93,7 +102,16 @@ impl Export {
         let mut progress = Progress::start("exporting", remote.size, self.options.quiet);
         let mut writer = self.writer(client).await?;
         let mut history = History::open(client, self.summary.last.next(), last).await?;
-        while let Some(item) = history.next(client).await? {
+        history.pass_over_damage();
+        loop {
+            let item = history.next(client).await?;
+            for damage in history.take_damage() {
+                if !self.options.skip_damaged {
+                    return Err(TransferError::DamagedPart(damage.message));
+                }
+                self.skipped.add(damage);
+            }
+            let Some(item) = item else { break };
             match item {
                 Item::Transaction(transaction) => {
                     writer.begin(&transaction).at(&path)?;
@@ -104,6 +122,7 @@ impl Export {
                     if self.copy_blob(client, &remote, &record).await? {
                         writer.record(&record).at(&path)?;
                         self.summary.add_record(&record);
+                        self.skipped.exported(record.oid, self.summary.last);
                         if let Destination::Existing(file) = &mut self.destination {
                             file.note_references(&record);
                         }
@@ -122,7 +141,9 @@ impl Export {
             Destination::New(file) => file.publish(writer, self.blobs)?,
             Destination::Existing(file) => file.publish(writer, self.blobs, client).await?,
         }
+        self.summary.skipped = self.skipped.count;
         let warnings = &mut self.summary.warnings;
+        warnings.extend(self.skipped.warnings());
         warnings.extend(self.missing_blobs.summary("blob records without a file"));
         warnings.extend(remote.import_warning());
         Ok(self.summary)
@@ -169,7 +190,13 @@ impl Export {
                 Err(TransferError::Packed)
             };
         }
-        self.missing_blobs.add(state.describe(oid, tid));
+        let message = state.describe(oid, tid);
+        if self.options.skip_damaged {
+            let oid = Some(oid);
+            self.skipped.add(Damage { tid, oid, message });
+            return Ok(true);
+        }
+        self.missing_blobs.add(message);
         match state {
             _ if self.options.allow_missing_blobs => Ok(true),
             BlobState::Damaged(cause) => Err(TransferError::DamagedBlob { oid, tid, cause }),

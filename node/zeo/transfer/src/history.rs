@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use standby_zeo_protocol::datafs::{Record, Transaction};
-use standby_zeo_protocol::{Tid, Value, extension};
+use standby_zeo_protocol::{Oid, Tid, Value, extension};
 
 use crate::client::{Pending, parse};
 use crate::limits::{EXPORT_BYTES, EXPORT_RECORDS, EXPORT_TRANSACTIONS};
@@ -18,6 +18,14 @@ use crate::{Client, ClientError, TransferError};
 pub(crate) enum Item {
     Transaction(Transaction),
     Record(Record),
+}
+
+/// A record that the server cannot read, or a transaction's metadata.
+pub(crate) struct Damage {
+    pub tid: Tid,
+    pub oid: Option<Oid>,
+    /// The server's description.
+    pub message: String,
 }
 
 /// A transaction of the current batch.
@@ -39,13 +47,15 @@ pub(crate) struct History {
     buffered_bytes: usize,
     /// The size of the largest recent record.
     record_bytes: usize,
+    /// What was passed over since [`History::take_damage`]; `None` if damage is an error.
+    damage: Option<Vec<Damage>>,
 }
 
 impl History {
     /// Starts at `first` and ends with `last`.
     pub async fn open(client: &mut Client, first: Tid, last: Tid) -> Result<Self, ClientError> {
         let probe = client.call("iterator_start", (first, last)).await?;
-        let raw_extensions = match client.call("iterator_next", (&probe, true)).await {
+        let raw_extensions = match client.call("iterator_next", (&probe, true, true)).await {
             Err(error) if error.is("TypeError") => false,
             result => result.map(|_| true)?,
         };
@@ -57,7 +67,28 @@ impl History {
             batch: VecDeque::new(),
             buffered_bytes: 0,
             record_bytes: EXPORT_BYTES,
+            damage: None,
         })
+    }
+
+    /// Omits damaged records and takes substitutes for damaged metadata, if the server can name them.
+    pub fn pass_over_damage(&mut self) {
+        self.damage = self.raw_extensions.then(Vec::new);
+    }
+
+    /// The damage found since the last call. It may lie ahead of the returned items, but never behind
+    /// their transaction.
+    pub fn take_damage(&mut self) -> Vec<Damage> {
+        self.damage.as_mut().map(std::mem::take).unwrap_or_default()
+    }
+
+    fn request_transaction(&self, client: &mut Client, iterator: Option<&Value>) -> Pending {
+        let iterator = iterator.unwrap_or(&Value::None);
+        if self.raw_extensions {
+            client.request("iterator_next", (iterator, true, self.damage.is_some()))
+        } else {
+            client.request("iterator_next", (iterator,))
+        }
     }
 
     /// The next item. No request is outstanding when this returns.
@@ -80,25 +111,26 @@ impl History {
     }
 
     async fn open_batch(&mut self, client: &mut Client) -> Result<(), TransferError> {
-        let requests = (0..EXPORT_TRANSACTIONS).map(|_| {
-            if self.raw_extensions {
-                client.request("iterator_next", (&self.leader, true))
-            } else {
-                client.request("iterator_next", (&self.leader,))
-            }
-        });
-        let requests = requests.collect();
+        let requests = (0..EXPORT_TRANSACTIONS)
+            .map(|_| self.request_transaction(client, self.leader.as_ref()))
+            .collect();
         let (headers, exhausted) = collect(client, requests, parse_transaction).await?;
         if exhausted {
             self.leader = None;
         }
+        let (headers, damage): (Vec<_>, Vec<_>) = headers.into_iter().unzip();
+        let found = damage.into_iter().flatten();
+        if let Some(damage) = &mut self.damage {
+            damage.extend(found);
+        }
         let requests = headers.into_iter().map(|header| {
-            let next = client.request("iterator_next", (&self.follower,));
-            (
-                next,
-                client.request("iterator_record_start", (&self.follower, header.tid)),
-                header,
-            )
+            let next = self.request_transaction(client, Some(&self.follower));
+            let records = if self.damage.is_some() {
+                client.request("iterator_record_start", (&self.follower, header.tid, true))
+            } else {
+                client.request("iterator_record_start", (&self.follower, header.tid))
+            };
+            (next, records, header)
         });
         for (next, records, header) in requests.collect::<Vec<_>>() {
             if first_tid(&client.reply(next).await?) != Some(header.tid) {
@@ -142,6 +174,13 @@ impl History {
             }
             open.received += records.len();
             for record in records {
+                let record = match record {
+                    Ok(record) => record,
+                    Err(damage) => {
+                        self.damage.get_or_insert_default().push(damage);
+                        continue;
+                    }
+                };
                 self.buffered_bytes += size(&record);
                 self.record_bytes = self.record_bytes.max(size(&record));
                 open.items.push_back(Item::Record(record));
@@ -163,7 +202,8 @@ pub(crate) async fn transaction_after(
     Ok(collect(client, vec![request], parse_transaction)
         .await?
         .0
-        .pop())
+        .pop()
+        .map(|(transaction, _)| transaction))
 }
 
 /// Takes the replies of one iterator, and reports whether it is exhausted.
@@ -192,20 +232,34 @@ fn first_tid(item: &Value) -> Option<Tid> {
     item.as_slice()?.first()?.as_tid()
 }
 
-fn parse_transaction(item: &Value) -> Option<Transaction> {
-    let [tid, status, user, description, extension] = item.as_slice()? else {
+fn parse_damage(tid: &Value, oid: Option<Oid>, message: &Value) -> Option<Damage> {
+    let (tid, message) = (tid.as_tid()?, message.as_str()?.to_owned());
+    Some(Damage { tid, oid, message })
+}
+
+fn parse_transaction(item: &Value) -> Option<(Transaction, Option<Damage>)> {
+    let [tid, status, user, description, extension, rest @ ..] = item.as_slice()? else {
         return None;
     };
-    Some(Transaction {
+    let damage = match rest {
+        [] => None,
+        [message] => Some(parse_damage(tid, None, message)?),
+        _ => return None,
+    };
+    let transaction = Transaction {
         tid: tid.as_tid()?,
         packed: status.as_str()? == "p",
         user: user.as_bytes()?.clone(),
         description: description.as_bytes()?.clone(),
         extension: extension::to_pickle(extension).ok()?,
-    })
+    };
+    Some((transaction, damage))
 }
 
-fn parse_record(item: &Value) -> Option<Record> {
+fn parse_record(item: &Value) -> Option<Result<Record, Damage>> {
+    if let [oid, tid, _, _, message] = item.as_slice()? {
+        return parse_damage(tid, Some(oid.as_oid()?), message).map(Err);
+    }
     let [oid, _tid, data, data_txn] = item.as_slice()? else {
         return None;
     };
@@ -214,9 +268,9 @@ fn parse_record(item: &Value) -> Option<Record> {
     } else {
         Some(data.as_bytes()?.clone())
     };
-    Some(Record {
+    Some(Ok(Record {
         oid: oid.as_oid()?,
         data,
         data_txn: data_txn.as_tid(),
-    })
+    }))
 }

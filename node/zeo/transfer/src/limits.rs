@@ -38,6 +38,9 @@ pub(crate) const EXPORT_RECORDS: usize = 512;
 /// The record bytes that an export aims to hold at most, judging by the sizes of recent records.
 pub(crate) const EXPORT_BYTES: usize = 16 << 20;
 
+/// The most damaged parts that an export lists. It counts all of them.
+pub(crate) const EXPORT_SKIPPED_LISTED_MAX: usize = 10_000;
+
 /// The time between progress lines when standard error is not a terminal.
 pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 

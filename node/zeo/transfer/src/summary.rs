@@ -19,6 +19,8 @@ pub struct Summary {
     pub blobs: u64,
     /// The size of the copied records and blobs.
     pub bytes: u64,
+    /// Damaged parts that an export left out. `warnings` lists them.
+    pub skipped: u64,
     /// The newest transaction of the copy; zero if it has none.
     pub last: Tid,
     /// What the user should know about the copy.

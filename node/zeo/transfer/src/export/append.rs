@@ -13,7 +13,7 @@ use super::destination::Blobs;
 use crate::error::AtPath;
 use crate::fingerprint::Fingerprint;
 use crate::progress::Progress;
-use crate::remote::is_packed_beyond;
+use crate::remote::{damage, is_packed_beyond};
 use crate::{Client, TransferError};
 
 pub(super) struct ExistingFile {
@@ -26,6 +26,7 @@ pub(super) struct ExistingFile {
     referenced: RoaringTreemap,
     /// Whether dropping this removes what was appended.
     is_dirty: bool,
+    skips_damage: bool,
 }
 
 /// The committed part of the file.
@@ -103,8 +104,8 @@ impl ExistingFile {
         let file = File::options().read(true).write(true).open(path).at(path)?;
         let contents = match Contents::read(&file, blobs, options.quiet) {
             Err(cause @ (FileError::Truncated(_) | FileError::Invalid { .. })) => {
-                let remedy = "repair it with `python -m ZODB.fsrecover`, or export to a new file";
-                return refuse(path, format!("{cause}; {remedy}"));
+                // A repair would drop transactions that no later export adds again.
+                return refuse(path, format!("{cause}; export to a new file"));
             }
             contents => contents.at(path)?,
         };
@@ -122,6 +123,7 @@ impl ExistingFile {
             contents,
             referenced: RoaringTreemap::new(),
             is_dirty: false,
+            skips_damage: options.skip_damaged,
         })
     }
 
@@ -174,12 +176,15 @@ impl ExistingFile {
     ) -> Result<(), TransferError> {
         let path = &self.path;
         for oid in self.referenced.iter().map(Oid) {
-            if !writer.contains(oid)
-                && client
-                    .load(oid)
-                    .await?
-                    .is_some_and(|found| found.start <= self.contents.last)
-            {
+            if writer.contains(oid) {
+                continue;
+            }
+            let found = match client.load(oid).await {
+                // This export or an earlier one has listed it as damaged.
+                Err(error) if self.skips_damage => damage(error).map(|_| None)?,
+                found => found?,
+            };
+            if found.is_some_and(|found| found.start <= self.contents.last) {
                 let reason = format!(
                     "a pack has removed object {oid} from the file, and a new transaction refers \
                      to it; export to a new file"
