@@ -128,6 +128,11 @@ impl Scrubber {
         {
             self.schedule.distrust();
         }
+        if self.shared.has_new_loss.swap(false, Ordering::Relaxed)
+            && self.schedule.stored.findings.is_empty()
+        {
+            self.schedule.distrust();
+        }
         if self.shared.restoring.load(Ordering::Relaxed) {
             (self.hash, self.attempted_revision) = (None, 0);
             self.checked_inodes.clear();

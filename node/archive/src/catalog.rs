@@ -37,6 +37,15 @@ impl Base {
             .unwrap_or(self.id.unix_ms)
     }
 
+    /// What it lacks, if its source was damaged (B10).
+    pub fn incompleteness(&self) -> Option<Error> {
+        let (id, losses) = (self.id, self.manifest.losses);
+        let message = format!(
+            "the base backup {id} is incomplete; parts that its source could not read: {losses}"
+        );
+        (losses > 0).then(|| Error::new(standby_control::archive::ARCHIVE_DAMAGED, message))
+    }
+
     /// Its place in the order of the log (B7).
     pub fn order(&self) -> (Epoch, Index, u64, BaseId) {
         (self.history, self.id.index, self.manifest.sequence, self.id)

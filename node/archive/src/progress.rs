@@ -124,6 +124,7 @@ impl Progress {
             .lost
             .map(|(_, log)| Error::missing(&format!("log/{log}")));
         lost.or_else(|| self.catalog.damage().last().cloned())
+            .or_else(|| self.catalog.bases().next_back()?.incompleteness())
     }
 
     /// The damage that the next base backup repairs.

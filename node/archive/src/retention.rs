@@ -74,6 +74,10 @@ pub fn plan(catalog: &Catalog, policy: Policy, running: Option<BaseId>, now: Now
     let all = catalog
         .bases()
         .chain(catalog.damaged().map(|(base, _)| base));
+    // The last whole base backup and its log have what later ones lack (B10).
+    let is_whole = |base: &&Base| base.manifest.losses == 0;
+    let last_whole = catalog.bases().rfind(is_whole).map(Base::order);
+    let all = all.filter(|base| !is_whole(base) || Some(base.order()) < last_whole);
     let expired = all.filter(|base| Some(base.order()) < oldest.map(Base::order));
     let mut steps: Vec<_> = expired
         .map(|base| Step::Retire(base.history, base.id))

@@ -140,7 +140,14 @@ pub fn plan(catalog: &Catalog, choice: Choice, target: Target) -> Result<Plan> {
     if let Some(range) = range_of(base).filter(|_| target == Target::Latest) {
         check_is_latest(catalog, choice, range)?;
     }
-    Ok(Plan::new(catalog, *base, target))
+    // The log leads from an earlier whole base backup to the same state, without the losses (B10).
+    let whole = catalog.bases().rfind(|it| {
+        it.manifest.losses == 0
+            && it.order() <= base.order()
+            && choice.admits(it)
+            && range_of(it) == range_of(base)
+    });
+    Ok(Plan::new(catalog, *whole.unwrap_or(base), target))
 }
 
 /// Refuses to pass an older state off as the latest.
@@ -174,8 +181,15 @@ pub fn verification(catalog: &Catalog) -> Result<(Plan, Option<Plan>)> {
     if let Some(error) = catalog.newest_damage() {
         return Err(error.clone());
     }
+    if let Some(error) = catalog.bases().next_back().and_then(Base::incompleteness) {
+        return Err(error);
+    }
     let range = catalog.ranges().pop();
-    let previous = catalog.bases().rev().nth(1);
+    let previous = catalog
+        .bases()
+        .rev()
+        .skip(1)
+        .find(|it| it.manifest.losses == 0);
     let previous = previous.filter(|base| range.is_some_and(|range| range.contains(base)));
     let target = Target::Index(latest.base.id.index);
     let replay = previous.map(|base| Plan::new(catalog, *base, target));

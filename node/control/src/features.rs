@@ -17,3 +17,5 @@ pub const FORWARD: &str = "forward";
 pub const SCRUB: &str = "scrub";
 /// The node admits a mirror on its control port, and reports `mirroring`.
 pub const MIRROR: &str = "mirror";
+/// The node accepts a snapshot that names parts which its source has lost.
+pub const LOSSES: &str = "losses";

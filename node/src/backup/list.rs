@@ -60,6 +60,7 @@ async fn list(store: Store) -> Result<String> {
                     base.manifest.bytes,
                     verified.unwrap_or_default()
                 ));
+                lines.extend(base.incompleteness().map(|error| format!("      {error}")));
             }
         }
         lines.extend(catalog.damage().map(|error| format!("  damaged: {error}")));

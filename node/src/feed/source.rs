@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{SinkExt as _, StreamExt as _};
 use standby_archive::Stamp;
+use standby_control::features;
 use standby_core::feed::{Action, BaseInfo, Failure, FailureKind, Publisher, Reply, Request};
 use standby_core::{Epoch, Index, LogOutline, Position};
 use standby_interface::LEVEL_2;
@@ -140,7 +141,9 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
                     return Err("received a cursor that was not requested".into());
                 };
                 let apply_jobs = &self.context.node.apply_jobs;
-                let snapshot = Snapshot::open(apply_jobs, at_least, cursor.bytes)?;
+                let build = self.subscriber.as_ref().map(|(_, build)| build);
+                let losses = build.is_some_and(|it| it.capabilities.has(features::LOSSES));
+                let snapshot = Snapshot::open(apply_jobs, at_least, cursor.bytes, losses)?;
                 self.sending = Sending::Snapshot(snapshot);
                 Ok(())
             }
@@ -272,7 +275,10 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
             }
             Ready::Snapshot(Progress::Opened(..)) => return Ok(()),
             Ready::Snapshot(Progress::Chunk(chunk)) => chunk,
-            Ready::Snapshot(Progress::End(end)) => {
+            Ready::Snapshot(Progress::End(end, losses)) => {
+                if self.is_base && losses > 0 {
+                    self.send(wire::encode_losses(losses)).await?;
+                }
                 self.sending = Sending::Nothing;
                 end
             }

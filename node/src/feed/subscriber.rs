@@ -163,9 +163,10 @@ impl<O: Send + 'static> Connection<O> {
                 Packet::Peer(packet @ (peer::Packet::SnapshotEnd(_) | peer::Packet::Level(_))) => {
                     restorer.receive(packet, true).await
                 }
-                Packet::Request(..) | Packet::BaseInfo(..) | Packet::Peer(_) => {
-                    Err("it sent an unexpected message".into())
-                }
+                Packet::Request(..)
+                | Packet::BaseInfo(..)
+                | Packet::Losses(_)
+                | Packet::Peer(_) => Err("it sent an unexpected message".into()),
             };
             passed.map_err(|error| Failure::unreachable(error.to_string()))?;
         }

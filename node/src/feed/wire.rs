@@ -38,6 +38,8 @@ pub enum Packet {
     CursorWanted,
     /// To an archiver: the snapshot that follows, and the stamp of the log before it if known.
     BaseInfo(BaseInfo, Option<Stamp>),
+    /// To an archiver, before the snapshot's end: how many parts it names as lost, if any.
+    Losses(u64),
     /// A packet of the peer protocol other than entries.
     Peer(peer::Packet),
 }
@@ -153,6 +155,12 @@ pub fn encode_cursor_wanted() -> Bytes {
     finish(WireKind::CursorWanted(()))
 }
 
+/// Encodes [`Packet::Losses`].
+#[must_use]
+pub fn encode_losses(count: u64) -> Bytes {
+    finish(WireKind::Losses(count))
+}
+
 fn encode_state(state: &SourceState) -> WireState {
     WireState {
         commit: state.commit.0,
@@ -197,6 +205,7 @@ pub fn decode(bytes: Bytes) -> Result<Packet, WireError> {
             return request(Request::Announce { cluster_id, epoch });
         }
         WireKind::CursorWanted(()) => return Ok(Packet::CursorWanted),
+        WireKind::Losses(count) => return Ok(Packet::Losses(count)),
         WireKind::Accepted(accepted) => Reply::Accepted {
             start: accepted.start.map(Into::into),
             state: decode_state(accepted.state)?,

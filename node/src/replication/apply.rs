@@ -136,7 +136,7 @@ impl<M: StateMachine> ApplyThread<M> {
         let mut cleanup_due = Instant::now();
         let mut snapshots = Snapshots::default();
         let mut deferred = Deferred::default();
-        self.publish_holes();
+        self.publish_gaps();
         loop {
             let wake = deferred.due.unwrap_or(checkpoint_due).min(checkpoint_due);
             let wait = wake
@@ -366,7 +366,7 @@ impl<M: StateMachine> ApplyThread<M> {
         if let Some(position) = self.machine.background_checkpoint() {
             self.publish_checkpoint(position);
         }
-        self.publish_holes();
+        self.publish_gaps();
     }
 
     fn publish_checkpoint(&self, position: Position) {
@@ -376,7 +376,15 @@ impl<M: StateMachine> ApplyThread<M> {
         self.notify(Notification::Checkpoint(position.index));
     }
 
-    fn publish_holes(&self) {
+    /// Publishes what the state lacks. A new loss starts a scrub, which reports the node as damaged.
+    fn publish_gaps(&self) {
+        let losses = self.machine.losses();
+        if self.shared.losses.swap(losses, Ordering::SeqCst) < losses {
+            self.shared
+                .scrub
+                .has_new_loss
+                .store(true, Ordering::Relaxed);
+        }
         let has_holes = self.machine.has_holes();
         if self.shared.has_holes.swap(has_holes, Ordering::Relaxed) != has_holes {
             self.notify(Notification::ReportNow);

@@ -35,6 +35,7 @@ impl Capabilities {
             features::ARCHIVE,
             features::FORWARD,
             features::SCRUB,
+            features::LOSSES,
             features::MIRROR,
         ];
         Self {

@@ -158,6 +158,8 @@ pub struct Shared {
     pub payload_max_bytes: usize,
     /// The state lacks old revisions that a fast recovery skipped.
     pub has_holes: AtomicBool,
+    /// The number of parts that the state lacks, because a snapshot's source had lost them.
+    pub losses: AtomicU64,
     /// The current restore's connection has closed.
     pub restore_interrupted: AtomicBool,
     /// This run has durably installed a snapshot.
@@ -220,6 +222,7 @@ impl Shared {
             standalone: false,
             payload_max_bytes: FRAME_PAYLOAD_MAX_BYTES,
             has_holes: AtomicBool::new(false),
+            losses: AtomicU64::new(0),
             restore_interrupted: AtomicBool::new(false),
             snapshot_installed: AtomicBool::new(false),
             resyncs_resume: AtomicBool::new(false),

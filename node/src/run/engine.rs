@@ -166,6 +166,9 @@ fn shared(
 ) -> anyhow::Result<Shared> {
     let mut shared = Shared::new(state.applied().index);
     shared.disk = Some(volume.log_dir());
+    // Set before the quarantine and the scrub start.
+    shared.losses = state.losses().into();
+    (flags.scrub.has_new_loss).store(state.losses() > 0, Ordering::Relaxed);
     (shared.log_space, shared.rebuildable) = (flags.log_space, flags.rebuildable);
     (shared.memory.limit, shared.standalone) = (config.memory_limit, config.standalone);
     shared.scrub = flags.scrub;

@@ -38,6 +38,8 @@ struct Replacement {
     snapshot_installed: bool,
     /// Data has arrived for it, and the disk is full.
     needs_space: bool,
+    /// It lacks parts that its source had lost.
+    has_losses: bool,
 }
 
 impl Replacement {
@@ -50,11 +52,16 @@ impl Replacement {
             durable: recovered.max(shared.checkpoint()),
             snapshot_installed: shared.snapshot_installed.load(Ordering::Relaxed),
             needs_space: has_begun && is_full,
+            // Read last, because a restore publishes it first.
+            has_losses: shared.losses.load(Ordering::SeqCst) > 0,
         }
     }
 
     /// Why a quarantined state that reaches `extent` may be removed.
     fn reason_to_remove(self, extent: Index) -> Option<&'static str> {
+        if self.has_losses {
+            return None;
+        }
         if self.snapshot_installed || self.durable >= extent {
             return Some("its replacement is complete");
         }
@@ -120,10 +127,17 @@ impl Quarantine {
         }
         let (extent, recovered) = (self.extent(), shared.applied());
         let watch = move || {
+            let mut has_warned = false;
             while self.dir.exists() {
                 let replacement = Replacement::of(&shared, &log, recovered);
                 if let Some(reason) = replacement.reason_to_remove(extent) {
                     return self.remove(reason);
+                }
+                if replacement.has_losses && !std::mem::replace(&mut has_warned, true) {
+                    tracing::warn!(
+                        dir = %self.dir.display(),
+                        "keeping the quarantined state, because it may have what its replacement lacks"
+                    );
                 }
                 std::thread::sleep(Duration::from_millis(DISK_CHECK_MS));
             }

@@ -26,6 +26,14 @@ pub fn base(history: u64, index: u64) -> Base {
     }
 }
 
+/// Makes the base backups at these indexes incomplete.
+pub fn add_losses(catalog: &mut Catalog, indexes: &[u64]) {
+    for index in indexes {
+        let bases = &mut catalog.history_mut(Epoch(0)).bases;
+        bases.get_mut(&base(0, *index).id).unwrap().manifest.losses = 1;
+    }
+}
+
 pub fn log(first: u64, last: u64) -> LogId {
     LogId {
         first: Index(first),

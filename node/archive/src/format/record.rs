@@ -57,6 +57,17 @@ pub struct Manifest {
     pub archiver_unix_ms: Option<u64>,
     /// The stamp of the log that led to it, if the source sent one.
     pub stamp: Option<Stamp>,
+    /// The number of records, blobs and transaction headers that the source could not read.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub losses: u64,
+}
+
+#[expect(
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde passes a reference"
+)]
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 /// Says that nothing after an index was committed at a time.

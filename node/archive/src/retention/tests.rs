@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::catalog::tests::{base, catalog, log, tip};
+use crate::catalog::tests::{add_losses, base, catalog, log, tip};
 use crate::target::{self, Choice, Target};
 
 const FIRST: Epoch = Epoch(0);
@@ -62,6 +62,25 @@ fn a_base_and_its_log_are_deleted_only_a_delay_after_it_was_retired() {
     assert_eq!(plan(&catalog, policy, None, 350), deleted);
     execute(&mut catalog, policy, 350);
     assert_eq!(plan(&catalog, policy, None, u64::MAX), [], "two bases stay");
+}
+
+#[test]
+fn the_last_whole_base_and_its_log_outlive_incomplete_ones() {
+    let logs = [(11, 20), (21, 30), (31, 40), (41, 50)];
+    let mut catalog = catalog(&[10, 20, 30, 40, 50], &logs);
+    add_losses(&mut catalog, &[30, 40, 50]);
+    execute(&mut catalog, policy(0), 900);
+    execute(&mut catalog, policy(0), 999);
+    let kept: Vec<_> = catalog.bases().map(|base| base.id.index.0).collect();
+    assert_eq!(kept, [20, 40, 50]);
+    let restore = target::plan(&catalog, Choice::default(), Target::Latest).unwrap();
+    assert_eq!((restore.base.id.index.0, restore.logs.len()), (20, 3));
+    assert!(target::verification(&catalog).is_err());
+
+    // With a gap in the log, only an incomplete one leads to the latest state.
+    catalog.history_mut(FIRST).logs.remove(&log(31, 40));
+    let restore = target::plan(&catalog, Choice::default(), Target::Latest).unwrap();
+    assert_eq!(restore.base.id.index.0, 50);
 }
 
 #[test]

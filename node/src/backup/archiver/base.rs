@@ -155,8 +155,8 @@ impl Archiver {
             }
         };
         self.update(|state| state.progress.end_base(result.as_ref().ok().copied()));
-        let bytes = result?.manifest.bytes;
-        tracing::info!(base = %base.id, bytes, "completed a base backup");
+        let Manifest { bytes, losses, .. } = result?.manifest;
+        tracing::info!(base = %base.id, bytes, losses, "completed a base backup");
         Ok(())
     }
 }
@@ -185,6 +185,7 @@ impl Parts<'_> {
                         .reserve_exact(OBJECT_BYTES.saturating_sub(self.payload.len()));
                     payload::put_chunk(&mut self.payload, &chunk);
                 }
+                Packet::Losses(count) => self.base.manifest.losses = count,
                 Packet::Peer(peer::Packet::SnapshotEnd(end)) if end == self.base.id.position() => {
                     self.begin_upload(client.level(), true).await?;
                     self.wait_for_uploads(0).await?;

@@ -74,10 +74,12 @@ pub(super) async fn fill<I: Interface>(
         );
     }
     let id = archive.cluster_id();
+    let incomplete = (plan.base.incompleteness())
+        .map(|error| format!("; warning: {error}; `export --skip-damaged` lists them"));
     let filled = Filled {
         cluster_id: Some(id.to_owned()),
         description: format!("the archive of the cluster {id}"),
-        warnings: warnings(&archive, &catalog),
+        warnings: incomplete.unwrap_or_default() + &warnings(&archive, &catalog),
         jump: target::jump(&catalog, cluster.created_unix_ms, unix_ms()),
     };
     Ok((machine, filled))

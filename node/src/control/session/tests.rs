@@ -118,6 +118,7 @@ async fn report_lists_capabilities_and_lag() {
         features::ARCHIVE,
         features::FORWARD,
         features::SCRUB,
+        features::LOSSES,
         features::MIRROR,
     ];
     assert_eq!(report.features, expected);

@@ -103,7 +103,7 @@ pub(super) struct WireRefusal {
 pub(super) struct WirePacket {
     #[prost(
         oneof = "WireKind",
-        tags = "64, 65, 66, 67, 68, 69, 70, 71, 72, 73, 74"
+        tags = "64, 65, 66, 67, 68, 69, 70, 71, 72, 73, 74, 75"
     )]
     pub kind: Option<WireKind>,
 }
@@ -133,4 +133,7 @@ pub(super) enum WireKind {
     Base(WireSubscribe),
     #[prost(message, tag = "74")]
     BaseInfo(WireBaseInfo),
+    /// Needs the feature `losses`.
+    #[prost(uint64, tag = "75")]
+    Losses(u64),
 }

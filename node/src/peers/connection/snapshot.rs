@@ -21,7 +21,10 @@ pub(crate) enum Snapshot {
     AwaitingCursor {
         at_least: Index,
     },
-    Opening(oneshot::Receiver<Box<dyn SnapshotSource>>),
+    Opening {
+        source: oneshot::Receiver<Box<dyn SnapshotSource>>,
+        allows_losses: bool,
+    },
     /// Chunks are read in the background, so that a slow disk does not delay heartbeats.
     Reading {
         chunk: oneshot::Receiver<ChunkRead>,
@@ -36,8 +39,8 @@ pub(crate) enum Progress {
     Opened(Position, Option<u64>),
     /// An encoded chunk to send.
     Chunk(Bytes),
-    /// The encoded end of the snapshot.
-    End(Bytes),
+    /// The encoded end of the snapshot, and the number of parts that it named as lost.
+    End(Bytes, u64),
 }
 
 impl Snapshot {
@@ -46,8 +49,9 @@ impl Snapshot {
         apply_jobs: &mpsc::UnboundedSender<ApplyJob<O>>,
         at_least: Index,
         cursor: Bytes,
+        allows_losses: bool,
     ) -> Result<Self, CloseReason> {
-        let (reply, opening) = oneshot::channel();
+        let (reply, source) = oneshot::channel();
         let request = SnapshotRequest {
             at_least,
             cursor,
@@ -55,7 +59,10 @@ impl Snapshot {
         };
         let sent = apply_jobs.send(ApplyJob::Snapshot(request));
         sent.map_err(|_| SHUTTING_DOWN)?;
-        Ok(Self::Opening(opening))
+        Ok(Self::Opening {
+            source,
+            allows_losses,
+        })
     }
 
     pub(super) fn has_begun(&self) -> bool {
@@ -66,8 +73,14 @@ impl Snapshot {
     pub(crate) async fn advance(&mut self) -> Result<Progress, CloseReason> {
         match self {
             Self::AwaitingCursor { .. } => std::future::pending().await,
-            Self::Opening(opening) => {
-                let source = opening.await.map_err(|_| "cannot open a snapshot")?;
+            Self::Opening {
+                source,
+                allows_losses,
+            } => {
+                let mut source = source.await.map_err(|_| "cannot open a snapshot")?;
+                if *allows_losses {
+                    source.allow_losses();
+                }
                 let opened = Progress::Opened(source.position(), source.mark());
                 *self = Self::read(source, true);
                 Ok(opened)
@@ -75,7 +88,8 @@ impl Snapshot {
             Self::Reading { chunk, first } => {
                 let (chunk, source) = chunk.await.map_err(|_| "reading a snapshot panicked")?;
                 let Some(chunk) = chunk? else {
-                    return Ok(Progress::End(wire::encode_snapshot_end(source.position())));
+                    let end = wire::encode_snapshot_end(source.position());
+                    return Ok(Progress::End(end, source.losses()));
                 };
                 let chunk = wire::encode_chunk(*first, chunk);
                 *self = Self::read(source, false);

@@ -151,7 +151,7 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
                 self.snapshot = Some(if self.follower_has(features::RESUMABLE_SNAPSHOT) {
                     Snapshot::AwaitingCursor { at_least }
                 } else {
-                    Snapshot::open(&self.context.apply_jobs, at_least, Bytes::new())?
+                    Snapshot::open(&self.context.apply_jobs, at_least, Bytes::new(), false)?
                 });
             }
             PeerLink::PeerSupports(capabilities) => self.follower = Some(capabilities),
@@ -229,8 +229,11 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
         if let Some(Snapshot::AwaitingCursor { at_least }) = self.snapshot
             && cursor.attempt == self.announced
         {
-            let apply_jobs = &self.context.apply_jobs;
-            self.snapshot = Some(Snapshot::open(apply_jobs, at_least, cursor.bytes)?);
+            let (jobs, losses) = (
+                &self.context.apply_jobs,
+                self.follower_has(features::LOSSES),
+            );
+            self.snapshot = Some(Snapshot::open(jobs, at_least, cursor.bytes, losses)?);
         }
         Ok(())
     }
@@ -239,7 +242,7 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
         let encoded = match progress {
             Progress::Opened(..) => return Ok(()),
             Progress::Chunk(chunk) => chunk,
-            Progress::End(end) => {
+            Progress::End(end, _) => {
                 self.snapshot = None;
                 end
             }

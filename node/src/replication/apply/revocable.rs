@@ -28,6 +28,7 @@ impl Outgoing {
         Box::new(Revocable {
             position,
             mark,
+            losses: 0,
             slot,
             _sending: sending,
         })
@@ -44,6 +45,7 @@ impl Outgoing {
 struct Revocable {
     position: Position,
     mark: u64,
+    losses: u64,
     slot: Arc<Slot>,
     _sending: Arc<()>,
 }
@@ -57,12 +59,22 @@ impl SnapshotSource for Revocable {
         Some(self.mark)
     }
 
+    fn allow_losses(&mut self) {
+        if let Some(source) = &mut *self.slot.lock() {
+            source.allow_losses();
+        }
+    }
+
+    fn losses(&self) -> u64 {
+        self.losses
+    }
+
     fn next_chunk(&mut self) -> Result<Option<SnapshotChunk>, MachineError> {
         let mut slot = self.slot.lock();
         let revoked = || MachineError::Storage("the node has begun a resync of its own".into());
         let source = slot.as_mut().ok_or_else(revoked)?;
         let chunk = source.next_chunk();
-        self.position = source.position();
+        (self.position, self.losses) = (source.position(), source.losses());
         chunk
     }
 }

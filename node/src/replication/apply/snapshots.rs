@@ -125,7 +125,10 @@ impl<M: StateMachine> ApplyThread<M> {
         finished.unwrap_or_else(|error| fatal("finishing a snapshot restore", &error));
         self.shared.set_applied(position.index);
         self.shared.scrub.restoring.store(false, Ordering::Relaxed);
-        self.publish_holes();
+        self.publish_gaps();
+        // A scrub between two attempts did not see the unpublished losses.
+        let has_losses = self.machine.losses() > 0;
+        (self.shared.scrub.has_new_loss).fetch_or(has_losses, Ordering::Relaxed);
         // The log thread stops only when the process exits.
         let _ = self.log_jobs.send(LogJob::Reset(position));
     }

@@ -55,6 +55,12 @@ fn a_state_is_kept_until_its_replacement_is_durable_or_needs_the_space() {
     assert!(is_removed(|it| it
         .snapshot_installed
         .store(true, Ordering::Relaxed)));
+    assert!(!is_removed(|it| {
+        it.losses.store(1, Ordering::Relaxed);
+        it.set_checkpoint(Index(70));
+        it.restore_backlog.grow(1);
+        it.disk_full.store(true, Ordering::Relaxed);
+    }));
     assert!(!is_removed(|it| it.restore_backlog.grow(1)));
     assert!(!is_removed(|it| it
         .disk_full

@@ -10,9 +10,10 @@ use tokio::process::Command;
 
 use super::bucket::{Bucket, archived};
 use super::standalone::{Standalone, terminate};
+use crate::damage::{commit_blobs, find_file};
 use crate::snapshot::large_value;
-use crate::support::{assert_holds, contents, create_all, flip_bits};
-use crate::workload::Workload;
+use crate::support::{assert_holds, contents, create_all, flip_bits, value};
+use crate::workload::{Workload, Zeo};
 
 for_each_interface!(
     a_restore_falls_back_from_a_base_that_fails_halfway,
@@ -196,4 +197,30 @@ async fn overlapping_log_objects_of_two_copies_are_refused() {
             .await
             .assert(ARCHIVE_CONFLICT, "two copies");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_base_backup_passes_on_a_lost_blob_and_is_never_taken_for_whole() {
+    let first = Bucket::new();
+    let (cluster, archiver, _) = archived::<Zeo>(&first, 1, &[]).await;
+    commit_blobs(&cluster).await;
+    archiver.catch_up(&cluster).await.expect("archived");
+    drop((cluster, archiver));
+    // No log can rebuild a restored node.
+    let mut cluster = first.restore::<Zeo>(&[], 1).await;
+    let blob = find_file(&cluster.node(0).data_dir().join("engine/blobs"), &value(0));
+    fs::remove_file(blob.expect("the blob's file")).expect("remove the blob");
+    cluster.enable_backups().await.expect("push");
+
+    let bucket = Bucket::new();
+    let archiver = bucket.archiver(&cluster, &[]).await;
+    archiver.catch_up(&cluster).await.expect("a base backup");
+    let reported = archiver.wait("the loss", |it| it.damage.contains("is incomplete"));
+    reported.await.expect("reported");
+    let verified = bucket.run::<Zeo>("verify", &[]).await;
+    verified.assert(ARCHIVE_DAMAGED, "could not read: 1");
+    let dir = bucket.scratch("restored");
+    let restored = bucket.run_in::<Zeo>("restore", &dir, &[]).await;
+    restored.assert(RESTORED, "is incomplete");
+    assert!(find_file(&dir.join("engine/blobs"), &value(1)).is_some());
 }

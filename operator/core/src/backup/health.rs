@@ -83,7 +83,7 @@ fn evaluate(inputs: Inputs<'_>, archive: &Archive, backup: &BackupStatus) -> Sta
     match &report.damage {
         Some(damage) => State::holds(
             Reason::Archiving,
-            format!("{message}, but older backups are damaged: {damage}"),
+            format!("{message}, but a backup is damaged: {damage}"),
         ),
         None => State::holds(Reason::Archiving, message),
     }
