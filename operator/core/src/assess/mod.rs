@@ -12,6 +12,7 @@ use standby_api::reasons::Phase;
 use standby_core::View;
 
 pub(crate) use self::situation::{SiteStep, Situation, ViewRecovery};
+use crate::health::degraded::is_damaged;
 use crate::health::primary::{self, PrimaryHealth};
 use crate::model::Recorded;
 use crate::rules::{Context, volume_discard};
@@ -19,8 +20,12 @@ use crate::rules::{Context, volume_discard};
 /// Assesses the cluster, including which of its volumes must be kept.
 pub(crate) fn assess(ctx: Context<'_>) -> Situation {
     let situation = assess_phase(ctx);
+    let primary = ctx.observation.view().map(|view| &view.primary);
     Situation {
         keep_all_volumes: volume_discard::reason_to_keep_all(ctx, situation.phase),
+        damaged_primary: primary
+            .filter(|node| is_damaged(ctx.observation, node))
+            .map(|node| node.name.clone()),
         view_may_be_stale: view_recovery::view_may_be_stale(ctx),
         ..situation
     }

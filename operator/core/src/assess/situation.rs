@@ -6,7 +6,7 @@ use standby_api::reasons::Phase;
 use standby_core::{Micros, NodeId, View};
 
 use crate::health::primary::Failure;
-use crate::model::{Observation, Recovery};
+use crate::model::{NodeFacts, Observation, Recovery};
 use crate::rules::data_loss::ApprovedLoss;
 use crate::rules::site::Promotion;
 use crate::spec::sites::Closure;
@@ -57,6 +57,8 @@ pub(crate) struct Situation {
     pub unused_volumes: BTreeSet<String>,
     /// Why no volume may be discarded. `None` allows discarding those that the view does not need.
     pub keep_all_volumes: Option<String>,
+    /// The primary, if it has reported damage.
+    pub damaged_primary: Option<String>,
     /// The recorded view may have been restored from a backup, so it does not show which nodes hold
     /// acknowledged writes (V10).
     pub view_may_be_stale: bool,
@@ -107,6 +109,7 @@ impl Situation {
             slow_move: None,
             may_delete_all_pods: false,
             unused_volumes: BTreeSet::new(),
+            damaged_primary: None,
             // These two default to the safe values until the phase is final.
             keep_all_volumes: Some("the cluster has not been assessed".into()),
             view_may_be_stale: true,
@@ -116,6 +119,25 @@ impl Situation {
     /// Whether the volume of the node `name` may hold the only copy of an acknowledged write.
     pub(crate) fn volume_may_be_needed(&self, observation: &Observation, name: &str) -> bool {
         self.view_may_be_stale || observation.view_needs(name)
+    }
+
+    /// Why a volume must stay although the view does not need it. While the primary is damaged, any
+    /// volume may have the last intact copy of a record, and without a complete node any may serve a
+    /// forced promotion. A lost one is no help, and writes may be waiting for its replacement.
+    pub(crate) fn reason_to_keep_spare(&self, facts: &NodeFacts) -> Option<String> {
+        let pvc = facts.pvc.as_ref()?;
+        let is_stranded = pvc.bound_to_host.is_some() && facts.host_gone();
+        if pvc.lost || pvc.is_pending() || is_stranded {
+            return None;
+        }
+        let cause = match (&self.damaged_primary, self.phase) {
+            (Some(primary), _) => format!("the primary {primary} is damaged"),
+            (None, Phase::FailoverBlocked | Phase::Suspected) => {
+                "no primary is known to work".to_owned()
+            }
+            (None, _) => return None,
+        };
+        Some(format!("it may be the last intact copy: {cause}"))
     }
 
     /// A failover that is delayed for at most `limit`.

@@ -232,6 +232,9 @@ impl Planner<'_> {
             && facts.pod.is_none()
             && let Some(pvc) = facts.pvc.as_ref().filter(|pvc| !pvc.deleting)
         {
+            if let Some(why) = situation.reason_to_keep_spare(facts) {
+                return self.plan.defer(format!("delete PVC {name}"), why);
+            }
             let why = "it is above spec.instances, and storage.deletionPolicy is Delete";
             self.plan.act(Action::delete_pvc(name, pvc), why);
         }

@@ -238,14 +238,15 @@ impl Planner<'_> {
         ) {
             return Err(format!("{own}: {}", group.why));
         }
+        let serves = group.members.iter().any(|it| it.name == name && it.serving);
         for other in group.members.iter().filter(|it| it.name != name) {
             if other.state != GroupReason::InSync {
                 return Err(format!("{}: {}", other.name, other.why));
             }
-            if !observation
-                .any_node(&other.name)
-                .is_some_and(NodeFacts::is_active)
-            {
+            // A serving member whose PVC is being deleted keeps its pod until `name` serves again.
+            let waits = |it: &NodeFacts| other.serving && !serves && it.active_pod().is_some();
+            let facts = observation.any_node(&other.name);
+            if !facts.is_some_and(|it| it.is_active() || waits(it)) {
                 return Err(format!("{} is being rebuilt", other.name));
             }
         }

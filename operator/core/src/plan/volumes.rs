@@ -18,12 +18,12 @@ impl Planner<'_> {
 
     /// Whether deleting the node's pod would also destroy a volume that may be needed.
     pub(super) fn holds_needed_pvc(&self, name: &str) -> bool {
-        self.ctx
-            .observation
-            .node(name)
-            .is_some_and(NodeFacts::holds_deleted_pvc)
-            && self.volume_may_be_needed(name)
-            && !self.situation.unused_volumes.contains(name)
+        let (facts, situation) = (self.ctx.observation.node(name), self.situation);
+        let Some(facts) = facts.filter(|it| it.holds_deleted_pvc()) else {
+            return false;
+        };
+        situation.reason_to_keep_spare(facts).is_some()
+            || (self.volume_may_be_needed(name) && !situation.unused_volumes.contains(name))
     }
 
     /// Removes every deletion of a pod that [holds a needed PVC](Self::holds_needed_pvc), so that
@@ -92,6 +92,10 @@ impl Planner<'_> {
             );
             return self.plan.emit(EventReason::VolumeTerminating, message);
         }
+        if let Some(why) = situation.reason_to_keep_spare(facts) {
+            let message = format!("{name}: {problem}; its pod stays because {why}");
+            return self.plan.emit(EventReason::VolumeTerminating, message);
+        }
         let may_discard_volumes = situation.keep_all_volumes.is_none();
         if pvc.lost && !pvc.deleting && may_discard_volumes {
             let why = "its volume is lost, and other nodes have every acknowledged write";
@@ -148,6 +152,9 @@ impl Planner<'_> {
         let primary_is_refused = observation.live_reports().any(|other| other.refuses_view);
         if !report.refuses() || primary_is_refused || !is_settled || observation.view_needs(name) {
             return;
+        }
+        if let Some(why) = situation.reason_to_keep_spare(facts) {
+            return self.plan.defer(format!("delete PVC {name}"), why);
         }
         let pod_age = self.ctx.now.since(pod.since);
         if self

@@ -33,7 +33,7 @@ impl Planner<'_> {
             let facts = observation.node(name).unwrap_or(&missing);
             if whole.node(name).is_some() {
                 let why = "a node that may take over has that name; wait until it is removed, and \
-                     delete its PVC if it is retained";
+                     delete a retained PVC once the cluster is healthy";
                 self.plan.defer(format!("create {name}"), why.to_owned());
             } else if let Some(why) = blocker.filter(|_| facts.pvc.is_none()) {
                 self.plan.defer(format!("create {name}"), why.to_owned());
@@ -112,7 +112,8 @@ impl Planner<'_> {
 
     /// Whether the pod may go although a PVC that is being deleted would go with it.
     fn may_release_volume(&mut self, name: &str, facts: &NodeFacts) -> bool {
-        let keep = self.situation.keep_all_volumes.as_ref();
+        let keep = self.situation.keep_all_volumes.clone();
+        let keep = keep.or_else(|| self.situation.reason_to_keep_spare(facts));
         let Some(why) = keep.filter(|_| facts.is_losing_volume()) else {
             return true;
         };
@@ -218,6 +219,8 @@ impl Planner<'_> {
         };
         if let Some(keep) = &self.situation.keep_all_volumes {
             let why = format!("it may be the last copy: {keep}");
+            self.plan.defer(format!("delete PVC {name}"), why);
+        } else if let Some(why) = self.situation.reason_to_keep_spare(facts) {
             self.plan.defer(format!("delete PVC {name}"), why);
         } else {
             let why = format!("{why}, and storage.deletionPolicy is Delete");
