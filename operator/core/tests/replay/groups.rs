@@ -43,13 +43,17 @@ impl Sim {
     }
 
     fn scale_group(&mut self, instances: u32) {
+        self.set_group(instances);
+        settle_in(self, Phase::Healthy);
+    }
+
+    pub(super) fn set_group(&mut self, instances: u32) {
         self.note(&format!("group eu is set to {instances} instances"));
         let mut group = group_facts(&self.observe(), instances);
         if let Some(existing) = self.cluster.groups.pop() {
             group.desired = existing.desired;
         }
         self.cluster.groups.extend((instances > 0).then_some(group));
-        settle_in(self, Phase::Healthy);
     }
 }
 

@@ -1,118 +1,328 @@
-//! Random sequences of lifecycle operations. At most one node is disrupted at a time, no PVC of a
-//! complete node is deleted, no acknowledged write is lost, and the cluster converges to its spec.
+//! Random sequences of lifecycle operations and faults, which reach each cause for which the operator
+//! deletes a PVC by itself. At most one node is disrupted at a time, no [deletion](super::deletions)
+//! loses data, and the cluster converges to its spec if a complete copy is intact.
+
+use std::ops::Range;
 
 use proptest::prelude::*;
+use proptest::strategy::ValueTree;
+use proptest::test_runner::{RngSeed, TestRunner};
+use standby_api::names::ANNOTATION_SWITCHOVER;
 use standby_api::reasons::Phase;
+use standby_core::Micros;
+use standby_operator_core::spec::requests::Requests;
 use standby_operator_core::tracker::Tracker;
 
-use super::{Host, Sim};
+use super::{Host, Sim, Volume};
+
+const NODES: &[&str] = &["db-1", "db-2", "db-3", "db-4", "db-eu-1", "db-eu-2"];
+/// Pods never start on a volume of the class `bad`, and `missing` does not exist.
+const CLASSES: &[&str] = &["fast", "slow", "bad", "missing"];
+const HOSTS: u32 = 9;
+
+/// For each step that deletes PVCs, the start of the node's name and a part of the reason.
+const CAUSES: &[(&str, &str)] = &[
+    ("db-", "above spec.instances"),
+    ("db-", "its volume is lost, and other nodes"),
+    ("db-", "which is gone;"),
+    ("db-", "it refuses"),
+    ("db-", "its source is verified"),
+    ("db-", "it moves to storage class"),
+    ("db-", "it has no volume"),
+    ("db-eu-", "not in spec.replicaGroups"),
+    ("db-eu-", "its volume is lost"),
+    ("db-eu-", "which is gone"),
+    ("db-eu-", "it refuses"),
+    ("db-eu-", "its source is verified"),
+    ("db-eu-", "it moves to storage class"),
+];
+
+type Node = &'static str;
+
+#[derive(Clone, Debug)]
+struct Start {
+    instances: u32,
+    members: u32,
+    two_standbys: bool,
+    local_volumes: bool,
+}
 
 #[derive(Clone, Debug)]
 enum Event {
     Template(u8),
     Broken(u8),
     Scale(u32),
-    DeletePod(u32),
-    DeletePvc(u32),
-    Crash(u32),
+    ScaleGroup(u32),
+    Class(&'static str),
+    Manual(bool),
+    DeletePod(Node),
+    DeletePvc(Node),
+    Crash(Node),
     Cordon(u32),
-    Uncordon(u32),
-    Restart(u32),
+    /// The host is uncordoned, or comes back.
+    HostReady(u32),
+    HostDown(Node),
+    /// The node's host is deleted, and a new one is added.
+    HostGone(Node),
+    Partition(Node),
+    Reconnect,
+    LoseVolume(Node),
+    RefuseVolume(Node),
+    /// These nodes' volumes are damaged. The flag says whether the first node notices at once.
+    Damage(Vec<Node>, bool),
+    /// The node's periodic scrub ends.
+    Scrub(Node),
+    ScrubAll(u8),
+    Restart(Node),
     Hibernate(bool),
     Window(bool),
     NewOperator,
+    /// Time passes beyond `failover.replaceAfterMs`.
+    Wait,
     Steps(u8),
 }
 
+fn start() -> impl Strategy<Value = Start> {
+    (2..=4_u32, 0..=2_u32, any::<(bool, bool)>()).prop_map(|(instances, members, flags)| Start {
+        instances,
+        members,
+        two_standbys: flags.0 && instances > 2,
+        local_volumes: flags.1,
+    })
+}
+
 fn event() -> impl Strategy<Value = Event> {
-    let node = 1..=4_u32;
+    let node = || prop::sample::select(NODES);
+    let damage = |count| {
+        let nodes = prop::sample::subsequence(NODES, count).prop_shuffle();
+        (nodes, prop::bool::weighted(0.7)).prop_map(|(nodes, found)| Event::Damage(nodes, found))
+    };
+    let rarely = || prop::bool::weighted(0.3);
     prop_oneof![
         2 => (0..3_u8).prop_map(Event::Template),
         1 => (0..3_u8).prop_map(Event::Broken),
-        1 => (2..=4_u32).prop_map(Event::Scale),
-        1 => node.clone().prop_map(Event::DeletePod),
-        1 => node.clone().prop_map(Event::DeletePvc),
-        1 => node.clone().prop_map(Event::Crash),
-        1 => (1..=5_u32).prop_map(Event::Cordon),
-        1 => (1..=5_u32).prop_map(Event::Uncordon),
-        1 => node.prop_map(Event::Restart),
-        1 => any::<bool>().prop_map(Event::Hibernate),
-        1 => any::<bool>().prop_map(Event::Window),
+        2 => (2..=4_u32).prop_map(Event::Scale),
+        2 => (0..=2_u32).prop_map(Event::ScaleGroup),
+        2 => prop::sample::select(CLASSES).prop_map(Event::Class),
+        1 => rarely().prop_map(Event::Manual),
+        1 => node().prop_map(Event::DeletePod),
+        2 => node().prop_map(Event::DeletePvc),
+        1 => node().prop_map(Event::Crash),
+        1 => (1..=HOSTS).prop_map(Event::Cordon),
+        2 => (1..=HOSTS).prop_map(Event::HostReady),
+        1 => node().prop_map(Event::HostDown),
+        1 => node().prop_map(Event::HostGone),
+        1 => node().prop_map(Event::Partition),
+        2 => Just(Event::Reconnect),
+        1 => node().prop_map(Event::LoseVolume),
+        1 => node().prop_map(Event::RefuseVolume),
+        2 => damage(1..=2),
+        1 => damage(4..=NODES.len()),
+        1 => node().prop_map(Event::Scrub),
+        1 => any::<u8>().prop_map(Event::ScrubAll),
+        1 => node().prop_map(Event::Restart),
+        1 => rarely().prop_map(Event::Hibernate),
+        1 => rarely().prop_map(|closed| Event::Window(!closed)),
         1 => Just(Event::NewOperator),
-        8 => (1..12_u8).prop_map(Event::Steps),
+        2 => Just(Event::Wait),
+        18 => (1..12_u8).prop_map(Event::Steps),
     ]
 }
 
-fn apply_event(sim: &mut Sim, event: &Event) {
-    sim.note(&format!("{event:?}"));
-    let pod = |serial: &u32| format!("db-{serial}");
-    match event {
-        Event::Template(hash) => sim.set_spec_hash(&format!("template-{hash}")),
-        Event::Broken(hash) => {
-            sim.broken = [format!("template-{hash}")].into();
+impl Sim {
+    fn starting_with(start: &Start) -> Self {
+        let mut sim = Self::create(start.instances, HOSTS);
+        sim.local_volumes = start.local_volumes;
+        sim.cluster.synchronous_standbys += usize::from(start.two_standbys);
+        sim.broken.insert("bad".into());
+        sim.set_group(start.members);
+        assert_eq!(sim.settle(), Phase::Healthy, "{}", sim.text);
+        sim.text.clear();
+        sim
+    }
+
+    fn change_volume(&mut self, name: &str, change: impl FnOnce(&mut Volume, &str, Micros)) {
+        if let Some(id) = self.id(name).map(|node| node.volume.0) {
+            let volume = self.volumes.get_mut(&id).expect("the volume exists");
+            change(volume, &id, self.now);
         }
-        Event::Scale(instances) => sim.scale(*instances),
-        Event::DeletePod(serial) => sim.delete_pod(&pod(serial)),
-        // Never delete the last copy: no operator could recover from that.
-        Event::DeletePvc(serial) => {
-            let name = pod(serial);
-            let view = sim.recorded.as_ref().expect("a view is recorded");
-            let others = view.complete.iter().filter(|node| node.name != name);
-            let deleting = sim.pvcs.values().any(|pvc| pvc.deleting);
-            if !deleting
-                && others
-                    .filter(|node| sim.id(&node.name).as_ref() == Some(*node))
-                    .count()
-                    >= 1
-            {
-                sim.delete_pvc(&name);
+    }
+
+    /// Changes a host, unless it has been deleted.
+    fn change_host(&mut self, host: Option<String>, state: fn(Micros) -> Host) {
+        if let Some(host) = host.filter(|it| !matches!(self.hosts[it], Host::Gone(_))) {
+            self.host(&host, state);
+        }
+    }
+
+    fn apply_event(&mut self, event: &Event) {
+        self.note(&format!("{event:?}"));
+        let host_of = |name: &str| self.pods.get(name).and_then(|pod| pod.host.clone());
+        match *event {
+            Event::Template(hash) => self.set_spec_hash(&format!("template-{hash}")),
+            Event::Broken(hash) => self.broken = [format!("template-{hash}"), "bad".into()].into(),
+            // The API requires a node for each standby.
+            Event::Scale(instances) => {
+                self.scale(instances.max(2 + u32::from(self.cluster.synchronous_standbys > 1)));
             }
-        }
-        Event::Crash(serial) => sim.crash(&pod(serial)),
-        Event::Cordon(host) => sim.host(&format!("host-{host}"), |_| Host::Cordoned),
-        Event::Uncordon(host) => sim.host(&format!("host-{host}"), |_| Host::Ready),
-        Event::Restart(serial) => {
-            if sim.pods.contains_key(&pod(serial)) {
-                sim.request_restart(&[&pod(serial)]);
+            Event::ScaleGroup(instances) => self.set_group(instances),
+            Event::Class(class) => self.set_class(Some(class)),
+            Event::Manual(manual) => self.cluster.automatic = !manual,
+            Event::DeletePod(name) => self.delete_pod(name),
+            Event::DeletePvc(name) => self.delete_pvc(name),
+            Event::Crash(name) => self.crash(name),
+            Event::Cordon(n) => self.change_host(Some(format!("host-{n}")), |_| Host::Cordoned),
+            Event::HostReady(n) => self.change_host(Some(format!("host-{n}")), |_| Host::Ready),
+            Event::HostDown(name) => self.change_host(host_of(name), Host::Down),
+            Event::HostGone(name) => {
+                self.change_host(host_of(name), Host::Gone);
+                self.host(&format!("host-{}", self.hosts.len() + 1), |_| Host::Ready);
             }
-        }
-        Event::Hibernate(hibernated) => sim.cluster.hibernated = *hibernated,
-        Event::Window(open) => sim.set_window(*open),
-        Event::NewOperator => sim.tracker = Tracker::default(),
-        Event::Steps(times) => {
-            for _ in 0..*times {
-                sim.step();
+            Event::Partition(name) => _ = self.partitioned.insert(name.to_owned()),
+            Event::Reconnect => self.partitioned.clear(),
+            Event::LoseVolume(name) => self.lose_volume(name),
+            Event::RefuseVolume(name) => {
+                self.crash(name);
+                self.change_volume(name, |volume, _, _| volume.refused = true);
             }
+            Event::Damage(ref names, found) => {
+                for name in names {
+                    self.change_volume(name, |it, _, now| _ = it.damaged_at.get_or_insert(now));
+                }
+                if found {
+                    self.apply_event(&Event::Scrub(names[0]));
+                }
+            }
+            Event::Scrub(name) if self.process(name).is_some() => {
+                self.change_volume(name, Volume::verify);
+            }
+            Event::ScrubAll(token) => self.cluster.requests.scrub = Some(token.to_string()),
+            Event::Restart(name) if self.pods.contains_key(name) => self.request_restart(&[name]),
+            Event::Scrub(_) | Event::Restart(_) => {}
+            Event::Hibernate(hibernated) => self.cluster.hibernated = hibernated,
+            Event::Window(open) => self.set_window(open),
+            Event::NewOperator => self.tracker = Tracker::default(),
+            Event::Wait => self.advance(61_000),
+            Event::Steps(times) => (0..times).for_each(|_| _ = self.step()),
         }
+    }
+
+    /// Ends every disruption that can end, and returns whether the cluster converges.
+    fn end_disruptions(&mut self) -> bool {
+        self.note("the disruptions end");
+        self.broken.clear();
+        self.partitioned.clear();
+        self.set_class(Some("fast"));
+        (self.cluster.hibernated, self.cluster.automatic) = (false, true);
+        self.cluster.requests.scrub = Some("last".into());
+        self.set_window(true);
+        for host in self.hosts.clone().into_keys() {
+            self.change_host(Some(host), |_| Host::Ready);
+        }
+        // A class change with two standbys needs four nodes. Nodes that are damaged or losing their
+        // volumes can wait for each other until the administrator follows the runbook.
+        [4, 4, 7, 7, 7, 7].into_iter().any(|instances| {
+            self.scale(instances);
+            if instances > 4 {
+                self.move_damaged_primary();
+            }
+            let converged = self.settle() == Phase::Healthy && self.matches_spec();
+            self.advance(301_000);
+            converged
+        })
+    }
+
+    fn move_damaged_primary(&mut self) {
+        let view = self.recorded.as_ref().expect("a view is recorded");
+        let primary = self.disk(&view.primary.name);
+        if primary.is_some_and(|it| it.found_at.is_some()) {
+            let request = (ANNOTATION_SWITCHOVER.into(), format!("any@{}", view.epoch));
+            self.cluster.requests.switchover = Requests::read(&[request].into()).switchover;
+        }
+    }
+
+    fn matches_spec(&self) -> bool {
+        let cluster = &self.cluster;
+        let members = cluster.groups.iter().flat_map(|it| &it.members);
+        let wanted: Vec<&String> = cluster.wanted.iter().chain(members).collect();
+        let is_current = |name: &&String| {
+            let desired = cluster.desired_for(name);
+            self.disk(name).is_some_and(|it| !it.refused)
+                && self.pods[*name].built_from == desired.built_from
+                && self.pvcs[*name].class == desired.storage_class
+                && !self.pvcs[*name].deleting
+                && !self.pvcs[*name].lost
+        };
+        self.pods.keys().eq(wanted.iter().copied())
+            && self.pvcs.keys().eq(wanted.iter().copied())
+            && wanted.iter().all(is_current)
+            && self.is_intact()
+    }
+
+    /// Whether a complete node has an intact volume on which a pod can start.
+    fn has_intact_complete_node(&self) -> bool {
+        let view = self.recorded.as_ref().expect("a view is recorded");
+        view.complete.iter().any(|node| {
+            let volume = self.readable_volume(&node.name);
+            self.id(&node.name).as_ref() == Some(node)
+                && volume.is_some_and(|it| it.damaged_at.is_none())
+                && !self.pvcs[&node.name].deleting
+                && !self.pvcs[&node.name].lost
+        })
     }
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
-
-    #[test]
-    fn any_sequence_disrupts_one_node_at_a_time_and_converges(
-        instances in 2..=4_u32,
-        events in prop::collection::vec(event(), 0..40),
-    ) {
-        let mut sim = Sim::new(instances);
-        for event in &events {
-            apply_event(&mut sim, event);
-        }
-        sim.note("the disruptions end");
-        sim.broken.clear();
-        // A two-node cluster whose PVC was deleted needs a third node to replace it.
-        sim.scale(4);
-        sim.cluster.hibernated = false;
-        sim.set_window(true);
-        for serial in 1..=5 {
-            sim.host(&format!("host-{serial}"), |_| Host::Ready);
-        }
-        let phase = sim.settle();
-        prop_assert_eq!(phase, Phase::Healthy, "{}", sim.text);
-        let wanted = sim.cluster.desired.built_from.clone();
-        prop_assert!(sim.pods.values().all(|pod| pod.built_from == wanted), "{}", sim.text);
-        prop_assert_eq!(sim.pods.len(), sim.cluster.wanted.len(), "{}", sim.text);
-        prop_assert_eq!(sim.pvcs.len(), sim.cluster.wanted.len(), "{}", sim.text);
+/// Runs the sequence of one seed. Returns the deletions, and whether the cluster converged.
+fn run_seed(seed: u64) -> (Vec<String>, bool) {
+    let mut runner = TestRunner::new(ProptestConfig {
+        rng_seed: RngSeed::Fixed(seed),
+        ..ProptestConfig::default()
+    });
+    let sequences = (start(), prop::collection::vec(event(), 0..40));
+    let (start, events) = sequences.new_tree(&mut runner).expect("a value").current();
+    let mut sim = Sim::starting_with(&start);
+    sim.note(&format!("seed {seed}: {start:?}"));
+    for event in &events {
+        sim.apply_event(event);
     }
+    let converged = sim.end_disruptions();
+    assert!(
+        converged || !sim.has_intact_complete_node(),
+        "the cluster never matches its spec:\n{}",
+        sim.text
+    );
+    (sim.deletions, converged)
+}
+
+fn run_seeds(seeds: Range<u64>) {
+    let (mut deletions, mut converged, mut failed) = (Vec::new(), 0, Vec::new());
+    for seed in seeds.clone() {
+        match std::panic::catch_unwind(|| run_seed(seed)) {
+            Ok((more, has_converged)) => {
+                deletions.extend(more);
+                converged += usize::from(has_converged);
+            }
+            Err(_) => failed.push(seed),
+        }
+    }
+    assert!(failed.is_empty(), "these seeds fail: {failed:?}");
+    assert!(
+        converged > seeds.count() / 3,
+        "{converged} clusters survive"
+    );
+    for (node, why) in CAUSES {
+        let matches = |it: &String| it.starts_with(node) && it.contains(why);
+        assert!(deletions.iter().any(matches), "never reached: {node} {why}");
+    }
+}
+
+#[test]
+fn any_sequence_keeps_the_data_disrupts_one_node_at_a_time_and_converges() {
+    run_seeds(0..400);
+}
+
+#[test]
+#[ignore = "long: run by cargo xtask test --full"]
+fn many_more_sequences_keep_the_data() {
+    run_seeds(400..1_400);
 }

@@ -4,6 +4,7 @@
 //! resulting transcripts with snapshots. `lifecycle` and `faults` check invariants over random and
 //! exhaustive schedules.
 
+mod deletions;
 mod faults;
 mod forwarding;
 mod groups;
@@ -84,8 +85,12 @@ struct Volume {
     entries: u64,
     cluster: String,
     used_bytes: u64,
-    /// It has damage, which only a scrub finds.
-    corrupt: bool,
+    /// Since when it has damage, which only a scrub or a resync from it finds.
+    damaged_at: Option<Micros>,
+    /// When its node found that damage.
+    found_at: Option<Micros>,
+    /// Its node cannot open it, and refuses to replicate.
+    refused: bool,
     scrub: ScrubReport,
     /// The only host that can attach it, for a local volume.
     host: Option<String>,
@@ -133,6 +138,8 @@ struct Sim {
     last: String,
     /// The number of earlier clusters with the same name.
     incarnation: u32,
+    /// Why the operator has deleted each PVC so far.
+    deletions: Vec<String>,
 }
 
 impl Sim {
@@ -176,6 +183,7 @@ impl Sim {
             text: String::new(),
             last: String::new(),
             incarnation: 0,
+            deletions: Vec::new(),
         }
     }
 
@@ -222,6 +230,7 @@ impl Sim {
         let plan = plan(&observation, &mut self.tracker, self.now);
         let transcribed = self.transcribe(&plan);
         self.check(&plan);
+        self.check_deletions(&plan);
         let executed = self.execute(&plan);
         (plan.phase, transcribed || executed)
     }
@@ -271,7 +280,7 @@ impl Sim {
         new
     }
 
-    /// Checks the invariants of every plan.
+    /// Checks that the plan disrupts no more nodes than the cluster can spare.
     fn check(&self, plan: &Plan) {
         let running = |name: &String| {
             self.pods
@@ -280,22 +289,11 @@ impl Sim {
         };
         let mut disrupted = BTreeSet::new();
         for planned in &plan.actions {
-            match &planned.action {
-                Action::DeletePvc { node, .. } => {
-                    let view = self
-                        .recorded
-                        .as_ref()
-                        .expect("no PVC is deleted without a view");
-                    assert!(
-                        view.complete.iter().all(|complete| complete.name != *node),
-                        "the PVC of {node} may hold the only copy of a write:\n{plan}\n{}",
-                        self.text
-                    );
-                }
-                Action::DeletePod { node, .. } if running(node) => {
-                    disrupted.insert(node.clone());
-                }
-                _ => {}
+            if let Action::DeletePod { node, .. } = &planned.action
+                && running(node)
+                && !self.disk(node).is_some_and(|it| it.refused)
+            {
+                disrupted.insert(node.clone());
             }
         }
         let wanted = &self.cluster.wanted;

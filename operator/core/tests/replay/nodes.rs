@@ -8,6 +8,14 @@ use standby_operator_core::model::NodeRole;
 use super::groups::is_member;
 use super::{Host, Process, Sim, Volume};
 
+impl Volume {
+    /// Whether this volume's node can replicate to the node of `other`. A resync reads every file,
+    /// so it fails if one is damaged.
+    fn feeds(&self, other: &Self) -> bool {
+        !self.refused && !other.refused && (other.entries > 0 || self.damaged_at.is_none())
+    }
+}
+
 impl Sim {
     pub(super) fn id(&self, name: &str) -> Option<NodeId> {
         let volume = self.pvcs.get(name)?.volume.clone()?;
@@ -21,7 +29,7 @@ impl Sim {
     }
 
     /// The node's volume, if the operator can reach a process that uses it.
-    fn reachable_disk(&self, name: &str) -> Option<&Volume> {
+    pub(super) fn reachable_disk(&self, name: &str) -> Option<&Volume> {
         self.disk(name).filter(|_| !self.partitioned.contains(name))
     }
 
@@ -40,6 +48,7 @@ impl Sim {
         };
         match &disk.adopted {
             None => NodeRole::Unassigned,
+            Some(_) if disk.refused => NodeRole::Unassigned,
             Some(view) if Some(&view.primary) != self.id(name).as_ref() => NodeRole::Follower,
             Some(_) if !process.adopted_by_this_run => NodeRole::Restarted,
             Some(_) if process.stepped_down => NodeRole::SteppedDown,
@@ -53,7 +62,7 @@ impl Sim {
         let (Some(p), Some(f)) = (self.disk(&primary.name), self.disk(&follower.name)) else {
             return false;
         };
-        is(primary) && is(follower) && p.adopted.is_some() && p.adopted == f.adopted
+        is(primary) && is(follower) && p.adopted.is_some() && p.adopted == f.adopted && p.feeds(f)
     }
 
     pub(super) fn follows_or_leads(&self, name: &str) -> bool {
@@ -86,7 +95,7 @@ impl Sim {
                 .adopted
                 .as_ref()
                 .is_none_or(|view| view.epoch < recorded.epoch);
-            let ours = disk.cluster == recorded.cluster_id.0;
+            let ours = disk.cluster == recorded.cluster_id.0 && !disk.refused;
             let disk_view = disk.adopted.clone();
             let volume = self.pvcs[&name]
                 .volume
@@ -173,7 +182,9 @@ impl Sim {
                 entries
             };
             let receives = |node: &&NodeId| !self.replicas_lag || waited.contains(node);
-            for node in followers.iter().filter(receives).chain([&primary]) {
+            let members = self.subscribers(&name);
+            let all = followers.iter().filter(receives).chain(&members);
+            for node in all.chain([&primary]) {
                 let entries = &mut self
                     .volumes
                     .get_mut(&node.volume.0)
@@ -189,6 +200,15 @@ impl Sim {
         } else {
             self.writes.1 += 1;
         }
+    }
+
+    /// The group members that receive the entries of `primary`.
+    fn subscribers(&self, primary: &str) -> Vec<NodeId> {
+        let source = self.disk(primary).expect("the node is primary");
+        let is_fed = |name: &&String| self.reachable_disk(name).is_some_and(|it| source.feeds(it));
+        let members = self.pods.keys().filter(|name| is_member(name));
+        let fed = members.filter(is_fed);
+        fed.filter_map(|name| self.id(name)).collect()
     }
 
     /// The number of volumes that hold every acknowledged write.

@@ -163,6 +163,11 @@ impl Sim {
             wants_switchover: pod.deleting.is_some() && role == NodeRole::Primary,
             peers: if leads { self.peers(&node) } else { Vec::new() },
             link,
+            refusal: if disk.refused {
+                "its state is unreadable".into()
+            } else {
+                String::new()
+            },
             disk_total_bytes: self.pvcs[name].bytes,
             disk_free_bytes: self.pvcs[name].bytes - disk.used_bytes,
             storage: StorageReport {

@@ -1,25 +1,41 @@
 //! Scrubs, and the repair of the damage that they find.
 
-use standby_operator_core::model::ScrubPass;
+use standby_core::Micros;
+use standby_operator_core::model::{NodeRole, ScrubPass};
 use standby_operator_core::plan::scrub_requests;
 
-use super::Sim;
+use super::{Host, Sim, Volume};
 use crate::support::damaged;
 
 /// The number of steps that a scrub takes.
 const SCRUB_STEPS: u64 = 3;
 
+impl Volume {
+    /// Reads every file of the volume `id`, and reports any damage.
+    pub(super) fn verify(&mut self, id: &str, now: Micros) {
+        if self.damaged_at.is_some() {
+            self.found_at.get_or_insert(now);
+            (self.scrub.findings, self.scrub.damage_id) = (damaged(id).findings, id.to_owned());
+        }
+    }
+}
+
 impl Sim {
     /// Advances the scrub of every reachable node. Returns whether any ran.
     pub(super) fn run_scrubs(&mut self) -> bool {
-        if !self.volumes.values().any(|volume| volume.corrupt) {
+        if self.is_intact() {
             return false;
         }
         let (observation, mut ran) = (self.observe(), false);
         let requests = scrub_requests(&observation);
+        let is_resyncing = |name| self.disk(name).is_some_and(|it| it.entries == 0);
+        let any_resync = self.pods.keys().map(String::as_str).any(is_resyncing);
         for report in observation.all_nodes().filter_map(|(_, it)| it.live()) {
             let id = &report.node.volume.0;
             let volume = self.volumes.get_mut(id).expect("the node is running");
+            if any_resync && report.role == NodeRole::Primary {
+                volume.verify(id, self.now);
+            }
             let scrub = &mut volume.scrub;
             let token = requests.iter().find(|it| !scrub.has_answered(it));
             // A pass runs to its end even if its request is withdrawn.
@@ -31,9 +47,7 @@ impl Sim {
             let is_over = |pass: &mut ScrubPass| pass.verified_bytes == SCRUB_STEPS;
             if scrub.pass.take_if(is_over).is_some() {
                 scrub.answered.extend(token.cloned());
-                if volume.corrupt {
-                    (scrub.findings, scrub.damage_id) = (damaged(id).findings, id.clone());
-                }
+                volume.verify(id, self.now);
             }
         }
         ran
@@ -45,15 +59,15 @@ impl Sim {
         for name in names {
             let id = self.id(name).expect("the node has a volume").volume.0;
             let volume = self.volumes.get_mut(&id).expect("the volume exists");
-            volume.corrupt = true;
+            volume.damaged_at = Some(self.now);
             if *name == names[0] {
-                volume.scrub = damaged(&id);
+                volume.verify(&id, self.now);
             }
         }
     }
 
-    fn is_intact(&self) -> bool {
-        self.volumes.values().all(|volume| !volume.corrupt)
+    pub(super) fn is_intact(&self) -> bool {
+        self.volumes.values().all(|it| it.damaged_at.is_none())
     }
 }
 
@@ -94,6 +108,56 @@ fn damage_on_every_node_deletes_nothing_even_if_unnoticed_at_first_and_during_a_
     sim.settle_checked();
     assert_eq!(sim.last.matches("! DataDamaged").count(), 4);
     assert!(!sim.text.contains("delete"), "{}", sim.text);
+}
+
+#[test]
+fn no_volume_is_removed_while_the_primary_is_damaged() {
+    let removals: [fn(&mut Sim); 4] = [
+        |sim| sim.scale(2),
+        |sim| sim.set_group(0),
+        |sim| sim.delete_pvc("db-3"),
+        |sim| sim.delete_pvc("db-eu-1"),
+    ];
+    for remove in removals {
+        let mut sim = Sim::with_group();
+        // The primary keeps its role, and so no node is rebuilt.
+        sim.cluster.automatic = false;
+        sim.damage(&["db-1"]);
+        let volumes: Vec<String> = sim.volumes.keys().cloned().collect();
+        remove(&mut sim);
+        sim.settle();
+        assert!(sim.volumes.keys().eq(&volumes), "{}", sim.text);
+        sim.cluster.automatic = true;
+        sim.settle();
+        let mut others = volumes.iter().skip(1);
+        assert!(
+            others.any(|it| !sim.volumes.contains_key(it)),
+            "{}",
+            sim.text
+        );
+    }
+}
+
+#[test]
+fn a_deleted_pvc_keeps_its_pod_while_only_a_forced_promotion_is_left() {
+    let mut sim = Sim::new(3);
+    for name in ["db-1", "db-2"] {
+        sim.host(&sim.host_of(name), Host::Gone);
+    }
+    sim.delete_pvc("db-3");
+    sim.crash("db-3");
+    sim.settle();
+    assert!(sim.readable_volume("db-3").is_some(), "{}", sim.text);
+}
+
+#[test]
+fn a_damaged_member_and_one_whose_pvc_is_deleted_do_not_wait_for_each_other() {
+    let mut sim = Sim::with_group();
+    sim.damage(&["db-eu-1"]);
+    sim.delete_pvc("db-eu-2");
+    sim.settle();
+    let is_done = sim.is_intact() && sim.pvcs.values().all(|pvc| !pvc.deleting);
+    assert!(is_done, "{}", sim.text);
 }
 
 #[test]
