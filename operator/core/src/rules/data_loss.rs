@@ -172,7 +172,8 @@ pub(super) fn check_cluster(observation: &Observation, named: &str) -> Result<()
 pub(super) fn check_history_capacity(observation: &Observation, new: usize) -> Result<(), String> {
     if observation.losses.len() + new > names::LOSSES_MAX {
         return Err(format!(
-            "{} losses are already recorded, and records are never dropped: create a new cluster",
+            "{} losses are already recorded, and records are never dropped: keep the volumes, and \
+             move the data to a new cluster",
             observation.losses.len()
         ));
     }

@@ -226,7 +226,8 @@ fn replica_state(ctx: Context<'_>, name: &str, facts: &NodeFacts) -> State {
     };
     if is_diverged(facts) {
         let why = format!(
-            "{}; its volume is kept: to resync it and lose those writes, delete the PVC {name}",
+            "{}; its volume is kept and may have their only copy: take a snapshot of it, then \
+             delete the PVC {name} to resync it",
             subscription.failure_message
         );
         (GroupReason::Diverged, why)

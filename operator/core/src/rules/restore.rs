@@ -66,7 +66,10 @@ pub(crate) fn missing_data(ctx: Context<'_>) -> Option<String> {
     }
     let fix = match first_node(ctx) {
         Some(_) => "delete its PVC to restore again",
-        None => "to restore again, delete the cluster and its PVCs, and create it again",
+        None => {
+            "its other volumes may have newer data, so keep them, and restore into a cluster with \
+             another name"
+        }
     };
     Some(format!(
         "{first} lacks the data of spec.bootstrap, and the cluster does not start empty: {fix}"

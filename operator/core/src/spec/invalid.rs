@@ -183,7 +183,7 @@ pub enum Invalid {
     /// Another cluster has the names that this cluster or one of its groups needs.
     #[error(
         "{field}: the names {prefix}-N and {prefix}-ro belong to cluster {owner}; choose another \
-         name, or delete that cluster and its PVCs"
+         name, or delete that cluster and its PVCs if its data is not needed"
     )]
     NameTaken {
         /// The field that the names are derived from.

@@ -89,7 +89,7 @@ fn no_empty_node_leads_the_first_view() {
                 bootstrap(it).had_view = true;
                 it.report_of(1).last = Position::START;
             },
-            "create it again",
+            "so keep them",
         ),
     ];
     for (change, why) in cases {

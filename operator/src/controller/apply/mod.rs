@@ -41,8 +41,8 @@ pub enum StepError {
     /// A foreign pod or PVC has the name that a node needs.
     #[error(
         "cannot create {node}: a {kind} named {node} exists that does not belong to this cluster, and the operator \
-leaves it alone. Delete it if it is unused, or rename the cluster. If it is a PVC of this cluster, \
-label it standby.dev/cluster={cluster}"
+leaves it alone. If it is a PVC of this cluster, label it standby.dev/cluster={cluster}. Otherwise \
+rename the cluster, or delete that {kind} if neither it nor its data is needed"
     )]
     NameTaken {
         /// The kind of the foreign object.
