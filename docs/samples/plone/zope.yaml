@@ -27,7 +27,8 @@ spec:
       containers:
         - name: plone
           # An imported site needs an image with its own Plone version and add-ons.
-          image: plone/plone-backend:6.2
+          # Before you change the tag, check that the image still reads etc/zeo.conf, which sets up TLS.
+          image: plone/plone-backend:6.2.2
           env:
             # Also makes the image start with etc/zeo.conf.
             - {name: ZEO_ADDRESS, value: "site-relay:8100"}

@@ -115,3 +115,25 @@ fn the_schema_has_space_for_every_condition() {
     let max = &schema["properties"]["status"]["properties"]["conditions"]["maxItems"];
     assert!(max.as_u64().unwrap() >= CONDITION_TYPES.len() as u64);
 }
+
+/// The sample replaces a file of the image, which a floating tag may stop reading.
+#[test]
+fn the_plone_sample_pins_a_patch_release() {
+    let sample = include_str!("../../../docs/samples/plone/zope.yaml");
+    let (_, rest) = sample.split_once("image: plone/plone-backend:").unwrap();
+    let tag = rest.lines().next().unwrap();
+    let numbers: Result<Vec<u32>, _> = tag.split('.').map(str::parse).collect();
+    assert_eq!(numbers.map(|it| it.len()), Ok(3), "{tag}");
+}
+
+/// `BuildKit` reads `Dockerfile.dockerignore` instead of `.dockerignore`, if there is one.
+#[test]
+fn the_quickstarts_key_and_data_stay_out_of_image_builds() {
+    let ignored: Vec<&str> = include_str!("../../../.dockerignore").lines().collect();
+    assert!(ignored.contains(&"tls.key") && ignored.contains(&"data"));
+    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    for directory in ["node", "operator"].map(|it| root.join(it)) {
+        assert!(directory.join("Dockerfile").exists());
+        assert!(!directory.join("Dockerfile.dockerignore").exists());
+    }
+}
