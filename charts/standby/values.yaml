@@ -13,6 +13,9 @@ nodeImage:
   repository: standby-node
   # Defaults to the chart's appVersion.
   tag: ""
+  # amd64 or arm64, if the image is built for only one and the hosts differ. New pods with this image
+  # then select such hosts. Set nodeSelector for the operator's own pods.
+  architecture: ""
 
 # Requests of storage nodes whose StandbyCluster has no spec.resources; 0 for none. A change restarts
 # no pod, and applies when a pod is next created.

@@ -20,6 +20,10 @@ pub struct Flags {
     /// Storage node image for clusters that do not specify one.
     #[arg(long, env = "STANDBY_NODE_IMAGE")]
     pub node_image: String,
+    /// The only CPU architecture that the node image is built for. New pods with that image then
+    /// select hosts by `kubernetes.io/arch`. Default: any host.
+    #[arg(long, env = "STANDBY_NODE_ARCHITECTURE", value_parser = ["amd64", "arm64"])]
+    pub node_architecture: Option<String>,
     /// CPU request of storage nodes whose spec has no `resources`; 0 for none. Applies to new pods.
     #[arg(long, env = "STANDBY_NODE_CPU_REQUEST", default_value = "100m", value_parser = quantity)]
     pub node_cpu_request: Quantity,
@@ -104,6 +108,7 @@ impl Flags {
         let requests = requests.into_iter();
         Settings {
             node_image: self.node_image.clone(),
+            node_architecture: self.node_architecture.clone(),
             operator_namespace: self.lease_namespace.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             cluster_domain: Some(self.cluster_domain.clone()).filter(|it| it != DEFAULT_DOMAIN),

@@ -56,6 +56,10 @@ spec:
           env:
             - name: STANDBY_NODE_IMAGE
               value: {{ include "standby.nodeImage" . | quote }}
+            {{- with .Values.nodeImage.architecture }}
+            - name: STANDBY_NODE_ARCHITECTURE
+              value: {{ . }}
+            {{- end }}
             {{- $requests := .Values.nodeRequests | default dict }}
             - name: STANDBY_NODE_CPU_REQUEST
               value: {{ dig "cpu" "100m" $requests | toJson | trimAll "\"" | quote }}

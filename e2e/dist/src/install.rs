@@ -99,10 +99,9 @@ pub async fn run(options: &Options, progress: &Progress) -> Result<()> {
         "checking the context {} and the values",
         options.context
     ));
-    check_architecture(options).await?;
-    options
-        .helm_upgrade(&["--dry-run=client".to_owned()])
-        .await?;
+    let mut arguments = select_hosts(options).await?;
+    let dry_run = [&arguments[..], &["--dry-run=client".to_owned()]].concat();
+    options.helm_upgrade(&dry_run).await?;
     step.done();
     if options.binaries.is_none() {
         cargo::compile(
@@ -118,7 +117,7 @@ pub async fn run(options: &Options, progress: &Progress) -> Result<()> {
         .clone()
         .unwrap_or_else(|| Profile::Release.binary(""));
     let registry = options.pull_registry.as_ref().unwrap_or(&options.registry);
-    let mut arguments = vec!["--wait".to_owned()];
+    arguments.push("--wait".to_owned());
     for (name, key) in [(OPERATOR, "image"), (NODE, "nodeImage")] {
         let tag = push(options, &directory, name, progress).await?;
         arguments.push(format!(
@@ -143,7 +142,8 @@ pub async fn run(options: &Options, progress: &Progress) -> Result<()> {
 }
 
 /// Checks, before a long build, that the cluster responds and has hosts that can run the images.
-async fn check_architecture(options: &Options) -> Result<()> {
+/// Returns the Helm arguments that select them.
+async fn select_hosts(options: &Options) -> Result<Vec<String>> {
     let hosts = options
         .kubectl(&[
             "get",
@@ -151,12 +151,18 @@ async fn check_architecture(options: &Options) -> Result<()> {
             "--output=jsonpath={..nodeInfo.architecture}",
         ])
         .await?;
-    for name in [OPERATOR, NODE] {
-        let ours = match &options.binaries {
-            Some(directory) => binaries::inspect(&directory.join(name))?,
-            None if cfg!(target_arch = "aarch64") => "arm64",
-            None => "amd64",
-        };
+    let architecture = |name| match &options.binaries {
+        Some(directory) => binaries::inspect(&directory.join(name)),
+        None if cfg!(target_arch = "aarch64") => Ok("arm64"),
+        None => Ok("amd64"),
+    };
+    selectors(&hosts, architecture(OPERATOR)?, architecture(NODE)?)
+}
+
+/// The Helm arguments that keep each image on hosts of its architecture. They are set even if all
+/// hosts match now, because others may be added.
+fn selectors(hosts: &str, operator: &str, node: &str) -> Result<Vec<String>> {
+    for (name, ours) in [(OPERATOR, operator), (NODE, node)] {
         // An autoscaled cluster may have no host yet.
         ensure(
             hosts.is_empty() || hosts.split(' ').any(|it| it == ours),
@@ -167,7 +173,10 @@ async fn check_architecture(options: &Options) -> Result<()> {
             },
         )?;
     }
-    Ok(())
+    Ok(vec![
+        format!(r"--set-string=nodeSelector.kubernetes\.io/arch={operator}"),
+        format!("--set-string=nodeImage.architecture={node}"),
+    ])
 }
 
 /// Pushes one image and returns its tag. The tag depends on the contents, so that a new build
@@ -194,11 +203,37 @@ async fn push(
         )
         .arg(format!("oci-archive:{}", archive.display()))
         .arg(format!("docker://{image}"));
-    command::output(copy, PUSH_TIMEOUT).await.map_err(|error| {
-        Error::Unexpected(format!(
-            "{error}\nLog in with `skopeo login` or `docker login`. A registry without TLS needs --insecure-registry."
-        ))
-    })?;
+    let pushed = command::output(copy, PUSH_TIMEOUT).await;
+    pushed
+        .map_err(|error| Error::Unexpected(push_failure(&error.to_string(), &options.registry)))?;
     step.done();
     Ok(tag)
 }
+
+/// Adds the remedy to skopeo's error, if it names a known cause. Registries also answer `denied` for
+/// a missing repository.
+fn push_failure(error: &str, registry: &str) -> String {
+    let has = |words: &[&str]| words.iter().any(|it| error.to_lowercase().contains(it));
+    let create = format!(
+        "Some registries, such as ECR, need the repositories {registry}/{OPERATOR} and {registry}/{NODE} to be created first."
+    );
+    if has(&["http response to https client", "x509:", "tls:"]) {
+        format!(
+            "{error}\nA registry without TLS, or with an untrusted certificate, needs --insecure-registry."
+        )
+    } else if has(&["name unknown", "does not exist"]) {
+        format!("{error}\n{create}")
+    } else if has(&[
+        "unauthorized",
+        "authentication required",
+        "denied",
+        "forbidden",
+    ]) {
+        format!("{error}\nLog in with `skopeo login` or `docker login`. {create}")
+    } else {
+        error.to_owned()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -157,6 +157,13 @@ fn values_of_the_first_release_suffice() {
 }
 
 #[test]
+fn the_node_images_architecture_reaches_the_operator() {
+    let rendered = render("default", &["--set", "nodeImage.architecture=arm64"]);
+    let variable = "name: STANDBY_NODE_ARCHITECTURE\n              value: arm64\n";
+    assert!(rendered.contains(variable), "{rendered}");
+}
+
+#[test]
 fn invalid_values_are_rejected_by_name() {
     for (value, name) in [
         ("replicaCount=0", "/replicaCount"),

@@ -50,10 +50,23 @@ pub fn pod(cluster: &ValidatedCluster, name: &str, role: Option<NodeRole>) -> Po
     metadata.annotations = Some(annotations);
     let mut spec = spec(cluster, name);
     cluster.pod_template.apply_to(&mut spec);
+    select_architecture(cluster, &mut spec);
     Pod {
         metadata,
         spec: Some(spec),
         status: None,
+    }
+}
+
+/// Keeps a pod on hosts that can run the node image. The scheduler ignores an image's architecture.
+pub(super) fn select_architecture(cluster: &ValidatedCluster, spec: &mut PodSpec) {
+    let mut images = spec.containers.iter().filter_map(|it| it.image.as_ref());
+    if let Some(architecture) = &cluster.architecture
+        && images.any(|image| *image == cluster.image)
+    {
+        let selector = spec.node_selector.get_or_insert_default();
+        let entry = selector.entry("kubernetes.io/arch".to_owned());
+        entry.or_insert_with(|| architecture.clone());
     }
 }
 

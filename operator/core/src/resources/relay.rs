@@ -130,6 +130,7 @@ fn pod_spec(cluster: &ValidatedCluster, relay: &Relay) -> PodSpec {
         ..PodSpec::default()
     };
     spec.merge_from(relay.overlay.clone());
+    pod::select_architecture(cluster, &mut spec);
     // Merged with the user's resources, a default request could exceed a limit.
     spec.containers[0].resources.get_or_insert_with(|| {
         let requests = limits::RELAY_REQUESTS.map(|(name, it)| (name.into(), Quantity(it.into())));

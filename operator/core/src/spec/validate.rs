@@ -186,6 +186,7 @@ fn assemble(
         services: checked.services,
         relay: checked.relay,
         network_policy: Some(spec.network_policy).filter(|policy| policy.enabled),
+        architecture: (settings.node_architecture.clone()).filter(|_| spec.image.is_none()),
         image: spec.image.unwrap_or_else(|| settings.node_image.clone()),
         image_pull_policy: spec.image_pull_policy,
         image_pull_secrets: spec.image_pull_secrets,

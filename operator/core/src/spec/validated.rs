@@ -28,6 +28,8 @@ use super::sites::Sites;
 pub struct Settings {
     /// The node image for clusters that do not specify one.
     pub node_image: String,
+    /// The only CPU architecture that `node_image` is built for, if pods must select it.
+    pub node_architecture: Option<String>,
     /// The operator's namespace. Control ports accept connections only from there.
     pub operator_namespace: String,
     /// The operator's version, for labels.
@@ -114,6 +116,8 @@ pub struct ValidatedCluster {
     pub network_policy: Option<NetworkPolicyOptions>,
     /// The node image.
     pub image: String,
+    /// The CPU architecture that pods with `image` select. It is not part of the pod hash.
+    pub architecture: Option<String>,
     /// The image pull policy.
     pub image_pull_policy: Option<ImagePullPolicy>,
     /// The names of the image pull Secrets.

@@ -4,6 +4,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::{Value, json};
 use standby_operator_core::resources::pod::eviction::{self, ANNOTATION_SAFE_TO_EVICT, Update};
 use standby_operator_core::resources::pod::{built_from, pin_to_volume, pod};
+use standby_operator_core::resources::relay;
 use standby_operator_core::spec::validate::{Settings, validate};
 
 use super::objects::{assert_refused, pod_with, resource, settings, spec_with, valid_with};
@@ -27,6 +28,26 @@ fn default_requests_apply_without_resources_and_restart_no_pod() {
     assert_eq!(resources(group, "db-eu-1"), default);
     let own = json!({ "limits": { "cpu": "50m" } });
     assert_eq!(resources(json!({ "resources": own }), "db-1"), own);
+}
+
+#[test]
+fn the_default_image_selects_its_architecture_and_restarts_no_pod() {
+    let settings = Settings {
+        node_architecture: Some("arm64".into()),
+        ..settings()
+    };
+    let selected = |mut more: Value| {
+        more["relay"] = json!({});
+        let cluster = validate(&resource("db", &spec_with(&more)), &settings, None).unwrap();
+        assert_eq!(built_from(&cluster), built_from(&valid_with(&more)));
+        let relay = json!(relay::daemon_set(&cluster))["spec"]["template"].clone();
+        let pods = [json!(pod(&cluster, "db-1", None)), relay];
+        json!(pods.map(|pod| pod["spec"]["nodeSelector"]["kubernetes.io/arch"].clone()))
+    };
+    assert_eq!(selected(json!({})), json!(["arm64", "arm64"]));
+    let placed = json!({ "placement": { "nodeSelector": { "disk": "fast" } } });
+    assert_eq!(selected(placed), json!(["arm64", "arm64"]));
+    assert_eq!(selected(json!({ "image": "own:1" })), json!([null, null]));
 }
 
 #[test]
