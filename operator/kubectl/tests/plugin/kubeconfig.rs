@@ -67,7 +67,7 @@ struct Workstation(TempDir);
 impl Workstation {
     fn new() -> Self {
         let this = Self(tempfile::tempdir().expect("a directory"));
-        this.write("kubectl", KUBECTL);
+        this.write("kubectl", &KUBECTL);
         let executable = fs::Permissions::from_mode(0o755);
         fs::set_permissions(this.path("kubectl"), executable).expect("our file");
         this
@@ -77,7 +77,7 @@ impl Workstation {
         self.0.path().join(name)
     }
 
-    fn write(&self, name: &str, content: impl ToString) {
+    fn write(&self, name: &str, content: &impl ToString) {
         fs::write(self.path("new"), content.to_string()).expect("writable");
         fs::rename(self.path("new"), self.path(name)).expect("writable");
     }
@@ -135,12 +135,12 @@ async fn assert_follows_failover(user: impl Fn(&Workstation, &str) -> Value, fil
     let production = Api::start("new", "db-3").await;
     let (servers, workstation) = ([&dev, &production], Workstation::new());
     let old = user(&workstation, "old");
-    workstation.write("config", kubeconfig("dev", servers, &old));
+    workstation.write("config", &kubeconfig("dev", servers, &old));
     let _plugin = workstation.connect();
     workstation.line("forwards", "pod/db-2").await;
-    workstation.write("config", kubeconfig("production", servers, &old));
+    workstation.write("config", &kubeconfig("production", servers, &old));
     let new = user(&workstation, "new");
-    workstation.write(file, kubeconfig("production", servers, &new));
+    workstation.write(file, &kubeconfig("production", servers, &new));
     dev.change("new", "db-1");
     let forward = workstation.line("forwards", "pod/db-1").await;
     assert!(forward.starts_with("--context dev "), "{forward}");
@@ -149,7 +149,7 @@ async fn assert_follows_failover(user: impl Fn(&Workstation, &str) -> Value, fil
 #[tokio::test]
 async fn connect_keeps_its_context_and_renews_an_exec_token_without_an_expiry() {
     let user = |workstation: &Workstation, token: &str| {
-        workstation.write("credential", json!({"status": {"token": token}}));
+        workstation.write("credential", &json!({"status": {"token": token}}));
         let version = "client.authentication.k8s.io/v1";
         json!({"exec": {"apiVersion": version, "command": "cat", "args": ["credential"]}})
     };
@@ -171,10 +171,10 @@ async fn a_renewal_does_not_follow_the_context_to_another_server() {
     let other = Api::start("new", "db-3").await;
     let workstation = Workstation::new();
     let config = |api, token| kubeconfig("dev", [api, &other], &json!({"token": token}));
-    workstation.write("config", config(&dev, "old"));
+    workstation.write("config", &config(&dev, "old"));
     let _plugin = workstation.connect();
     workstation.line("forwards", "pod/db-2").await;
-    workstation.write("config", config(&other, "new"));
+    workstation.write("config", &config(&other, "new"));
     dev.change("new", "db-2");
     workstation.line("errors", "expired").await;
 }
