@@ -15,18 +15,34 @@ pub fn client_example(heading: &str, tls: &Path) -> Result<String> {
 
 /// The first code block below a second-level heading of a page in `docs`.
 pub fn example(file: &str, heading: &str) -> Result<String> {
-    let path = repository().join("docs").join(file);
-    let page = std::fs::read_to_string(&path).map_err(Error::file("read", &path))?;
-    let example = code_below(&page, heading).map(str::to_owned);
-    example
-        .ok_or_else(|| Error::Unexpected(format!("docs/{file} has no code below `## {heading}`")))
+    let first = examples(file, heading)?.into_iter().next();
+    first.ok_or_else(|| Error::Unexpected(format!("docs/{file} has no code below `## {heading}`")))
 }
 
-fn code_below<'a>(page: &'a str, heading: &str) -> Option<&'a str> {
-    let (_, rest) = page.split_once(&format!("\n## {heading}\n"))?;
-    let section = rest.split("\n## ").next()?;
-    let (_language, code) = section.split("```").nth(1)?.split_once('\n')?;
-    Some(code)
+/// Every code block below such a heading.
+pub fn examples(file: &str, heading: &str) -> Result<Vec<String>> {
+    let section = section(file, heading)?;
+    let blocks = section.split("```").skip(1).step_by(2);
+    let code = blocks.filter_map(|block| Some(block.split_once('\n')?.1.to_owned()));
+    Ok(code.collect())
+}
+
+/// The first inline code below such a heading that begins with `start`.
+pub fn command(file: &str, heading: &str, start: &str) -> Result<String> {
+    let section = section(file, heading)?;
+    let found = section.split('`').find(|code| code.starts_with(start));
+    found.map(str::to_owned).ok_or_else(|| {
+        Error::Unexpected(format!("docs/{file} has no `{start}` below `## {heading}`"))
+    })
+}
+
+fn section(file: &str, heading: &str) -> Result<String> {
+    let path = repository().join("docs").join(file);
+    let page = std::fs::read_to_string(&path).map_err(Error::file("read", &path))?;
+    let rest = page.split_once(&format!("\n## {heading}\n"));
+    let section = rest.and_then(|(_, rest)| rest.split("\n## ").next());
+    let section = section.map(str::to_owned);
+    section.ok_or_else(|| Error::Unexpected(format!("docs/{file} has no `## {heading}`")))
 }
 
 /// The environment with the page's Python clients and Patroni. Installs it on first use.

@@ -1,6 +1,6 @@
 //! Runs the `kubectl-standby` plugin against the local Kubernetes, as a user would.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
 use tokio::process::Command;
@@ -84,6 +84,11 @@ impl Plugin {
     pub async fn json<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<T> {
         let text = self.text(&[arguments, &["-o", "json"]].concat()).await?;
         Ok(serde_json::from_str(&text)?)
+    }
+
+    /// The plugin's executable.
+    pub fn binary(&self) -> &Path {
+        &self.binary
     }
 
     /// A command of the plugin, for one that keeps running.

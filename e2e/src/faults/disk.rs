@@ -248,6 +248,17 @@ pub async fn remove_files(cluster: &Cluster, pod: &Pod, pvc: &PersistentVolumeCl
         .map(drop)
 }
 
+/// Deletes one file on a PVC's volume.
+pub fn remove_file(
+    cluster: &Cluster,
+    pod: &Pod,
+    pvc: &PersistentVolumeClaim,
+    name: &str,
+) -> Result<()> {
+    let path = mounted_path(host_of(cluster, pod)?, pvc)?.join(name);
+    std::fs::remove_file(&path).map_err(Error::file("remove", &path))
+}
+
 /// Deletes a volume without Kubernetes' knowledge, as when a host is reinstalled under the same
 /// name. Power-cycles the host.
 pub async fn delete_volume(

@@ -7,6 +7,7 @@ use standby_e2e::fixture::STALL_US;
 use standby_e2e::operator::pin_operator_to;
 
 use crate::runner::TestEnv;
+use crate::support::troubleshooting::{HOST_LOST, delete_node};
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
@@ -19,8 +20,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     }
     fixture.wait_for_write_stall(STALL_US).await?;
     for pod in &lost {
-        let host = host_of(cluster, pod)?.node();
-        cluster.api.kubectl(&["delete", "node", &host]).await?;
+        delete_node(env, HOST_LOST, pod).await?;
     }
     for pod in &lost {
         fixture.db.wait_for_replacement(pod).await?;

@@ -1,14 +1,14 @@
 //! The standby's host returns under the same name with an empty disk, and Kubernetes keeps waiting
 //! for the missing volume. Once the administrator deletes the PVC, the node is resynced.
 
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use kube::api::DeleteParams;
-use kube::{Api, ResourceExt};
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
 use standby_e2e::error::Result;
-use standby_e2e::faults;
 use standby_e2e::limits::NODE_READY_TIMEOUT;
+use standby_e2e::{faults, manual};
 
 use crate::runner::TestEnv;
+use crate::support::troubleshooting::{HOST_LOST, PAGE};
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let mut fixture = env.fixture().await?;
@@ -27,8 +27,9 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         sandbox_not_ready,
     )
     .await?;
-    let pvcs: Api<PersistentVolumeClaim> = env.cluster.api.objects(&env.namespace);
-    pvcs.delete(&name, &DeleteParams::default()).await?;
+    let delete = manual::command(PAGE, HOST_LOST, "kubectl delete pvc")?;
+    api.shell(&env.namespace, &delete.replace("db-2", &name))
+        .await?;
     fixture.db.wait_for_replacement(&fixture.standby).await?;
     fixture.finish().await.map(drop)
 }

@@ -1,6 +1,7 @@
 //! Failed, full, damaged and replaced volumes.
 
 pub mod all_disks_slow;
+pub mod dead_disk_alone;
 pub mod disk_fails;
 pub mod disk_full;
 pub mod files_removed;
@@ -10,6 +11,7 @@ pub mod frozen_volume;
 pub mod host_reinstalled;
 pub mod log_corrupted;
 pub mod memory_limit;
+pub mod only_copy_repaired;
 pub mod pvc_recovered;
 pub mod pvcs_deleted;
 pub mod resync_progress;

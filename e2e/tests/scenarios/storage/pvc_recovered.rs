@@ -5,12 +5,13 @@ use standby_e2e::database::manifest;
 use standby_e2e::error::Result;
 use standby_e2e::fixture::start_workload;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
+use standby_e2e::manual::example;
 use standby_workload::now_us;
 
 use crate::runner::TestEnv;
+use crate::support::troubleshooting::PAGE;
 
 const WRITES: usize = 200;
-const GUIDE: &str = include_str!("../../../../docs/troubleshooting.md");
 const SECTION: &str = "A deleted PVC is still needed";
 const DELETE_PVC_AND_POD: &str = r#"
 kubectl delete pvc db-1 --wait=false
@@ -39,7 +40,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         },
     )
     .await?;
-    let commands = guide_commands().expect("the section has a shell code block");
+    let commands = example(PAGE, SECTION)?;
     api.shell(
         namespace,
         &format!("{} && {RESTORE_RECLAIM_POLICY}", commands.trim()),
@@ -49,9 +50,4 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     load.report_gap("PVC recovered", fault_us)?;
     db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
     load.finish_clean(namespace).await.map(drop)
-}
-
-fn guide_commands() -> Option<&'static str> {
-    let (_, section) = GUIDE.split_once(&format!("## {SECTION}"))?;
-    section.split("```").nth(1)?.strip_prefix("sh")
 }

@@ -15,7 +15,7 @@ use standby_e2e::operator::{OPERATOR_CONTAINER, operator_leader};
 
 /// Kubernetes takes up to a minute to remove the pods of a deleted Node, and the operator waits as
 /// long again for a recreated pod.
-const DATA_LOSS_OPTION_TIMEOUT: Duration = Duration::from_mins(4);
+pub const DATA_LOSS_OPTION_TIMEOUT: Duration = Duration::from_mins(4);
 
 /// Promotes the node `name` while the hosts of `primary` and its standby are off, and then powers
 /// them on again.

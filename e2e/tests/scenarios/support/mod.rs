@@ -7,3 +7,4 @@ pub mod forced_promotion;
 pub mod groups;
 pub mod sites;
 pub mod slow_nodes;
+pub mod troubleshooting;
