@@ -19,3 +19,5 @@ pub const SCRUB: &str = "scrub";
 pub const MIRROR: &str = "mirror";
 /// The node accepts a snapshot that names parts which its source has lost.
 pub const LOSSES: &str = "losses";
+/// The mirror takes the goals `CANCEL` and `FORCE`.
+pub const FORCED_CUTOVER: &str = "forced-cutover";

@@ -21,7 +21,7 @@ pub use machine::{Jump, MachineError, Rebase, SnapshotChunk, SnapshotSource, Sta
 pub use memory::cgroup_memory_limit;
 pub use port::{ListenAddress, Listener, Port, Stream, detect_dead_peer, listen};
 pub use replication::{
-    LEVEL_2, LEVEL_3, LEVEL_MAX, LevelError, LevelFuture, MemberInfo, Replication,
+    LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_MAX, LevelError, LevelFuture, MemberInfo, Replication,
     ReplicationError, ReplicationFuture, Role, RoleInfo, StatusInfo,
 };
 pub use writer::{OrderedReplication, Writer};

@@ -11,9 +11,11 @@ use tokio::sync::watch;
 pub const LEVEL_2: u32 = 2;
 /// The format level of a cluster that began by following another etcd.
 pub const LEVEL_3: u32 = 3;
+/// The format level of a forced cutover.
+pub const LEVEL_4: u32 = 4;
 /// The highest format level that this build can read. Raise it with every new entry kind, command
 /// or snapshot part, and write those only once [`Replication::level`] has reached it.
-pub const LEVEL_MAX: u32 = LEVEL_3;
+pub const LEVEL_MAX: u32 = LEVEL_4;
 
 /// A node's current role, as it affects clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -21,8 +21,9 @@ use crate::connection::{unless, within};
 use crate::kine;
 use crate::limits::SCAN_TIMEOUT;
 use crate::options::SourceOptions;
-use crate::revisions::compacted;
+use crate::revisions::{backlog_warning, compacted};
 use crate::source::Source;
+use crate::spool::Spool;
 
 /// How to copy a running etcd.
 pub struct Bootstrap<'a> {
@@ -85,7 +86,12 @@ impl Bootstrap<'_> {
                            clients, and use `revisions: Jump` (--revisions jump)";
             return Err(Error::new(SOURCE_UNSUPPORTED, message));
         }
+        if !is_kine {
+            source.check_not_proxy().await?;
+        }
+        let mut spool = None;
         if self.follows {
+            spool = Some(self.start_spool(&source).await?);
             state.follow_after_rebase(Mirroring {
                 source_cluster_id: source.cluster_id,
                 // Before the snapshot, so that no change falls between the two unnoticed.
@@ -102,15 +108,51 @@ impl Bootstrap<'_> {
                 format!("etcd {}", source.version),
             )
         };
-        self.import(file, !is_kine, etcd, state)?;
+        let spare_bytes = self.import(file, !is_kine, etcd, state)?;
         let description = format!("{name} at {}", source.url);
         // The token may have expired meanwhile.
         let source = Source::connect(self.source, Some(source.cluster_id)).await?;
-        let warnings = self.verify(&source, is_kine, state).await? + warning;
+        let mut warnings = self.verify(&source, is_kine, state).await? + warning;
+        if let Some(spool) = spool {
+            warnings += &self.catch_up(source, spool, state, spare_bytes).await?;
+        }
         Ok(Copied {
             description,
             warnings,
         })
+    }
+
+    async fn start_spool(&self, source: &Source) -> Result<Spool> {
+        // The snapshot and its data come first. A revision is in the spool and then also in the state.
+        let spare = self
+            .usable_bytes()?
+            .saturating_sub(source.file_bytes.saturating_mul(2));
+        let file = tempfile::tempfile_in(self.dir).map_err(volume_error)?;
+        Spool::start(source, file, spare / 4).await
+    }
+
+    /// Applies the writes that the source took during the copy, and returns warnings.
+    async fn catch_up(
+        &self,
+        source: Source,
+        spool: Spool,
+        state: &mut EtcdState,
+        spare_bytes: u64,
+    ) -> Result<String> {
+        let imported = state.view().current_revision();
+        spool
+            .apply(source.revision().await?, state, spare_bytes)
+            .await?;
+        let copied = state.view().current_revision();
+        let source = Source::connect(self.source, Some(source.cluster_id)).await?;
+        if source.compacted_after(copied).await?.is_some() {
+            return Err(compacted(copied + 1));
+        }
+        let spooled =
+            (copied > imported).then(|| format!("; its snapshot had revision {imported}"));
+        let backlog = backlog_warning(source.revision().await? - copied);
+        let backlog = backlog.map(|it| format!("; warning: {it}"));
+        Ok(spooled.into_iter().chain(backlog).collect())
     }
 
     async fn download(&self, source: &Source) -> Result<File> {
@@ -132,11 +174,14 @@ impl Bootstrap<'_> {
         Ok(file)
     }
 
-    fn check_space(&self, what: &str, bytes: u64) -> Result<()> {
+    fn usable_bytes(&self) -> Result<u64> {
         let space = disk_space(self.dir).map_err(volume_error)?;
-        let usable = space
-            .free_bytes
-            .saturating_sub((self.reserve_bytes)(space.total_bytes));
+        let reserve = (self.reserve_bytes)(space.total_bytes);
+        Ok(space.free_bytes.saturating_sub(reserve))
+    }
+
+    fn check_space(&self, what: &str, bytes: u64) -> Result<()> {
+        let usable = self.usable_bytes()?;
         if bytes < usable {
             return Ok(());
         }
@@ -147,13 +192,14 @@ impl Bootstrap<'_> {
         Err(Error::new(SOURCE_EXCEEDS_VOLUME, message))
     }
 
+    /// Returns how many bytes of the quota are left.
     fn import(
         &self,
         file: File,
         has_checksum: bool,
         etcd: &Etcd,
         state: &mut EtcdState,
-    ) -> Result<()> {
+    ) -> Result<u64> {
         let quota = etcd.import_quota_bytes(state, file.metadata().map_err(volume_error)?.len());
         let import = Import::check(file, has_checksum).map_err(import_error)?;
         let (summary, view) = (import.summary(), state.view());
@@ -169,7 +215,7 @@ impl Bootstrap<'_> {
         if !import.exceeds(view.memory()).map_err(import_error)? {
             import.run(state).map_err(import_error)?;
             if !view.memory().is_full() {
-                return Ok(());
+                return Ok(quota.map_or(u64::MAX, |quota| quota - summary.bytes));
             }
         }
         let message = format!(
@@ -200,9 +246,7 @@ impl Bootstrap<'_> {
                 ),
             }
         }
-        if self.follows && source.compacted_after(copied).await?.is_some() {
-            return Err(compacted(copied + 1));
-        } else if !self.follows && current > copied {
+        if !self.follows && current > copied {
             warnings.push(format!("; warning: the source is at revision {current} by now, and the copy lacks those writes"));
         }
         Ok(warnings.concat())

@@ -11,6 +11,7 @@ use http::{HeaderValue, Uri};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use standby_archive::{Error, Result};
 use standby_control::mirror::{
@@ -69,6 +70,16 @@ async fn dial(endpoint: &Endpoint, credentials: &Credentials) -> io::Result<Box<
     timeout(CALL_TIMEOUT, dialing)
         .await
         .map_err(|_| io::ErrorKind::TimedOut)?
+}
+
+/// Whether `endpoint` has a certificate for `name` that `tls` trusts.
+pub(crate) async fn is_certified(endpoint: &Endpoint, tls: Arc<ClientConfig>, name: &str) -> bool {
+    let handshake = async {
+        let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
+        let stream = TcpStream::connect((endpoint.host.as_str(), endpoint.port)).await?;
+        TlsConnector::from(tls).connect(name, stream).await
+    };
+    matches!(timeout(CALL_TIMEOUT, handshake).await, Ok(Ok(_)))
 }
 
 /// Finds out whether the source rejects the client's certificate. TLS 1.3 says so only after the

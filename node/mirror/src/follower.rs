@@ -10,7 +10,7 @@ use standby_etcd::pb::mirrorpb::{self, Call, Mirroring, Reply, Revision, Stage, 
 use tokio::time::{timeout, timeout_at};
 
 use crate::limits::{EVENT_TIMEOUT, POLL_INTERVAL};
-use crate::revisions::{Revisions, compacted};
+use crate::revisions::{Revisions, backlog_warning, compacted};
 use crate::source::Source;
 use crate::status::Mirror;
 use crate::target::Target;
@@ -19,7 +19,10 @@ use crate::target::Target;
 pub(crate) struct Follower<'a> {
     mirror: &'a Mirror,
     pub target: Target,
-    source: Option<(Source, Revisions)>,
+    source: Option<Revisions>,
+    /// Set once the source is behind the copy. Its next revisions belong to another history, and
+    /// must not be copied when it has passed the copy's revision.
+    divergence: Option<Error>,
     /// The primary's last reply.
     pub state: Reply,
 }
@@ -38,6 +41,7 @@ impl<'a> Follower<'a> {
             mirror,
             target,
             source: None,
+            divergence: None,
             state: Reply::default(),
         }
     }
@@ -46,20 +50,29 @@ impl<'a> Follower<'a> {
         self.source = None;
     }
 
-    async fn connected(&mut self) -> Result<&mut (Source, Revisions)> {
+    /// The member that is in use, if any.
+    pub fn member(&self) -> Option<Source> {
+        self.source.as_ref().map(|it| it.source().clone())
+    }
+
+    pub fn adopt(&mut self, source: Source) {
+        self.mirror
+            .update(|it| it.source_version.clone_from(&source.version));
+        self.source = Some(Revisions::new(source));
+    }
+
+    async fn connected(&mut self) -> Result<&mut Revisions> {
         if self.source.is_none() {
             let record = self.state.mirroring.as_ref().ok_or_else(overtaken)?;
             let source =
                 Source::connect(&self.mirror.options, Some(record.source_cluster_id)).await?;
-            self.mirror
-                .update(|it| it.source_version.clone_from(&source.version));
-            self.source = Some((source.clone(), Revisions::new(source)));
+            self.adopt(source);
         }
         Ok(self.source.as_mut().expect("it was just set"))
     }
 
     pub async fn source(&mut self) -> Result<Source> {
-        Ok(self.connected().await?.0.clone())
+        Ok(self.connected().await?.source().clone())
     }
 
     /// Logs `steps`, hashes unless `hash_revision` is 0, and updates the state.
@@ -84,8 +97,11 @@ impl<'a> Follower<'a> {
         };
         self.mirror.update(|report| {
             report.set_phase(phase);
-            report.target_revision = self.state.revision;
-            report.source_revision = report.source_revision.max(self.state.revision);
+            // Later revisions are the cluster's own.
+            if phase != MirrorPhase::Finished {
+                report.target_revision = self.state.revision;
+                report.source_revision = report.source_revision.max(self.state.revision);
+            }
         });
         Ok(())
     }
@@ -104,7 +120,7 @@ impl<'a> Follower<'a> {
 
     async fn next_revisions(&mut self) -> Result<Vec<Revision>> {
         let applied = self.state.revision;
-        self.connected().await?.1.after(applied).await
+        self.connected().await?.after(applied).await
     }
 
     async fn apply(&mut self, revisions: Vec<Revision>) -> Result<()> {
@@ -120,11 +136,14 @@ impl<'a> Follower<'a> {
         let (revision, copied) = (self.source().await?.revision().await?, self.state.revision);
         if revision < copied {
             let message = format!(
-                "the source is at revision {revision}, but the cluster at {copied}: the source was \
-                 restored, or the cluster had a forced promotion; copy the source again"
+                "the source was at revision {revision}, but the cluster at {copied}: the source was \
+                 restored, or the cluster had a forced promotion. Keep the cluster, which may have \
+                 the only copy of the latest writes; `kubectl standby cutover --accept-data-loss` \
+                 opens it"
             );
-            return Err(Error::new(SOURCE_CHANGED, message));
+            self.divergence = Some(Error::new(SOURCE_CHANGED, message));
         }
+        self.divergence.clone().map_or(Ok(()), Err)?;
         self.mirror.update(|it| it.source_revision = revision);
         Ok(revision)
     }
@@ -133,6 +152,9 @@ impl<'a> Follower<'a> {
     pub async fn catch_up(&mut self) -> Result<i64> {
         let (started, revision) = (Instant::now(), self.read_revision().await?);
         let source = self.source().await?;
+        if let Some(warning) = backlog_warning(revision - self.state.revision) {
+            tracing::warn!("{warning}");
+        }
         let compaction = source.compacted_after(self.state.compacted).await?;
         self.copy_until(revision, compaction).await?;
         *self.mirror.current_at.lock() = started;

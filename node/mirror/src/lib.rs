@@ -1,11 +1,12 @@
 //! Moves a running etcd, the source, into a cluster: [`Bootstrap`] copies it, and [`Mirror`] follows
-//! it and cuts over. Comments cite the rules M1 to M4 of `docs/dev/mirror.md`.
+//! it and cuts over. Comments cite the rules M1 to M5 of `docs/dev/mirror.md`.
 
 #![forbid(unsafe_code)]
 
 mod bootstrap;
 mod connection;
 mod follower;
+mod frozen;
 mod kine;
 mod limits;
 mod mirror;
@@ -13,6 +14,7 @@ mod options;
 mod plan;
 mod revisions;
 mod source;
+mod spool;
 mod status;
 mod target;
 

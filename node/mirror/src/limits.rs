@@ -24,18 +24,30 @@ pub const SESSION_IDLE_MAX: Duration = Duration::from_secs(10);
 
 /// Interval between polls of the source's revision, compaction and freeze.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The pause after a failure is a tenth of how long it has lasted, within these bounds.
-pub const RETRY_PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+/// Minimum pause after a failure. The pause is a tenth of how long the failure has lasted.
+pub const RETRY_PAUSE_MIN: Duration = Duration::from_millis(100);
+/// Maximum pause after a failure.
+pub const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// An outage is reported after this long, so that a failover or an expired token is not.
 pub const OUTAGE_REPORT_DELAY: Duration = Duration::from_secs(3);
 /// A request fails after an outage of this length.
 pub const OUTAGE_MAX: Duration = Duration::from_secs(20);
 /// A cutover is aborted if copying the rest from the frozen source takes this long.
 pub const FREEZING_MAX: Duration = Duration::from_mins(1);
-/// The source is frozen once a round of catching up is this short, or after this many rounds.
-pub const LAST_ROUND: (Duration, usize) = (Duration::from_millis(250), 10);
+/// The source is frozen once a round of catching up is this short.
+pub const SHORT_ROUND: Duration = Duration::from_millis(250);
+/// Maximum number of rounds of catching up before the source is frozen.
+pub const ROUNDS_MAX: usize = 10;
+/// How long a forced cutover copies from a source that may still answer.
+pub const LAST_COPY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the last check of a frozen source that was polled until then. It may be stopped.
 pub const LAST_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A forced cutover jumps this far above the highest revision seen. It exceeds the usual
+/// `--bump-revision` of etcd, and stays below the jump of a restore from an earlier backup.
+pub const FORCED_JUMP_REVISIONS: i64 = 1 << 32;
+/// A backlog of this many revisions causes a warning.
+pub const LARGE_BACKLOG_REVISIONS: i64 = 10_000;
 
 /// Maximum size of one revision, which must fit in a log entry.
 pub const REVISION_BYTES_MAX: usize = FRAME_PAYLOAD_MAX_BYTES - 1024;

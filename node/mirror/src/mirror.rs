@@ -5,21 +5,28 @@ use std::time::Instant;
 
 use standby_archive::{Error, Result};
 use standby_control::mirror::{
-    CUTOVER_ABORTED, HASH_MISMATCH, SOURCE_AUTH_CHANGED, SOURCE_UNREACHABLE, TARGET_UNREACHABLE,
+    CUTOVER_ABORTED, HASH_MISMATCH, SOURCE_AUTH_CHANGED, SOURCE_UNREACHABLE, SOURCE_UNSUPPORTED,
+    TARGET_UNREACHABLE,
 };
 use standby_control::v1::{MirrorAnswer, MirrorConfig, MirrorGoal};
 use standby_etcd::pb::etcdserverpb::alarm_request::AlarmAction;
-use standby_etcd::pb::mirrorpb::{Mirroring, Stage, Transition};
+use standby_etcd::pb::mirrorpb::{self, Mirroring, Stage, Transition};
 use tokio::time::{sleep, timeout, timeout_at};
 
 use crate::follower::Follower;
+use crate::frozen::{Poll, check_frozen, is_freeze_lost};
 use crate::limits::{
-    CALL_TIMEOUT, FREEZING_MAX, LAST_CHECK_TIMEOUT, LAST_ROUND, OUTAGE_MAX, OUTAGE_REPORT_DELAY,
-    POLL_INTERVAL, RETRY_PAUSE,
+    CALL_TIMEOUT, FORCED_JUMP_REVISIONS, FREEZING_MAX, LAST_CHECK_TIMEOUT, LAST_COPY_TIMEOUT,
+    OUTAGE_MAX, OUTAGE_REPORT_DELAY, POLL_INTERVAL, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, ROUNDS_MAX,
+    SHORT_ROUND,
 };
-use crate::plan::{Step, is_abandoned, next_step, wants_cutover};
+use crate::plan::{Step, describe_loss, is_abandoned, next_step, wants_cutover};
+use crate::source::Source;
 use crate::status::{Mirror, elapsed_ms};
 use crate::target::{Dial, Target};
+
+const MUST_BE_STOPPED: &str = "while it is frozen, etcd 3.4 or 3.5 lets any client change its users \
+    and roles, so it must be stopped before the last step";
 
 struct Driver<'a> {
     mirror: &'a Mirror,
@@ -38,9 +45,23 @@ struct Request {
     /// Whether this process has logged the beginning of the cutover, and so can measure its pause.
     has_begun: bool,
     freezing_since: Option<Instant>,
-    /// When the last poll of the frozen source ended.
+    /// When the last poll of the frozen source ended, unless it failed.
     polled_at: Option<Instant>,
-    warning: &'static str,
+    /// What the check of users and roles could not cover.
+    auth_warning: &'static str,
+    must_be_stopped: bool,
+    /// What a forced cutover loses, once this process has begun it.
+    loss: Option<String>,
+}
+
+impl Request {
+    /// Each starts with a semicolon.
+    fn warnings(&self) -> String {
+        let stop = self
+            .must_be_stopped
+            .then(|| format!("; warning: {MUST_BE_STOPPED}"));
+        stop.unwrap_or_default() + self.auth_warning
+    }
 }
 
 impl Mirror {
@@ -98,7 +119,7 @@ impl Driver<'_> {
             if !is_outage || lasted >= OUTAGE_MAX {
                 self.fail_request(error);
             }
-            sleep((lasted / 10).clamp(RETRY_PAUSE.0, RETRY_PAUSE.1)).await;
+            sleep((lasted / 10).clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX)).await;
         }
     }
 
@@ -115,14 +136,12 @@ impl Driver<'_> {
         let stage = self.follower.state.mirroring.as_ref().map(Mirroring::stage);
         let may_be_frozen = stage.is_none_or(|it| it == Stage::Frozen);
         match (self.config.goal(), &self.request.failure) {
-            (MirrorGoal::Check, _) if !self.is_answered() => {
-                self.answer(error.reason, &error.message);
-            }
-            (MirrorGoal::Check | MirrorGoal::Follow, _) => {}
+            (MirrorGoal::Check, _) if !self.is_answered() => self.answer(Err(error)),
+            _ if !wants_cutover(&self.config) => {}
             // Undoing the cutover has failed too, so the user must not wait for that.
-            (_, Some(first)) => self.answer(first.reason, &first.message),
+            (_, Some(first)) => self.answer(Err(first.clone())),
             // The source may be stopped already, and the last step may be committed.
-            _ if may_be_frozen && error.reason == TARGET_UNREACHABLE => {}
+            _ if may_be_frozen && !is_freeze_lost(&error) => {}
             _ => self.request.failure = Some(error),
         }
     }
@@ -131,8 +150,15 @@ impl Driver<'_> {
         self.mirror.report().answer.is_some()
     }
 
+    fn answer(&self, outcome: Result<String>) {
+        match outcome {
+            Ok(message) => self.publish_answer(String::new(), message),
+            Err(error) => self.publish_answer(error.reason.to_owned(), error.message),
+        }
+    }
+
     /// `failure_reason` is empty on success. An answer stands until its outcome changes.
-    fn answer(&self, failure_reason: &str, message: &str) {
+    fn publish_answer(&self, failure_reason: String, message: String) {
         let is_finished = self.follower.state.mirroring.is_none();
         let since = self
             .request
@@ -141,12 +167,12 @@ impl Driver<'_> {
         let answer = MirrorAnswer {
             request: self.config.request.clone(),
             goal: self.config.goal,
-            failure_reason: failure_reason.to_owned(),
-            message: message.to_owned(),
+            failure_reason,
+            message,
             pause_ms: since.map_or(0, elapsed_ms),
         };
         let standing = self.mirror.report().answer;
-        if standing.is_none_or(|it| it.failure_reason != failure_reason) {
+        if standing.is_none_or(|it| it.failure_reason != answer.failure_reason) {
             self.mirror.update(|report| report.answer = Some(answer));
         }
     }
@@ -168,13 +194,13 @@ impl Driver<'_> {
             Step::Follow => self.follow(record).await,
             Step::Recall => {
                 self.request.failure = None;
-                self.answer(&last.failure_reason, &last.failure_message);
+                self.publish_answer(last.failure_reason, last.failure_message);
                 self.follow(record).await
             }
             Step::Check => self
                 .check(record)
                 .await
-                .map(|checked| self.answer("", &checked)),
+                .map(|checked| self.answer(Ok(checked))),
             Step::Begin => self.begin(record).await,
             Step::Reject => {
                 self.end(record, Stage::Following, self.config.request.clone())
@@ -189,14 +215,9 @@ impl Driver<'_> {
                     .map_err(|_| Error::new(CUTOVER_ABORTED, late))?
             }
             Step::Hold => self.hold(record, last.revision).await,
-            Step::Finish => {
-                self.poll_frozen(record, last.revision).await?;
-                self.follower.advance(record, Stage::Finished, last).await?;
-                if self.follower.state.mirroring.is_none() {
-                    self.report_finished();
-                }
-                Ok(())
-            }
+            Step::Finish => self.finish(record, last).await,
+            Step::Cancel => self.cancel(record, last).await,
+            Step::Force => self.force().await,
             Step::Abort => self.end(record, Stage::Thawing, last.request).await,
             Step::Thaw => {
                 self.thaw(record).await?;
@@ -207,26 +228,27 @@ impl Driver<'_> {
 
     fn report_finished(&mut self) {
         self.follower.disconnect();
-        if wants_cutover(&self.config) {
-            let warning = self.request.warning;
-            self.answer(
-                "",
-                &format!("the cluster takes writes, and the source stays frozen{warning}"),
-            );
-        } else {
-            self.answer(
+        self.answer(match self.config.goal() {
+            MirrorGoal::Freeze | MirrorGoal::Finish => {
+                let warning = self.request.auth_warning;
+                Ok(format!(
+                    "the cluster takes writes, and the source stays frozen{warning}"
+                ))
+            }
+            MirrorGoal::Force => Ok(self.request.loss.clone().unwrap_or_else(|| {
+                "the cluster takes writes, and lacks any that were not copied".to_owned()
+            })),
+            _ => Err(Error::new(
                 CUTOVER_ABORTED,
                 "the cutover has already finished, and cannot be undone",
-            );
-        }
+            )),
+        });
     }
 
     async fn follow(&mut self, record: &Mirroring) -> Result<()> {
-        if self.config.goal() == MirrorGoal::Follow {
-            self.answer(
-                "",
-                "no cutover is in progress, and none keeps the source frozen",
-            );
+        if matches!(self.config.goal(), MirrorGoal::Follow | MirrorGoal::Cancel) {
+            let idle = "no cutover is in progress, and none keeps the source frozen";
+            self.answer(Ok(idle.to_owned()));
         }
         // An activation that timed out can take effect after its cutover was aborted.
         self.thaw(record).await?;
@@ -237,26 +259,35 @@ impl Driver<'_> {
     async fn check(&mut self, record: &Mirroring) -> Result<String> {
         self.thaw(record).await?;
         let source = self.follower.source().await?;
+        source.check_not_proxy().await?;
         source.check_alarms(None).await?;
         let revision = self.follower.compare().await?;
         let started = Instant::now();
-        let warning = source.check_auth(record.auth_digest).await?;
+        self.request.auth_warning = source.check_auth(record.auth_digest).await?;
+        source.refuses_writes().await?;
         let (keys, leases) = (source.count(0).await?, source.leases().await?.len());
+        let took_ms = elapsed_ms(started);
+        self.request.must_be_stopped = source.loses_access_control().await?;
+        let warnings = self.request.warnings();
         self.finding = None;
         Ok(format!(
             "the hashes are equal at revision {revision}, and users and roles are unchanged; counting \
-             {keys} keys and reading {leases} leases, as a cutover does while writes pause, took {} \
-             ms{warning}",
-            elapsed_ms(started)
+             {keys} keys and reading {leases} leases, as a cutover does while writes pause, took \
+             {took_ms} ms{warnings}"
         ))
     }
 
     async fn begin(&mut self, record: &Mirroring) -> Result<()> {
         self.check(record).await?;
-        for _ in 0..LAST_ROUND.1 {
+        if self.config.goal() == MirrorGoal::Finish && self.request.must_be_stopped {
+            let message =
+                format!("{MUST_BE_STOPPED}: run `kubectl standby cutover --freeze-only` first");
+            return Err(Error::new(SOURCE_UNSUPPORTED, message));
+        }
+        for _ in 0..ROUNDS_MAX {
             let started = Instant::now();
             self.follower.catch_up().await?;
-            if started.elapsed() < LAST_ROUND.0 {
+            if started.elapsed() < SHORT_ROUND {
                 break;
             }
         }
@@ -276,7 +307,7 @@ impl Driver<'_> {
         source.check_alarms(Some(record.alarm_id)).await?;
         next.revision = self.follower.catch_up().await?;
         (next.keys, next.leases) = tokio::try_join!(source.count(next.revision), source.leases())?;
-        self.check_frozen(record, next.revision).await?;
+        check_frozen(&source, record, next.revision).await?;
         if next.leases.iter().any(|lease| lease.ttl_s <= 0) {
             return Err(Error::new(
                 SOURCE_UNREACHABLE,
@@ -287,59 +318,84 @@ impl Driver<'_> {
         self.follower.advance(record, Stage::Frozen, next).await
     }
 
-    /// Checks that the source is still what the cluster has (M3).
-    async fn check_frozen(&mut self, record: &Mirroring, revision: i64) -> Result<()> {
-        let source = self.follower.source().await?;
-        if source.revision().await? != revision || !source.refuses_writes().await? {
-            return Err(Error::new(
-                CUTOVER_ABORTED,
-                "the source has accepted writes again, as after `etcdctl alarm disarm`",
-            ));
-        }
-        self.request.warning = source.check_auth(record.auth_digest).await?;
-        Ok(())
-    }
-
-    /// Like [`Self::check_frozen`], for a source that may be stopped, or whose address may lead to
-    /// the cluster by now.
-    async fn poll_frozen(&mut self, record: &Mirroring, revision: i64) -> Result<()> {
+    /// Returns a member of the frozen source, or `None` if the source is stopped (M3).
+    async fn poll_frozen(&mut self, record: &Mirroring, revision: i64) -> Result<Option<Source>> {
         let was_polled = self
             .request
             .polled_at
             .is_some_and(|at| at.elapsed() < CALL_TIMEOUT + 2 * POLL_INTERVAL);
         let is_urgent = was_polled && self.config.goal() == MirrorGoal::Finish;
-        let limit = if is_urgent {
-            LAST_CHECK_TIMEOUT
-        } else {
-            CALL_TIMEOUT
+        let poll = Poll {
+            mirror: self.mirror,
+            nodes: &self.config.targets,
+            record,
+            revision,
+            limit: if is_urgent {
+                LAST_CHECK_TIMEOUT
+            } else {
+                CALL_TIMEOUT
+            },
         };
-        let polling = async {
-            // The second time on any member, because only the first one may have stopped.
-            for _ in 0..2 {
-                match self.check_frozen(record, revision).await {
-                    Err(error)
-                        if ![CUTOVER_ABORTED, SOURCE_AUTH_CHANGED].contains(&error.reason) =>
-                    {
-                        self.follower.disconnect();
-                    }
-                    checked => return Some(checked),
-                }
-            }
-            None
-        };
-        let checked = timeout(limit, polling).await.ok().flatten();
-        self.request.polled_at = Some(Instant::now());
-        checked.unwrap_or_else(|| {
-            self.follower.disconnect();
-            Ok(())
-        })
+        let polled = Box::pin(poll.run(self.follower.member())).await;
+        self.request.polled_at = polled.is_ok().then(Instant::now);
+        match &polled {
+            Ok(Some(member)) => self.follower.adopt(member.clone()),
+            _ => self.follower.disconnect(),
+        }
+        polled
     }
 
     async fn hold(&mut self, record: &Mirroring, revision: i64) -> Result<()> {
-        let warning = self.request.warning;
-        self.answer("", &format!("the source is frozen at revision {revision}, and the cluster has all its data{warning}"));
+        let warnings = self.request.warnings();
+        self.answer(Ok(format!(
+            "the source is frozen at revision {revision}, and the cluster has all its data{warnings}"
+        )));
         self.poll_frozen(record, revision).await?;
         sleep(POLL_INTERVAL).await;
+        Ok(())
+    }
+
+    async fn finish(&mut self, record: &Mirroring, last: Transition) -> Result<()> {
+        if let Some(member) = self.poll_frozen(record, last.revision).await?
+            && member.loses_access_control().await?
+        {
+            let message = format!("{} still answers; {MUST_BE_STOPPED}", member.url);
+            return Err(Error::new(SOURCE_UNSUPPORTED, message));
+        }
+        self.follower.advance(record, Stage::Finished, last).await?;
+        if self.follower.state.mirroring.is_none() {
+            self.report_finished();
+        }
+        Ok(())
+    }
+
+    async fn cancel(&mut self, record: &Mirroring, last: Transition) -> Result<()> {
+        match self.poll_frozen(record, last.revision).await {
+            Ok(None) => Err(Error::new(
+                SOURCE_UNREACHABLE,
+                "the frozen source does not answer; start it to undo the cutover, or run `kubectl \
+                 standby cutover` to finish it",
+            )),
+            Err(error) if !is_freeze_lost(&error) => Err(error),
+            _ => self.end(record, Stage::Thawing, last.request).await,
+        }
+    }
+
+    /// Opens the cluster with what can still be copied, and leaves the source as it is (M5).
+    async fn force(&mut self) -> Result<()> {
+        if self.request.loss.is_none() {
+            let copied = timeout(LAST_COPY_TIMEOUT, self.follower.catch_up()).await;
+            tracing::info!(?copied, "forcing the cutover after a last attempt to copy");
+            self.follower.call(Vec::new(), 0).await?;
+        }
+        let report = self.mirror.report();
+        let (copied, seen) = (report.target_revision, report.source_revision);
+        self.request.loss = Some(describe_loss(copied, seen));
+        let jump =
+            mirrorpb::mirror::Step::Force(copied.max(seen).saturating_add(FORCED_JUMP_REVISIONS));
+        self.follower.call(vec![jump], 0).await?;
+        self.finding = None;
+        self.report_finished();
         Ok(())
     }
 

@@ -147,6 +147,14 @@ impl SourceOptions {
         })
     }
 
+    /// The same endpoints without credentials.
+    pub(crate) fn anonymous(&self) -> Self {
+        Self {
+            etcd_endpoints: self.etcd_endpoints.clone(),
+            etcd_credentials_dir: None,
+        }
+    }
+
     /// The command that makes the source writable, in a directory with the credentials' files.
     pub(crate) fn thaw_command(&self) -> String {
         let files = self.files().unwrap_or_default();

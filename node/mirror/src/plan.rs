@@ -19,6 +19,11 @@ pub(crate) enum Step {
     /// Checks that the source stays frozen.
     Hold,
     Finish,
+    /// Aborts if the frozen source answers. An abort could not complete without it, and would rule
+    /// out a finish without loss.
+    Cancel,
+    /// Opens the cluster without the source (M5).
+    Force,
     /// Logs that the cutover can no longer finish (M4).
     Abort,
     Thaw,
@@ -38,7 +43,9 @@ pub(crate) fn next_step(
     let is_wanted = wants_cutover(config);
     let is_recorded = is_wanted && last.request == config.request;
     match (last.stage(), config.goal()) {
+        (_, MirrorGoal::Force) => Step::Force,
         (Stage::Thawing, _) => Step::Thaw,
+        (Stage::Frozen, MirrorGoal::Cancel) => Step::Cancel,
         (Stage::Freezing | Stage::Frozen, _) if !is_recorded || has_failed => Step::Abort,
         (Stage::Freezing, _) => Step::Freeze,
         (Stage::Frozen, MirrorGoal::Finish) => Step::Finish,
@@ -58,3 +65,21 @@ pub(crate) fn is_abandoned(record: &Mirroring, alarm_id: u64) -> bool {
     let has_ended = matches!(record.stage(), Stage::Following | Stage::Thawing);
     has_ended && alarm_id >> 32 == record.alarm_id >> 32 && alarm_id <= record.alarm_id
 }
+
+/// Says what a forced cutover may lose, if the source was last seen at the revision `seen`.
+pub(crate) fn describe_loss(copied: i64, seen: i64) -> String {
+    let later = if seen > copied {
+        format!("those up to {seen}, which the source had reached, and any later ones are lost")
+    } else {
+        "any later ones are lost".to_owned()
+    };
+    format!(
+        "the cutover was forced, and the cluster takes writes. It has the source's writes up to \
+         revision {copied}; {later}. Changes to users and roles since the first copy are lost, and \
+         newer leases may be missing or have a TTL of an hour. The revision has jumped, so watchers \
+         list again. Keep the source stopped: it may accept writes"
+    )
+}
+
+#[cfg(test)]
+mod tests;

@@ -6,8 +6,8 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
 use standby_archive::{Error, Result};
 use standby_control::mirror::{
-    HASH_MISMATCH, SOURCE_ALARM, SOURCE_AUTH_CHANGED, SOURCE_CHANGED, SOURCE_COMPACTED,
-    SOURCE_UNREACHABLE, SOURCE_UNSUPPORTED,
+    HASH_MISMATCH, SOURCE_ACCESS_DENIED, SOURCE_ALARM, SOURCE_AUTH_CHANGED, SOURCE_CHANGED,
+    SOURCE_COMPACTED, SOURCE_UNREACHABLE, SOURCE_UNSUPPORTED,
 };
 use standby_etcd::pb::etcdserverpb::alarm_request::AlarmAction;
 use standby_etcd::pb::etcdserverpb::auth_client::AuthClient;
@@ -28,6 +28,10 @@ use crate::options::{Credentials, Endpoint, SourceOptions};
 /// As both ends of a range, it selects every key.
 const ALL_KEYS: Bytes = Bytes::from_static(&[0]);
 
+/// The advice if following cannot continue. The copy may be the only one by the time it is read.
+pub(crate) const COPY_AGAIN: &str =
+    "copy the source into a new cluster, and keep this one until then";
+
 /// A member that has answered a linearizable read. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Source {
@@ -35,6 +39,8 @@ pub(crate) struct Source {
     pub url: String,
     pub version: String,
     pub cluster_id: u64,
+    /// The size of its database file.
+    pub file_bytes: u64,
 }
 
 /// A result of `HashKV`.
@@ -45,23 +51,18 @@ pub(crate) struct Hashed {
     pub hash: u32,
 }
 
+/// Before 3.6, the `CORRUPT` alarm replaces the code that checks who may change users and roles.
+pub(crate) fn skips_auth_when_frozen(version: &str) -> bool {
+    ["3.4.", "3.5."].iter().any(|it| version.starts_with(it))
+}
+
 impl Source {
     /// Connects to the first member that answers, and that is of `cluster_id` if one is given.
     pub async fn connect(options: &SourceOptions, cluster_id: Option<u64>) -> Result<Self> {
         let (endpoints, credentials) = (options.endpoints()?, options.credentials()?);
-        let attempt = async |endpoint: &Endpoint| {
-            let error = match Self::open(endpoint, &credentials, cluster_id).await {
-                Err(error) if endpoint.has_tls && error.reason == SOURCE_UNREACHABLE => {
-                    rejection(endpoint, &credentials).await.unwrap_or(error)
-                }
-                Err(error) => error,
-                opened => return opened,
-            };
-            Err(Error::new(error.reason, format!("{endpoint}: {error}")))
-        };
         let mut attempts = FuturesUnordered::new();
         for endpoint in &endpoints {
-            attempts.push(attempt(endpoint));
+            attempts.push(Self::member(endpoint, &credentials, cluster_id));
         }
         let mut errors = Vec::new();
         while let Some(result) = attempts.next().await {
@@ -76,6 +77,22 @@ impl Source {
         Err(Error::new(reason, messages.join("; ")))
     }
 
+    /// Connects to one member.
+    pub async fn member(
+        endpoint: &Endpoint,
+        credentials: &Credentials,
+        cluster_id: Option<u64>,
+    ) -> Result<Self> {
+        let error = match Self::open(endpoint, credentials, cluster_id).await {
+            Err(error) if endpoint.has_tls && error.reason == SOURCE_UNREACHABLE => {
+                rejection(endpoint, credentials).await.unwrap_or(error)
+            }
+            Err(error) => error,
+            opened => return opened,
+        };
+        Err(Error::new(error.reason, format!("{endpoint}: {error}")))
+    }
+
     async fn open(
         endpoint: &Endpoint,
         credentials: &Credentials,
@@ -86,6 +103,7 @@ impl Source {
             url: endpoint.to_string(),
             version: String::new(),
             cluster_id: 0,
+            file_bytes: 0,
         };
         if let Some(login) = credentials.login.clone() {
             let reply = call("log in", source.auth().authenticate(login)).await;
@@ -105,7 +123,7 @@ impl Source {
             source.maintenance().status(pb::StatusRequest {}),
         )
         .await?;
-        source.version = status.version;
+        (source.version, source.file_bytes) = (status.version, status.db_size.unsigned_abs());
         Ok(source)
     }
 
@@ -285,13 +303,62 @@ impl Source {
         match self.auth_digest().await? {
             (digest, _) if digest != copied => Err(Error::new(
                 SOURCE_AUTH_CHANGED,
-                "the source's users or roles have changed since they were copied; copy it again",
+                format!(
+                    "the source's users or roles have changed since they were copied; {COPY_AGAIN}"
+                ),
             )),
             (_, true) => Ok(""),
             (_, false) => Ok(
                 "; warning: etcd 3.4 does not show whether a password has changed since the copy",
             ),
         }
+    }
+
+    /// Whether a freeze removes the member's permission checks until it restarts.
+    pub async fn loses_access_control(&self) -> Result<bool> {
+        if !skips_auth_when_frozen(&self.version) {
+            return Ok(false);
+        } else if self.connection.token.is_some() {
+            return Ok(true);
+        }
+        // A certificate may be the credentials. Only a login shows whether etcd 3.4 has auth enabled.
+        let nameless = pb::AuthenticateRequest::default();
+        match call(
+            "check the source's auth",
+            self.auth().authenticate(nameless),
+        )
+        .await
+        {
+            Err(error) if error.reason == SOURCE_ACCESS_DENIED => Ok(true),
+            reply => Ok(unless(SOURCE_UNSUPPORTED, reply)?.is_some()),
+        }
+    }
+
+    /// Fails if the endpoint is a gRPC proxy, which merges watches, and whose `--namespace` does not
+    /// apply to snapshots and alarms. Unlike etcd, it returns errors without their code.
+    pub async fn check_not_proxy(&self) -> Result<()> {
+        let request = pb::RangeRequest {
+            key: "health".into(),
+            revision: i64::MAX,
+            ..Default::default()
+        };
+        let probe = async {
+            match self.kv().range(request).await {
+                Err(status) if status.message().contains("future revision") => {
+                    Ok(status.code() == Code::Unknown)
+                }
+                reply => reply.map(|_| false),
+            }
+        };
+        if !within(CALL_TIMEOUT, "read from the source", probe).await? {
+            return Ok(());
+        }
+        let message = format!(
+            "{} is a gRPC proxy; the endpoints must be etcd's members. With the proxy's --namespace, \
+             a copy has the keys of all namespaces, with their prefixes",
+            self.url
+        );
+        Err(Error::new(SOURCE_UNSUPPORTED, message))
     }
 
     /// The member IDs of the `CORRUPT` alarms.

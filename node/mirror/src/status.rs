@@ -1,5 +1,6 @@
 //! What the mirror shares with the operator's sessions: its configuration and its report.
 
+use std::path::PathBuf;
 use std::time::Instant;
 
 use parking_lot::Mutex;
@@ -13,6 +14,8 @@ use crate::plan::wants_cutover;
 /// Follows the source, and cuts over on request. All progress is stored in the cluster.
 pub struct Mirror {
     pub(crate) options: SourceOptions,
+    /// The file with the CA that issues the nodes' certificates, if they use TLS.
+    pub(crate) cluster_ca: Option<PathBuf>,
     pub(crate) config: watch::Sender<Option<MirrorConfig>>,
     report: watch::Sender<MirrorReport>,
     /// The cluster has all writes that the source had at this time.
@@ -26,9 +29,10 @@ pub(crate) fn elapsed_ms(since: Instant) -> u64 {
 impl Mirror {
     /// A mirror that waits for its configuration.
     #[must_use]
-    pub fn new(options: SourceOptions) -> Self {
+    pub fn new(options: SourceOptions, cluster_ca: Option<PathBuf>) -> Self {
         Self {
             options,
+            cluster_ca,
             config: watch::Sender::default(),
             report: watch::Sender::default(),
             current_at: Instant::now().into(),

@@ -60,8 +60,9 @@ pub(crate) fn run(options: Options) -> Result<Outcome> {
         .enable_all()
         .build();
     let runtime = runtime.map_err(|error| process_error(&error))?;
+    let cluster_ca = options.tls_dir.as_ref().map(|dir| dir.join("ca.crt"));
     let process = Arc::new(Process {
-        mirror: Mirror::new(options.source.clone()),
+        mirror: Mirror::new(options.source.clone(), cluster_ca),
         run: uuid::Uuid::new_v4().simple().to_string(),
         options,
     });
@@ -110,7 +111,9 @@ impl Process {
             cluster_id: self.options.cluster_id.clone(),
             run: self.run.clone(),
             version: env!("CARGO_PKG_VERSION").into(),
-            features: vec![features::MIRROR.to_owned()],
+            features: [features::MIRROR, features::FORCED_CUTOVER]
+                .map(str::to_owned)
+                .into(),
             level_max: LEVEL_MAX,
             refused: refused.to_owned(),
             mirror: Some(self.mirror.report()),

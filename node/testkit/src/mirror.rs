@@ -32,6 +32,16 @@ pub struct Mirror {
 impl LoopbackCluster {
     /// Starts a mirror with `flags`, which name the source. Its targets are all nodes, in order.
     pub async fn start_mirror(&self, flags: &[String]) -> anyhow::Result<Mirror> {
+        self.start_mirror_for(flags, MirrorGoal::Follow, "").await
+    }
+
+    /// The same, with `goal` in its first configuration.
+    pub async fn start_mirror_for(
+        &self,
+        flags: &[String],
+        goal: MirrorGoal,
+        token: &str,
+    ) -> anyhow::Result<Mirror> {
         let (dir, address) = (tempfile::tempdir()?, format!("127.0.0.1:{}", free_port()?));
         let mut command = Command::new(&self.binary);
         command.args(["mirror", "--cluster-id", &self.cluster_id.0]);
@@ -57,12 +67,21 @@ impl LoopbackCluster {
                 .transpose()?,
             config: v1::MirrorConfig {
                 targets: targets.collect(),
-                ..Default::default()
+                goal: goal.into(),
+                request: token.to_owned(),
             },
             dir,
         };
         mirror.restart().await?;
         Ok(mirror)
+    }
+
+    /// Waits until the primary asks for a higher format level, and grants it as the operator does.
+    pub async fn grant_level(&mut self) -> anyhow::Result<()> {
+        let primary = self.primary().await?;
+        let asked = self.wait(primary, "a request for a level", |it| it.wants_level > 0);
+        self.level = asked.await?.wants_level;
+        self.push(&[]).await
     }
 }
 

@@ -110,6 +110,15 @@ impl RealEtcd {
         self.restart().await
     }
 
+    /// Kills all members, and starts them empty. The cluster ID stays the same.
+    pub async fn erase(&mut self) -> anyhow::Result<()> {
+        for at in 0..self.members.len() {
+            self.kill(at).await?;
+            std::fs::remove_dir_all(self.dir.path().join(format!("m{at}.etcd")))?;
+        }
+        self.restart().await
+    }
+
     /// A client of the first member, once that serves linearizable reads.
     pub async fn client(&self) -> anyhow::Result<Client> {
         let started = Instant::now();

@@ -2,6 +2,7 @@
 
 mod bad_input;
 mod cutover;
+mod lost_source;
 mod sources;
 
 use std::path::Path;

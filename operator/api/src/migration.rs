@@ -144,6 +144,10 @@ string_enum! {
         Finish = "finish",
         /// Make the source writable, and follow it again.
         Abort = "abort",
+        /// The same, but keep a completed freeze for as long as the source does not answer.
+        Cancel = "cancel",
+        /// Open the cluster in any phase, and lose the writes that were not copied.
+        Force = "force",
     }
 }
 

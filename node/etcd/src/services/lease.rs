@@ -388,6 +388,8 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
         &self,
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
+        // First, so that the mirror can tell this cluster from its source without credentials.
+        self.node.check_not_mirroring()?;
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
         if let Some(forwarding) = self.node.forwarding() {

@@ -2,7 +2,7 @@
 
 use futures::future::try_join_all;
 use prost::Message as _;
-use standby_interface::{LEVEL_3, Replication, ReplicationError};
+use standby_interface::{LEVEL_3, LEVEL_4, Replication, ReplicationError};
 
 use super::blocking::run_blocking;
 use super::node::Node;
@@ -54,7 +54,13 @@ impl<R: Replication<Outcome>> Node<R> {
         let view = self.view();
         // Any other cluster must stay at its format level.
         if view.is_mirroring() {
-            let raised = self.replication().require_level(LEVEL_3).await;
+            let forces = |it: &Mirror| matches!(it.step, Some(Step::Force(_)));
+            let level = if call.commands.iter().any(forces) {
+                LEVEL_4
+            } else {
+                LEVEL_3
+            };
+            let raised = self.replication().require_level(level).await;
             raised.map_err(EtcdError::from)?;
             self.admit_mirrored(&call.commands)?;
             try_join_all(call.commands.into_iter().map(|it| self.log_mirrored(it))).await?;

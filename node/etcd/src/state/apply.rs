@@ -151,6 +151,7 @@ impl EtcdState {
             let message = format!("a revision jump of {} overflows", history.beyond);
             undecodable(entry.position, message)
         })?;
+        group.jumped_from = Some(self.head.revision);
         self.head = Head {
             revision,
             compacted: revision,
@@ -224,7 +225,10 @@ impl EtcdState {
             Command::Mirror(command) => {
                 let mut txn = txn;
                 let applied = mirror::apply(&mut txn, &mut self.head, command, position.index.0)?;
-                (Outcome::Mirrored(applied), txn.finish())
+                (
+                    Outcome::Mirrored(applied),
+                    txn.finish().max(self.head.revision),
+                )
             }
             Command::Sweep(_) => (Outcome::Swept, self.head.revision),
             Command::Auth(change) => {

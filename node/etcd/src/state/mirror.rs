@@ -4,13 +4,13 @@
 use std::collections::{HashMap, HashSet};
 
 use prost::Message as _;
-use standby_core::Position;
-use standby_interface::MachineError;
+use standby_core::{Entry, Position};
+use standby_interface::{MachineError, StateMachine as _};
 use standby_store::engine::{Batch, Engine};
 
 use super::write::{Head, WriteTxn};
-use super::{records, storage, undecodable};
-use crate::command::Command;
+use super::{EtcdState, Outcome, records, storage, undecodable};
+use crate::command::{self, Command};
 use crate::error::EtcdError;
 use crate::limits::{MAX_LEASE_TTL_S, MIN_LEASE_TTL_S, PLACEHOLDER_LEASE_TTL_S};
 use crate::pb::commandpb::auth_change::Change;
@@ -33,6 +33,38 @@ impl Mirroring {
     #[must_use]
     pub fn next_sequence(&self) -> u64 {
         self.last.as_ref().map_or(0, |last| last.sequence) + 1
+    }
+}
+
+impl EtcdState {
+    /// Applies revisions of the source to an imported state that has no log yet, and that will
+    /// follow the source from its rebase on. The inner error says how one contradicts the state.
+    ///
+    /// # Errors
+    /// If the engine fails.
+    pub fn apply_revisions(&mut self, revisions: Vec<Revision>) -> Result<Checked, MachineError> {
+        self.shared
+            .core
+            .write()
+            .mirroring
+            .clone_from(&self.to_follow);
+        let mut position = self.applied;
+        let entries = revisions.into_iter().map(|revision| {
+            let step = Some(Step::Revision(revision));
+            position.index = position.index.next();
+            Entry::data(position, command::encode(Command::Mirror(Mirror { step })))
+        });
+        let entries: Vec<_> = entries.collect();
+        let mut rest = &entries[..];
+        while !rest.is_empty() {
+            for outcome in self.apply(rest)? {
+                rest = &rest[1..];
+                if let Outcome::Mirrored(Err(mismatch)) = outcome {
+                    return Ok(Err(mismatch));
+                }
+            }
+        }
+        Ok(Ok(()))
     }
 }
 
@@ -83,6 +115,14 @@ pub(super) fn apply(
         Some(Step::Transition(next)) if next.sequence == mirroring.next_sequence() => {
             let mirroring = mirroring.clone();
             return Ok(transition(txn, mirroring, next, index));
+        }
+        // Clients may have seen revisions that the copy lacks, so none of those is used again.
+        Some(Step::Force(revision)) => {
+            txn.group.jumped_from = Some(head.revision);
+            head.revision = revision.max(head.revision + 1);
+            head.compacted = head.revision;
+            txn.core.mirroring = None;
+            store(None, &mut txn.group.batch);
         }
         _ => {}
     }

@@ -210,13 +210,14 @@ impl EtcdState {
         }
         let Some(sink) = &self.sink else { return };
         let revision = self.head.revision;
+        let written = group.jumped_from.unwrap_or(revision);
         match group.events {
             Some(events) if events.is_empty() => {}
             Some(events) => sink.applied(&events),
-            None if revision == group.base_revision || group.history.is_some() => {}
-            None => sink.skipped(revision),
+            None if written == group.base_revision => {}
+            None => sink.skipped(written),
         }
-        if group.history.is_some() {
+        if group.jumped_from.is_some() {
             sink.jumped(revision);
         }
     }

@@ -46,6 +46,8 @@ pub(crate) struct Group {
     pub is_partly_written: bool,
     /// The epoch of a new history, if the group started one.
     pub history: Option<u64>,
+    /// The revision before the group's last entry, if that one made it jump.
+    pub jumped_from: Option<i64>,
     /// The revision before the group.
     pub base_revision: i64,
     /// Whether the group finishes a compaction's deletions.
@@ -59,6 +61,7 @@ impl Group {
     pub fn is_full(&self) -> bool {
         self.batch.changes.len() >= CHANGES_PER_APPLY
             || self.is_partly_written
+            || self.jumped_from.is_some()
             || self.events_bytes > MEMORY_PER_WRITE_BYTES
             || self.records_bytes
                 >= self

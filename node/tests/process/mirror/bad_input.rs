@@ -2,12 +2,13 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Stdio;
 
 use anyhow::{Context as _, Result};
 use standby_control::session::OperatorSession;
 use standby_control::v1::MirrorGoal::{Check, Finish};
 use standby_control::{mirror, v1};
-use standby_testkit::{Ca, RealEtcd, Tmpfs, programs};
+use standby_testkit::{Ca, RealEtcd, Tmpfs, free_port, programs};
 use tokio::net::TcpStream;
 use tokio::process::Command;
 use tokio_rustls::TlsConnector;
@@ -142,6 +143,34 @@ async fn a_source_that_differs_or_is_compacted_is_never_frozen() -> Result<()> {
     put(&mut source, "a", "3").await?;
     assert!(cluster.fresh_report(0).await?.mirroring);
     Ok(())
+}
+
+#[tokio::test]
+async fn a_grpc_proxy_is_neither_copied_nor_frozen() -> Result<()> {
+    let (etcd, mut source) = one_member().await?;
+    let (cluster, mut mirror) = follow(&etcd, 1, &[]).await?;
+    mirror.kill().await?;
+    let (dir, address) = (tempfile::tempdir()?, format!("127.0.0.1:{}", free_port()?));
+    let mut proxy = Command::new(programs::etcd());
+    proxy.args([
+        "grpc-proxy",
+        "start",
+        "--namespace=tenant/",
+        "--endpoints",
+        &etcd.urls[0],
+    ]);
+    proxy.args(["--listen-addr", &address]).current_dir(&dir);
+    let _proxy = proxy.stderr(Stdio::null()).kill_on_drop(true).spawn()?;
+    let flags = [format!("--etcd-endpoints=http://{address}")];
+    let mut mirror = cluster.start_mirror(&flags).await?;
+    mirror
+        .wait("the proxy", |it| !it.source_version.is_empty())
+        .await?;
+    for (goal, token) in [(Check, "dry run"), (Finish, "cutover")] {
+        assert_fails(mirror.reach(goal, token).await, "is a gRPC proxy");
+    }
+    assert_fails(restore(dir.path(), &flags, &[]).await, "is a gRPC proxy");
+    put(&mut source, "writable", "").await.map(drop)
 }
 
 #[tokio::test]

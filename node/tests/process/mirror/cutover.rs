@@ -10,7 +10,7 @@ use etcd_client::{
 };
 use standby_control::v1::MirrorGoal::{Check, Finish, Follow, Freeze};
 use standby_control::v1::MirrorPhase;
-use standby_testkit::{LoopbackCluster, RealEtcd, programs};
+use standby_testkit::{LoopbackCluster, Mirror, RealEtcd, programs};
 use tokio::time::{sleep, timeout};
 
 use super::{assert_fails, contents, follow, one_member, put, restore, start_on, write_mixed};
@@ -87,18 +87,15 @@ pub async fn moves_under_load(program: &Path) -> Result<()> {
     let revoked = source.lease_grant(600, None).await?.id();
     write_mixed(&mut source).await?;
     let (mut cluster, mut mirror) = follow(&etcd, 2, &[]).await?;
-    let url = [
-        format!("--url={}", bucket.path().display()),
-        "--interval=200ms".to_owned(),
-    ];
+    let store = format!("--url={}", bucket.path().display());
+    let url = [store, "--interval=200ms".to_owned()];
     cluster.enable_backups().await?;
     let archiver = cluster.start_archiver(&url).await?;
     source.lease_revoke(revoked).await?;
     source.lease_grant(700, None).await?;
     let session = source.lease_grant(800, None).await?.id();
-    let lock = source
-        .lock("lock", Some(LockOptions::new().with_lease(session)))
-        .await?;
+    let held = Some(LockOptions::new().with_lease(session));
+    let lock = source.lock("lock", held).await?;
     let old = write_mixed(&mut source).await?;
     let load = tokio::spawn(write_until_frozen(source.clone()));
     mirror
@@ -111,27 +108,30 @@ pub async fn moves_under_load(program: &Path) -> Result<()> {
         fail_over(&mut cluster, loses_volume).await?;
     }
     etcd.kill(2).await?;
-    assert!(
-        cluster
-            .scrub("pass", 1 << 30)
-            .await?
-            .iter()
-            .all(|it| it.findings.is_empty())
-    );
+    let scrubbed = cluster.scrub("pass", 1 << 30).await?;
+    assert!(scrubbed.iter().all(|it| it.findings.is_empty()));
     let (mut target, report) = (root(&cluster).await?, cluster.fresh_report(0).await?);
     assert_eq!((report.mirroring, report.level), (true, 3));
     assert_fails(target.put("a", "", None).await, MIRRORING);
     assert_fails(target.get("a", None).await, MIRRORING);
     assert_fails(target.lease_keep_alive(session).await, MIRRORING);
     assert_fails(target.role_add("a").await, MIRRORING);
-    mirror.reach(Check, "dry run").await?;
+    let dry_run = mirror.reach(Check, "dry run").await?;
     let checked = put(&mut source, "writable", "").await?;
     mirror
         .wait("the load", |it| it.target_revision > checked + 5)
         .await?;
 
-    let answer = mirror.reach(Finish, "cutover").await?;
+    let must_be_stopped = dry_run.message.contains("must be stopped");
+    let version = source.status().await?.version().to_owned();
+    assert_eq!(must_be_stopped, version.as_str() < "3.6", "{dry_run:?}");
+    let goal = if must_be_stopped { Freeze } else { Finish };
+    let answer = mirror.reach(goal, "cutover").await?;
     let (written, paused_at) = load.await?;
+    if must_be_stopped {
+        Box::pin(finish_with_stopped_source(&mut etcd, &mut mirror)).await?;
+        source = etcd.client().await?;
+    }
     target.delete("absent", None).await?;
     eprintln!("writes paused for {:?}; {answer:?}", paused_at.elapsed());
     assert_eq!(contents(&mut target).await?, contents(&mut source).await?);
@@ -148,6 +148,20 @@ pub async fn moves_under_load(program: &Path) -> Result<()> {
 
     archiver.catch_up(&cluster).await?;
     assert_restores(&url[..1], &mut target).await
+}
+
+/// Finishes the cutover of an etcd that loses its access control, and starts that again.
+async fn finish_with_stopped_source(etcd: &mut RealEtcd, mirror: &mut Mirror) -> Result<()> {
+    mirror.request(Finish, "cutover").await;
+    let refusal = mirror.wait("the refusal", |it| {
+        it.failure_message.contains("must be stopped")
+    });
+    assert_eq!(refusal.await?.phase(), MirrorPhase::Frozen);
+    for member in 0..etcd.urls.len() {
+        etcd.kill(member).await?;
+    }
+    mirror.reach(Finish, "cutover").await?;
+    etcd.restart().await
 }
 
 async fn assert_restores(url: &[String], target: &mut Client) -> Result<()> {

@@ -70,6 +70,46 @@ async fn an_etcd_that_was_restored_with_a_bump_is_copied_and_followed() -> Resul
 }
 
 #[tokio::test]
+async fn the_first_copy_includes_the_writes_after_its_snapshot() -> Result<()> {
+    let (etcd, mut source) = one_member().await?;
+    let flags = etcd.flags();
+    // Repeated until a write falls between the snapshot and the end of the import.
+    for _ in 0..100 {
+        let dir = tempfile::tempdir()?;
+        let writing = async {
+            loop {
+                put(&mut source, "counter", "x").await?;
+                write_mixed(&mut source).await?;
+            }
+        };
+        let message = tokio::select! {
+            message = restore(dir.path(), &flags, FOLLOW) => message,
+            failure = Box::pin(writing) => failure,
+        }?;
+        let Some((_, snapshot)) = message.split_once("its snapshot had revision ") else {
+            continue;
+        };
+        let cluster = start_on(dir.path(), 2, &[]).await?;
+        let mut target = cluster.client(0).await;
+        let copied = target
+            .status()
+            .await?
+            .header()
+            .context("no header")?
+            .revision();
+        assert!(copied > snapshot.parse()?, "{message}");
+        cluster
+            .start_mirror(&flags)
+            .await?
+            .reach(Finish, "cutover")
+            .await?;
+        assert_eq!(contents(&mut target).await?, contents(&mut source).await?);
+        return Ok(());
+    }
+    anyhow::bail!("no copy had a write after its snapshot")
+}
+
+#[tokio::test]
 #[ignore = "installs etcd 3.4 from conda-forge"]
 async fn etcd_3_4_moves_in() -> Result<()> {
     let prefix = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("etcd-3.4");
@@ -104,6 +144,11 @@ async fn etcd_3_4_moves_in() -> Result<()> {
         mirror.reach(Finish, "new role").await,
         "[SourceAuthChanged]",
     );
+    let mut guarded = RealEtcd::start(&program, 1, false).await?;
+    guarded.enable_auth("secret").await?;
+    let (_cluster, mut mirror) = follow(&guarded, 1, &[]).await?;
+    assert_fails(mirror.reach(Finish, "at once").await, "--freeze-only");
+    put(&mut guarded.client().await?, "writable", "").await?;
     Box::pin(moves_under_load(&program)).await
 }
 

@@ -17,11 +17,17 @@ impl Pass<'_> {
         let inputs = self.inputs;
         let request = inputs.observation.cluster.requests.cutover.as_ref();
         let request = request.filter(|request| self.report_cutover(request));
-        self.plan.mirror = self.status.mirror.as_ref().map(|_| MirrorConfig {
-            targets: inputs.sources(),
-            goal: request.map_or(MirrorGoal::Follow, goal),
-            token: request.map(|it| it.token.clone()).unwrap_or_default(),
-        });
+        let goal = request.map_or(Some(MirrorGoal::Follow), |it| self.goal(it));
+        self.plan.mirror = self
+            .status
+            .mirror
+            .as_ref()
+            .and(goal)
+            .map(|goal| MirrorConfig {
+                targets: inputs.sources(),
+                goal,
+                token: request.map(|it| it.token.clone()).unwrap_or_default(),
+            });
     }
 
     /// Records the outcome, and returns whether the request is still in effect.
@@ -65,9 +71,11 @@ impl Pass<'_> {
             return refused("the cluster follows no etcd, or its first copy is not complete");
         };
         let answer = inputs.mirror_report().and_then(|it| it.answer.as_ref());
-        let answer = answer.filter(|it| it.token == request.token && it.goal == goal(request));
+        let answer =
+            answer.filter(|it| it.token == request.token && Some(it.goal) == self.goal(request));
+        let advances = request.step.freezes() || request.step == CutoverStep::Force;
         if phase == MirrorPhase::Finished {
-            if !request.step.freezes() {
+            if !advances {
                 return refused("the cutover has finished, and is final");
             }
             let answer = answer.filter(|it| it.failure.is_none());
@@ -75,9 +83,9 @@ impl Pass<'_> {
             let is_new = previous.is_none_or(|row| row.outcome != Done);
             return is_new.then(|| (Done, message.to_owned()));
         }
-        // It would otherwise freeze the source at some later time.
+        // It would otherwise take effect at some later time.
         let is_idle = inputs.plan.withheld.is_some() || inputs.cluster.hibernated;
-        if is_idle && request.step.freezes() && previous.is_none() && !phase.is_cutting_over() {
+        if is_idle && advances && previous.is_none() && !phase.is_cutting_over() {
             return refused("the cluster is paused or hibernated");
         }
         answer.map(|answer| match &answer.failure {
@@ -87,24 +95,34 @@ impl Pass<'_> {
     }
 
     fn cutover_progress(&self, request: &CutoverRequest) -> String {
+        if self.inputs.mirror_report().is_some() && self.goal(request).is_none() {
+            return "waiting: a forced cutover needs the node image of 0.3.0 or later".to_owned();
+        }
         if let Some(trouble) = self.inputs.mirror_trouble() {
             return format!("waiting: {}; see the condition Restored", trouble.reason);
         }
         let phase = self.status.mirror.as_ref().map(|it| it.phase);
         let activity = match (request.step, phase.unwrap_or_default()) {
-            (CutoverStep::Abort, _) | (_, MirrorPhase::Thawing) => "making the source writable",
+            (CutoverStep::Force, _) => "opening the cluster, which needs format level 4",
+            (CutoverStep::Abort | CutoverStep::Cancel, _) | (_, MirrorPhase::Thawing) => {
+                "making the source writable"
+            }
             (_, MirrorPhase::Freezing | MirrorPhase::Frozen) => "the source refuses writes",
             _ => "comparing the copy with the source",
         };
         activity.to_owned()
     }
-}
 
-fn goal(request: &CutoverRequest) -> MirrorGoal {
-    match request.step {
-        CutoverStep::Check => MirrorGoal::Check,
-        CutoverStep::Freeze => MirrorGoal::Freeze,
-        CutoverStep::Finish => MirrorGoal::Finish,
-        _ => MirrorGoal::Follow,
+    /// `None` if the mirror may not know the goal, and must keep its configuration.
+    fn goal(&self, request: &CutoverRequest) -> Option<MirrorGoal> {
+        let can_force = self.inputs.mirror_report().map(|it| it.can_force);
+        match request.step {
+            CutoverStep::Check => Some(MirrorGoal::Check),
+            CutoverStep::Freeze => Some(MirrorGoal::Freeze),
+            CutoverStep::Finish => Some(MirrorGoal::Finish),
+            CutoverStep::Force => can_force?.then_some(MirrorGoal::Force),
+            CutoverStep::Cancel if can_force? => Some(MirrorGoal::Cancel),
+            _ => Some(MirrorGoal::Follow),
+        }
     }
 }

@@ -25,6 +25,10 @@ pub enum MirrorGoal {
     Freeze,
     /// The same, and then open the cluster to clients.
     Finish,
+    /// Like `Follow`, but keep a completed freeze for as long as the source does not answer.
+    Cancel,
+    /// Open the cluster in any phase, without the source.
+    Force,
 }
 
 /// One report from the mirror.
@@ -34,6 +38,8 @@ pub struct MirrorReport {
     pub at: Micros,
     /// Its phase and progress.
     pub status: MirrorStatus,
+    /// Whether its version has the goals `Cancel` and `Force`.
+    pub can_force: bool,
     /// Why it is stuck: a reason in `CamelCase`, and a sentence.
     pub failure: Option<(String, String)>,
     /// The result of a configuration, which may be an earlier one.

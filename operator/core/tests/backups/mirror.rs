@@ -195,6 +195,31 @@ fn primary_decides_whether_the_cutover_has_finished_if_the_mirror_is_gone() {
 }
 
 #[test]
+fn force_and_cancel_go_only_to_a_mirror_that_knows_them() {
+    let mut world = World::following();
+    world.request("cancel:a@c0ffee");
+    world.assert_cutover(Accepted, MirrorGoal::Follow);
+    world.request("force:b@c0ffee");
+    assert_eq!(world.plan.mirror, None);
+    assert!(world.status.orders[0].reason.contains("0.3.0"));
+    world.facts.mirror = None;
+    world.request("cancel:c@c0ffee");
+    assert_eq!(world.plan.mirror, None, "Follow would abort the cutover");
+
+    world.mirror().can_force = true;
+    world.reach(MirrorPhase::Frozen);
+    world.assert_cutover(Accepted, MirrorGoal::Cancel);
+    world.request("force:d@c0ffee");
+    world.assert_cutover(Accepted, MirrorGoal::Force);
+    world.set_mirroring(false);
+    world.answer(MirrorPhase::Finished, None);
+    world.pass();
+    let row = &world.status.orders[0];
+    assert_eq!((row.outcome, row.reason.as_str()), (Done, "answer"));
+    world.assert_condition("Ready", "True");
+}
+
+#[test]
 fn copied_malformed_or_untimely_request_freezes_nothing() {
     let mut world = World::following();
     world.request("finish:a@other");

@@ -135,6 +135,8 @@ fn mirror_command(config: &MirrorConfig) -> v1::order::Order {
         MirrorGoal::Check => v1::MirrorGoal::Check,
         MirrorGoal::Freeze => v1::MirrorGoal::Freeze,
         MirrorGoal::Finish => v1::MirrorGoal::Finish,
+        MirrorGoal::Cancel => v1::MirrorGoal::Cancel,
+        MirrorGoal::Force => v1::MirrorGoal::Force,
     };
     v1::order::Order::Mirror(v1::MirrorConfig {
         targets: addresses(&config.targets, CONTROL_PORT),

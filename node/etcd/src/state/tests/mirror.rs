@@ -137,13 +137,44 @@ fn a_restored_backup_does_not_follow() {
 }
 
 #[test]
-fn the_first_format_stays_readable() {
-    let lines = include_str!("../../../tests/fixtures/mirror-1.txt").lines();
-    let mut lines = lines.filter(|line| !line.starts_with('#')).map(|line| {
+fn a_forced_cutover_opens_any_stage_once_and_jumps() {
+    let stages = [Stage::Freezing, Stage::Frozen, Stage::Thawing];
+    for reached in 0..=stages.len() {
+        let mut machine = following();
+        machine.mirror(revision(2, &[("a", 2, 1, 7)]));
+        for (stage, sequence) in stages[..reached].iter().zip(1..) {
+            assert_eq!(machine.mirror(to(*stage, sequence, (2, 1), &[7])), APPLIED);
+        }
+        let payload = hex_lines(include_str!("../../../tests/fixtures/mirror-force-1.txt")).next();
+        let position = machine.entry(0, command::sweep()).position;
+        machine
+            .state
+            .apply(&[Entry::data(position, payload.unwrap())])
+            .unwrap();
+        machine.reopen();
+        assert_eq!(machine.mirror(Step::Force(200)), IGNORED);
+        machine.put(put("b", "")).unwrap();
+        let view = machine.state.view();
+        assert_eq!(
+            (view.compacted_revision(), view.current_revision()),
+            (100, 101)
+        );
+        assert!(machine.get("a").is_some() && view.grant(7).is_some());
+    }
+}
+
+fn hex_lines(text: &str) -> impl Iterator<Item = Bytes> {
+    let lines = text.lines().filter(|line| !line.starts_with('#'));
+    lines.map(|line| {
         line.split(' ')
             .map(|it| u8::from_str_radix(it, 16).unwrap())
-            .collect::<Bytes>()
-    });
+            .collect()
+    })
+}
+
+#[test]
+fn the_first_format_stays_readable() {
+    let mut lines = hex_lines(include_str!("../../../tests/fixtures/mirror-1.txt"));
     let (mut machine, mut batch) = (Machine::new(), Batch::default());
     batch.put(bytes("mmirror"), lines.next().unwrap());
     machine.engine.write(batch).unwrap();

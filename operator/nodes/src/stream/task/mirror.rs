@@ -1,7 +1,7 @@
 //! Converts the mirror's reports.
 
 use standby_api::migration::{MirrorPhase, MirrorStatus};
-use standby_control::v1;
+use standby_control::{features, v1};
 use standby_core::Micros;
 use standby_operator_core::model::{MirrorAnswer, MirrorGoal, MirrorReport};
 
@@ -11,7 +11,11 @@ impl TaskReport for MirrorReport {
     const TASK: &'static str = "mirror";
 
     fn decode(report: v1::Report, at: Micros) -> Option<Self> {
-        Some(convert(report.mirror?, at))
+        let can_force = report
+            .features
+            .iter()
+            .any(|it| it == features::FORCED_CUTOVER);
+        Some(convert(report.mirror?, can_force, at))
     }
 
     fn is_news(&self, previous: &Self) -> bool {
@@ -19,7 +23,7 @@ impl TaskReport for MirrorReport {
     }
 }
 
-fn convert(report: v1::MirrorReport, at: Micros) -> MirrorReport {
+fn convert(report: v1::MirrorReport, can_force: bool, at: Micros) -> MirrorReport {
     let known = |number: i64| (number > 0).then_some(number);
     let mut status = MirrorStatus::default();
     status.phase = match report.phase() {
@@ -39,6 +43,7 @@ fn convert(report: v1::MirrorReport, at: Micros) -> MirrorReport {
     MirrorReport {
         at,
         status,
+        can_force,
         failure: non_empty(report.failure_reason).map(|reason| (reason, report.failure_message)),
         answer: report.answer.map(answer),
     }
@@ -51,6 +56,8 @@ fn answer(answer: v1::MirrorAnswer) -> MirrorAnswer {
             v1::MirrorGoal::Check => MirrorGoal::Check,
             v1::MirrorGoal::Freeze => MirrorGoal::Freeze,
             v1::MirrorGoal::Finish => MirrorGoal::Finish,
+            v1::MirrorGoal::Cancel => MirrorGoal::Cancel,
+            v1::MirrorGoal::Force => MirrorGoal::Force,
         },
         token: answer.request,
         failure: non_empty(answer.failure_reason),
