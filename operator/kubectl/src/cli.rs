@@ -238,10 +238,16 @@ pub struct Cutover {
     /// Undo an unfinished cutover, so that etcd accepts writes again.
     #[arg(long, group = "step")]
     pub abort: bool,
+    /// Open the cluster without etcd, and lose the writes that were not copied. Needs --cluster.
+    #[arg(long, group = "step", requires = "confirm")]
+    pub accept_data_loss: bool,
+    /// Repeat the cluster's full name, to guard against losing data in the wrong cluster.
+    #[arg(long = "cluster", value_name = "NAMESPACE/NAME", requires = "accept_data_loss", conflicts_with_all = ["dry_run", "freeze_only", "abort"])]
+    pub confirm: Option<String>,
     /// Ask no questions. Until it is stopped, etcd serves stale reads and renews leases.
     #[arg(short, long)]
     pub yes: bool,
-    /// Maximum time to wait for each step, such as 90s or 5m. The cutover is then aborted.
+    /// Maximum time to wait for each step, such as 90s or 5m. The cutover is then aborted, unless etcd is stopped.
     #[arg(long, value_parser = duration, default_value = limits::WAIT_CUTOVER_DEFAULT, value_name = "TIME")]
     pub timeout: Duration,
 }

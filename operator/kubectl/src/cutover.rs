@@ -1,5 +1,5 @@
 //! `cutover`: moves the writes of a followed etcd to the cluster. Once the source may be frozen,
-//! every way out but success aborts the cutover, or says how to thaw the source.
+//! every way out but success aborts the cutover if the source answers, or else says how to go on.
 
 mod steps;
 
@@ -16,10 +16,13 @@ use crate::document::Header;
 use crate::error::{Error, Result};
 use crate::output::{ProgressLine, quoted};
 use crate::render::{Render, one_line};
+use crate::request::check_confirmation;
 use crate::terminal;
 
 const FINISH_QUESTION: &str = "etcd refuses writes, but still serves reads and renews leases. Stop \
-    it, or cut its clients off.\nIs that done? Yes opens the cluster, which is final. No aborts.";
+    it, and keep its data.\nIs that done? Yes opens the cluster, which is final. No aborts.";
+const FORCE_INTERRUPTED: &str = "the command was interrupted; a forced cutover that was confirmed \
+    continues, as `kubectl standby status` shows";
 const ALREADY_FINISHED: &str = "the cutover has already finished";
 
 /// Output of `cutover`.
@@ -84,6 +87,12 @@ pub async fn perform(
         aborted.map_err(|cause| unconfirmed(&steps, cause))?
     } else if steps.is_finished() {
         ALREADY_FINISHED.to_owned()
+    } else if args.accept_data_loss {
+        tokio::select! {
+            biased;
+            () = interrupt => return Err(refused(FORCE_INTERRUPTED)),
+            result = Box::pin(force(&mut steps, args, confirm)) => result?,
+        }
     } else if args.dry_run {
         steps.take(CutoverStep::Check).await?
     } else {
@@ -135,9 +144,49 @@ async fn advance(
     steps.take(CutoverStep::Finish).await
 }
 
-/// Aborts after `cause`. Succeeds only if the last step had already taken effect.
+async fn force(
+    steps: &mut Steps<'_>,
+    args: &Cutover,
+    mut confirm: impl AsyncFnMut(&str) -> bool,
+) -> Result<String> {
+    check_confirmation(steps.cluster(), args.confirm.as_deref().unwrap_or_default())?;
+    let question = force_question(&steps.mirror().cloned().unwrap_or_default());
+    if !args.yes && !confirm(&question).await {
+        return Err(refused("the forced cutover was not confirmed"));
+    }
+    steps.take(CutoverStep::Force).await
+}
+
+fn force_question(mirror: &MirrorStatus) -> String {
+    let known = |revision: Option<i64>| revision.map_or("unknown".to_owned(), |it| it.to_string());
+    let age = mirror
+        .lag_ms
+        .map(|ms| format!(", and was not known to be current for {} s", ms / 1_000));
+    let alternative = if mirror.phase == MirrorPhase::Frozen {
+        "etcd is frozen, so a cutover without --accept-data-loss loses nothing once it is stopped.\n"
+    } else {
+        ""
+    };
+    format!(
+        "The copy has revision {}{}. etcd was last seen at revision {}.\nLater writes are lost, as \
+         are changes to users and roles since the first copy. Newer leases may be missing or have a \
+         TTL of an hour.\n{alternative}Stop etcd if it runs: nothing keeps it from accepting \
+         writes.\nOpen the cluster? This is final.",
+        known(mirror.revision),
+        age.unwrap_or_default(),
+        known(mirror.source_revision),
+    )
+}
+
+/// Aborts after `cause`, unless the source is frozen and stopped: it could then neither be thawed nor
+/// finished. Succeeds only if the last step had already taken effect.
 async fn undo(steps: &mut Steps<'_>, cause: Error) -> Result<String> {
-    match steps.take(CutoverStep::Abort).await {
+    let mut undone = steps.take(CutoverStep::Cancel).await;
+    if steps.was_refused() && !steps.is_finished() {
+        // An operator before 0.3.0 does not know that step.
+        undone = steps.take(CutoverStep::Abort).await;
+    }
+    match undone {
         _ if steps.is_finished() => Ok(ALREADY_FINISHED.to_owned()),
         Ok(_) => Err(Error::Cutover {
             cause: Box::new(cause),
@@ -159,12 +208,21 @@ fn unconfirmed(steps: &Steps<'_>, cause: Error) -> Error {
             quoted(&steps.endpoints())
         )
     });
+    let without_etcd = if steps.may_have_frozen()
+        && steps
+            .mirror()
+            .is_some_and(|it| it.phase == MirrorPhase::Frozen)
+    {
+        "If it is stopped, run the cutover again to finish it.".to_owned()
+    } else {
+        steps.force_advice()
+    };
     Error::Cutover {
         cause: Box::new(cause),
         source_state: format!(
-            "etcd may still refuse writes. Start it if it is stopped, and run `kubectl standby \
-             cutover --abort`. Failing that, and if no client uses the new cluster, run this with \
-             etcd's credentials: {command}"
+            "etcd may still refuse writes. {without_etcd} To go back to etcd, start it, and run \
+             `kubectl standby cutover --abort`. Failing that, and if no client uses the new cluster, \
+             run this with etcd's credentials: {command}"
         ),
     }
 }

@@ -8,6 +8,7 @@ use standby_api::migration::{
     ANNOTATION_CUTOVER, CutoverRequest, CutoverStep, EtcdSource, MirrorPhase, MirrorStatus,
 };
 use standby_api::orders::short;
+use standby_api::v1alpha1::reasons::BackupReason;
 use standby_api::v1alpha1::{OrderOutcome, OrderStatus, StandbyCluster};
 use tokio::time::{Instant, sleep};
 
@@ -97,16 +98,45 @@ impl<'a> Steps<'a> {
 
     /// The token of the cutover that is requested and has not failed.
     fn active_freeze(&self) -> Option<String> {
-        let request = self.request().filter(|it| it.step.freezes())?;
-        let outcome = self.row(&request).map(|row| row.outcome);
-        (outcome != Some(OrderOutcome::Refused)).then_some(request.token)
+        let request = self.request()?;
+        let is_active = match self.row(&request).map(|row| row.outcome) {
+            Some(OrderOutcome::Refused) => false,
+            Some(OrderOutcome::Done) => request.step.freezes(),
+            _ => continues_freeze(request.step),
+        };
+        is_active.then_some(request.token)
+    }
+
+    /// Whether the operator has refused the last request.
+    pub(super) fn was_refused(&self) -> bool {
+        let row = self.request().and_then(|it| self.row(&it));
+        row.is_some_and(|row| row.outcome == OrderOutcome::Refused)
+    }
+
+    pub(super) fn force_advice(&self) -> String {
+        format!(
+            "If etcd is lost for good, `kubectl standby cutover {} -n {} --accept-data-loss --cluster \
+             {}` opens the cluster with what was copied.",
+            self.cluster.name_any(),
+            self.cluster.namespace().unwrap_or_default(),
+            full_name(&self.cluster)
+        )
+    }
+
+    fn refusal(&self, why: String) -> Error {
+        let is_lost = [BackupReason::SourceUnreachable, BackupReason::SourceChanged];
+        let is_lost = is_lost.iter().any(|it| why.starts_with(it.as_str()));
+        Error::Refused {
+            why,
+            suggestion: is_lost.then(|| self.force_advice()),
+        }
     }
 
     /// Requests `step`, and returns the mirror's message once it is done.
     pub(super) async fn take(&mut self, step: CutoverStep) -> Result<String> {
         let request = Box::pin(self.submit(step)).await?;
         let timeout = match step {
-            CutoverStep::Abort => ms(CUTOVER_ABORT_MS),
+            CutoverStep::Abort | CutoverStep::Cancel => ms(CUTOVER_ABORT_MS),
             _ => self.args.timeout,
         };
         let start = Instant::now();
@@ -121,7 +151,9 @@ impl<'a> Steps<'a> {
                 Some(row) => match row.outcome {
                     OrderOutcome::Accepted => row.reason,
                     OrderOutcome::Done => return Ok(row.reason),
-                    OrderOutcome::Refused | OrderOutcome::Void => return Err(refused(row.reason)),
+                    OrderOutcome::Refused | OrderOutcome::Void => {
+                        return Err(self.refusal(row.reason));
+                    }
                 },
             };
             self.progress.show(&format!("{step}: {last}"));
@@ -139,7 +171,7 @@ impl<'a> Steps<'a> {
 
     /// The patch is conditional, so one that is delayed cannot overwrite a later abort.
     async fn submit(&mut self, step: CutoverStep) -> Result<CutoverRequest> {
-        let continued = self.freeze.clone().filter(|_| step.freezes());
+        let continued = self.freeze.clone().filter(|_| continues_freeze(step));
         // The time only makes the token differ from earlier ones.
         let token = continued.unwrap_or_else(|| Timestamp::now().as_microsecond().to_string());
         let request = CutoverRequest::new(step, &token, &self.cluster.uid().unwrap_or_default());
@@ -166,6 +198,7 @@ impl<'a> Steps<'a> {
                 self.freeze = before;
             }
             if written?.is_some() {
+                self.freeze.take_if(|_| step == CutoverStep::Abort);
                 return Ok(request);
             }
         }
@@ -182,6 +215,11 @@ impl<'a> Steps<'a> {
         *self.cluster = found.ok_or_else(|| Error::Deleted(full_name(&self.cluster)))?;
         Ok(())
     }
+}
+
+/// Whether `step` shares the token of a freeze. One that is canceled can be finished until it ends.
+fn continues_freeze(step: CutoverStep) -> bool {
+    step.freezes() || step == CutoverStep::Cancel
 }
 
 pub(super) fn refused(why: impl Into<String>) -> Error {

@@ -24,6 +24,7 @@ use crate::cluster::{annotation_list, fenced_nodes, full_name, is_paused, member
 use crate::error::{Error, Result};
 
 pub use goal::{Goal, Progress, progress};
+pub(crate) use promote::check_confirmation;
 pub use promote::{REASON_LENGTH_MAX, command};
 
 /// A request from the user.

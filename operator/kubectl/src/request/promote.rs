@@ -271,7 +271,7 @@ pub(super) fn recover(
 }
 
 /// Checks that the user typed this cluster's full name.
-pub(super) fn check_confirmation(cluster: &StandbyCluster, confirm: &str) -> Result<()> {
+pub(crate) fn check_confirmation(cluster: &StandbyCluster, confirm: &str) -> Result<()> {
     let expected = full_name(cluster);
     if confirm != expected {
         return Err(Error::Refused {

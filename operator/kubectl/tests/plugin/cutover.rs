@@ -4,7 +4,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use standby_api::migration::CutoverStep::{Abort, Check, Finish, Freeze};
+use standby_api::migration::CutoverStep::{Abort, Cancel, Check, Finish, Force, Freeze};
 use standby_api::migration::{ANNOTATION_CUTOVER, CutoverRequest, CutoverStep};
 use standby_kubectl::cli::Cutover;
 use standby_kubectl::cutover::{CutoverDocument, perform};
@@ -19,11 +19,13 @@ use crate::verbs::{error, run};
 /// A step, its outcome, and the mirror's phase afterward.
 type Answer = (CutoverStep, &'static str, &'static str);
 
-const SUCCESS: [Answer; 4] = [
+const SUCCESS: [Answer; 6] = [
     (Check, "Done", "Following"),
     (Freeze, "Done", "Frozen"),
     (Finish, "Done", "Finished"),
     (Abort, "Done", "Following"),
+    (Cancel, "Done", "Following"),
+    (Force, "Done", "Finished"),
 ];
 
 fn request(object: &Value) -> CutoverRequest {
@@ -62,16 +64,22 @@ fn steps(server: &Server) -> Vec<CutoverStep> {
         .collect()
 }
 
-/// A user who gives `answers`, and presses Ctrl-C after a minute.
-async fn interact(server: &Server, answers: &[bool]) -> Result<CutoverDocument> {
-    let args = Cutover {
+fn arguments() -> Cutover {
+    Cutover {
         cluster: None,
         dry_run: false,
         freeze_only: false,
         abort: false,
+        accept_data_loss: false,
+        confirm: None,
         yes: false,
         timeout: Duration::from_mins(10),
-    };
+    }
+}
+
+/// A user who gives `answers`, and presses Ctrl-C after a minute.
+async fn interact(server: &Server, answers: &[bool]) -> Result<CutoverDocument> {
+    let args = arguments();
     let mut answers = answers.iter();
     let confirm = async |_: &str| match answers.next() {
         Some(answer) => *answer,
@@ -93,8 +101,8 @@ async fn source_is_frozen_only_after_a_yes_and_thawed_after_a_no_or_an_interrupt
     for (answers, expected) in [
         (&[][..], &[Check][..]),
         (&[false], &[Check]),
-        (&[true], &[Check, Freeze, Abort]),
-        (&[true, false], &[Check, Freeze, Abort]),
+        (&[true], &[Check, Freeze, Cancel]),
+        (&[true, false], &[Check, Freeze, Cancel]),
         (&[true, true], &[Check, Freeze, Finish]),
     ] {
         let server = following(&[]);
@@ -127,13 +135,14 @@ async fn failed_step_is_aborted_and_keeps_its_cause() {
     let error = error(&server, "cutover --yes").await;
     assert_eq!(error.to_string(), "refused: finish is Refused");
     assert!(error.hint().unwrap().contains("left no alarm"));
-    assert_eq!(steps(&server), [Finish, Abort]);
+    assert_eq!(steps(&server), [Finish, Cancel]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn unconfirmed_abort_prints_the_command_that_thaws_the_source() {
     let server = following(&[
         (Finish, "Accepted", "Frozen"),
+        (Cancel, "Accepted", "Frozen"),
         (Abort, "Accepted", "Frozen"),
     ]);
     for line in ["cutover --yes --timeout 1s", "cutover --abort"] {
@@ -148,11 +157,80 @@ async fn unconfirmed_abort_prints_the_command_that_thaws_the_source() {
 async fn abort_that_comes_too_late_never_suggests_a_thaw() {
     let server = following(&[
         (Finish, "Accepted", "Frozen"),
+        (Cancel, "Refused", "Finished"),
         (Abort, "Refused", "Finished"),
     ]);
     let (printed, _) = run(&server, "cutover --yes --timeout 1s").await.unwrap();
     assert!(printed.contains("The cluster accepts writes"), "{printed}");
     assert_eq!(error(&server, "cutover --abort").await.hint(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn interrupt_with_a_stopped_source_leaves_a_cutover_that_can_finish() {
+    let server = following(&[(Cancel, "Accepted", "Frozen")]);
+    let hint = interact(&server, &[true])
+        .await
+        .unwrap_err()
+        .hint()
+        .unwrap();
+    assert!(hint.contains("run the cutover again"), "{hint}");
+    run(&server, "cutover --yes").await.unwrap();
+    assert_eq!(steps(&server), [Check, Freeze, Cancel, Finish]);
+    let token = |index: usize| request(&server.patches()[index].body).token;
+    assert_eq!(token(1), token(3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn older_operator_gets_an_abort() {
+    let server = following(&[(Cancel, "Refused", "Frozen")]);
+    let hint = interact(&server, &[true, false])
+        .await
+        .unwrap_err()
+        .hint()
+        .unwrap();
+    assert!(hint.contains("left no alarm"), "{hint}");
+    assert_eq!(steps(&server), [Check, Freeze, Cancel, Abort]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn abort_without_the_source_prints_the_command_that_forces_the_cutover() {
+    let server = following(&[(Abort, "Accepted", "Thawing")]);
+    let hint = error(&server, "cutover --abort").await.hint().unwrap();
+    let command = hint.split('`').nth(1).unwrap();
+    let line = command.strip_prefix("kubectl standby ").unwrap();
+    let wrong = error(&server, &format!("{line}2 --yes")).await;
+    assert!(
+        wrong.to_string().contains("--cluster must match"),
+        "{wrong}"
+    );
+    let (printed, _) = run(&server, &format!("{line} --yes")).await.unwrap();
+    assert!(printed.contains("force is Done"), "{printed}");
+    assert_eq!(steps(&server), [Abort, Force]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn forced_cutover_names_the_loss_and_needs_a_yes() {
+    let args = Cutover {
+        accept_data_loss: true,
+        confirm: Some("shop/db".into()),
+        ..arguments()
+    };
+    for (answer, expected) in [(false, &[][..]), (true, &[Force])] {
+        let (server, progress) = (following(&[]), ProgressLine::new(false));
+        let confirm = async |question: &str| {
+            assert!(question.contains("has revision 7") && question.contains("at revision 9"));
+            answer
+        };
+        let result = Box::pin(perform(
+            &server.client(),
+            &args,
+            progress,
+            confirm,
+            pending(),
+        ))
+        .await;
+        assert_eq!((result.is_ok(), &steps(&server)[..]), (answer, expected));
+    }
 }
 
 #[tokio::test]
