@@ -30,7 +30,7 @@ const ALL_KEYS: Bytes = Bytes::from_static(&[0]);
 
 /// The advice if following cannot continue. The copy may be the only one by the time it is read.
 pub(crate) const COPY_AGAIN: &str =
-    "copy the source into a new cluster, and keep this one until then";
+    "copy the source into a new cluster, and keep this one if the source was restored";
 
 /// A member that has answered a linearizable read. Cheap to clone.
 #[derive(Clone)]
