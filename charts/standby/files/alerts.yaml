@@ -303,7 +303,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: An import into {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} has not finished.
-          description: The ZEO database may be incomplete, and no pack runs.
+          description: The ZEO database may be incomplete, and commits and packs are refused.
       - alert: StandbyPackFailing
         expr: sum by (cluster_namespace, cluster_name) (increase(standby_zeo_pack_failures_total[1h])) > 0
         labels: {severity: warning}
