@@ -15,7 +15,7 @@ const EIO: i32 = 5;
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// A file operation failed.
-    #[error("file: {0}")]
+    #[error("{}: {}", if self.is_corruption() { "damaged or missing file" } else { "file" }, .0)]
     Io(#[from] io::Error),
     /// The index failed.
     #[error(transparent)]
