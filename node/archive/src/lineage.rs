@@ -19,7 +19,7 @@ const CHOOSE: &str = "choose the source with --source-cluster-id, or clusterId i
 #[derive(Debug, Default)]
 pub(crate) struct Extent {
     pub end: End,
-    /// The last restorable time. It is shown to the user, and decides nothing.
+    /// The last restorable time, if there is one. Its value is only shown to the user.
     pub until_ms: Option<u64>,
     /// Where it ended when each of its successors was restored, if that is recorded.
     pub restores: BTreeMap<String, End>,
@@ -46,8 +46,9 @@ impl Lineage {
     }
 
     fn is_superseded(&self, id: &str) -> bool {
+        let is_restorable = |it| self.extents.get(it).is_some_and(|it| it.until_ms.is_some());
         self.successors(id)
-            .any(|successor| self.has_grown(id, successor) == Some(false))
+            .any(|it| self.has_grown(id, it) == Some(false) && is_restorable(it))
     }
 
     /// The named archive, or else the only one that no other supersedes. It never guesses. `new_id`
@@ -95,7 +96,10 @@ impl Lineage {
     fn doubt(&self, id: &str) -> Option<String> {
         let successor = self.successors(id).last()?;
         Some(match self.has_grown(id, successor) {
-            Some(_) => format!(", and {id} kept running after {successor} was restored from it"),
+            Some(false) => {
+                format!(", and {successor}, which was restored from {id}, has no backup")
+            }
+            Some(true) => format!(", and {id} kept running after {successor} was restored from it"),
             None => format!(
                 ", and no record shows whether {id} kept running after {successor} was restored from it"
             ),

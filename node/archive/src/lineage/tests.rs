@@ -86,6 +86,14 @@ fn an_archive_that_grew_after_a_restore_is_not_superseded() {
 }
 
 #[test]
+fn an_archive_without_a_base_backup_supersedes_nothing() {
+    let mut lineage = lineage(&CHAIN);
+    lineage.extents.get_mut("c").unwrap().until_ms = None;
+    let cause = "c, which was restored from b, has no backup";
+    assert_refused(chosen(&lineage, None), ARCHIVE_AMBIGUOUS, cause);
+}
+
+#[test]
 fn a_restore_without_a_record_supersedes_nothing() {
     let mut lineage = lineage(&CHAIN);
     lineage.extents.get_mut("a").unwrap().restores.clear();
