@@ -10,6 +10,9 @@ use standby_testkit::Interface;
 /// Each key or reachable object, with its value and its revision.
 pub type Contents = BTreeMap<String, String>;
 
+/// The keys that could not be read.
+pub type Errors = BTreeMap<String, anyhow::Error>;
+
 /// The size of a [`Database::flood`], which exceeds a log segment and the retained log.
 pub const FLOOD_MIB: usize = 6;
 
@@ -58,4 +61,14 @@ pub trait Database: 'static {
     async fn ping(address: &str) -> Result<()>;
     /// Reads the contents at each mark, or the current ones for `None`.
     async fn read(&self, source: &Source, marks: &[Option<u64>]) -> Result<Vec<Contents>>;
+    /// Reads at least `keys`, and goes on after a failure.
+    async fn read_each(address: &str, keys: &[String], mark: Option<u64>) -> (Contents, Errors);
+    /// Exports what is intact, if the interface can. Returns what the export has of `keys`, and the
+    /// keys that it lists as left out.
+    async fn export_intact(
+        &self,
+        address: &str,
+        dir: &Path,
+        keys: &[String],
+    ) -> Result<Option<(Contents, Vec<String>)>>;
 }

@@ -10,11 +10,13 @@ use rand::Rng as _;
 use rand::rngs::StdRng;
 use standby_testkit::Interface;
 
-use crate::database::{Contents, Database, FLOOD_MIB, Source};
+use crate::database::{Contents, Database, Errors, FLOOD_MIB, Source};
 use crate::process::{node, run};
 
 /// Every write changes this key, which guards it against being applied twice.
 const GUARD: &str = "guard";
+/// Makes the guard so large that tables get hint files.
+const PADDING_BYTES: usize = 4_000;
 
 #[derive(Clone, Debug, Default)]
 struct Key {
@@ -54,7 +56,8 @@ impl Database for Etcd {
 
     fn draw(&self, rng: &mut StdRng) -> Result<Write> {
         let value = rng.random::<u64>().to_string();
-        let mut changes = BTreeMap::from([(GUARD.to_owned(), Some(value.clone()))]);
+        let padded = value.clone() + &" ".repeat(PADDING_BYTES);
+        let mut changes = BTreeMap::from([(GUARD.to_owned(), Some(padded))]);
         for _ in 0..rng.random_range(1..4) {
             let key = format!("key-{}", rng.random_range(0..100));
             changes.insert(key, rng.random_bool(0.8).then(|| value.clone()));
@@ -162,29 +165,67 @@ impl Database for Etcd {
             bail!("cannot read {source:?}")
         };
         let (mut client, mut found) = (connect(address).await?, Vec::new());
-        for mark in marks {
-            let options = GetOptions::new().with_all_keys().with_serializable();
-            let options = options.with_revision(mark.unwrap_or(0).try_into()?);
-            let reply = client.get("", Some(options)).await?;
-            let keys = reply.kvs().iter().map(|it| {
-                let key = Key {
-                    value: it.value_str()?.to_owned(),
-                    created: it.create_revision(),
-                    modified: it.mod_revision(),
-                    version: it.version(),
-                };
-                Ok(describe((it.key_str()?.to_owned(), key)))
-            });
-            found.push(keys.collect::<Result<_>>()?);
+        for &mark in marks {
+            found.push(get(&mut client, None, mark).await?);
         }
         Ok(found)
     }
+
+    /// Only a listing shows keys that must not exist, but it fails as a whole.
+    async fn read_each(address: &str, keys: &[String], mark: Option<u64>) -> (Contents, Errors) {
+        let (mut found, mut errors) = (Contents::new(), Errors::new());
+        let read = async |key| get(&mut connect(address).await?, key, mark).await;
+        match read(None).await {
+            Ok(listed) => return (listed, errors),
+            Err(error) => errors.insert("the listing".to_owned(), error),
+        };
+        for key in keys {
+            match read(Some(key)).await {
+                Ok(value) => found.extend(value),
+                Err(error) => _ = errors.insert(key.clone(), error),
+            }
+        }
+        (found, errors)
+    }
+
+    /// A snapshot is whole or fails. What is intact is read key by key.
+    async fn export_intact(
+        &self,
+        _: &str,
+        _: &Path,
+        _: &[String],
+    ) -> Result<Option<(Contents, Vec<String>)>> {
+        Ok(None)
+    }
+}
+
+/// Reads one key, or all.
+async fn get(client: &mut Client, key: Option<&str>, mark: Option<u64>) -> Result<Contents> {
+    let options = GetOptions::new().with_serializable();
+    let options = options.with_revision(mark.unwrap_or(0).try_into()?);
+    let reply = match key {
+        Some(key) => client.get(key, Some(options)).await?,
+        None => client.get("", Some(options.with_all_keys())).await?,
+    };
+    let keys = reply.kvs().iter().map(|it| {
+        let key = Key {
+            value: it.value_str()?.to_owned(),
+            created: it.create_revision(),
+            modified: it.mod_revision(),
+            version: it.version(),
+        };
+        Ok(describe((it.key_str()?.to_owned(), key)))
+    });
+    keys.collect()
 }
 
 fn describe((name, key): (String, Key)) -> (String, String) {
     let revisions = format!("revisions {} to {}", key.created, key.modified);
+    let (bytes, version) = (key.value.len(), key.version);
+    let value = key.value.strip_suffix(&" ".repeat(PADDING_BYTES));
+    let value = value.unwrap_or(&key.value);
     (
         name,
-        format!("{}, version {}, {revisions}", key.value, key.version),
+        format!("{value}, {bytes} bytes, version {version}, {revisions}"),
     )
 }

@@ -20,6 +20,10 @@ pub enum Fault {
     Rollback,
     Import,
     Pack,
+    /// A file of a volume is damaged.
+    Damage,
+    /// The bucket also holds the archive of a restore drill.
+    Drill,
     /// The archive is not known to hold the operation's target.
     NotArchived,
     /// Retention may have deleted what the operation was reading.
@@ -27,6 +31,11 @@ pub enum Fault {
 }
 
 impl Fault {
+    pub fn is_named_by(self, error: &anyhow::Error) -> bool {
+        let text = format!("{error:#}").to_lowercase();
+        self.names().iter().any(|name| text.contains(name)) && !text.contains("crashed")
+    }
+
     /// An error names the fault if it has one of these, in lower case.
     fn names(self) -> &'static [&'static str] {
         match self {
@@ -60,6 +69,14 @@ impl Fault {
                 "a pack is already running",
                 "has been compacted",
             ],
+            Self::Damage => &[
+                "damaged",
+                "corrupt",
+                "were removed",
+                "lost",
+                "no \"identity\"",
+            ],
+            Self::Drill => &["[archiveambiguous]"],
             Self::NotArchived => &["[archivenotfound]", "[targetoutofrange]"],
             Self::Expired => &["is missing"],
         }
@@ -146,13 +163,7 @@ impl History {
 
     /// Records a failure, which must name one of `faults`.
     pub fn explain(&mut self, what: &str, error: &anyhow::Error, faults: &[Fault]) -> Result<()> {
-        let text = format!("{error:#}").to_lowercase();
-        let is_named = |fault: &&Fault| fault.names().iter().any(|name| text.contains(name));
-        let Some(fault) = faults
-            .iter()
-            .find(is_named)
-            .filter(|_| !text.contains("crashed"))
-        else {
+        let Some(fault) = faults.iter().find(|fault| fault.is_named_by(error)) else {
             bail!("{what} failed, and names none of the faults {faults:?}: {error:#}");
         };
         self.note(format!("{what} failed ({fault:?})"), format!("{error:#}"));
@@ -195,6 +206,22 @@ impl History {
         Ok(())
     }
 
+    /// Compares all entries but those of `excepted`.
+    pub fn compare_except(
+        &self,
+        state: usize,
+        mut found: Contents,
+        excepted: &[String],
+    ) -> Result<()> {
+        let wanted = self.states[state].contents.clone();
+        found.extend(wanted.into_iter().filter(|it| excepted.contains(&it.0)));
+        self.compare(state, &found)
+    }
+
+    pub fn keys(&self, state: usize) -> Vec<String> {
+        self.states[state].contents.keys().cloned().collect()
+    }
+
     fn differences<'a>(
         &'a self,
         at: usize,
@@ -210,10 +237,9 @@ impl History {
 
 impl fmt::Display for History {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for run in self
-            .events
-            .chunk_by(|a, b| a.kind == b.kind && a.kind.starts_with("Write"))
-        {
+        for run in self.events.chunk_by(|a, b| {
+            a.kind == b.kind && (a.kind.starts_with("Write") || a.kind.starts_with("Read"))
+        }) {
             let last = &run[run.len() - 1];
             let time = standby_archive::rfc3339(last.unix_ms);
             writeln!(out, "  {time} {}x {} {}", run.len(), last.kind, last.detail)?;

@@ -10,13 +10,18 @@
 //! A seed fixes the setup and the steps, but not the timing. To add an operation, extend
 //! [`operations::Operation`]; to add a fault, extend [`schedule`] and [`history::Fault`].
 
+mod compare;
+mod damage;
 mod database;
+mod drill;
 mod etcd;
 mod history;
 mod migration;
 mod operations;
 mod process;
+mod repair;
 mod schedule;
+mod sole_copy;
 mod world;
 mod zeo;
 
@@ -30,8 +35,8 @@ use tokio::task::LocalSet;
 use crate::database::Database;
 use crate::world::{Setup, World};
 
-/// Together they have one to three nodes and every kind of fault. Choose again if the steps change.
-const DEFAULT_SEEDS: &str = "8,18,32,60";
+/// Together they have one to three nodes and take every step.
+const DEFAULT_SEEDS: &str = "82,350,357";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn etcd_equals_its_model_or_names_the_fault() -> Result<()> {
@@ -41,6 +46,12 @@ async fn etcd_equals_its_model_or_names_the_fault() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn zeo_equals_a_file_storage_or_names_the_fault() -> Result<()> {
     Box::pin(run_seeds(zeo::Zeo::start()?)).await
+}
+
+#[test]
+fn the_default_seeds_take_every_step() {
+    let seeds = DEFAULT_SEEDS.split(',').flat_map(str::parse);
+    assert_eq!(schedule::missing_steps(seeds), []);
 }
 
 fn seeds() -> Result<impl Iterator<Item = u64>> {
@@ -64,7 +75,7 @@ async fn run_seeds<D: Database>(database: D) -> Result<()> {
         let (setup, name) = (Setup::draw(seed), format!("{:?} seed {seed}", D::INTERFACE));
         let world = World::start(Rc::clone(&database), setup, restored.path()).await;
         let mut world = world.with_context(|| name.clone())?;
-        let result = LocalSet::new().run_until(world.run(seed)).await;
+        let result = LocalSet::new().run_until(Box::pin(world.run(seed))).await;
         *counts.entry("seeds".to_owned()).or_default() += 1;
         for event in &world.shared.history.borrow().events {
             *counts.entry(event.kind.clone()).or_default() += 1;

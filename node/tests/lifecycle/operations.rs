@@ -1,27 +1,29 @@
 //! The operations that run in the background, each with the check of its result.
 
 use std::cell::RefCell;
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::rc::Rc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use rand::Rng as _;
 use rand::rngs::StdRng;
 use standby_core::CLOCK_EVERY_MS;
 use standby_node::replication::unix_ms;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::process::{Child, Command};
+use tokio::process::Command;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
+use crate::compare::Output;
 use crate::database::{Database, Source};
+use crate::drill::SOURCE_FLAG;
 use crate::history::{Expected, Fault, History, State};
 use crate::migration::Migration;
-use crate::process::{SMALL_SEGMENTS, in_time, node, pause, run, until};
+use crate::process::{in_time, node, pause, run};
 use crate::world::{DELETION_DELAY_MS, Setup};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +31,7 @@ pub enum Operation {
     RestoreLatest,
     RestoreTime,
     RestoreMark,
+    Drill,
     Verify,
     Export,
     Pack,
@@ -51,15 +54,6 @@ pub struct Shared<D> {
     pub outputs: RefCell<Vec<Output>>,
     /// Taken by the writer.
     pub migration: RefCell<Option<Migration>>,
-}
-
-/// The data that an operation gave.
-pub struct Output {
-    pub origin: String,
-    pub source: Source,
-    pub expected: Expected,
-    /// It must also hold the earlier states from this mark on.
-    pub kept_from: u64,
 }
 
 impl<D: Database> Shared<D> {
@@ -104,11 +98,11 @@ impl<D: Database> Shared<D> {
             let follows = !kill_after.as_millis().is_multiple_of(3);
             let import = || self.retry("Import", async || self.import(follows).await);
             if let Ok(result) = timeout(kill_after, import()).await {
-                result?;
+                result??;
             } else {
                 self.history.borrow_mut().note("Import killed", "");
                 pause(rng.random_range(0..1_000)).await;
-                import().await?;
+                import().await??;
             }
             let mut history = self.history.borrow_mut();
             let last = history.states.len() - 1;
@@ -139,8 +133,10 @@ impl<D: Database> Shared<D> {
         }
     }
 
-    /// Imports over a slow link, so that a small file overlaps many steps.
-    async fn import(&self, follows: bool) -> Result<()> {
+    /// Imports over a slow link, so that a small file overlaps many steps. No fault excuses the
+    /// inner error.
+    async fn import(&self, follows: bool) -> Result<Result<()>> {
+        let sent = RefCell::new(Vec::new());
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let forward = async |mut client: TcpStream| {
             let mut server = TcpStream::connect(self.primary()).await?;
@@ -150,7 +146,9 @@ impl<D: Database> Shared<D> {
                 (client.split(), server.split());
             let upload = async {
                 let mut bytes = [0; 256];
-                while let count @ 1.. = requests.read(&mut bytes).await? {
+                // Also after a reset, or the link would never serve the next connection.
+                while let Ok(count @ 1..) = requests.read(&mut bytes).await {
+                    sent.borrow_mut().extend_from_slice(&bytes[..count]);
                     on.write_all(&bytes[..count]).await?;
                     pause(count as u64 / 6).await;
                 }
@@ -169,10 +167,19 @@ impl<D: Database> Shared<D> {
             }
         };
         let address = listener.local_addr()?.to_string();
-        tokio::select! {
+        let result = tokio::select! {
             result = crate::zeo::import(&self.dir, &address, follows) => result,
             result = link => result,
+        };
+        let has_begun = String::from_utf8_lossy(&sent.take()).contains("set_importing");
+        let may_end = |error| {
+            let faults = [Fault::FullDisk, Fault::Damage];
+            !(follows && has_begun) || faults.iter().any(|it| it.is_named_by(error))
+        };
+        if result.as_ref().is_err_and(|error| !may_end(error)) {
+            return Ok(result.context("a following import must continue through an outage"));
         }
+        result.map(Ok)
     }
 
     /// Runs an operation, aimed at the state `target` if it takes one. Returns whether it succeeded.
@@ -190,16 +197,20 @@ impl<D: Database> Shared<D> {
         let time = standby_archive::rfc3339(attempt.time_ms);
         let result = in_time(async {
             Ok(match operation {
-                Operation::RestoreLatest => Some(self.restore(&dir, None, rng).await?),
-                Operation::RestoreTime => Some(
-                    self.restore(&dir, Some(format!("--time={time}")), rng)
-                        .await?,
-                ),
-                Operation::RestoreMark => Some(
-                    self.restore(&dir, Some(D::mark_flag(attempt.mark)), rng)
-                        .await?,
-                ),
-                Operation::Verify => self.read_archive(&dir, &["verify"]).await.map(|()| None)?,
+                Operation::RestoreLatest => Some(self.restore_latest(&dir, rng).await?),
+                Operation::RestoreTime => {
+                    let flags = [SOURCE_FLAG, "--time", &time];
+                    Some(self.restore(&dir, &flags, rng).await?)
+                }
+                Operation::RestoreMark => {
+                    let flags = [SOURCE_FLAG, &D::mark_flag(attempt.mark)];
+                    Some(self.restore(&dir, &flags, rng).await?)
+                }
+                Operation::Drill => Some(self.drill(&dir, rng).await?),
+                Operation::Verify => {
+                    let flags = ["verify", SOURCE_FLAG];
+                    self.read_archive(&dir, &flags).await.map(|()| None)?
+                }
                 Operation::Export => Some(D::export(&address, &dir).await?),
                 Operation::Pack => self.pack(&attempt).await.map(|()| None)?,
                 Operation::Flood => D::flood(&address).await.map(|()| None)?,
@@ -238,14 +249,8 @@ impl<D: Database> Shared<D> {
     }
 
     /// Sometimes kills the first run, and runs the command again on what that left.
-    async fn restore(
-        &self,
-        dir: &Path,
-        target: Option<String>,
-        rng: &mut StdRng,
-    ) -> Result<Source> {
-        let mut flags = vec!["restore", "--revisions=keep", "--if-empty"];
-        flags.extend(target.as_deref());
+    pub async fn restore(&self, dir: &Path, target: &[&str], rng: &mut StdRng) -> Result<Source> {
+        let flags = [&["restore", "--revisions=keep", "--if-empty"], target].concat();
         let kill_after = Duration::from_millis(rng.random_range(10..200));
         if rng.random_bool(0.2) {
             let mut first = self.archive_command(dir, &flags);
@@ -283,73 +288,6 @@ impl<D: Database> Shared<D> {
                 format!("[{}]", outcome["reason"].as_str().unwrap_or_default())
             })
     }
-
-    /// Compares an output's current contents, and a sample of its earlier ones, with the oracle.
-    pub async fn check(&self, output: Output) -> Result<()> {
-        let (source, _server) = match output.source {
-            Source::Volume(dir) => {
-                let (address, server) = Self::serve(&dir).await?;
-                (Source::Server(address), Some(server))
-            }
-            source => (source, None),
-        };
-        let found = in_time(self.database.read(&source, &[None])).await?;
-        let (states, marks): (Vec<_>, Vec<_>) = {
-            let history = self.history.borrow();
-            let earlier = history
-                .lineage(history.identify(&found[0], output.expected)?)
-                .skip(1);
-            let earlier = earlier.map(|at| (at, Some(history.states[at].mark)));
-            let kept: Vec<_> = earlier
-                .filter(|it| it.1 >= Some(output.kept_from))
-                .collect();
-            kept.iter()
-                .rev()
-                .step_by(kept.len() / 3 + 1)
-                .copied()
-                .unzip()
-        };
-        let found = in_time(self.database.read(&source, &marks)).await?;
-        let mut history = self.history.borrow_mut();
-        for (state, found) in states.into_iter().zip(found) {
-            history
-                .compare(state, &found)
-                .context("its history is wrong")?;
-        }
-        history.note("Compared", output.origin);
-        Ok(())
-    }
-
-    async fn serve(volume: &Path) -> Result<(String, Child)> {
-        let (log, mut command) = (volume.with_extension("log"), node(volume));
-        command
-            .args([
-                "--standalone",
-                D::INTERFACE.flag(),
-                SMALL_SEGMENTS,
-                "--data-dir",
-            ])
-            .arg(volume);
-        // On a port chosen beforehand, a node of a concurrent test could answer instead.
-        command.arg("--client-listen=127.0.0.1:0");
-        let mut server = command.stderr(File::create(&log)?).spawn()?;
-        let address = until("a node on the copy", async || {
-            ensure!(server.try_wait()?.is_none(), "no node starts on it");
-            let log = fs::read_to_string(&log)?;
-            let logged = log
-                .split_once(" address=")
-                .and_then(|it| it.1.split_once(' '));
-            let Some((address, _)) = logged else {
-                return Ok(None);
-            };
-            Ok(in_time(D::ping(address))
-                .await
-                .ok()
-                .map(|()| address.to_owned()))
-        })
-        .await?;
-        Ok((address, server))
-    }
 }
 
 /// What was known when an operation began.
@@ -384,7 +322,9 @@ impl Attempt {
         let mut expected = Expected::default();
         match self.operation {
             // The loss of the newest objects can leave no trace.
-            Operation::RestoreLatest if !meanwhile.contains(&Fault::LostObject) => {
+            Operation::RestoreLatest | Operation::Drill
+                if !meanwhile.contains(&Fault::LostObject) =>
+            {
                 expected.from = self.archived.map_or(0, |(_, last)| last);
             }
             Operation::RestoreTime if !at_target.contains(&Fault::WrongClock) => {
@@ -413,7 +353,9 @@ impl Attempt {
                 }
                 return faults;
             }
-            Operation::RestoreLatest | Operation::Verify => self.archived.is_some(),
+            Operation::RestoreLatest | Operation::Drill | Operation::Verify => {
+                self.archived.is_some()
+            }
             Operation::RestoreTime | Operation::RestoreMark => {
                 self.archived.is_some_and(|(first, last)| {
                     // With a wrong clock, the last write does not date the archive's end.

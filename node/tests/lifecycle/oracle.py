@@ -53,27 +53,32 @@ def open_file(directory: str, read_only: bool = False) -> FileStorage:
     return FileStorage(path, blob_dir=f"{path}.blobs", read_only=read_only)
 
 
-def walk(storage: Any, mark: int | None = None) -> Contents:
-    """Everything that the root leads to as of a transaction."""
-    found, pending = {}, [z64]
-    while pending:
-        oid = pending.pop()
-        name = str(u64(oid))
-        if name in found:
-            continue
-        try:
-            revision = storage.loadBefore(oid, maxtid if mark is None else p64(mark + 1))
-        except POSKeyError:
-            revision = None
+def load(storage: Any, oid: bytes, mark: int | None) -> tuple[str, list[bytes]]:
+    """An object's description and references as of a transaction."""
+    try:
+        revision = storage.loadBefore(oid, maxtid if mark is None else p64(mark + 1))
         if revision is None:
-            found[name] = "missing"
-            continue
+            return "missing", []
         data, serial, _ = revision
-        pending += referencesf(data)
+        references = referencesf(data)
         if is_blob_record(data):
             with open(storage.loadBlob(oid, serial), "rb") as blob:
                 data += blob.read()
-        found[name] = f"tid {serial.hex()}, CRC {zlib.crc32(data):x}"
+    except POSKeyError:
+        return "missing", []
+    return f"tid {serial.hex()}, CRC {zlib.crc32(data):x}", references
+
+
+def walk(storage: Any, mark: int | None = None) -> Contents:
+    """Everything that the root leads to as of a transaction."""
+    found: Contents = {}
+    pending = [z64]
+    while pending:
+        oid = pending.pop()
+        name = str(u64(oid))
+        if name not in found:
+            found[name], references = load(storage, oid, mark)
+            pending += references
     return found
 
 
@@ -158,6 +163,10 @@ class Oracle:
     def read_file(self, directory: str, marks: list[int | None]) -> list[Contents]:
         with closing(open_file(directory, read_only=True)) as storage:
             return [walk(storage, mark) for mark in marks]
+
+    def read_each(self, directory: str, keys: list[str]) -> Contents:
+        with closing(open_file(directory, read_only=True)) as storage:
+            return {key: load(storage, p64(int(key)), None)[0] for key in keys}
 
     def read_server(self, address: str, marks: list[int | None]) -> list[Contents]:
         host, port = address.split(":")

@@ -1,5 +1,7 @@
 //! Runs commands, and waits for conditions.
 
+use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -13,7 +15,15 @@ pub const SMALL_SEGMENTS: &str = "--log-segment-bytes=4194304";
 pub fn binary() -> PathBuf {
     let given = std::env::var_os("LIFECYCLE_NODE");
     let path = given.unwrap_or(env!("CARGO_BIN_EXE_standby-node").into());
-    std::fs::canonicalize(path).expect("LIFECYCLE_NODE names a file")
+    fs::canonicalize(path).expect("LIFECYCLE_NODE names a file")
+}
+
+/// Returns a program that starts a node or an archiver with its log and clock in `dir`.
+pub fn wrapper(dir: &Path) -> Result<PathBuf> {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lifecycle/node.sh");
+    symlink(script, dir.join("node.sh"))?;
+    symlink(binary(), dir.join("standby-node"))?;
+    Ok(dir.join("node.sh"))
 }
 
 /// A `standby-node` command that runs in `dir`.
@@ -48,10 +58,20 @@ pub async fn copy(from: &Path, to: &Path) -> Result<()> {
     .await
 }
 
-pub async fn in_time<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
-    tokio::time::timeout(TIMEOUT, work)
-        .await
-        .context("it hangs")?
+pub fn files_below(path: PathBuf) -> Vec<PathBuf> {
+    match fs::read_dir(&path) {
+        Ok(entries) => entries
+            .flatten()
+            .flat_map(|it| files_below(it.path()))
+            .collect(),
+        Err(_) => vec![path],
+    }
+}
+
+pub fn in_time<T>(work: impl Future<Output = Result<T>>) -> impl Future<Output = Result<T>> {
+    // Nested futures would overflow the stack of a debug build.
+    let work = tokio::time::timeout(TIMEOUT, Box::pin(work));
+    async { work.await.context("it hangs")? }
 }
 
 pub async fn pause(ms: u64) {

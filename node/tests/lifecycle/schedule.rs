@@ -11,20 +11,21 @@ use standby_control::archive::ARCHIVE_CONFLICT;
 use standby_control::v1::{ArchiveReport, BaseBackup};
 use standby_core::CLOCK_EVERY_MS;
 use standby_node::replication::unix_ms;
-use standby_testkit::Interface;
 
+use crate::compare::Output;
 use crate::database::{Database, Source};
 use crate::history::{Expected, Fault};
-use crate::operations::{Operation, Output};
+use crate::operations::Operation;
 use crate::process::{in_time, pause, until};
-use crate::world::{PROCESSES, World};
+use crate::repair::read_address;
+use crate::world::{PROCESSES, Setup, World};
 
 const STEPS_PER_SEED: usize = 40;
 /// Maximum number of operations at once, besides the writer.
 const OPERATIONS_MAX: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+pub enum Step {
     Run(Operation),
     BaseBackup,
     RotateKey,
@@ -40,6 +41,8 @@ enum Step {
     LoseObject,
     LoseKey,
     CopyVolumes,
+    DamageNode,
+    DamageSoleCopy,
 }
 
 /// Each step's weight, and the share of the seeds that use it. Seeds with few kinds of faults
@@ -48,6 +51,7 @@ const STEPS: &[(Step, u32, f64)] = &[
     (Step::Run(Operation::RestoreLatest), 2, 1.0),
     (Step::Run(Operation::RestoreTime), 4, 1.0),
     (Step::Run(Operation::RestoreMark), 2, 1.0),
+    (Step::Run(Operation::Drill), 2, 0.4),
     (Step::Run(Operation::Verify), 1, 1.0),
     (Step::Run(Operation::Export), 2, 1.0),
     (Step::Run(Operation::Pack), 5, 0.7),
@@ -66,11 +70,48 @@ const STEPS: &[(Step, u32, f64)] = &[
     (Step::LoseObject, 2, 0.3),
     (Step::LoseKey, 1, 0.15),
     (Step::CopyVolumes, 3, 0.3),
+    (Step::DamageNode, 3, 0.7),
+    (Step::DamageSoleCopy, 2, 0.7),
 ];
+
+fn draw_steps(seed: u64) -> Vec<Step> {
+    let (mut rng, setup) = (StdRng::seed_from_u64(seed), Setup::draw(seed));
+    let mut steps = STEPS.to_vec();
+    steps.retain(|&(step, _, share)| {
+        rng.random_bool(share)
+            && match step {
+                Step::SetClock => setup.steps_clocks,
+                Step::Failover
+                | Step::Switchover
+                | Step::KillFollower
+                | Step::Resync
+                | Step::DamageNode => setup.nodes > 1,
+                _ => true,
+            }
+    });
+    let draw = |_| {
+        steps
+            .choose_weighted(&mut rng, |it| it.1)
+            .expect("a step")
+            .0
+    };
+    (0..STEPS_PER_SEED).map(draw).collect()
+}
+
+/// The steps that none of `seeds` takes.
+pub fn missing_steps(seeds: impl Iterator<Item = u64>) -> Vec<Step> {
+    let taken: Vec<_> = seeds.flat_map(draw_steps).collect();
+    let all = STEPS.iter().map(|it| it.0);
+    all.filter(|step| !taken.contains(step)).collect()
+}
 
 impl<D: Database> World<D> {
     pub async fn run(&mut self, seed: u64) -> Result<()> {
-        let ran = self.take_steps(seed).await;
+        let ran = Box::pin(self.take_steps(seed)).await;
+        // Without a primary, the last write stays in doubt.
+        if ran.is_err() && self.history().is_active(Fault::Outage) {
+            return ran;
+        }
         // Wrong data is the more serious finding, so a failure must not hide it.
         match (self.compare_all().await, ran) {
             (Err(compared), Err(ran)) => bail!("{ran:#}; and then: {compared:#}"),
@@ -79,7 +120,7 @@ impl<D: Database> World<D> {
     }
 
     async fn take_steps(&mut self, seed: u64) -> Result<()> {
-        let (mut rng, setup) = (StdRng::seed_from_u64(seed), self.shared.setup);
+        let mut rng = StdRng::seed_from_u64(seed.rotate_left(32));
         self.reset_oracle(seed)?;
         self.generate_key(true, &mut rng)?;
         self.cluster.enable_backups().await?;
@@ -93,32 +134,36 @@ impl<D: Database> World<D> {
         let (shared, own) = (Rc::clone(&self.shared), StdRng::from_rng(&mut rng));
         self.tasks
             .spawn_local(async move { shared.write(own).await });
-        let mut steps = STEPS.to_vec();
-        steps.retain(|&(step, _, share)| {
-            rng.random_bool(share)
-                && match step {
-                    Step::SetClock => setup.steps_clocks,
-                    Step::Failover | Step::Switchover | Step::KillFollower | Step::Resync => {
-                        setup.nodes > 1
-                    }
-                    _ => true,
-                }
-        });
-        for _ in 0..STEPS_PER_SEED {
+        let mut postponed = Vec::new();
+        for step in draw_steps(seed) {
             pause(rng.random_range(0..400)).await;
             self.observe().await?;
-            let step = steps.choose_weighted(&mut rng, |it| it.1)?.0;
             // With a generator of its own, a step's timing does not change the later steps.
-            let taken = self.take(step, StdRng::from_rng(&mut rng)).await;
-            taken.with_context(|| format!("{step:?}"))?;
+            postponed.push((step, StdRng::from_rng(&mut rng)));
+            // The oracle must know which state a sole copy has.
+            let imports = self.history().is_active(Fault::Import);
+            let is_due = |it: &mut (Step, _)| !imports || it.0 != Step::DamageSoleCopy;
+            for (step, rng) in postponed.extract_if(.., is_due) {
+                let taken = Box::pin(self.take(step, rng)).await;
+                taken.with_context(|| format!("{step:?}"))?;
+            }
+        }
+        self.heal().await?;
+        for (step, rng) in postponed {
+            Box::pin(self.take(step, rng)).await?;
         }
         self.require_success(&mut rng)
             .await
-            .context("after healing")
+            .context("after healing")?;
+        while let Some(result) = self.sole_copies.join_next().await {
+            result??;
+        }
+        Ok(())
     }
 
     async fn take(&mut self, step: Step, mut rng: StdRng) -> Result<()> {
-        if step == Step::CopyVolumes && self.history().is_active(Fault::Import) {
+        let copies = matches!(step, Step::CopyVolumes | Step::DamageSoleCopy);
+        if copies && self.history().is_active(Fault::Import) {
             // The oracle must know which state is copied.
             self.free_disk()?;
             self.wait("the import", |world, _| {
@@ -176,6 +221,8 @@ impl<D: Database> World<D> {
                 self.copy_volumes(self.copied.is_some() && rng.random_bool(0.8))
                     .await
             }
+            Step::DamageNode => Box::pin(self.damage_node(&mut rng)).await,
+            Step::DamageSoleCopy => self.spawn_sole_copy(rng).await,
         }
     }
 
@@ -203,7 +250,7 @@ impl<D: Database> World<D> {
         Ok(())
     }
 
-    async fn request_base(&mut self) -> Result<()> {
+    pub async fn request_base(&mut self) -> Result<()> {
         let archiver = self.start_archiver().await?;
         archiver
             .configure(|it| it.base_after_unix_ms = unix_ms())
@@ -317,7 +364,7 @@ impl<D: Database> World<D> {
         steps.sort_by_key(|it| it.0 == Step::Run(Operation::RestoreTime));
         for (step, ..) in &steps {
             if let Step::Run(operation) = *step
-                && operation != Operation::Flood
+                && !matches!(operation, Operation::Flood | Operation::Drill)
             {
                 self.until_success(operation, target, rng).await?;
             }
@@ -367,10 +414,7 @@ impl<D: Database> World<D> {
             self.cluster
                 .wait(at, "all entries", |it| it.applied_index >= commit)
                 .await?;
-            let source = Source::Server(match D::INTERFACE {
-                Interface::Etcd => self.cluster.node(at).client_address(),
-                Interface::Zeo => self.cluster.node(at).read_only_address(),
-            });
+            let source = Source::Server(read_address(self.cluster.node(at)));
             let expected = Expected {
                 from: self.history().head,
                 ..Expected::default()

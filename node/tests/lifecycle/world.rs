@@ -24,7 +24,7 @@ use crate::database::Database;
 use crate::history::{Fault, History, State};
 use crate::migration::{Migration, start_source};
 use crate::operations::Shared;
-use crate::process::{SMALL_SEGMENTS, binary, copy, in_time, node, run};
+use crate::process::{SMALL_SEGMENTS, binary, copy, files_below, in_time, node, run, wrapper};
 
 pub const DELETION_DELAY_MS: u64 = 1_500;
 /// The processes, each of which has a clock.
@@ -63,6 +63,8 @@ pub struct World<D> {
     pub shared: Rc<Shared<D>>,
     /// The writer and the running operations.
     pub tasks: JoinSet<Result<()>>,
+    /// The tests of sole copies, which need nothing from the cluster.
+    pub sole_copies: JoinSet<Result<()>>,
     pub cluster: LoopbackCluster,
     pub archiver: Option<Archiver>,
     pub primary: usize,
@@ -123,25 +125,10 @@ fn replace(dir: &Path, name: &str, text: &str) -> Result<()> {
     Ok(fs::rename(dir.join("next"), dir.join(name))?)
 }
 
-fn files_below(path: PathBuf) -> Vec<PathBuf> {
-    match fs::read_dir(&path) {
-        Ok(entries) => entries
-            .flatten()
-            .flat_map(|it| files_below(it.path()))
-            .collect(),
-        Err(_) => vec![path],
-    }
-}
-
 impl<D: Database> World<D> {
     pub async fn start(database: Rc<D>, setup: Setup, restored: &Path) -> Result<Self> {
         let (dir, disk) = (TempDir::with_prefix("lifecycle-")?, Tmpfs::mount(448));
-        let (wrapper, volume) = (dir.path().join("node.sh"), disk.path().join("restored"));
-        symlink(
-            concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lifecycle/node.sh"),
-            &wrapper,
-        )?;
-        symlink(binary(), dir.path().join("standby-node"))?;
+        let (wrapper, volume) = (wrapper(dir.path())?, disk.path().join("restored"));
         if setup.steps_clocks {
             symlink(libfaketime()?, dir.path().join("faketime.so"))?;
         }
@@ -182,6 +169,7 @@ impl<D: Database> World<D> {
         Ok(Self {
             shared,
             tasks: JoinSet::new(),
+            sole_copies: JoinSet::new(),
             cluster,
             archiver: None,
             primary: 0,

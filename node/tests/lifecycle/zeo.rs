@@ -19,8 +19,8 @@ use standby_venv::Venv;
 use standby_zeo_protocol::{Oid, Tid};
 use standby_zeo_transfer::{Client, ClientOptions};
 
-use crate::database::{Contents, Database, FLOOD_MIB, Source};
-use crate::process::{copy, node, outcome, pause, run};
+use crate::database::{Contents, Database, Errors, FLOOD_MIB, Source};
+use crate::process::{copy, in_time, node, outcome, pause, run};
 
 /// The oracle's process, which exits when its input closes.
 pub struct Zeo(RefCell<Child>);
@@ -49,6 +49,43 @@ impl Zeo {
 
 async fn connect(address: &str) -> Result<Client> {
     Ok(Client::connect(address, &ClientOptions::default()).await?)
+}
+
+/// Describes an object as the oracle does. A stock client would wait for a node that has exited.
+async fn describe(
+    address: &str,
+    client: &mut Option<Client>,
+    key: &str,
+    mark: Option<u64>,
+) -> Result<String> {
+    let options = ClientOptions {
+        read_only: true,
+        ..ClientOptions::default()
+    };
+    let client = match client {
+        Some(client) => client,
+        None => client.insert(Client::connect(address, &options).await?),
+    };
+    let oid = Oid(key.parse()?);
+    let before = mark.map_or(Tid::MAX, |mark| Tid(mark + 1));
+    let revision = match client.load_before(oid, before).await {
+        Err(error) if error.is("POSKeyError") => None,
+        result => result?,
+    };
+    let Some(revision) = revision else {
+        return Ok("missing".to_owned());
+    };
+    let mut data = revision.data.to_vec();
+    if String::from_utf8_lossy(&data).contains("ZODB.blob") {
+        client.load_blob(oid, revision.start, &mut data).await?;
+    }
+    let mut crc = flate2::Crc::new();
+    crc.update(&data);
+    Ok(format!(
+        "tid {:016x}, CRC {:x}",
+        revision.start.0,
+        crc.sum()
+    ))
 }
 
 /// Imports `Data.fs`, or follows a copy that gets its second half once the import has caught up.
@@ -205,5 +242,38 @@ impl Database for Zeo {
             Source::FileStorage(dir) => self.call(&json!(["read_file", dir, marks])),
             Source::Volume(_) => bail!("cannot read {source:?}"),
         }
+    }
+
+    async fn read_each(address: &str, keys: &[String], mark: Option<u64>) -> (Contents, Errors) {
+        let (mut found, mut errors) = (Contents::new(), Errors::new());
+        let mut client = None;
+        for key in keys {
+            match describe(address, &mut client, key, mark).await {
+                Ok(value) => _ = found.insert(key.clone(), value),
+                Err(error) => _ = (errors.insert(key.clone(), error), client.take()),
+            }
+        }
+        (found, errors)
+    }
+
+    async fn export_intact(
+        &self,
+        address: &str,
+        dir: &Path,
+        keys: &[String],
+    ) -> Result<Option<(Contents, Vec<String>)>> {
+        let mut command = node(dir);
+        command.args(["export", "Data.fs", "--skip-damaged", "--server", address]);
+        let output = in_time(async { Ok(command.output().await?) }).await?;
+        outcome(&output)?;
+        let report = String::from_utf8([output.stdout, output.stderr].concat())?;
+        let mut listed = keys.to_vec();
+        listed.retain(|key| {
+            let object = key.parse().map(|oid| format!("object {}", Oid(oid)));
+            let mut lines = report.lines();
+            let is_current = |line: &str| line.contains("left out of the current state");
+            object.is_ok_and(|object| lines.any(|it| is_current(it) && it.contains(&object)))
+        });
+        Ok(Some((self.call(&json!(["read_each", dir, keys]))?, listed)))
     }
 }
