@@ -122,21 +122,22 @@ impl Directory {
 
     fn check_layout(&self) -> io::Result<()> {
         let marker = self.blobs.join(LAYOUT_MARKER);
-        let found = ignore_missing(fs::read_to_string(&marker)).map_err(at(&marker))?;
-        match found.as_deref().map(|it| it.trim_matches('\0').trim()) {
-            Some(LAYOUT) => Ok(()),
-            // A crash can leave the marker empty or zeroed.
-            None | Some("") => {
+        let found = ignore_missing(fs::read(&marker)).map_err(at(&marker))?;
+        let found = String::from_utf8_lossy(found.as_deref().unwrap_or_default());
+        match found.trim_matches('\0').trim() {
+            LAYOUT => Ok(()),
+            other @ "lawn" => Err(io::Error::other(format!(
+                "{}: the blob directory has the layout {other:?}, but only {LAYOUT:?} is supported",
+                marker.display()
+            ))),
+            // ZODB has no third layout, so the marker is missing, torn or damaged.
+            _ => {
                 // The marker comes last, so that a start after a kill syncs the directory again.
                 let blobs = fs::canonicalize(&self.blobs)?;
                 blobs.parent().map_or(Ok(()), sync_path)?;
                 fs::write(&marker, LAYOUT).map_err(at(&marker))?;
                 sync_path(&marker)
             }
-            Some(other) => Err(io::Error::other(format!(
-                "{}: the blob directory has the layout {other:?}, but only {LAYOUT:?} is supported",
-                marker.display()
-            ))),
         }
     }
 

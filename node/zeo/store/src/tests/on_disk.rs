@@ -97,11 +97,15 @@ fn blob_paths_follow_the_bushy_layout() {
 }
 
 #[test]
-fn a_layout_marker_that_a_power_loss_zeroed_is_rewritten() {
+fn a_damaged_layout_marker_is_rewritten_and_a_lawn_one_refused() {
     let root = tempfile::tempdir().unwrap();
     let marker = root.path().join("blobs/.layout");
     Directory::open(root.path(), None).unwrap();
-    std::fs::write(&marker, [0; 5]).unwrap();
-    Directory::open(root.path(), None).unwrap();
-    assert_eq!(std::fs::read(marker).unwrap(), b"bushy");
+    for damaged in [&[0; 5][..], b"bu", b"bu\xffhy"] {
+        std::fs::write(&marker, damaged).unwrap();
+        Directory::open(root.path(), None).unwrap();
+        assert_eq!(std::fs::read(&marker).unwrap(), b"bushy");
+    }
+    std::fs::write(&marker, "lawn\n").unwrap();
+    assert!(Directory::open(root.path(), None).is_err());
 }
