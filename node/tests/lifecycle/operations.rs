@@ -146,19 +146,19 @@ impl<D: Database> Shared<D> {
                 (client.split(), server.split());
             let upload = async {
                 let mut bytes = [0; 256];
-                // Also after a reset, or the link would never serve the next connection.
                 while let Ok(count @ 1..) = requests.read(&mut bytes).await {
                     sent.borrow_mut().extend_from_slice(&bytes[..count]);
-                    on.write_all(&bytes[..count]).await?;
+                    let _ = on.write_all(&bytes[..count]).await;
                     pause(count as u64 / 6).await;
                 }
-                on.shutdown().await
+                let _ = on.shutdown().await;
+                std::future::pending().await
             };
-            let download = async {
-                let _ = tokio::io::copy(&mut replies, &mut back).await;
-                back.shutdown().await
-            };
-            tokio::join!(upload, download).0
+            // The server's end frees the link, because an import keeps a lost connection open.
+            tokio::select! {
+                result = upload => result,
+                result = tokio::io::copy(&mut replies, &mut back) => result,
+            }
         };
         let link = async {
             loop {
