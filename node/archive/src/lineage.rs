@@ -85,7 +85,13 @@ impl Lineage {
             (None, _) => {
                 let doubt = candidates.iter().rev().find_map(|(id, _)| self.doubt(id));
                 let (doubt, listed) = (doubt.unwrap_or_default(), self.list(candidates));
-                let what = format!("the archives of several clusters{doubt}; {CHOOSE}: {listed}");
+                let mut what =
+                    format!("the archives of several clusters{doubt}; {CHOOSE}: {listed}");
+                // The candidates may all be drills of a source that has stopped since.
+                let superseded = self.list(intact.iter().filter(|(id, _)| !is_candidate(id)));
+                if !superseded.is_empty() {
+                    what = format!("{what}; or a superseded one: {superseded}");
+                }
                 (ARCHIVE_AMBIGUOUS, what)
             }
         };

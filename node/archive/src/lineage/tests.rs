@@ -60,6 +60,7 @@ fn the_source_is_the_named_archive_or_the_end_of_the_chain() {
 
     let fork = lineage(&[CHAIN[0], CHAIN[1], ("c", Some("a"))]);
     assert_refused(chosen(&fork, None), ARCHIVE_AMBIGUOUS, "manifest: b (");
+    assert_refused(chosen(&fork, None), ARCHIVE_AMBIGUOUS, "superseded one: a");
     let unrelated = lineage(&[CHAIN[0], ("c", None)]);
     assert_refused(chosen(&unrelated, None), ARCHIVE_AMBIGUOUS, "c (since 1970");
     let unknown = chosen(&unrelated, Some("x"));
