@@ -416,7 +416,9 @@ impl<'a, D: Database> SoleCopy<'a, D> {
         }
         let alone = self.cluster.view()?.go_alone();
         self.cluster.record(alone, &[]).await?;
-        let serves = |it: &Report| has(it, epoch + 1) && it.serving;
+        // The test's reads are serializable, so they would not wait for the log to be replayed.
+        let has_replayed = |it: &Report| it.applied_index >= it.log_last_index;
+        let serves = |it: &Report| has(it, epoch + 1) && it.serving && has_replayed(it);
         let report = self.node().wait("serving", serves).await?;
         Ok(report.is_some())
     }
