@@ -300,7 +300,7 @@ impl<D: Database> World<D> {
     }
 
     /// Takes the last of the space only after the nodes have noticed, because running out in the
-    /// middle of an engine's write ends a node by design.
+    /// middle of an engine's write restarts a node, which the process tests cover.
     pub async fn fill_disk(&self, leave_bytes: u64) -> Result<()> {
         self.history().begin(Fault::FullDisk);
         self.history()
