@@ -6,6 +6,7 @@
 //! therefore be repeated, and leaves no volume that claims more than it has.
 
 mod plan;
+mod state;
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -13,17 +14,15 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, anyhow, ensure};
 use clap::{Args, ValueEnum as _};
-use standby_core::{Index, NodeId, Position, VolumeId};
-use standby_interface::{Interface, StateMachine as _, cgroup_memory_limit};
-use standby_store::engine::FjallEngine;
-use standby_store::log::{Log, Recovered};
+use standby_core::{Index, NodeId, VolumeId};
+use standby_store::log::Log;
 use standby_store::volume::{Committed, MetadataFile, Restore, Volume, VolumeError};
 
 use self::plan::{Findings, Plan};
+use self::state::{State, Stopped, has_files};
 use crate::config::InterfaceName;
-use crate::interfaces::{Etcd, EtcdOptions, Zeo, ZeoOptions};
 use crate::replication::Capabilities;
-use crate::state::{is_corruption, open_offline};
+use crate::state::is_corruption;
 
 /// What to do about a volume that `repair` can fix.
 pub(crate) const ADVICE: &str = "keep this volume unless another node is in sync; `standby-node \
@@ -60,6 +59,10 @@ pub(crate) struct RepairOptions {
     /// continues from it only after a forced promotion.
     #[arg(long)]
     accept_data_loss: bool,
+
+    /// Also repair an etcd state whose users may be lost, so that it starts without authentication.
+    #[arg(long, requires = "accept_data_loss")]
+    accept_auth_off: bool,
 }
 
 impl RepairOptions {
@@ -81,15 +84,26 @@ impl RepairOptions {
     fn repair(&self) -> anyhow::Result<Vec<String>> {
         let (mut volume, has_identity) =
             Volume::open_for_repair(&self.data_dir).context("--data-dir")?;
-        let (found, applied) = self.examine(&volume, has_identity)?;
+        let (found, state) = self.examine(&volume, has_identity)?;
         let plan = plan::plan(&found, self.claimed().as_ref())?;
+        let lacks_flag = state.may_disable_auth && !self.accept_auth_off;
+        let flag = if state.may_disable_auth {
+            " --accept-auth-off"
+        } else {
+            ""
+        };
+        let cause = if state.losses.is_empty() {
+            String::new()
+        } else {
+            format!("{STATE_LOST}: ")
+        };
         ensure!(
-            plan.losses.is_empty() || self.accept_data_loss,
-            "{}. Nothing was changed. If no other node has every acknowledged write, repeat this \
-             command with --accept-data-loss",
+            plan.losses.is_empty() || (self.accept_data_loss && !lacks_flag),
+            "{cause}{}. Nothing was changed. If no other node has every acknowledged write, repeat this \
+             command with --accept-data-loss{flag}",
             plan.losses.join("; ")
         );
-        apply(&mut volume, &found, plan, applied)
+        apply(&mut volume, &found, plan, state)
     }
 
     fn claimed(&self) -> Option<NodeId> {
@@ -99,8 +113,7 @@ impl RepairOptions {
         })
     }
 
-    /// Also returns the state's position.
-    fn examine(&self, volume: &Volume, has_identity: bool) -> anyhow::Result<(Findings, Position)> {
+    fn examine(&self, volume: &Volume, has_identity: bool) -> anyhow::Result<(Findings, State)> {
         let mut damaged = Vec::new();
         let view = intact(volume.load_view(), MetadataFile::View, &mut damaged)?;
         let feed = intact(volume.load_feed(), MetadataFile::Feed, &mut damaged)?;
@@ -125,17 +138,20 @@ impl RepairOptions {
         let interface = plan::interface(&files, recorded, self.interface)?;
 
         let log = Log::inspect(&volume.log_dir())?;
-        // Opening a missing state would create one.
-        let applied = if files.is_empty() {
-            Position::START
-        } else {
-            self.applied(volume, interface, &log)?
+        let stopped = Stopped {
+            volume,
+            interface,
+            log: &log,
+            blob_dir: self.zeo_blob_dir.as_deref(),
         };
-        let needs_salvage = log.damaged.is_some() || applied.index < log.base.index;
-        let salvaged = needs_salvage.then(|| Log::salvage(&volume.log_dir(), applied, None));
+        let state = stopped.state()?;
+        let needs_salvage =
+            log.damaged.is_some() || state.applied.index < log.base.index || state.needs_new_log();
+        let salvage = || Log::salvage(&volume.log_dir(), state.applied, state.through, None);
+        let salvaged = needs_salvage.then(salvage);
         let salvaged = salvaged.transpose()?;
         ensure!(
-            salvaged.is_none_or(|it| it.last.index > Index(0)),
+            state.jumps_to.is_some() || salvaged.is_none_or(|it| it.last.index > Index(0)),
             "{STATE_LOST}; {STATE_LOST_ADVICE}"
         );
         let findings = Findings {
@@ -145,57 +161,18 @@ impl RepairOptions {
             view: view.map(|stored| stored.view),
             committed: feed.committed,
             damaged,
-            last: salvaged.map_or(log.last, |it| it.last),
+            last: (state.jumps_to).unwrap_or(salvaged.map_or(log.last, |it| it.last)),
             salvaged,
+            state_losses: state.losses.clone(),
         };
-        Ok((findings, applied))
+        Ok((findings, state))
     }
-
-    /// The position from which a start will replay the log.
-    fn applied(
-        &self,
-        volume: &Volume,
-        interface: InterfaceName,
-        log: &Recovered,
-    ) -> anyhow::Result<Position> {
-        let memory_limit = cgroup_memory_limit();
-        let etcd = EtcdOptions {
-            memory_limit,
-            ..EtcdOptions::default()
-        };
-        let zeo = ZeoOptions {
-            blob_dir: self.zeo_blob_dir.clone(),
-            memory_limit,
-            ..ZeoOptions::default()
-        };
-        let applied = match interface {
-            InterfaceName::Etcd => checkpoint::<Etcd>(volume, &etcd),
-            InterfaceName::Zeo => checkpoint::<Zeo>(volume, &zeo),
-        };
-        match applied {
-            // The node quarantines the state, and rebuilds it from a log that has every entry.
-            Err(error) if is_corruption(&error) && log.base == Position::START => {
-                Ok(Position::START)
-            }
-            applied => applied.map_err(advise),
-        }
-    }
-}
-
-/// Makes the state durable, because the new log will begin after it.
-fn checkpoint<I: Interface>(volume: &Volume, options: &I::Options) -> anyhow::Result<Position> {
-    let (_interface, mut state) = open_offline::<I>(volume, options)?;
-    Ok(state.checkpoint()?)
 }
 
 fn interfaces_with_files(volume: &Volume) -> Vec<InterfaceName> {
     let dir = volume.engine_dir();
-    let has_files = |interface: &InterfaceName| match interface {
-        InterfaceName::Etcd => FjallEngine::exists(&dir),
-        InterfaceName::Zeo => FjallEngine::exists(&dir.join("index")),
-    };
     let all = InterfaceName::value_variants().iter().copied();
-    all.filter(has_files).collect()
+    all.filter(|it| has_files(&dir, *it)).collect()
 }
 
 /// A file's contents, or those of a missing one if it is damaged.
@@ -216,14 +193,17 @@ fn apply(
     volume: &mut Volume,
     found: &Findings,
     plan: Plan,
-    applied: Position,
+    mut state: State,
 ) -> anyhow::Result<Vec<String>> {
     let has_lost = !plan.losses.is_empty();
     let mut report = plan.losses;
-    // First, because only this needs much disk space.
-    if let Some(salvaged) = found.salvaged {
+    // First, because only these need much disk space.
+    let is_built = state.prepare(volume, &mut report)?;
+    if let Some(mut salvaged) = found.salvaged {
+        salvaged.last = found.last;
+        let applied = state.jumps_to.unwrap_or(state.applied);
         let dir = volume.begin_log_replacement()?;
-        let copied = Log::salvage(&volume.log_dir(), applied, Some(&dir))?;
+        let copied = Log::salvage(&volume.log_dir(), applied, state.through, Some(&dir))?;
         let read = Log::inspect(&dir)?;
         ensure!(
             copied == salvaged && read.damaged.is_none() && read.last == salvaged.last,
@@ -243,6 +223,7 @@ fn apply(
         volume.update_feed(|feed| feed.committed = Some(Committed::Through(found.last)))?;
         report.push(format!("kept the log up to entry {}", found.last.index));
     }
+    state.install(volume, is_built.then_some(found.interface), &mut report)?;
     if found.salvaged.is_some() {
         let (last, kept) = (found.last.index, volume.replace_log()?);
         let kept = kept.display();
@@ -268,7 +249,7 @@ pub(crate) fn advise(error: anyhow::Error) -> anyhow::Error {
         Some(VolumeError::Damaged { .. } | VolumeError::IdentityMissing { .. }) => {
             anyhow!("{error:#}; {ADVICE}")
         }
-        _ if is_corruption(&error) => anyhow!("{STATE_LOST}: {error:#}; {STATE_LOST_ADVICE}"),
+        _ if is_corruption(&error) => anyhow!("{STATE_LOST}: {error:#}; {ADVICE}"),
         _ => error,
     }
 }

@@ -127,6 +127,34 @@ pub(crate) fn open_offline<I: Interface>(
     )
 }
 
+/// Like [`open_offline`], for a state in another directory of the volume.
+pub(crate) fn open_offline_in<I: Interface>(
+    volume: &Volume,
+    dir: &Path,
+    options: &I::Options,
+) -> anyhow::Result<(I, I::Machine)> {
+    let dir = Directory {
+        path: dir.to_owned(),
+        quarantine: volume.damaged_engine_dir(),
+        is_only_copy: true,
+        policy: Arc::new(DamagePolicy {
+            rebuildable: Arc::default(),
+            scrub: Arc::default(),
+            marker: None,
+        }),
+        log_space: Arc::default(),
+    };
+    Ok(I::open(options, &dir)?)
+}
+
+/// Keeps the next start from quarantining the state in `dir` for damage that was found earlier.
+pub(crate) fn forget_damage(dir: &Path) -> std::io::Result<()> {
+    match std::fs::remove_file(dir.join(DAMAGE_MARKER)) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        removed => removed.and_then(|()| standby_store::disk::sync_directory(dir)),
+    }
+}
+
 /// The state's directory on the volume.
 #[derive(Clone)]
 struct Directory {

@@ -13,7 +13,7 @@ mod tokens;
 pub(crate) use access::{Access, Permission};
 pub use options::AuthOptions;
 pub(crate) use password::{Passwords, read_password_file};
-pub(crate) use store::{AuthStore, KEY_PREFIX, Published, ROOT};
+pub(crate) use store::{AuthStore, ENABLED_KEY, KEY_PREFIX, Published, ROOT, TOKEN_KEY};
 pub(crate) use tokens::{Tokens, new_token_key};
 
 #[cfg(test)]

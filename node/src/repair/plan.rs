@@ -22,6 +22,8 @@ pub(super) struct Findings {
     pub last: Position,
     /// What remains of the log, if it must be replaced.
     pub salvaged: Option<Salvaged>,
+    /// What the state has lost.
+    pub state_losses: Vec<String>,
 }
 
 /// The changes to make, besides setting the damaged files aside and replacing the log.
@@ -67,7 +69,8 @@ pub(super) fn plan(found: &Findings, claimed: Option<&NodeId>) -> anyhow::Result
     let is_view_lost = marks_committed || found.damaged.contains(&MetadataFile::View);
     identity.view_stored = view.is_some() && (identity.view_stored || !found.has_identity);
 
-    let mut losses = Vec::from_iter(found.salvaged.as_ref().and_then(lost_entries));
+    let mut losses = found.state_losses.clone();
+    losses.extend(found.salvaged.as_ref().and_then(lost_entries));
     // No other node relies on the promises of a standalone one.
     if identity.cluster_id != Some(ClusterId(STANDALONE_CLUSTER.to_owned())) {
         if is_view_lost {

@@ -111,6 +111,12 @@ impl Quarantine {
         }
     }
 
+    /// Whether a state is here that may have more than its replacement, which has reached `index`.
+    pub fn is_ahead_of(&self, index: Index) -> bool {
+        let extent = self.extent();
+        self.dir.exists() && (index == Index(0) || (index < extent && extent != UNKNOWN_EXTENT))
+    }
+
     fn extent(&self) -> Index {
         let text = fs::read_to_string(self.dir.join(EXTENT_FILE)).unwrap_or_default();
         let number = text.strip_prefix(EXTENT_PREFIX);

@@ -1,7 +1,10 @@
 //! `standby-node repair`, with the arguments that docs/troubleshooting.md gives.
 
+mod state;
+
 use std::collections::BTreeMap;
 use std::fs;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -167,11 +170,15 @@ async fn repair_refuses_what_the_volume_contradicts<W: Workload>() {
 }
 
 /// Lets the only copy acknowledge more keys, which its state then lacks, as after a power loss.
-async fn write_to_log_only<W: Workload>(cluster: &mut LoopbackCluster, data: &Path) {
+async fn write_to_log_only<W: Workload>(
+    cluster: &mut LoopbackCluster,
+    data: &Path,
+    keys: Range<u64>,
+) {
     let (engine, copy) = (data.join("engine"), data.with_extension("engine"));
     run(Command::new("cp").arg("-a").args([&engine, &copy])).expect("copy the state");
     serve_alone(cluster, 1).await;
-    create_all(&mut client::<W>(cluster, 1).await, KEYS..2 * KEYS).await;
+    create_all(&mut client::<W>(cluster, 1).await, keys).await;
     cluster.kill(1).expect("the node is running");
     fs::remove_dir_all(&engine).expect("remove the state");
     fs::rename(copy, engine).expect("restore the state");
@@ -179,7 +186,7 @@ async fn write_to_log_only<W: Workload>(cluster: &mut LoopbackCluster, data: &Pa
 
 async fn damage_that_the_state_covers_loses_nothing<W: Workload>() {
     let (mut cluster, data, id) = only_copy::<W>().await;
-    write_to_log_only::<W>(&mut cluster, &data).await;
+    write_to_log_only::<W>(&mut cluster, &data, KEYS..2 * KEYS).await;
     damage_log(&data);
     assert_says(&repair(&data, &id, "").expect("repaired"), "without loss");
     assert!(data.join("log.damaged").exists());
@@ -191,7 +198,7 @@ async fn damage_that_the_state_covers_loses_nothing<W: Workload>() {
 
 async fn damage_after_the_state_needs_an_approval<W: Workload>() {
     let (mut cluster, data, id) = only_copy::<W>().await;
-    write_to_log_only::<W>(&mut cluster, &data).await;
+    write_to_log_only::<W>(&mut cluster, &data, KEYS..2 * KEYS).await;
     let (kept, lost) = (KEYS + 2, value(KEYS + 2));
     let found = replaceable(&data).into_iter().find_map(|(path, bytes)| {
         Some((path, bytes.windows(lost.len()).position(|it| it == lost)?))

@@ -22,9 +22,9 @@ use crate::pb::authpb::{self, permission::Type};
 
 /// The first byte of every auth key in the engine.
 pub(crate) const KEY_PREFIX: u8 = b'u';
-pub(super) const ENABLED_KEY: &[u8] = b"uaauthEnabled";
+pub(crate) const ENABLED_KEY: &[u8] = b"uaauthEnabled";
 pub(super) const REVISION_KEY: &[u8] = b"uaauthRevision";
-pub(super) const TOKEN_KEY: &[u8] = b"uk";
+pub(crate) const TOKEN_KEY: &[u8] = b"uk";
 pub(super) const ROLE_PREFIX: &[u8] = b"ur";
 pub(super) const USER_PREFIX: &[u8] = b"uu";
 

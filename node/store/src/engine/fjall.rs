@@ -35,6 +35,7 @@ mod obsolete;
 mod pacing;
 mod reclaim;
 mod resync;
+mod salvage;
 mod scrub;
 mod store;
 mod unmarked;
@@ -56,6 +57,7 @@ use crate::scrub::Scrubbable;
 
 use image::Image;
 use resync::Resync;
+pub use salvage::{AfterBreak, Gap, Remains};
 use store::Store;
 
 const REMOVED_SUFFIX: &str = ".removed";

@@ -8,7 +8,7 @@ mod fjall;
 #[cfg(feature = "memory-engine")]
 mod memory;
 
-pub use self::fjall::{FjallEngine, FjallOptions};
+pub use self::fjall::{AfterBreak, FjallEngine, FjallOptions, Gap, Remains};
 #[cfg(feature = "memory-engine")]
 pub use memory::{Content, MemoryEngine};
 

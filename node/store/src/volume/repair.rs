@@ -12,9 +12,14 @@ use super::identity::random_volume_id;
 use super::restore::RESTORE_FILE;
 use super::{FIRST_LEVEL, IDENTITY_FILE, Identity, STATE_FILE, Volume, VolumeError, lock};
 use crate::disk::{DirectoryDisk, sync_directory};
+use crate::engine::FjallEngine;
 
 /// The directory in which a replacement of the log is written.
 const NEW_LOG_DIR: &str = "log.new";
+/// The same for the state.
+const NEW_STATE_DIR: &str = "engine.new";
+/// What a replaced state is kept as. A node would remove `engine.damaged`.
+const OLD_STATE: &str = "old-engine";
 
 /// A small file that a start needs, besides the identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,6 +117,28 @@ impl Volume {
             return self.rename(&new, &log);
         }
         Ok(())
+    }
+
+    /// Returns the directory for a replacement of the state, without any unfinished earlier one.
+    pub fn begin_state_replacement(&self) -> Result<PathBuf, VolumeError> {
+        let dir = self.path.join(NEW_STATE_DIR);
+        unless_missing(fs::remove_dir_all(&dir)).map_err(VolumeError::io("remove", &dir))?;
+        Ok(dir)
+    }
+
+    /// Atomically puts that durable replacement in place of the engine in `dir`. Returns where the
+    /// old one is.
+    pub fn replace_engine(&self, dir: &Path) -> Result<PathBuf, VolumeError> {
+        let kept = self.kept_as(OLD_STATE);
+        FjallEngine::replace_keeping(dir, &self.path.join(NEW_STATE_DIR), &kept)
+            .map_err(VolumeError::io("replace", dir))?;
+        Ok(kept)
+    }
+
+    /// Sets the state aside, and puts the quarantined one in its place.
+    pub fn restore_quarantined(&self) -> Result<(), VolumeError> {
+        self.rename(&self.engine_dir(), &self.kept_as("unfinished-engine"))?;
+        self.rename(&self.damaged_engine_dir(), &self.engine_dir())
     }
 
     /// An unused path for the damaged `name`.

@@ -23,8 +23,8 @@ const REVISION: u8 = 2;
 /// oid → marks: the [`PackPoint`]s up to which the object is garbage.
 const GARBAGE: u8 = 3;
 /// file ID → [`FileInfo`].
-const FILE: u8 = 4;
-const META: &[u8] = &[5];
+pub(crate) const FILE: u8 = 4;
+pub(crate) const META: &[u8] = &[5];
 /// tid, and oid for a revision → nothing: a [`Part`] that is lost. Releases before 0.3.0 ignore it.
 const LOSS: u8 = 6;
 
@@ -363,7 +363,7 @@ fn decode_transaction((key, value): Pair) -> Result<(Tid, Extent)> {
     value.finish((key_fields(key)?.tid()?, extent))
 }
 
-fn decode_file((key, value): Pair) -> Result<(u32, FileInfo)> {
+pub(crate) fn decode_file((key, value): Pair) -> Result<(u32, FileInfo)> {
     let mut value = Decoder::new(value, "index entry");
     let id = u32::try_from(key_fields(key)?.u64()?).map_err(|_| value.error("invalid file ID"))?;
     let file = FileInfo {

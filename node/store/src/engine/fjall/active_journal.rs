@@ -39,6 +39,11 @@ impl Mark {
         bytes
     }
 
+    /// Whether batches up to `end` in `journal` include all that were synced.
+    pub fn is_reached(self, journal: u64, end: SeqNo) -> bool {
+        self.end == 0 || (Self { journal, end }) >= self
+    }
+
     /// Returns `None` if the mark is missing or invalid.
     pub fn read(dir: &Path) -> io::Result<Option<Self>> {
         let Some(bytes) = first_bytes::<MARK_BYTES>(&dir.join(MARK_FILE))? else {
@@ -107,7 +112,7 @@ impl ActiveJournal {
         };
         let (file, bytes, end) = (path.display(), intact.bytes, intact.end);
         if let Some(mark) = Mark::read(dir)? {
-            if mark.end > 0 && (Mark { journal, end }) < mark {
+            if !mark.is_reached(journal, end) {
                 let message =
                     format!("{file}: journal is corrupt after {bytes} bytes, before its last sync");
                 return Err(io::Error::new(ErrorKind::InvalidData, message));

@@ -10,10 +10,10 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::limits::SCAN_CHUNK_BYTES;
 
-const TAG_START: u8 = 1;
-const TAG_ITEM: u8 = 2;
-const TAG_END: u8 = 3;
-const TRAILER: [u8; 4] = *b"FJL\x03";
+pub(super) const TAG_START: u8 = 1;
+pub(super) const TAG_ITEM: u8 = 2;
+pub(super) const TAG_END: u8 = 3;
+pub(super) const TRAILER: [u8; 4] = *b"FJL\x03";
 
 /// The intact batches at the start of a journal.
 #[derive(Default)]

@@ -16,9 +16,9 @@ use super::active_journal::MARK_FILE;
 use crate::disk::sync_directory;
 
 /// Suffix of journals, as in `7.jnl`. The highest number is active and the others are sealed.
-const JOURNAL: &str = ".jnl";
+pub(super) const JOURNAL: &str = ".jnl";
 /// Suffix of length links: `7-64012345.sealed` records that journal 7 had 64,012,345 bytes.
-const LENGTH_LINK: &str = ".sealed";
+pub(super) const LENGTH_LINK: &str = ".sealed";
 const READ_BYTES: u16 = 1 << 15;
 
 /// The number and path of the active journal.
@@ -61,7 +61,7 @@ pub(super) fn verify(dir: &Path) -> io::Result<()> {
 }
 
 /// Lists the files whose names end in a number followed by `suffix`, sorted by that number.
-fn numbered(dir: &Path, suffix: &str) -> io::Result<Vec<(u64, PathBuf)>> {
+pub(super) fn numbered(dir: &Path, suffix: &str) -> io::Result<Vec<(u64, PathBuf)>> {
     let number = |path: &Path| {
         let stem = path.file_name()?.to_str()?.strip_suffix(suffix)?;
         stem.rsplit('-').next()?.parse().ok()

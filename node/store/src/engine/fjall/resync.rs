@@ -44,6 +44,12 @@ pub(super) fn current(dir: &Path) -> io::Result<Option<u64>> {
     Ok(all.difference(&marked).max().copied())
 }
 
+/// A number above all that are in use.
+pub(super) fn unused(dir: &Path) -> io::Result<u64> {
+    let (all, marked) = numbers(dir)?;
+    Ok(all.union(&marked).max().map_or(1, |highest| highest + 1))
+}
+
 /// The databases to open at startup.
 struct Found {
     current: u64,
@@ -170,8 +176,7 @@ impl Resync {
 impl FjallEngine {
     pub(super) fn start_resync_store(&self) -> Result<(), EngineError> {
         self.remove_resync_store();
-        let (all, marked) = numbers(&self.dir).map_err(io_error)?;
-        let number = all.union(&marked).max().map_or(1, |highest| highest + 1);
+        let number = unused(&self.dir).map_err(io_error)?;
         // Sync the marker first, so that an incomplete database never exists without one.
         create_marker(&self.dir, number).map_err(io_error)?;
         *self.resync.lock() = Some(Resync::open(&self.dir, number, &self.options)?);

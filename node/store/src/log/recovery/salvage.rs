@@ -50,15 +50,16 @@ impl Log {
     }
 
     /// Finds the entries in `dir` that continue a state at `applied`. With `copy`, which must be an
-    /// empty directory, it also writes them there as a durable log.
+    /// empty directory, it also writes them there as a durable log. It keeps none after `through`.
     pub fn salvage(
         dir: &Path,
         applied: Position,
+        through: Option<Index>,
         copy: Option<&Path>,
     ) -> Result<Salvaged, LogError> {
         let disk = open(dir)?;
         let Some(copy) = copy else {
-            return Self::salvage_on(&disk, applied, &mut |_| Ok(()));
+            return Self::scan(&disk, applied, through, &mut |_| Ok(()));
         };
         let options = LogOptions {
             preallocate: false,
@@ -68,7 +69,7 @@ impl Log {
         if applied != Position::START {
             log.reset(applied)?;
         }
-        let salvaged = Self::salvage_on(&disk, applied, &mut |entry| log.append(&[entry]))?;
+        let salvaged = Self::scan(&disk, applied, through, &mut |entry| log.append(&[entry]))?;
         log.sync()?;
         log.mark()?;
         Ok(salvaged)
@@ -78,6 +79,15 @@ impl Log {
     pub fn salvage_on(
         disk: &dyn Disk,
         applied: Position,
+        keep: Keep<'_>,
+    ) -> Result<Salvaged, LogError> {
+        Self::scan(disk, applied, None, keep)
+    }
+
+    fn scan(
+        disk: &dyn Disk,
+        applied: Position,
+        through: Option<Index>,
         keep: Keep<'_>,
     ) -> Result<Salvaged, LogError> {
         let mut unused = Scanned::empty();
@@ -90,6 +100,7 @@ impl Log {
                 has_end: false,
             },
             has_diverged: false,
+            through,
             keep,
         };
         for (candidate, limit) in discard_superseded(candidates, &mut unused) {
@@ -103,6 +114,7 @@ struct Salvage<'a> {
     found: Salvaged,
     /// The log has another entry at the index of `found.last`, so it does not continue that one.
     has_diverged: bool,
+    through: Option<Index>,
     keep: Keep<'a>,
 }
 
@@ -112,7 +124,10 @@ impl Salvage<'_> {
         let last = self.found.last;
         self.found.highest = self.found.highest.max(position.index);
         self.has_diverged |= position.index == last.index && position != last;
-        !self.has_diverged && position.index == last.index.next() && position.epoch >= last.epoch
+        !self.has_diverged
+            && self.through != Some(last.index)
+            && position.index == last.index.next()
+            && position.epoch >= last.epoch
     }
 
     /// Reads a segment's valid frames up to the index `limit`. Returns whether no durable frame can

@@ -11,7 +11,7 @@ use standby_zeo_protocol::{Oid, Tid};
 
 use super::model::{Model, blob, iterated, put};
 use super::node::{replay, resync};
-use crate::{Directory, HOT_KEYS_FROM, Load, StoreOptions, ZeoState, blob_path};
+use crate::{Directory, HOT_KEYS_FROM, Load, Salvage, StoreOptions, ZeoState, blob_path};
 
 fn open(root: &Path) -> ZeoState {
     let options = FjallOptions::with_hot_keys_from(HOT_KEYS_FROM);
@@ -86,6 +86,35 @@ fn loads_stay_current_during_packs_and_after_a_restart() {
         .join(blob_path(Oid(0), model.last));
     assert_eq!(std::fs::read(&blob).unwrap(), [3; 100]);
     assert_eq!(blob.parent().unwrap().read_dir().unwrap().count(), 1);
+}
+
+#[test]
+fn an_index_that_is_rebuilt_after_a_pack_has_the_same_revisions() {
+    let (root, mut model) = (tempfile::tempdir().unwrap(), Model::default());
+    let (dir, new) = (root.path().join("store"), root.path().join("new"));
+    let mut state = open(&dir);
+    for round in 0..8 {
+        let writes: Vec<_> = (1..60).map(|oid| put(oid, vec![round; 500])).collect();
+        let tid = model.commit(&[writes, vec![blob(0, vec![round; 100])]].concat());
+        if round == 5 {
+            model.pack(tid, &[]);
+        }
+    }
+    replay(&mut state, &model).unwrap();
+    wait_until(|| !state.reader().info().compacting);
+    let applied = state.checkpoint().unwrap();
+    drop(state);
+    std::fs::remove_file(dir.join("index/1/keyspaces/2/current")).unwrap();
+
+    let salvage = Salvage::plan((&dir, None), applied, &|_, _| Ok(()));
+    let salvage = salvage.unwrap().expect("the index is damaged");
+    assert_eq!(salvage.applied, Some(applied));
+    assert!(salvage.losses.concat().contains("may be back"));
+    salvage.write_index(&new, None).unwrap();
+    FjallEngine::replace_keeping(&dir.join("index"), &new, &root.path().join("old")).unwrap();
+    let state = open(&dir);
+    wait_until(|| !state.reader().info().compacting);
+    assert_eq!(iterated(&state.reader()), model.live());
 }
 
 #[test]

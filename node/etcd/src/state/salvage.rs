@@ -1,0 +1,260 @@
+//! Builds a state from the [`Remains`] of a damaged engine, and says what it lacks.
+//!
+//! A lost record may be the newest version or the deletion of any key, so the only safe statement
+//! is about revisions: a key that changed after the last lost one is current.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::io;
+use std::ops::RangeInclusive;
+use std::path::Path;
+
+use bytes::Bytes;
+use prost::Message as _;
+use standby_core::Position;
+use standby_store::engine::{Batch, Engine as _, FjallEngine, Gap, Remains};
+
+use super::index::Rev;
+use super::records::{self, Metadata};
+use super::write::Head;
+use crate::auth::{self, AuthStore, ENABLED_KEY, ROOT, TOKEN_KEY};
+use crate::pb::statepb;
+
+/// The TTL of a lease whose record is lost. Its holder has that long to renew it.
+const LOST_LEASE_TTL_S: i64 = 3600;
+const BATCH_BYTES: usize = 1 << 20;
+
+/// What the readable records say about a key.
+struct Newest {
+    created: i64,
+    version: i64,
+    lease: i64,
+    /// The first record from which none is missing. The index counts versions, so it must not see
+    /// earlier ones.
+    whole_from: Rev,
+}
+
+/// A state that can be built from a damaged engine.
+pub struct Salvage {
+    remains: Remains,
+    /// The pairs other than records.
+    hot: BTreeMap<Bytes, Bytes>,
+    keys: HashMap<Vec<u8>, Newest>,
+    /// The highest revision to keep.
+    pub revision: i64,
+    /// The applied position, unless it is lost.
+    pub applied: Option<Position>,
+    /// What is or may be lost. Empty if the state is exact.
+    pub losses: Vec<String>,
+    /// Whether authentication is off in the new state, and may have been on.
+    pub may_disable_auth: bool,
+}
+
+impl Salvage {
+    /// Reads all of `remains`. `replays` says whether the log has the entries after a position.
+    pub fn plan(remains: Remains, replays: &dyn Fn(Position) -> bool) -> io::Result<Self> {
+        let mut hot = BTreeMap::new();
+        for pair in remains.pairs() {
+            let (key, value) = pair?;
+            if key >= records::HOT_KEYS_FROM {
+                hot.insert(key, value);
+            }
+        }
+        let number = |key: &[u8]| hot.get(key).and_then(|it| records::decode_number(it));
+        if number(records::META_FORMAT).is_some_and(|it| it != records::FORMAT) {
+            return Err(io::Error::other("the state has a newer format"));
+        }
+        let applied = hot.get(records::META_APPLIED);
+        let applied = applied.and_then(|it| records::decode_position(it));
+        let applied = applied.filter(|_| !remains.is_doubtful(records::META_APPLIED));
+        let head = Head {
+            revision: number(records::META_REVISION).unwrap_or(Head::EMPTY.revision),
+            compacted: number(records::META_COMPACTED).unwrap_or(Head::EMPTY.compacted),
+        };
+        // Later records are kept, unless they are part of an entry or will be written again.
+        let ends_at_head = !remains.is_doubtful(records::META_REVISION)
+            && (hot.contains_key(records::META_PARTIAL) || applied.is_some_and(replays));
+        let causes = remains.gaps.iter().map(|gap| gap.cause.clone());
+        let mut salvage = Self {
+            losses: Vec::from_iter(causes.collect::<BTreeSet<_>>()),
+            remains,
+            hot,
+            keys: HashMap::new(),
+            revision: if ends_at_head {
+                head.revision
+            } else {
+                i64::MAX
+            },
+            applied,
+            may_disable_auth: false,
+        };
+        let missing = salvage.read_records(head)?;
+        if !salvage.losses.is_empty() || applied.is_none() {
+            salvage.describe_records(&missing);
+            salvage.mend_leases();
+            salvage.mend_auth()?;
+            salvage.mend_metadata();
+        }
+        Ok(salvage)
+    }
+
+    /// Returns the uncompacted revisions that have no record.
+    fn read_records(&mut self, head: Head) -> io::Result<Vec<RangeInclusive<i64>>> {
+        let (mut missing, mut last) = (Vec::new(), head.compacted.max(Head::EMPTY.revision));
+        for pair in self.remains.pairs() {
+            let (key, record) = pair?;
+            let Some(rev) = records::record_rev(&key).filter(|it| it.main <= self.revision) else {
+                break;
+            };
+            missing.extend((rev.main > last + 1).then(|| last + 1..=rev.main - 1));
+            last = last.max(rev.main);
+            let kv = Metadata::decode(record)?;
+            let follows = |before: &&Newest| match (before.version, kv.version) {
+                (0, version) => version == 1,
+                (_, 0) => true,
+                (old, new) => new == old + 1 && before.created == kv.create_revision,
+            };
+            let before = self.keys.get(&kv.key).filter(follows);
+            let newest = Newest {
+                created: kv.create_revision,
+                version: kv.version,
+                lease: kv.lease,
+                whole_from: before.map_or(rev, |it| it.whole_from),
+            };
+            self.keys.insert(kv.key, newest);
+        }
+        missing.extend((head.revision > last).then(|| last + 1..=head.revision));
+        self.revision = last.max(head.revision);
+        Ok(missing)
+    }
+
+    fn touches(&self, prefix: u8) -> bool {
+        self.remains.gaps.iter().any(|gap| gap.touches(&[prefix]))
+    }
+
+    fn describe_records(&mut self, missing: &[RangeInclusive<i64>]) {
+        let main = |key: &[u8]| records::record_rev(key).map(|it| it.main);
+        let bounds = |gap: &Gap| {
+            let through = gap.through.as_deref().and_then(main);
+            (
+                main(&gap.from).unwrap_or(1),
+                through.unwrap_or(self.revision),
+            )
+        };
+        let gaps = self.remains.gaps.iter();
+        let gaps = gaps.filter(|gap| gap.touches(&[records::RECORD]));
+        let gaps: BTreeSet<_> = gaps.map(bounds).collect();
+        let Some(last) = gaps.iter().map(|(_, through)| *through).max() else {
+            return;
+        };
+        let join = |ranges: &mut dyn Iterator<Item = (i64, i64)>| {
+            let texts = ranges.map(|(from, to)| format!("{from}-{to}"));
+            texts.collect::<Vec<_>>().join(", ")
+        };
+        if !missing.is_empty() {
+            let missing = join(&mut missing.iter().map(|it| (*it.start(), *it.end())));
+            self.losses.push(format!("revisions {missing} are missing"));
+        }
+        self.losses.push(format!(
+            "changes of revisions {} may be lost, so a key whose mod revision is at most {last} \
+             may be outdated or deleted, and other keys may be missing",
+            join(&mut gaps.into_iter())
+        ));
+    }
+
+    /// Without its lease, a key would never expire.
+    fn mend_leases(&mut self) {
+        let attached = self.keys.values().map(|it| it.lease).filter(|id| *id != 0);
+        let lost = attached.filter(|id| !self.hot.contains_key(&records::lease_key(*id)));
+        for id in lost.collect::<BTreeSet<_>>() {
+            let lease = statepb::Lease {
+                ttl_s: LOST_LEASE_TTL_S,
+                granted_index: 0,
+            };
+            (self.hot).insert(records::lease_key(id), lease.encode_to_vec().into());
+            self.losses.push(format!(
+                "lease {id:016x} is lost, and is granted again with a TTL of {LOST_LEASE_TTL_S} s"
+            ));
+        }
+    }
+
+    fn mend_auth(&mut self) -> io::Result<()> {
+        if !self.touches(auth::KEY_PREFIX) {
+            return Ok(());
+        }
+        let mut store = AuthStore::default();
+        for (key, value) in &self.hot {
+            if key.starts_with(&[auth::KEY_PREFIX]) {
+                store.set(key, Some(value)).map_err(io::Error::other)?;
+            }
+        }
+        // The auth revision may have gone back, so no earlier token may stay valid.
+        self.hot.remove(TOKEN_KEY);
+        let has_root = store.users.get(ROOT).is_some_and(|it| it.has_role(ROOT));
+        self.may_disable_auth = !(store.enabled && has_root);
+        let outcome = if self.may_disable_auth {
+            self.hot.remove(ENABLED_KEY);
+            "authentication will be OFF, even if it was on"
+        } else {
+            "authentication stays on"
+        };
+        self.losses.push(format!(
+            "changes of users, passwords and roles may be lost, and {outcome}"
+        ));
+        Ok(())
+    }
+
+    fn mend_metadata(&mut self) {
+        if self.applied.is_none() {
+            self.losses.push(format!(
+                "the state's position is lost, so any writes after revision {} are too",
+                self.revision
+            ));
+        }
+        if self.hot.remove(records::META_MIRROR).is_some() {
+            (self.losses).push("the cluster stops following its source".to_owned());
+        }
+        // Compacted records may be back.
+        for key in [
+            records::META_SWEPT,
+            records::META_PARTIAL,
+            records::RESTORE_CURSOR,
+        ] {
+            self.hot.remove(key);
+        }
+        for (key, number) in [
+            (records::META_FORMAT, records::FORMAT),
+            (records::META_REVISION, self.revision),
+        ] {
+            self.hot.insert(key.into(), records::encode_number(number));
+        }
+    }
+
+    /// Durably writes the state, at `applied`, as a new engine in `dir`.
+    pub fn write(&self, dir: &Path, applied: Position) -> io::Result<()> {
+        let engine = FjallEngine::open(dir, &records::engine_options());
+        let engine = engine.map_err(io::Error::other)?;
+        let write = |batch| engine.write(batch).map_err(io::Error::other);
+        let (mut batch, mut bytes) = (Batch::default(), 0);
+        for pair in self.remains.pairs() {
+            let (key, record) = pair?;
+            let Some(rev) = records::record_rev(&key).filter(|it| it.main <= self.revision) else {
+                break;
+            };
+            let newest = self.keys.get(&Metadata::decode(&record[..])?.key);
+            if self.losses.is_empty() || newest.is_some_and(|it| rev >= it.whole_from) {
+                bytes += key.len() + record.len();
+                batch.put(key, record);
+            }
+            if bytes >= BATCH_BYTES {
+                write(std::mem::take(&mut batch))?;
+                bytes = 0;
+            }
+        }
+        for (key, value) in &self.hot {
+            batch.put(key.clone(), value.clone());
+        }
+        batch.put(records::META_APPLIED, records::encode_position(applied));
+        write(batch)?;
+        engine.persist().map_err(io::Error::other)
+    }
+}

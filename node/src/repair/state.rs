@@ -1,0 +1,300 @@
+//! Finds the state that a volume continues from, and mends it if it is damaged.
+//!
+//! A state that has lost something is no longer the result of its log. It therefore moves to a
+//! position that no other node has, so that they all resync from it, and to a revision that no
+//! client has seen.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, anyhow};
+use standby_core::{Entry, Index, Position};
+use standby_etcd::state::{HOT_KEYS_FROM, Salvage as EtcdSalvage};
+use standby_interface::{Interface, Jump, Rebase, StateMachine as _, cgroup_memory_limit};
+use standby_store::disk::DirectoryDisk;
+use standby_store::engine::{AfterBreak, FjallEngine, Remains};
+use standby_store::log::{Log, Recovered};
+use standby_store::volume::Volume;
+use standby_zeo_store::Salvage as ZeoSalvage;
+
+use super::{STATE_LOST, STATE_LOST_ADVICE};
+use crate::config::InterfaceName;
+use crate::interfaces::{Etcd, EtcdOptions, Zeo, ZeoOptions};
+use crate::state::quarantine::Quarantine;
+use crate::state::recovery::continues;
+use crate::state::{forget_damage, is_corruption, open_offline_in};
+
+/// How far the index and the revision jump. etcd's manual suggests as much for a restore.
+const JUMP_ENTRIES: u64 = 1_000_000_000;
+
+/// The directory of a state's key-value engine.
+fn engine_in(dir: &Path, interface: InterfaceName) -> PathBuf {
+    match interface {
+        InterfaceName::Etcd => dir.to_owned(),
+        InterfaceName::Zeo => dir.join("index"),
+    }
+}
+
+pub(super) fn has_files(dir: &Path, interface: InterfaceName) -> bool {
+    FjallEngine::exists(&engine_in(dir, interface))
+}
+
+enum Salvage {
+    Etcd(Box<EtcdSalvage>),
+    Zeo(Box<ZeoSalvage>),
+}
+
+/// The state that the volume continues from.
+#[derive(Default)]
+pub(super) struct State {
+    /// The position from which the log is replayed.
+    pub applied: Position,
+    /// The last entry that it can apply, if there is a limit.
+    pub through: Option<Index>,
+    /// Where it moves after the replay.
+    pub jumps_to: Option<Position>,
+    pub is_quarantined: bool,
+    pub losses: Vec<String>,
+    pub may_disable_auth: bool,
+    salvage: Option<Salvage>,
+}
+
+/// A stopped node's volume.
+pub(super) struct Stopped<'a> {
+    pub volume: &'a Volume,
+    pub interface: InterfaceName,
+    pub log: &'a Recovered,
+    pub blob_dir: Option<&'a Path>,
+}
+
+impl Stopped<'_> {
+    /// Chooses between the state and the quarantined one that it was to replace.
+    pub fn state(&self) -> anyhow::Result<State> {
+        let state = self.examine(&self.volume.engine_dir())?;
+        let is_continued = continues(self.log, state.applied);
+        let reach = if is_continued {
+            self.log.last
+        } else {
+            state.applied
+        };
+        if !Quarantine::of(self.volume).is_ahead_of(reach.index) {
+            return Ok(state);
+        }
+        match self.examine(&self.volume.damaged_engine_dir()) {
+            Ok(mut older) if older.applied > reach => {
+                let loss = format!(
+                    "the state is an unfinished copy, and the quarantined one ends at entry {}",
+                    older.applied.index
+                );
+                older.losses.insert(0, loss);
+                older.is_quarantined = true;
+                Ok(older)
+            }
+            Err(error) if reach == Position::START => Err(error.context("the quarantined state")),
+            _ => Ok(state),
+        }
+    }
+
+    fn examine(&self, dir: &Path) -> anyhow::Result<State> {
+        // Opening a missing state would create one.
+        if !has_files(dir, self.interface) {
+            return Ok(State::default());
+        }
+        // The node quarantines a damaged state, and rebuilds it from a log that has every entry.
+        let log = self.log;
+        let rebuilds = dir == self.volume.engine_dir() && log.base == Position::START;
+        let is_log_whole = rebuilds && log.damaged.is_none() && log.last != Position::START;
+        // This comes first, because opening a damaged journal truncates it.
+        let damaged = match self.interface {
+            _ if is_log_whole => None,
+            InterfaceName::Etcd => self.salvage_etcd(dir)?,
+            InterfaceName::Zeo => self.salvage_zeo(dir)?,
+        };
+        if let Some((state, at_least)) = damaged {
+            let is_in_log = rebuilds && at_least.is_some_and(|it| it <= log.last.index);
+            return Ok(if is_in_log { State::default() } else { state });
+        }
+        let zeo = ZeoOptions {
+            blob_dir: self.blob_dir.map(Path::to_owned),
+            memory_limit: cgroup_memory_limit(),
+            ..ZeoOptions::default()
+        };
+        let applied = match self.interface {
+            InterfaceName::Etcd => self.checkpoint::<Etcd>(dir, &etcd_options()),
+            InterfaceName::Zeo => self.checkpoint::<Zeo>(dir, &zeo),
+        };
+        match applied {
+            Err(error) if is_corruption(&error) && rebuilds => Ok(State::default()),
+            Err(error) if is_corruption(&error) => {
+                Err(anyhow!("{STATE_LOST}: {error:#}; {STATE_LOST_ADVICE}"))
+            }
+            applied => Ok(State {
+                applied: applied?,
+                ..State::default()
+            }),
+        }
+    }
+
+    /// Makes the state durable, because the new log will begin after it.
+    fn checkpoint<I: Interface>(
+        &self,
+        dir: &Path,
+        options: &I::Options,
+    ) -> anyhow::Result<Position> {
+        let (_interface, mut state) = open_offline_in::<I>(self.volume, dir, options)?;
+        Ok(state.checkpoint()?)
+    }
+
+    fn beyond(&self, applied: Position) -> Position {
+        let last = self.log.last;
+        let index = Index(applied.index.max(last.index).0 + JUMP_ENTRIES);
+        Position::new(applied.epoch.max(last.epoch), index)
+    }
+
+    /// Returns a damaged state, with an index that it is known to have reached.
+    fn salvage_etcd(&self, dir: &Path) -> anyhow::Result<Option<(State, Option<Index>)>> {
+        let read = |after| {
+            Remains::read(dir, HOT_KEYS_FROM, after)
+                .with_context(|| format!("cannot read {}", dir.display()))
+        };
+        let remains = read(AfterBreak::Drop)?;
+        if !remains.is_damaged {
+            return Ok(None);
+        }
+        let replays = |applied| continues(self.log, applied);
+        let is_earlier = remains.is_earlier_state;
+        let mut salvage = EtcdSalvage::plan(remains, &replays)?;
+        // A restored journal begins with another cluster's positions, which may equal this log's.
+        let is_restored = !matches!(self.volume.load_restore(), Ok(None));
+        if is_earlier && (is_restored || !salvage.applied.is_some_and(replays)) {
+            drop(salvage);
+            salvage = EtcdSalvage::plan(read(AfterBreak::Keep)?, &replays)?;
+        }
+        // An entry adds at most one revision.
+        let at_least = Index(salvage.revision.unsigned_abs());
+        let at_least = salvage.applied.map_or(at_least, |it| it.index);
+        let applied = salvage.applied.unwrap_or(self.log.last);
+        let state = State {
+            applied,
+            jumps_to: (!salvage.losses.is_empty()).then(|| self.beyond(applied)),
+            losses: salvage.losses.clone(),
+            may_disable_auth: salvage.may_disable_auth,
+            salvage: Some(Salvage::Etcd(salvage.into())),
+            ..State::default()
+        };
+        Ok(Some((state, Some(at_least))))
+    }
+
+    fn salvage_zeo(&self, dir: &Path) -> anyhow::Result<Option<(State, Option<Index>)>> {
+        let log = |after, visit: &mut dyn FnMut(Entry)| read_log(self.volume, after, visit);
+        let salvage = match ZeoSalvage::plan((dir, self.blob_dir), self.log.base, &log) {
+            Ok(Some(salvage)) => salvage,
+            Ok(None) => return Ok(None),
+            Err(error) if error.is_corruption() => {
+                return Err(anyhow!("{STATE_LOST}: {error}; {STATE_LOST_ADVICE}"));
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let (known, applied) = (salvage.applied, salvage.applied.unwrap_or(self.log.last));
+        let state = State {
+            applied,
+            through: salvage.applies_through(),
+            jumps_to: known.is_none().then(|| self.beyond(applied)),
+            losses: salvage.losses.clone(),
+            salvage: Some(Salvage::Zeo(salvage.into())),
+            ..State::default()
+        };
+        Ok(Some((state, known.map(|it| it.index))))
+    }
+}
+
+fn etcd_options() -> EtcdOptions {
+    EtcdOptions {
+        memory_limit: cgroup_memory_limit(),
+        ..EtcdOptions::default()
+    }
+}
+
+fn read_log(volume: &Volume, after: Position, visit: &mut dyn FnMut(Entry)) -> io::Result<()> {
+    let disk = DirectoryDisk::open(&volume.log_dir())?;
+    let read = Log::salvage_on(&disk, after, &mut |entry| {
+        visit(entry);
+        Ok(())
+    });
+    read.map(drop).map_err(io::Error::other)
+}
+
+impl State {
+    /// Whether the log must be replaced by one that continues this state.
+    pub fn needs_new_log(&self) -> bool {
+        self.is_quarantined || self.jumps_to.is_some() || self.through.is_some()
+    }
+
+    /// Makes the changes that lose nothing. Returns whether it has built a new engine.
+    pub fn prepare(&mut self, volume: &Volume, report: &mut Vec<String>) -> anyhow::Result<bool> {
+        match self.salvage.take() {
+            None => return Ok(false),
+            Some(Salvage::Etcd(salvage)) => self.build_etcd(volume, *salvage)?,
+            Some(Salvage::Zeo(salvage)) => {
+                let base = Log::inspect(&volume.log_dir())?.base;
+                let log = |after, visit: &mut dyn FnMut(Entry)| read_log(volume, after, visit);
+                if salvage.refill_stages(base, &log)? > 0 {
+                    report.push("rewrote the damaged stage files from the log".to_owned());
+                }
+                if !salvage.has_damaged_index() {
+                    return Ok(false);
+                }
+                let jump = self.jumps_to.map(|position| (position, JUMP_ENTRIES));
+                let written = salvage.write_index(&volume.begin_state_replacement()?, jump);
+                written.context("cannot write the new index")?;
+            }
+        }
+        Ok(true)
+    }
+
+    fn build_etcd(&self, volume: &Volume, salvage: EtcdSalvage) -> anyhow::Result<()> {
+        let dir = volume.begin_state_replacement()?;
+        let written = salvage.write(&dir, self.applied);
+        written.context("cannot write the new state")?;
+        drop(salvage);
+        let (_interface, mut state) = open_offline_in::<Etcd>(volume, &dir, &etcd_options())?;
+        if let Some(position) = self.jumps_to {
+            let mut replayed = Ok(0);
+            read_log(volume, self.applied, &mut |entry| {
+                if replayed.is_ok() {
+                    replayed = state.replay(&[entry]);
+                }
+            })?;
+            replayed.context("cannot replay the log")?;
+            let jump = Some(Jump {
+                entries: JUMP_ENTRIES,
+                highest_mark: 0,
+            });
+            state.rebase(Rebase { position, jump })?;
+        }
+        state.checkpoint()?;
+        Ok(())
+    }
+
+    /// Puts this state in place, with the engine that [`State::prepare`] has built, if any.
+    pub fn install(
+        &self,
+        volume: &Volume,
+        built: Option<InterfaceName>,
+        report: &mut Vec<String>,
+    ) -> anyhow::Result<()> {
+        let dir = volume.engine_dir();
+        if self.is_quarantined {
+            forget_damage(&volume.damaged_engine_dir())?;
+            volume.restore_quarantined()?;
+            report.push("brought the quarantined state back".to_owned());
+        }
+        if let Some(interface) = built {
+            let kept = volume.replace_engine(&engine_in(&dir, interface))?;
+            forget_damage(&dir)?;
+            let kept = kept.display();
+            report.push(format!("rebuilt the engine; the old one is {kept}"));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,128 @@
+//! Reads the intact batches of all journals, including those after a broken one.
+
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+
+use bytes::Buf as _;
+use lsm_tree::{InternalValue, SeqNo, ValueType};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::super::active_journal::Mark;
+use super::super::batches::{TAG_END, TAG_ITEM, TAG_START, TRAILER};
+use super::super::journals::{JOURNAL, LENGTH_LINK, numbered};
+use super::read_file;
+
+/// A change, after the number of its keyspace.
+type Item = (u64, InternalValue);
+
+/// One or more unreadable batches.
+pub(super) struct Break {
+    pub cause: String,
+    /// The sequence numbers that they may have had.
+    pub seqnos: Range<SeqNo>,
+}
+
+#[derive(Default)]
+pub(super) struct Journals {
+    /// In the order in which they were written.
+    pub items: Vec<Item>,
+    pub breaks: Vec<Break>,
+    /// One more than the last batch's sequence number.
+    end: SeqNo,
+}
+
+impl Journals {
+    pub fn read(database: &Path) -> io::Result<Self> {
+        let files = numbered(database, JOURNAL)?;
+        let lengths = numbered(database, LENGTH_LINK)?;
+        let mark = Mark::read(database)?;
+        let mut journals = Self::default();
+        if files.is_empty() {
+            journals.broke(database);
+        }
+        for (at, (number, path)) in files.iter().enumerate() {
+            let is_active = at + 1 == files.len();
+            let is_synced = |end| mark.is_some_and(|mark| mark.is_reached(*number, end));
+            let bytes = read_file(path)?;
+            let used = bytes.iter().rposition(|it| *it != 0);
+            let mut rest = &bytes[..used.map_or(0, |last| last + 1)];
+            while !rest.is_empty() {
+                if let Some((seqno, items, after)) = batch(rest) {
+                    journals.add(seqno, items);
+                    rest = after;
+                } else if is_active && is_synced(journals.end) {
+                    // A torn tail.
+                    break;
+                } else {
+                    journals.broke(path);
+                    let next = rest[1..].iter().position(|it| *it == TAG_START);
+                    rest = next.map_or(&[], |next| &rest[next + 1..]);
+                }
+            }
+            // An earlier start may have truncated a sealed journal.
+            let is_own = |link: &Path| {
+                let name = link.file_name().unwrap_or_default().to_string_lossy();
+                name.starts_with(&format!("{number}-"))
+            };
+            let mut own = lengths.iter().filter(|(_, link)| is_own(link));
+            if own.any(|(length, _)| *length > bytes.len() as u64)
+                || (is_active && mark.is_some() && !is_synced(journals.end))
+            {
+                journals.broke(path);
+            }
+        }
+        Ok(journals)
+    }
+
+    fn open_break(&mut self) -> Option<&mut Break> {
+        (self.breaks.last_mut()).filter(|it| it.seqnos.end == SeqNo::MAX)
+    }
+
+    fn broke(&mut self, path: &Path) {
+        if self.open_break().is_none() {
+            self.breaks.push(Break {
+                cause: format!("the journal in {} is damaged", path.display()),
+                seqnos: self.end..SeqNo::MAX,
+            });
+        }
+    }
+
+    fn add(&mut self, seqno: SeqNo, items: Vec<Item>) {
+        // No checksum covers the sequence number, so the order in the file overrules it.
+        let seqno = seqno.max(self.end).min(SeqNo::MAX - 1);
+        if let Some(open) = self.open_break() {
+            open.seqnos.end = seqno;
+        }
+        self.end = seqno + 1;
+        for (keyspace, mut item) in items {
+            item.key.seqno = seqno;
+            self.items.push((keyspace, item));
+        }
+    }
+}
+
+/// Parses the batch at the start of `bytes` (fjall 3.1, `journal/entry.rs`), and returns the rest.
+fn batch(bytes: &[u8]) -> Option<(SeqNo, Vec<Item>, &[u8])> {
+    let mut rest = bytes.strip_prefix(&[TAG_START])?;
+    let (count, seqno) = (rest.try_get_u32_le().ok()?, rest.try_get_u64_le().ok()?);
+    let (covered, mut items) = (rest, Vec::new());
+    for _ in 0..count {
+        rest = rest.strip_prefix(&[TAG_ITEM])?;
+        let kind = ValueType::try_from(rest.try_get_u8().ok()?).ok()?;
+        let _compression = rest.try_get_u8().ok()?;
+        let keyspace = rest.try_get_u64_le().ok()?;
+        let key_bytes = usize::from(rest.try_get_u16_le().ok()?);
+        let _uncompressed_bytes = rest.try_get_u32_le().ok()?;
+        let value_bytes = rest.try_get_u32_le().ok()? as usize;
+        let key = rest.split_off(..key_bytes).filter(|key| !key.is_empty())?;
+        let value = rest.split_off(..value_bytes)?;
+        items.push((
+            keyspace,
+            InternalValue::from_components(key, value, 0, kind),
+        ));
+    }
+    let checksum = xxh3_64(&covered[..covered.len() - rest.len()]).to_le_bytes();
+    let rest = rest.strip_prefix(&[TAG_END])?.strip_prefix(&checksum)?;
+    Some((seqno, items, rest.strip_prefix(&TRAILER)?))
+}

@@ -1,0 +1,272 @@
+//! `repair` for a state that is damaged or quarantined, and that no log can rebuild.
+
+use etcd_client::{Client, ConnectOptions, GetOptions, PutOptions};
+
+use standby_zeo_protocol::{Oid, Tid};
+
+use super::*;
+use crate::support::contents;
+use crate::workload::Zeo;
+
+for_each_interface!(quarantined_state_comes_back_once_its_source_is_gone);
+
+/// Also passes the flag that only a state with doubtful users needs.
+const ACCEPT_AUTH_OFF: &str = "--accept-data-loss, --accept-auth-off";
+const LARGE_KEYS: u64 = 20;
+
+/// Leaves a log that begins after the state, and returns the state's database.
+fn release_log<W: Workload>(data: &Path, id: &NodeId) -> PathBuf {
+    damage_log(data);
+    assert_says(&repair(data, id, "").expect("repaired"), "without loss");
+    data.join(W::ENGINE_DIR).join("1")
+}
+
+/// Flips a bit in each of the files in `dir` that contain `text`, and returns their number.
+fn damage_text(dir: &Path, text: &[u8]) -> usize {
+    let files = fs::read_dir(dir)
+        .expect("list")
+        .map(|it| it.expect("list").path());
+    let damage = |file: PathBuf| {
+        let bytes = fs::read(&file).ok()?;
+        flip_bits(
+            &file,
+            bytes.windows(text.len()).position(|it| it == text)?,
+            1,
+        );
+        Some(())
+    };
+    files.filter_map(damage).count()
+}
+
+fn large_value(key: u64) -> Vec<u8> {
+    let mut bytes = format!("<{key}>").into_bytes();
+    bytes.resize(1 << 20, b'.');
+    bytes
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn damaged_etcd_table_loses_only_its_block() {
+    let mut cluster = start::<Client>(2).await;
+    let mut writer = client::<Client>(&cluster, 0).await;
+    for key in 0..LARGE_KEYS {
+        writer.create(key, large_value(key)).await.expect("written");
+    }
+    catch_up(&cluster, 1).await;
+    let id = cluster.id(1).await.expect("an ID");
+    shut_down(&mut cluster, 1);
+    cluster.kill(0).expect("the node is running");
+    let data = cluster.node(1).data_dir().to_owned();
+    let database = release_log::<Client>(&data, &id);
+    write_to_log_only::<Client>(&mut cluster, &data, LARGE_KEYS..LARGE_KEYS + 2).await;
+    // Key 7 has revision 9. The journal has it too, unless the disk had space for the bypass.
+    assert!(damage_text(&database.join("keyspaces/1/tables"), b"<7>") > 0);
+    damage_text(&database, b"<7>");
+
+    let before = replaceable(&data);
+    let refusal = repair(&data, &id, "").expect_err("refused");
+    assert_says(&refusal, "revisions 9-9 are missing");
+    assert_says(&refusal, "mod revision is at most");
+    assert!(before == replaceable(&data), "the volume was changed");
+    let report = repair(&data, &id, ACCEPT_AUTH_OFF).expect("repaired");
+    assert_says(&report, "old-engine.damaged");
+    assert!(data.join("old-engine.damaged/1/version").exists());
+    assert_says(&repair(&data, &id, "").expect("run"), "nothing to repair");
+
+    force_promotion(&mut cluster, &id).await;
+    let kept = (0..LARGE_KEYS).filter(|key| *key != 7);
+    let mut expected: BTreeMap<_, _> = kept.map(|key| (key, large_value(key))).collect();
+    expected.extend((LARGE_KEYS..LARGE_KEYS + 2).map(|key| (key, value(key))));
+    assert!(contents::<Client>(&cluster, 1).await == expected);
+    let mut reader = client::<Client>(&cluster, 1).await;
+    let old = reader
+        .get("a", Some(GetOptions::new().with_revision(9)))
+        .await;
+    assert_says(&old.expect_err("refused").to_string(), "compacted");
+    let header = reader.get("a", None).await.expect("read").take_header();
+    assert!(header.expect("a header").revision() > 1_000_000_000);
+
+    // A node that still has the lost key must not keep it.
+    cluster.start_node(0).await.expect("start");
+    cluster.pair_with(0).await.expect("the node resyncs");
+    catch_up(&cluster, 0).await;
+    assert!(contents::<Client>(&cluster, 0).await == expected);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn log_fills_in_for_a_damaged_etcd_journal() {
+    let (mut cluster, data, id) = only_copy::<Client>().await;
+    let database = release_log::<Client>(&data, &id);
+    serve_alone(&mut cluster, 1).await;
+    create_all(&mut client::<Client>(&cluster, 1).await, KEYS..2 * KEYS).await;
+    shut_down(&mut cluster, 1);
+    assert_eq!(damage_text(&database, &value(KEYS + 1)), 1);
+
+    assert_start_advises_repair(&mut cluster).await;
+    assert_says(&repair(&data, &id, "").expect("repaired"), "without loss");
+    serve_alone(&mut cluster, 1).await;
+    assert_holds::<Client>(&cluster, 1, 2 * KEYS).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn damaged_etcd_manifest_keeps_every_key() {
+    let (mut cluster, data, id) = only_copy::<Client>().await;
+    let database = release_log::<Client>(&data, &id);
+    fs::remove_file(database.join("keyspaces/1/current")).expect("remove");
+    // Its view lists another complete node, so it quarantines the state.
+    cluster.start_node(1).await.expect("start");
+    shut_down(&mut cluster, 1);
+    assert!(data.join("engine.damaged").exists());
+    assert_says(&repair(&data, &id, "").expect_err("refused"), "manifest");
+    repair(&data, &id, ACCEPT).expect("repaired");
+    force_promotion(&mut cluster, &id).await;
+    assert_holds::<Client>(&cluster, 1, KEYS).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lost_lease_is_granted_again_and_auth_goes_off_only_by_request() {
+    for (lost, stays_on) in [(&b"l\0\0\0\0\0\0\0\x2a"[..], true), (b"authEnabled", false)] {
+        let mut cluster = start::<Client>(2).await;
+        cluster.raise_level().await.expect("raise the level");
+        let mut admin = client::<Client>(&cluster, 0).await;
+        let lease = etcd_client::LeaseGrantOptions::new().with_id(42);
+        admin.lease_grant(600, Some(lease)).await.expect("granted");
+        // Keeps the writes in separate batches of the journal.
+        catch_up(&cluster, 1).await;
+        let leased = Some(PutOptions::new().with_lease(42));
+        admin.put("lock", "held", leased).await.expect("written");
+        admin.user_add("root", "secret", None).await.expect("added");
+        admin
+            .user_grant_role("root", "root")
+            .await
+            .expect("granted");
+        catch_up(&cluster, 1).await;
+        admin.auth_enable().await.expect("enabled");
+        catch_up(&cluster, 1).await;
+        let id = cluster.id(1).await.expect("an ID");
+        shut_down(&mut cluster, 1);
+        cluster.kill(0).expect("the node is running");
+        let data = cluster.node(1).data_dir().to_owned();
+        assert_eq!(damage_text(&release_log::<Client>(&data, &id), lost), 1);
+
+        if stays_on {
+            let report = repair(&data, &id, ACCEPT).expect("repaired");
+            assert_says(&report, "lease 000000000000002a is lost");
+        } else {
+            let refusal = repair(&data, &id, ACCEPT).expect_err("refused");
+            assert_says(&refusal, "--accept-auth-off");
+            repair(&data, &id, ACCEPT_AUTH_OFF).expect("repaired");
+        }
+        force_promotion(&mut cluster, &id).await;
+        let mut reader = client::<Client>(&cluster, 1).await;
+        assert_eq!(reader.get("lock", None).await.is_err(), stays_on);
+        if stays_on {
+            let root = ConnectOptions::new().with_user("root", "secret");
+            let connected = Client::connect([cluster.client_url(1)], Some(root)).await;
+            reader = connected.expect("the password works");
+            reader.lease_revoke(42).await.expect("the lease exists");
+            assert_eq!(reader.get("lock", None).await.expect("read").count(), 0);
+        }
+    }
+}
+
+async fn quarantined_state_comes_back_once_its_source_is_gone<W: Workload>() {
+    let (mut cluster, data, _) = only_copy::<W>().await;
+    cluster.start_node(0).await.expect("start");
+    cluster.promote(0, true).await.expect("promote");
+    cluster.go_alone(0).await.expect("go alone");
+    damage_log(&data);
+    cluster
+        .run_until_exit(1)
+        .await
+        .expect("it discards its volume");
+    assert!(data.join("engine.damaged").exists());
+    cluster.kill(0).expect("the node is running");
+    cluster.start_node(1).await.expect("start");
+    let id = cluster.id(1).await.expect("an ID");
+    shut_down(&mut cluster, 1);
+
+    assert_says(&repair(&data, &id, "").expect_err("refused"), "quarantined");
+    repair(&data, &id, ACCEPT).expect("repaired");
+    assert_says(&repair(&data, &id, "").expect("run"), "nothing to repair");
+    force_promotion(&mut cluster, &id).await;
+    assert_holds::<W>(&cluster, 1, KEYS).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn zeo_index_is_rebuilt_from_the_record_files() {
+    for keeps_position in [true, false] {
+        let (mut cluster, data, id) = only_copy::<Zeo>().await;
+        let database = release_log::<Zeo>(&data, &id);
+        if keeps_position {
+            write_to_log_only::<Zeo>(&mut cluster, &data, KEYS..2 * KEYS).await;
+            fs::remove_file(database.join("keyspaces/2/current")).expect("remove");
+        } else {
+            fs::write(database.join("0.jnl"), "damaged").expect("write");
+        }
+        if keeps_position {
+            assert_start_advises_repair(&mut cluster).await;
+            assert_says(&repair(&data, &id, "").expect("repaired"), "without loss");
+            serve_alone(&mut cluster, 1).await;
+        } else {
+            assert_says(&repair(&data, &id, "").expect_err("refused"), "position");
+            repair(&data, &id, ACCEPT).expect("repaired");
+            force_promotion(&mut cluster, &id).await;
+        }
+        let keys = if keeps_position { 2 * KEYS } else { KEYS };
+        create_all(&mut client::<Zeo>(&cluster, 1).await, keys..keys + 1).await;
+        assert_holds::<Zeo>(&cluster, 1, keys + 1).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "scans a 64 MiB log many times; part of the full tier"]
+async fn damaged_zeo_stage_is_refilled_from_the_log_or_ends_it() {
+    for is_logged in [true, false] {
+        let mut cluster = start::<Zeo>(3).await;
+        create_all(&mut client::<Zeo>(&cluster, 0).await, 0..KEYS).await;
+        catch_up(&cluster, 2).await;
+        let id = cluster.id(2).await.expect("an ID");
+        let data = cluster.node(2).data_dir().to_owned();
+        shut_down(&mut cluster, 2);
+        release_log::<Zeo>(&data, &id);
+        cluster.start_node(2).await.expect("start");
+
+        // The replica's state ends between the stage and the commit, and its log has both.
+        let (engine, copy) = (data.join("engine"), data.with_extension("engine"));
+        let Zeo(mut writer) = client(&cluster, 0).await;
+        let (transaction, large) = (writer.begin(), large_value(KEYS));
+        writer.store(transaction, (Oid(KEYS), Tid::ZERO, &large));
+        writer.vote(transaction).await.expect("vote");
+        let has_stage = |_: &_| engine.join("stages/0.stage").exists();
+        cluster.wait(2, "a stage", has_stage).await.expect("staged");
+        shut_down(&mut cluster, 2);
+        run(Command::new("cp").arg("-a").args([&engine, &copy])).expect("copy the state");
+        writer.finish(transaction).await.expect("acknowledged");
+        cluster.start_node(2).await.expect("start");
+        catch_up(&cluster, 2).await;
+        shut_down(&mut cluster, 2);
+        for at in 0..2 {
+            cluster.kill(at).expect("the node is running");
+        }
+        fs::remove_dir_all(&engine).expect("remove the state");
+        fs::rename(copy, &engine).expect("restore the state");
+        if !is_logged {
+            release_log::<Zeo>(&data, &id);
+        }
+        assert_eq!(damage_text(&engine.join("stages"), &large[..16]), 1);
+
+        let mut expected: BTreeMap<_, _> = (0..KEYS).map(|key| (key, value(key))).collect();
+        if is_logged {
+            assert_says(&repair(&data, &id, "").expect("repaired"), "stage files");
+            expected.insert(KEYS, large);
+        } else {
+            assert_says(&repair(&data, &id, "").expect_err("refused"), "stage file");
+            repair(&data, &id, ACCEPT).expect("repaired");
+        }
+        cluster.start_node(2).await.expect("start");
+        cluster.promote_with_loss(2, 100).await.expect("promote");
+        cluster.go_alone(2).await.expect("go alone");
+        cluster.wait_serving(2).await.expect("the primary serves");
+        assert!(contents::<Zeo>(&cluster, 2).await == expected);
+    }
+}

@@ -1,0 +1,175 @@
+//! Mends a store that nothing can replace, for `standby-node repair`.
+//!
+//! The record files have everything that the index has, except the metadata and what a pack has
+//! removed from the index alone. Each checkpoint stores the whole metadata, so any readable version
+//! will do if the log continues it. Stage files repeat the log.
+
+mod records;
+mod stages;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use standby_core::{Entry, Index as LogIndex, Position};
+use standby_store::engine::{AfterBreak, Batch, Engine as _, FjallEngine, FjallOptions, Remains};
+use standby_zeo_protocol::{Oid, Tid};
+
+use self::records::Records;
+use self::stages::Stages;
+use crate::error::{Result, StoreError};
+use crate::files::Directory;
+use crate::index::{Changes, FILE, FileInfo, HOT_KEYS_FROM, Index, META, decode_file};
+use crate::limits::{INDEX_BATCH, OID_BLOCK, OID_JUMP_MAX};
+use crate::meta::{Meta, PackPoint};
+
+/// Passes each readable log entry after a position to a function.
+pub type ReadLog<'a> = &'a dyn Fn(Position, &mut dyn FnMut(Entry)) -> io::Result<()>;
+
+/// The repairs that a store needs.
+pub struct Salvage {
+    remains: Remains,
+    files: Directory,
+    meta: Meta,
+    /// The record files, if the index must be rebuilt from them.
+    records: Option<Records>,
+    stages: Stages,
+    /// The position from which the log continues the store. `None` if it does not.
+    pub applied: Option<Position>,
+    /// What is or may be lost, besides log entries.
+    pub losses: Vec<String>,
+}
+
+impl Salvage {
+    /// Examines the store in `dir`, whose log begins after `base`. Returns `None` if its index and
+    /// its stages are intact.
+    pub fn plan(
+        (dir, blob_dir): (&Path, Option<&Path>),
+        base: Position,
+        log: ReadLog<'_>,
+    ) -> Result<Option<Self>> {
+        let remains = Remains::read(&dir.join("index"), HOT_KEYS_FROM, AfterBreak::Keep)?;
+        let (mut stored, mut listed) = (None, BTreeMap::new());
+        for pair in remains.pairs() {
+            let (key, value) = pair?;
+            if key == META {
+                stored = Some(Meta::decode(value)?);
+            } else if key.starts_with(&[FILE]) {
+                listed.extend([decode_file((key, value))?]);
+            }
+        }
+        let files = Directory::open(dir, blob_dir)?;
+        let meta = stored.clone().unwrap_or_default();
+        let stages = Stages::examine(&files, &meta, base, log)?;
+        if !remains.is_damaged && stages.are_intact() {
+            return Ok(None);
+        }
+        let mut salvage = Self {
+            applied: Some(meta.applied),
+            remains,
+            files,
+            meta,
+            records: None,
+            stages,
+            losses: Vec::new(),
+        };
+        if !salvage.remains.gaps.is_empty() {
+            let is_continued = stored.is_some_and(|it| it.applied.index >= base.index);
+            salvage.plan_index(is_continued && salvage.stages.blocked.is_none(), &listed)?;
+        }
+        if let Some((_, tid)) = salvage.stages.blocked {
+            salvage.losses.push(format!(
+                "transaction {tid} has a damaged stage file, so it and all later ones are lost"
+            ));
+        }
+        Ok(Some(salvage))
+    }
+
+    /// `listed` is what is left of the index's list of files.
+    fn plan_index(&mut self, is_continued: bool, listed: &BTreeMap<u32, FileInfo>) -> Result<()> {
+        let meta = &mut self.meta;
+        let through = if is_continued {
+            meta.summary.last
+        } else {
+            Tid::MAX
+        };
+        let records = Records::examine(&self.files, through, listed)?;
+        // Only a pack removes files and transactions, and never the last one.
+        let is_short = meta.summary.pack.sequence == 0
+            && (listed.values()).any(|it| it.last <= through && !records.covers(it.last));
+        if is_short || records.last < meta.summary.last {
+            return Err(StoreError::damaged("a record file is short or missing too"));
+        }
+        // The compaction runs again, because the files still have some packed revisions.
+        (meta.resync, meta.compacted) = (None, PackPoint::default());
+        if meta.summary.pack.sequence > 0 || !is_continued {
+            let loss = "objects that a pack has removed may be back until the next pack";
+            self.losses.push(loss.to_owned());
+        }
+        if !is_continued {
+            let summary = &mut meta.summary;
+            summary.last = summary.last.max(records.last);
+            summary.next_oid = summary.next_oid.max(records.next_oid);
+            self.losses.push(format!(
+                "the store's position is lost, so transaction {} may be incomplete, and any later \
+                 ones are lost",
+                summary.last
+            ));
+            meta.stages.clear();
+            (self.applied, self.stages) = (None, Stages::default());
+        }
+        if !self.losses.is_empty() {
+            let causes = self.remains.gaps.iter().map(|gap| gap.cause.clone());
+            self.losses.splice(..0, causes.collect::<BTreeSet<_>>());
+        }
+        self.records = Some(records);
+        Ok(())
+    }
+
+    /// The last log entry that the store can apply, if there is a limit.
+    pub fn applies_through(&self) -> Option<LogIndex> {
+        self.stages.blocked.map(|(before, _)| before)
+    }
+
+    /// Whether [`Salvage::write_index`] is needed.
+    pub fn has_damaged_index(&self) -> bool {
+        self.remains.is_damaged
+    }
+
+    /// Durably rewrites the damaged stage files that the log has, and returns their number.
+    pub fn refill_stages(&self, base: Position, log: ReadLog<'_>) -> Result<usize> {
+        self.stages.refill(&self.files, base, log)
+    }
+
+    /// Durably writes a new index in `dir`. A store that the log does not continue moves to
+    /// `jumps_to`, and begins a new history.
+    pub fn write_index(&self, dir: &Path, jumps_to: Option<(Position, u64)>) -> Result<()> {
+        let options = FjallOptions::with_hot_keys_from(HOT_KEYS_FROM);
+        let engine = Arc::new(FjallEngine::open(dir, &options)?);
+        let Some(records) = &self.records else {
+            let mut pairs = self.remains.pairs().peekable();
+            while pairs.peek().is_some() {
+                let mut batch = Batch::default();
+                for pair in pairs.by_ref().take(INDEX_BATCH) {
+                    let (key, value) = pair?;
+                    batch.put(key, value);
+                }
+                engine.write(batch)?;
+            }
+            return Ok(engine.persist()?);
+        };
+        let (index, mut meta) = (Index(engine), self.meta.clone());
+        if let Some((position, lost_entries)) = jumps_to {
+            let skipped = lost_entries.saturating_mul(OID_BLOCK);
+            let next = meta.summary.next_oid;
+            let jumped = Oid(next.0.saturating_add(skipped).min(OID_JUMP_MAX));
+            (meta.applied, meta.summary.next_oid) = (position, next.max(jumped));
+            meta.summary.new_history = true;
+        }
+        records.index(&self.files, meta.summary.pack.tid, &index)?;
+        let mut changes = Changes::default();
+        changes.put_meta(&meta);
+        index.write_durably(&mut changes)
+    }
+}

@@ -1,0 +1,172 @@
+//! Derives the index from the record files.
+
+use std::collections::BTreeMap;
+
+use standby_zeo_protocol::{Oid, Tid};
+
+use crate::damage::Part;
+use crate::error::{Result, StoreError};
+use crate::files::{FileName, FileSystem};
+use crate::frame::{FILE_HEADER, Frame, invert_checksum};
+use crate::index::{Changes, Extent, FileInfo, Index, Revision};
+use crate::scanner::Scanner;
+
+/// The record files that make up the store.
+#[derive(Default)]
+pub(super) struct Records {
+    files: Vec<(u32, FileInfo)>,
+    pub last: Tid,
+    pub next_oid: Oid,
+}
+
+/// A frame, and where it is.
+struct Found {
+    frame: Frame,
+    offset: u64,
+    len: usize,
+    /// It is the placeholder of a loss.
+    is_lost: bool,
+}
+
+/// Reads the frames of one file.
+struct Frames {
+    scanner: Scanner,
+    tid: Tid,
+}
+
+impl Frames {
+    fn open(files: &dyn FileSystem, id: u32, len: u64) -> Result<Self> {
+        let (file, start) = (files.open(FileName::Records(id))?, FILE_HEADER.len() as u64);
+        let end = file.size()?.min(len).max(start);
+        Ok(Self {
+            scanner: Scanner::new(file, start..end),
+            tid: Tid::ZERO,
+        })
+    }
+
+    fn next(&mut self) -> Result<Option<Found>> {
+        let offset = self.scanner.offset();
+        let Some(bytes) = self.scanner.next_frame()? else {
+            return Ok(None);
+        };
+        let intact = Frame::decode(bytes.clone(), self.tid);
+        let is_lost = intact.is_err();
+        let frame = intact.or_else(|_| Frame::decode(invert_checksum(&bytes), self.tid))?;
+        if let Frame::Header(header) = &frame {
+            self.tid = header.tid;
+        }
+        Ok(Some(Found {
+            frame,
+            offset,
+            len: bytes.len(),
+            is_lost,
+        }))
+    }
+}
+
+impl Records {
+    /// Finds the transactions up to `through`. Fails at a damaged frame among them, because a start
+    /// would then truncate its file there.
+    pub fn examine(
+        files: &dyn FileSystem,
+        through: Tid,
+        listed: &BTreeMap<u32, FileInfo>,
+    ) -> Result<Self> {
+        let id = |name| match name {
+            FileName::Records(id) => Some(id),
+            _ => None,
+        };
+        let mut ids: Vec<_> = files.list()?.into_iter().filter_map(id).collect();
+        ids.sort_unstable();
+        let mut records = Self::default();
+        for id in ids {
+            let mut frames = Frames::open(files, id, u64::MAX)?;
+            let (mut info, mut is_copy) = (None::<FileInfo>, true);
+            loop {
+                // What follows was never synced, so it may be torn.
+                let last = info.map_or(records.last, |it| it.last);
+                let is_at_end = last == through
+                    && match (listed.get(&id), info) {
+                        (Some(listed), Some(read)) => read.len >= listed.len,
+                        (listed, read) => listed.is_none() && read.is_none(),
+                    };
+                let found = match frames.next() {
+                    Ok(Some(found)) if frames.tid <= through => found,
+                    Ok(_) => break,
+                    Err(error) if error.is_corruption() && is_at_end => break,
+                    // The torn end of an interrupted rewrite.
+                    Err(error) if error.is_corruption() && is_copy && info.is_some() => break,
+                    Err(error) => {
+                        let what = format!("record file {id} is damaged too: {error}");
+                        return Err(StoreError::damaged(what));
+                    }
+                };
+                let (tid, len) = (frames.tid, found.offset + found.len as u64);
+                match found.frame {
+                    Frame::Header(_) => is_copy &= records.covers(tid),
+                    Frame::Record(it) => records.next_oid = records.next_oid.max(it.oid.next()),
+                }
+                info = Some(FileInfo {
+                    first: info.map_or(tid, |it| it.first),
+                    last: tid,
+                    len,
+                    dead_bytes: 0,
+                });
+            }
+            // A rewrite gets a higher ID, and is whole before any of its sources is removed.
+            if let Some(info) = info.filter(|_| !is_copy) {
+                records.last = records.last.max(info.last);
+                records.files.push((id, info));
+            }
+        }
+        Ok(records)
+    }
+
+    pub fn covers(&self, tid: Tid) -> bool {
+        let mut files = self.files.iter();
+        files.any(|(_, it)| (it.first..=it.last).contains(&tid))
+    }
+
+    /// Adds the files, their transactions and their revisions to `index`.
+    pub fn index(&self, files: &dyn FileSystem, packed: Tid, index: &Index) -> Result<()> {
+        let mut changes = Changes::default();
+        for &(id, mut info) in &self.files {
+            let (mut frames, mut extent) = (Frames::open(files, id, info.len)?, None);
+            while let Some(found) = frames.next()? {
+                let (tid, offset) = (frames.tid, found.offset);
+                let mut part = Part::metadata(tid);
+                if let Frame::Record(record) = &found.frame {
+                    part = Part::revision(record.oid, tid);
+                    let blob = FileName::Blob(record.oid, tid);
+                    // A pack deletes a dead revision's blob long before its record.
+                    let may_be_dead = tid <= packed && record.blob.is_some();
+                    if !(may_be_dead && files.open(blob).is_err_and(|it| is_missing(&it))) {
+                        let revision = Revision::of(record, id, offset, found.len);
+                        changes.put_revision(record.oid, &revision);
+                    }
+                }
+                let before = extent.filter(|_| part.oid.is_some());
+                let start = before.map_or(offset, |it: Extent| it.offset);
+                let grown = extent.insert(Extent {
+                    file: id,
+                    offset: start,
+                    len: offset + found.len as u64 - start,
+                    records: before.map_or(0, |it| it.records + 1),
+                });
+                changes.put_transaction(tid, grown);
+                if found.is_lost {
+                    changes.set_lost(part, true);
+                }
+                index.write_if_full(&mut changes)?;
+            }
+            // Reads of a file with dead bytes check the index.
+            info.dead_bytes = u64::from(info.first <= packed);
+            changes.put_file(id, &info);
+        }
+        index.write(&mut changes)
+    }
+}
+
+fn is_missing(error: &std::io::Error) -> bool {
+    error.kind() == std::io::ErrorKind::NotFound
+}
