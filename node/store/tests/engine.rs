@@ -531,3 +531,20 @@ fn damaged_manifest_fails_the_open_and_loses_no_table() {
     }
     assert_eq!(keys(&open(dir.path())), ["flushed", "journaled"]);
 }
+
+#[test]
+fn missing_keyspace_fails_the_open_and_loses_nothing() {
+    let (dir, aside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let engine = open(dir.path());
+    engine.write(one("kept")).unwrap();
+    engine.persist().unwrap();
+    drop(engine);
+    for name in ["keyspaces", "keyspaces/0", "keyspaces/1", "keyspaces/2"] {
+        let (path, moved) = (dir.path().join("1").join(name), aside.path().join("moved"));
+        fs::rename(&path, &moved).unwrap();
+        let opened = FjallEngine::open(dir.path(), &FjallOptions::default());
+        assert!(opened.map(drop).unwrap_err().is_corruption(), "{name}");
+        fs::rename(&moved, &path).unwrap();
+    }
+    assert_eq!(keys(&open(dir.path())), ["kept"]);
+}

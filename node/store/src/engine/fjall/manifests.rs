@@ -14,27 +14,37 @@ use xxhash_rust::xxh3::xxh3_128;
 
 /// The file `version` of fjall 3, and that of its successor, which fjall refuses by itself.
 const VERSIONS: [&[u8]; 2] = [b"FJL\x03", b"FJL\x04"];
+/// fjall's list of keyspaces, the main one and the hot one. A missing one would be created empty.
+const KEYSPACES: usize = 3;
 /// If this many bytes of a checksum match, the manifest is intact and `current` is not.
 const MATCHING_BYTES_MIN: usize = 12;
 
 /// Fails with [`ErrorKind::InvalidData`], and changes nothing, if one of these files is damaged. A
 /// partly created database is never opened (see [`super::resync`]), so none may be missing.
 pub(super) fn verify(dir: &Path) -> io::Result<()> {
-    let keyspaces = match fs::read_dir(dir.join("keyspaces")) {
+    let (parent, version) = (dir.join("keyspaces"), dir.join("version"));
+    let keyspaces = match fs::read_dir(&parent) {
+        Err(error) if error.kind() == ErrorKind::NotFound && version.try_exists()? => {
+            return Err(damaged(&parent, "is missing"));
+        }
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         listed => listed?,
     };
-    let version = dir.join("version");
     match &read(&version)?[..] {
         found if found == VERSIONS[0] => {}
         found if found == VERSIONS[1] => return Ok(()),
         _ => return Err(damaged(&version, "is corrupt")),
     }
+    let mut found = 0;
     for keyspace in keyspaces {
         let keyspace = keyspace?;
         if keyspace.file_type()?.is_dir() {
             verify_keyspace(&keyspace.path())?;
+            found += 1;
         }
+    }
+    if found < KEYSPACES {
+        return Err(damaged(&parent, "lacks a directory"));
     }
     Ok(())
 }
