@@ -86,11 +86,9 @@ impl Bootstrap<'_> {
                            clients, and use `revisions: Jump` (--revisions jump)";
             return Err(Error::new(SOURCE_UNSUPPORTED, message));
         }
-        if !is_kine {
-            source.check_not_proxy().await?;
-        }
         let mut spool = None;
         if self.follows {
+            source.check_not_proxy().await?;
             spool = Some(self.start_spool(&source).await?);
             state.follow_after_rebase(Mirroring {
                 source_cluster_id: source.cluster_id,
@@ -232,6 +230,9 @@ impl Bootstrap<'_> {
         let (copied, current) = (view.current_revision(), source.revision().await?);
         let mut warnings = Vec::new();
         if !is_kine {
+            if source.is_proxy().await? {
+                source.check_no_namespace(&view).await?;
+            }
             let hashed = source
                 .hash(if current == copied { 0 } else { copied })
                 .await;

@@ -18,6 +18,7 @@ use standby_etcd::pb::etcdserverpb::watch_client::WatchClient;
 use standby_etcd::pb::etcdserverpb::watch_request::RequestUnion;
 use standby_etcd::pb::etcdserverpb::{self as pb, AlarmType};
 use standby_etcd::pb::mirrorpb::Lease;
+use standby_etcd::state::ReadView;
 use tonic::{Code, Streaming};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -334,9 +335,8 @@ impl Source {
         }
     }
 
-    /// Fails if the endpoint is a gRPC proxy, which merges watches, and whose `--namespace` does not
-    /// apply to snapshots and alarms. Unlike etcd, it returns errors without their code.
-    pub async fn check_not_proxy(&self) -> Result<()> {
+    /// Whether the endpoint is a gRPC proxy. Unlike etcd, it returns errors without their code.
+    pub async fn is_proxy(&self) -> Result<bool> {
         let request = pb::RangeRequest {
             key: "health".into(),
             revision: i64::MAX,
@@ -350,12 +350,46 @@ impl Source {
                 reply => reply.map(|_| false),
             }
         };
-        if !within(CALL_TIMEOUT, "read from the source", probe).await? {
+        within(CALL_TIMEOUT, "read from the source", probe).await
+    }
+
+    /// Fails if the endpoint is a gRPC proxy, which merges watches and hides a freeze's error.
+    pub async fn check_not_proxy(&self) -> Result<()> {
+        if !self.is_proxy().await? {
             return Ok(());
         }
         let message = format!(
-            "{} is a gRPC proxy; the endpoints must be etcd's members. With the proxy's --namespace, \
-             a copy has the keys of all namespaces, with their prefixes",
+            "{} is a gRPC proxy, which cannot be followed; the endpoints must be etcd's members",
+            self.url
+        );
+        Err(Error::new(SOURCE_UNSUPPORTED, message))
+    }
+
+    /// Fails unless the proxy shows the keys that `copy` has. Its `--namespace` does not apply to a
+    /// snapshot, which would then hold all namespaces, with their prefixes.
+    pub async fn check_no_namespace(&self, copy: &ReadView) -> Result<()> {
+        let request = pb::RangeRequest {
+            key: ALL_KEYS,
+            range_end: ALL_KEYS,
+            revision: copy.current_revision(),
+            limit: 1,
+            keys_only: true,
+            ..Default::default()
+        };
+        let summary = |it: pb::RangeResponse| (it.count, it.kvs.first().map(|kv| kv.key.clone()));
+        let copied = copy.range(&request).map(summary).ok();
+        let listed = within(
+            SCAN_TIMEOUT,
+            "count the source's keys",
+            self.kv().range(request),
+        )
+        .await?;
+        if copied == Some(summary(listed.into_inner())) {
+            return Ok(());
+        }
+        let message = format!(
+            "{} is a gRPC proxy with a --namespace, but its snapshot has the keys of all \
+             namespaces, with their prefixes; copy them from etcd's members instead",
             self.url
         );
         Err(Error::new(SOURCE_UNSUPPORTED, message))

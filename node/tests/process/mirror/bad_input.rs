@@ -146,30 +146,36 @@ async fn a_source_that_differs_or_is_compacted_is_never_frozen() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_grpc_proxy_is_neither_copied_nor_frozen() -> Result<()> {
+async fn a_grpc_proxy_is_never_frozen_and_copied_only_without_a_namespace() -> Result<()> {
     let (etcd, mut source) = one_member().await?;
     let (cluster, mut mirror) = follow(&etcd, 1, &[]).await?;
     mirror.kill().await?;
-    let (dir, address) = (tempfile::tempdir()?, format!("127.0.0.1:{}", free_port()?));
-    let mut proxy = Command::new(programs::etcd());
-    proxy.args([
-        "grpc-proxy",
-        "start",
-        "--namespace=tenant/",
-        "--endpoints",
-        &etcd.urls[0],
-    ]);
-    proxy.args(["--listen-addr", &address]).current_dir(&dir);
-    let _proxy = proxy.stderr(Stdio::null()).kill_on_drop(true).spawn()?;
-    let flags = [format!("--etcd-endpoints=http://{address}")];
-    let mut mirror = cluster.start_mirror(&flags).await?;
-    mirror
-        .wait("the proxy", |it| !it.source_version.is_empty())
-        .await?;
-    for (goal, token) in [(Check, "dry run"), (Finish, "cutover")] {
-        assert_fails(mirror.reach(goal, token).await, "is a gRPC proxy");
+    put(&mut source, "tenant/key", "").await?;
+    for namespace in ["tenant/", ""] {
+        let (dir, address) = (tempfile::tempdir()?, format!("127.0.0.1:{}", free_port()?));
+        let mut proxy = Command::new(programs::etcd());
+        proxy.args(["grpc-proxy", "start", "--namespace", namespace]);
+        proxy.args(["--endpoints", &etcd.urls[0], "--listen-addr", &address]);
+        proxy.current_dir(&dir).stderr(Stdio::null());
+        let _proxy = proxy.kill_on_drop(true).spawn()?;
+        let flags = [format!("--etcd-endpoints=http://{address}")];
+        let mut mirror = cluster.start_mirror(&flags).await?;
+        mirror
+            .wait("the proxy", |it| !it.source_version.is_empty())
+            .await?;
+        for (goal, token) in [(Check, "dry run"), (Finish, "cutover")] {
+            assert_fails(mirror.reach(goal, token).await, "is a gRPC proxy");
+        }
+        let follows = ["--follow", "--revisions=keep"];
+        assert_fails(
+            restore(dir.path(), &flags, &follows).await,
+            "cannot be followed",
+        );
+        match restore(dir.path(), &flags, &[]).await {
+            copied if namespace.is_empty() => drop(copied?),
+            refused => assert_fails(refused, "with a --namespace"),
+        }
     }
-    assert_fails(restore(dir.path(), &flags, &[]).await, "is a gRPC proxy");
     put(&mut source, "writable", "").await.map(drop)
 }
 
