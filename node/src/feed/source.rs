@@ -22,7 +22,7 @@ use crate::limits::{
     APPEND_BYTES, ARCHIVE_STAMP_SEARCH_BYTES, FEED_BATCH_MS, FEED_REQUEST_BYTES,
     FEED_SUBSCRIBER_SILENT_MS, PEER_MESSAGE_BYTES,
 };
-use crate::peers::connection::{CloseReason, Progress, Snapshot, exit_if_log_unreadable};
+use crate::peers::connection::{CloseReason, Progress, Snapshot};
 use crate::peers::wire as peer;
 use crate::replication::{Registration, Shared, SubscriberInfo, Superseded, Tail, unix_ms};
 use crate::tls::CertifiedSite;
@@ -317,10 +317,7 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
     async fn read_entries(&mut self, after: Position) -> Result<Bytes, CloseReason> {
         let node = &self.context.node;
         let commit = node.shared.commit();
-        let read = node
-            .tail
-            .frames(after, Epoch(u64::MAX), commit, APPEND_BYTES);
-        let frames = match read.await.map_err(exit_if_log_unreadable) {
+        let frames = match node.frames(after, Epoch(u64::MAX), commit).await {
             Ok(Some(frames)) => frames,
             Ok(None) | Err(LogError::Released { .. }) => {
                 self.send(wire::encode_reply(Reply::Released)).await?;

@@ -16,7 +16,6 @@ use tokio_util::codec::LengthDelimitedCodec;
 pub(crate) use self::reader::Reader;
 pub(crate) use self::snapshot::{Progress, Snapshot};
 use self::writer::Writer;
-pub(crate) use self::writer::exit_if_log_unreadable;
 use super::PeerContext;
 use crate::limits::{PEER_MESSAGE_BYTES, PEER_WARNING_EVERY_MS, PRIMARY_SILENT_MS};
 use crate::replication::{Command, Shared};

@@ -15,10 +15,13 @@ pub mod wire;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use standby_core::replica::SessionId;
+use standby_core::replica::{Input, SessionId};
+use standby_core::{Epoch, Index, Position};
+use standby_store::log::LogError;
 use tokio::sync::mpsc::UnboundedSender;
 
-use crate::replication::{ApplyJob, Command, LogBacklog, Shared, Tail};
+use crate::limits::APPEND_BYTES;
+use crate::replication::{ApplyJob, Command, LogBacklog, Shared, Tail, TailFrames};
 use crate::tls::Tls;
 
 /// The node state that peer connections use.
@@ -45,12 +48,47 @@ impl<O> PeerContext<O> {
     fn backlog(&self) -> &LogBacklog {
         &self.shared.backlog
     }
+
+    /// Reads a batch of entries for another node, as [`Tail::frames`] does.
+    ///
+    /// An unreadable entry that the state has applied counts as released, so the other node gets a
+    /// snapshot when it reconnects. The files stay as they are, for the scrub to report.
+    pub(crate) async fn frames(
+        &self,
+        after: Position,
+        epoch: Epoch,
+        through: Index,
+    ) -> Result<Option<TailFrames>, LogError> {
+        let error = match self.tail.frames(after, epoch, through, APPEND_BYTES).await {
+            Err(error) if error.is_fatal() => error,
+            read => return read,
+        };
+        let (shared, requested) = (&self.shared, after.index.next());
+        let unreadable = match error {
+            LogError::Corrupt { index, .. } => index,
+            _ => requested,
+        };
+        shared.rebuildable.set_from_log(false);
+        shared.scrub.read_failed.store(true, Ordering::Relaxed);
+        // The apply thread has yet to read it, and exits if it cannot.
+        if unreadable > shared.applied().min(shared.commit()) {
+            return Err(error);
+        }
+        let error = format!("{:#}", anyhow::Error::new(error));
+        tracing::error!(
+            error,
+            "cannot read the log for another node; it gets a snapshot"
+        );
+        // The driver stops only when the process exits.
+        let _ = (self.driver).send(Command::Input(Input::Released(unreadable)));
+        let first = unreadable.next();
+        Err(LogError::Released { requested, first })
+    }
 }
 
 #[cfg(test)]
 pub(crate) mod testing {
     use super::*;
-    use standby_core::Index;
     use standby_store::log::{Log, LogOptions};
     use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 

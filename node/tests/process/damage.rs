@@ -4,6 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
+use standby_control::v1::FeedSourceKind;
 use standby_testkit::LoopbackCluster;
 use standby_zeo_protocol::{Oid, Tid};
 
@@ -15,6 +16,7 @@ use crate::workload::{Workload, Zeo};
 for_each_interface!(
     node_with_a_damaged_log_discards_its_volume_and_resyncs,
     node_with_a_damaged_state_rebuilds_it_from_its_log,
+    only_copy_sends_a_snapshot_in_place_of_a_damaged_log_entry,
     only_copy_resumes_from_its_state_once_the_damaged_log_is_moved,
     only_copy_replays_a_torn_journal_but_refuses_a_damaged_one,
 );
@@ -106,6 +108,35 @@ async fn node_with_a_damaged_state_rebuilds_it_from_its_log<W: Workload>() {
     shut_down(&mut cluster, 2);
     cluster.start_node(2).await.expect("restart");
     wait_quarantine_removed(&cluster, 2).await;
+}
+
+async fn only_copy_sends_a_snapshot_in_place_of_a_damaged_log_entry<W: Workload>() {
+    for is_subscriber in [false, true] {
+        let mut cluster = start::<W>(2).await;
+        create_all(&mut client::<W>(&cluster, 0).await, 0..5).await;
+        cluster.kill(1).expect("the node is running");
+        std::fs::remove_dir_all(cluster.node(1).data_dir()).expect("wipe the volume");
+        // The restart drops the entries from memory.
+        cluster.kill(0).expect("the node is running");
+        serve_alone(&mut cluster, 0).await;
+        catch_up(&cluster, 0).await;
+        damage_log(cluster.node(0).data_dir());
+
+        let at = if is_subscriber {
+            let sources = vec![cluster.feed_source(0, FeedSourceKind::Home)];
+            cluster.add_never_promoted(sources).await.expect("start")
+        } else {
+            cluster.start_node(1).await.expect("start");
+            1
+        };
+        catch_up(&cluster, at).await;
+        create_all(&mut client::<W>(&cluster, 0).await, 5..10).await;
+        catch_up(&cluster, at).await;
+        assert_holds::<W>(&cluster, at, 10).await;
+        assert!(cluster.node(0).log().contains("entry 1 is damaged"));
+        let reported = cluster.wait_scrub(0, |scrub| !scrub.findings.is_empty());
+        reported.await.expect("the failed read starts a scrub");
+    }
 }
 
 /// The procedure in the manual of 0.2.0, which `repair` replaces.

@@ -131,7 +131,7 @@ pub enum Input {
     Message(SessionId, Message),
     /// A snapshot was installed; the log starts after this position.
     SnapshotInstalled(Position),
-    /// The log released its entries up to this index.
+    /// The log released its entries up to this index, or can no longer read that entry.
     Released(Index),
     /// A linearizable read needs proof of primacy (V5).
     Read(ReadTicket),

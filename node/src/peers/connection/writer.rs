@@ -6,7 +6,6 @@ use bytes::Bytes;
 use futures::SinkExt;
 use standby_control::features;
 use standby_core::{Epoch, Index, Message, Position, forward};
-use standby_store::log::LogError;
 use standby_store::volume::FIRST_LEVEL;
 use tokio::io::AsyncWrite;
 use tokio::sync::mpsc;
@@ -14,23 +13,11 @@ use tokio_util::codec::{FramedWrite, LengthDelimitedCodec};
 
 use super::snapshot::{Progress, Snapshot};
 use super::{CloseReason, codec, warn};
-use crate::limits::{APPEND_BYTES, COMMIT_NOTICE_MS};
+use crate::limits::COMMIT_NOTICE_MS;
 use crate::metrics::meters::HeartbeatTimer;
 use crate::peers::PeerContext;
 use crate::peers::wire::{self, Extension};
-use crate::replication::{Capabilities, Cursor, Fatal, PeerLink, exit_fatally};
-
-/// Exits if the log is unreadable; recovery at the next start determines what is left. A released
-/// entry only ends the stream, and the follower then gets a snapshot.
-pub(crate) fn exit_if_log_unreadable(error: LogError) -> LogError {
-    if error.is_fatal() {
-        exit_fatally(&Fatal {
-            what: "reading the log for a follower",
-            error: error.to_string(),
-        });
-    }
-    error
-}
+use crate::replication::{Capabilities, Cursor, PeerLink};
 
 /// The progress of a log stream to a follower.
 struct Stream {
@@ -263,8 +250,8 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
         let Stream {
             epoch, sent, upto, ..
         } = *stream;
-        let frames = self.context.tail.frames(sent, epoch, upto, APPEND_BYTES);
-        let Some(frames) = frames.await.map_err(exit_if_log_unreadable)? else {
+        let frames = self.context.frames(sent, epoch, upto);
+        let Some(frames) = frames.await? else {
             return Ok(false);
         };
         let append = wire::encode_append(stream.epoch, stream.sent, stream.commit, frames.bytes);

@@ -146,9 +146,8 @@ pub enum LogError {
         /// The first index in the log, or the next to be written if it is empty.
         first: Index,
     },
-    /// A written entry can no longer be read. **The process must exit**; recovery determines what
-    /// is left.
-    #[error("log: entry {index} cannot be read back")]
+    /// A written entry can no longer be read.
+    #[error("log: entry {index} is damaged")]
     Corrupt {
         /// The entry's index.
         index: Index,
@@ -198,7 +197,7 @@ pub enum LogError {
 }
 
 impl LogError {
-    /// Whether the process must exit.
+    /// Whether the disk has failed the operation. A writer cannot continue after that.
     #[must_use]
     pub const fn is_fatal(&self) -> bool {
         matches!(
