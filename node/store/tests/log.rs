@@ -320,3 +320,30 @@ fn bytes_after_an_index_span_segments_and_skip_released_entries() {
     assert_eq!(reader.base().index, Index(2));
     assert_eq!([0, 2, 3].map(frames_after), [2, 2, 1]);
 }
+
+#[test]
+fn obsolete_segments_and_spares_may_be_deleted_or_truncated() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || standby_store::log::Log::open(dir.path(), options()).unwrap();
+    let files = |kind: &str| {
+        let paths = std::fs::read_dir(dir.path()).unwrap();
+        let mut paths: Vec<_> = paths.map(|it| it.unwrap().path()).collect();
+        paths.retain(|it| it.extension().is_some_and(|it| it == kind));
+        paths.sort();
+        paths
+    };
+    let (mut writer, _, _) = open();
+    writer.append(&entries(1, 1..=100, 900)).unwrap();
+    writer.sync().unwrap();
+    std::fs::remove_file(&files("segment")[0]).unwrap();
+    writer.release_excess(Index(100), 0).unwrap();
+    let spares = files("spare");
+    std::fs::remove_file(&spares[0]).unwrap();
+    std::fs::write(&spares[1], "short").unwrap();
+
+    writer.append(&entries(1, 101..=200, 900)).unwrap();
+    writer.sync().unwrap();
+    drop(writer);
+    let (_, _, recovered) = open();
+    assert_eq!((recovered.last, recovered.damaged), (at(1, 200), None));
+}

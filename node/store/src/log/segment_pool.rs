@@ -91,14 +91,17 @@ impl SegmentPool {
             .size()
             .map_err(LogError::io("get a segment's size"))?;
         let name = segment_name(old.id);
-        if size == self.segment_bytes && self.ready.len() < SPARES_MAX {
+        let retired = if size == self.segment_bytes && self.ready.len() < SPARES_MAX {
             let renamed = self.disk.rename(&name, &spare_name(old.id));
-            renamed.map_err(LogError::io("recycle a segment"))?;
-            self.ready.push(old);
+            renamed.map(|()| self.ready.push(old))
         } else {
-            self.disk
-                .remove(&name)
-                .map_err(LogError::io("remove a segment"))?;
+            self.disk.remove(&name)
+        };
+        match retired {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                tracing::warn!(name, "an obsolete log segment was already deleted");
+            }
+            retired => retired.map_err(LogError::io("recycle a segment"))?,
         }
         self.disk
             .sync_dir()
@@ -108,6 +111,9 @@ impl SegmentPool {
     /// Ensures that `count` spares are available, without modifying the log.
     pub fn reserve(&mut self, count: usize) -> Result<(), LogError> {
         self.collect();
+        if count > 0 {
+            self.drop_damaged();
+        }
         while self.usable() < count {
             let busy = self
                 .preallocator
@@ -153,6 +159,21 @@ impl SegmentPool {
                 preallocator.request(id);
             }
         }
+    }
+
+    /// Forgets the spares that were deleted or truncated. The next start removes the latter.
+    fn drop_damaged(&mut self) {
+        self.ready.retain(|spare| {
+            let name = spare_name(spare.id);
+            let is_intact = match self.disk.open(&name).and_then(|file| file.size()) {
+                Ok(size) => size == self.segment_bytes,
+                Err(error) => error.kind() != io::ErrorKind::NotFound,
+            };
+            if !is_intact {
+                tracing::warn!(name, "a spare log segment was deleted or truncated");
+            }
+            is_intact
+        });
     }
 
     fn usable(&self) -> usize {
