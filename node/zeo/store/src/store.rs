@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 use quick_cache::sync::Cache;
@@ -18,12 +17,12 @@ use crate::error::{Result, StoreError};
 use crate::files::{File, FileName, FileSystem};
 use crate::frame::{FILE_HEADER, Frame, invert_checksum};
 use crate::index::{Changes, Index};
-use crate::limits::{CACHE_ENTRY_BYTES, MAINTENANCE_MIN_FREE_BYTES};
+use crate::limits::{CACHE_ENTRY_BYTES, IO_BYTES, MAINTENANCE_MIN_FREE_BYTES};
 use crate::meta::{Meta, PackPoint};
 use crate::options::StoreOptions;
 use crate::scanner::Scanner;
-use crate::view::{RecordFile, Shared, View};
-use crate::writer::Writer;
+use crate::view::{Overlay, RecordFile, Shared, View};
+use crate::writer::{Unsynced, Writer};
 
 /// What the last checkpoint stored.
 #[derive(Clone, Copy, Default)]
@@ -41,8 +40,8 @@ pub(crate) struct Store {
     pub durable: Mutex<Durable>,
     /// For each open snapshot, a number above the stage files that it may read.
     pub snapshots: Mutex<Vec<u64>>,
-    /// A checkpoint has taken changes and not stored them, so no later one may succeed.
-    checkpoint_failed: AtomicBool,
+    /// Why a checkpoint has taken changes and not stored them, so that no later one may succeed.
+    checkpoint_failure: Mutex<Option<(io::ErrorKind, String)>>,
 }
 
 impl Store {
@@ -97,7 +96,7 @@ impl Store {
             writer: Mutex::new(Writer::new(&shared, meta)),
             checkpoints: Mutex::default(),
             snapshots: Mutex::default(),
-            checkpoint_failed: AtomicBool::new(false),
+            checkpoint_failure: Mutex::default(),
             shared,
         };
         store.discard_tail()?;
@@ -113,39 +112,28 @@ impl Store {
     /// in one batch. Applying continues meanwhile.
     pub fn checkpoint(&self) -> Result<()> {
         let mut released = self.checkpoints.lock();
-        if self.checkpoint_failed.load(Ordering::Relaxed) {
-            return Err(io::Error::other("an earlier checkpoint failed").into());
+        if let Some((kind, cause)) = &*self.checkpoint_failure.lock() {
+            let message = format!("an earlier checkpoint failed: {cause}");
+            return Err(io::Error::new(*kind, message).into());
         }
         let mut writer = self.writer.lock();
         let (unsynced, meta) = (std::mem::take(&mut writer.unsynced), writer.meta.clone());
         if !unsynced.any {
             return Ok(());
         }
-        self.checkpoint_failed.store(true, Ordering::Relaxed);
         let mut changes = Changes::default();
         let frozen = self.freeze(&unsynced.files, &mut changes);
         drop(writer);
 
-        let index = &self.shared.index;
-        self.shared.files.sync(&Vec::from_iter(unsynced.files))?;
-        // Marks have no effect until the stored pack sequence reaches theirs.
-        let mut marks = Changes::default();
-        for (pack, oids) in unsynced.garbage {
-            for oid in oids {
-                marks.set_garbage_marks(oid, &[pack]);
-                index.write_if_full(&mut marks)?;
-            }
-        }
-        index.write(&mut marks)?;
-        for ((oid, _), revision) in &frozen.revisions {
-            changes.put_revision(*oid, revision);
-        }
-        for (tid, extent) in &frozen.transactions {
-            changes.put_transaction(*tid, extent);
-        }
-        changes.put_meta(&meta);
-        index.write_durably(&mut changes)?;
-        self.checkpoint_failed.store(false, Ordering::Relaxed);
+        let stored = self.store(&unsynced, &frozen, &meta, changes);
+        stored.inspect_err(|error| {
+            let kind = if error.is_disk_full() {
+                io::ErrorKind::StorageFull
+            } else {
+                io::ErrorKind::Other
+            };
+            *self.checkpoint_failure.lock() = Some((kind, error.to_string()));
+        })?;
 
         let mut view = self.shared.view.write();
         (view.frozen, view.generation) = (Arc::default(), view.generation + 1);
@@ -159,11 +147,79 @@ impl Store {
         Ok(())
     }
 
-    fn freeze(
+    fn store(
         &self,
-        files: &BTreeSet<FileName>,
-        changes: &mut Changes,
-    ) -> Arc<crate::view::Overlay> {
+        unsynced: &Unsynced,
+        frozen: &Overlay,
+        meta: &Meta,
+        mut changes: Changes,
+    ) -> Result<()> {
+        let index = &self.shared.index;
+        self.sync(&unsynced.files.iter().copied().collect::<Vec<_>>())?;
+        // Marks have no effect until the stored pack sequence reaches theirs.
+        let mut marks = Changes::default();
+        for (pack, oids) in &unsynced.garbage {
+            for oid in oids {
+                marks.set_garbage_marks(*oid, &[*pack]);
+                index.write_if_full(&mut marks)?;
+            }
+        }
+        index.write(&mut marks)?;
+        for ((oid, _), revision) in &frozen.revisions {
+            changes.put_revision(*oid, revision);
+        }
+        for (tid, extent) in &frozen.transactions {
+            changes.put_transaction(*tid, extent);
+        }
+        changes.put_meta(meta);
+        index.write_durably(&mut changes)
+    }
+
+    /// Syncs files. The search for deleted ones comes second, so that it explains a failure.
+    fn sync(&self, names: &[FileName]) -> Result<()> {
+        let files = &self.shared.files;
+        let synced = match files.sync(names) {
+            // A repeated sync could succeed although the data is lost.
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.into()),
+            synced => synced,
+        };
+        let mut has_rewritten = false;
+        for name in names {
+            if let FileName::Records(id) = *name
+                && (files.open(*name)).is_err_and(|it| it.kind() == io::ErrorKind::NotFound)
+            {
+                self.rewrite_deleted(id)?;
+                has_rewritten = true;
+            }
+        }
+        Ok(if has_rewritten {
+            files.sync(names)
+        } else {
+            synced
+        }?)
+    }
+
+    /// Copies a record file that was deleted under the store from its open handle. Otherwise the
+    /// next exit would lose it, with every transaction that is appended until then.
+    fn rewrite_deleted(&self, id: u32) -> Result<()> {
+        let mut writer = self.writer.lock();
+        let Some(mut file) = self.shared.file(id) else {
+            return Ok(());
+        };
+        let (name, size) = (FileName::Records(id), file.handle.size()?);
+        tracing::error!(file = ?name, "a record file was deleted; writing it again");
+        let copy = self.shared.files.create(name)?;
+        for offset in (0..size).step_by(IO_BYTES) {
+            let len = usize::try_from(size - offset).map_or(IO_BYTES, |it| it.min(IO_BYTES));
+            copy.write_at(&file.read(offset, len)?, offset)?;
+        }
+        writer.appender.replace_handle(id, &copy);
+        file.handle = copy;
+        self.shared.view.write().set_file(id, file);
+        Ok(())
+    }
+
+    fn freeze(&self, files: &BTreeSet<FileName>, changes: &mut Changes) -> Arc<Overlay> {
         let mut view = self.shared.view.write();
         for name in files {
             if let FileName::Records(id) = name

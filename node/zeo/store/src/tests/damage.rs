@@ -231,3 +231,39 @@ fn a_receiver_keeps_what_it_has_and_an_old_one_gets_no_loss() {
     assert!(chunks.any(|chunk| chunk.is_err()));
     assert_eq!(source.state.losses(), 0);
 }
+
+#[test]
+fn a_checkpoint_rewrites_a_deleted_record_file() {
+    let mut model = Model::default();
+    model.commit(&[put(0, "durable")]);
+    let mut node = only_copy(&model);
+    model.commit(&[put(1, "not yet durable")]);
+    node.replay(&model).unwrap();
+    node.disk.remove(RECORDS).unwrap();
+    node.state.checkpoint().unwrap();
+    model.commit(&[put(2, "appended to the copy")]);
+    node.replay(&model).unwrap();
+    node.state.checkpoint().unwrap();
+
+    node.crash(false);
+    assert_eq!(node.disk.list().unwrap(), [RECORDS]);
+    assert_eq!(unreadable(&node.reader(), &model), []);
+}
+
+#[test]
+fn later_checkpoints_name_the_cause_of_a_failed_one() {
+    let mut model = Model::default();
+    model.commit(&[put(0, "root")]);
+    let mut node = only_copy(&model);
+    model.commit(&[blob(2, vec![7; 100])]);
+    node.replay(&model).unwrap();
+    node.disk.remove(BLOB).unwrap();
+    for _ in 0..2 {
+        let error = node.state.maintenance().checkpoint().unwrap_err();
+        assert!(error.to_string().contains("missing file: Blob"), "{error}");
+    }
+
+    node.crash(false);
+    node.replay(&model).unwrap();
+    assert_eq!(contents(&node, BLOB), [7; 100]);
+}

@@ -6,7 +6,7 @@ use standby_zeo_protocol::{Oid, Tid};
 
 use super::Unsynced;
 use crate::error::{Result, StoreError};
-use crate::files::FileName;
+use crate::files::{File, FileName};
 use crate::frame::{FILE_HEADER, Header, Record};
 use crate::index::{Extent, FileInfo, Revision};
 use crate::limits::IO_BYTES;
@@ -58,6 +58,14 @@ impl Appender {
         let after_last = view.files().keys().next_back().map_or(0, |id| id + 1);
         self.next_file = self.next_file.max(after_last);
         self.open = open;
+    }
+
+    /// Continues in a copy of the file `id`.
+    pub fn replace_handle(&mut self, id: u32, copy: &Arc<dyn File>) {
+        let files = self.active.iter_mut().chain(&mut self.appended.files);
+        for (_, file) in files.filter(|it| it.0 == id) {
+            file.handle = Arc::clone(copy);
+        }
     }
 
     pub fn allocate_file(&mut self) -> u32 {
