@@ -50,6 +50,7 @@ use bytes::Bytes;
 use fjall::Snapshot;
 use parking_lot::{Mutex, RwLock};
 
+pub(super) use self::failure::WorkerFailure;
 use super::{Batch, Engine, EngineError, EngineSnapshot, Pair, PairIter, Reclaimed, Summarize};
 use crate::disk::sync_directory;
 use crate::limits::{ENGINE_CACHE_BYTES, ENGINE_MEMTABLE_BYTES, ENGINE_WORKERS};
@@ -135,19 +136,23 @@ fn io_error(error: io::Error) -> EngineError {
     EngineError(Box::new(error))
 }
 
+/// The I/O errors that corrupt data causes.
+const CORRUPT_KINDS: [io::ErrorKind; 4] = [
+    io::ErrorKind::InvalidData,
+    io::ErrorKind::UnexpectedEof,
+    io::ErrorKind::NotFound,
+    // An invalid file offset.
+    io::ErrorKind::InvalidInput,
+];
+
 /// Whether fjall failed on corrupt data. Excludes files written by a newer version and errors from
 /// the operating system, which may be transient or fixable from outside.
 pub(super) fn is_corruption(error: &(dyn std::error::Error + Send + Sync + 'static)) -> bool {
     use fjall::{Error, LsmError};
     match error.downcast_ref::<Error>() {
-        Some(Error::Io(error) | Error::Storage(LsmError::Io(error))) => matches!(
-            error.kind(),
-            io::ErrorKind::InvalidData
-                | io::ErrorKind::UnexpectedEof
-                | io::ErrorKind::NotFound
-                // An invalid file offset.
-                | io::ErrorKind::InvalidInput
-        ),
+        Some(Error::Io(error) | Error::Storage(LsmError::Io(error))) => {
+            CORRUPT_KINDS.contains(&error.kind())
+        }
         Some(Error::Storage(error)) => !matches!(error, LsmError::InvalidVersion(_)),
         Some(
             Error::JournalRecovery(_)
@@ -156,7 +161,7 @@ pub(super) fn is_corruption(error: &(dyn std::error::Error + Send + Sync + 'stat
             | Error::InvalidTag(_)
             | Error::Unrecoverable,
         ) => true,
-        _ => false,
+        _ => (error.downcast_ref()).is_some_and(WorkerFailure::is_corruption),
     }
 }
 
@@ -167,6 +172,7 @@ impl FjallEngine {
     /// If the directory does not hold a readable engine. It may still be the only copy of most
     /// of its data.
     pub fn open(dir: &Path, options: &FjallOptions) -> Result<Self, EngineError> {
+        failure::record_failures();
         finish_removal(dir).map_err(io_error)?;
         let (current, resync) = resync::open(dir, options)?;
         Ok(Self {

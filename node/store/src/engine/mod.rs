@@ -30,10 +30,11 @@ impl EngineError {
         fjall::is_corruption(&*self.0)
     }
 
-    /// Whether an earlier write failed, perhaps in the background, and its cause is unknown.
+    /// Whether an earlier write failed, perhaps in the background, and damage is not known as its cause.
     #[must_use]
     pub fn is_poisoned(&self) -> bool {
         matches!(self.0.downcast_ref(), Some(::fjall::Error::Poisoned))
+            || (self.0.is::<fjall::WorkerFailure>() && !self.is_corruption())
     }
 }
 
