@@ -18,7 +18,8 @@ pub(crate) use self::checked::tolerate_damage_on_this_thread;
 use self::checked::{Checked, DamagePolicy};
 use self::quarantine::Quarantine;
 use crate::disk_watch::{restart, retry_while_disk_full};
-use crate::replication::{Fatal, LogSpace, Rebuildable, ScrubShared, exit_fatally};
+use crate::repair::ADVICE;
+use crate::replication::{Fatal, LogSpace, Rebuildable, ScrubShared, exit_fatally, fatal};
 
 /// A file in the state's directory that records damage found at run time, because a start does not
 /// read all data. It is quarantined along with the state.
@@ -200,14 +201,28 @@ impl StateDir for Directory {
     }
 
     fn failure_handler(&self) -> Box<dyn Fn(MachineError) + Send + Sync> {
-        Box::new(|error| {
+        let rebuildable = Arc::clone(&self.policy.rebuildable);
+        Box::new(move |error| {
             restart::await_if_disk_full(&error);
-            exit_fatally(&Fatal {
-                what: "maintaining the state",
-                error: error.to_string(),
-            })
+            exit_unwritable("maintaining the state", &error, &rebuildable)
         })
     }
+}
+
+/// Exits because the state cannot be written. If its engine is damaged and nothing can rebuild it,
+/// every run may end like this one, so the error names the cure.
+pub(crate) fn exit_unwritable(
+    what: &'static str,
+    error: &MachineError,
+    rebuildable: &Rebuildable,
+) -> ! {
+    let is_damaged = matches!(error, MachineError::Storage(cause)
+        if cause.downcast_ref().is_some_and(EngineError::is_corruption));
+    if is_damaged && !rebuildable.holds() {
+        let error = format!("{error}; {ADVICE}");
+        exit_fatally(&Fatal { what, error })
+    }
+    fatal(what, error)
 }
 
 /// Whether the state failed to open because its files are damaged.

@@ -1,7 +1,8 @@
 //! The thread that owns the state machine. It applies committed entries, answers the waiting
 //! clients, and creates and restores snapshots.
 //!
-//! It never applies beyond the commit index that it was given (V6). Any error is fatal.
+//! It never applies beyond the commit index that it was given (V6). An error that keeps it from
+//! applying is fatal.
 
 mod revocable;
 mod snapshots;
@@ -16,7 +17,7 @@ use std::vec;
 
 use crossbeam_channel::Sender;
 use standby_core::{Entry, Index, Position};
-use standby_interface::{ReplicationError, SnapshotSource, StateMachine};
+use standby_interface::{MachineError, ReplicationError, SnapshotSource, StateMachine};
 use standby_store::log::LogReader;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::UnboundedSender;
@@ -31,6 +32,7 @@ use crate::limits::{
     CHECKPOINT_EVERY_MS, CHECKPOINT_POLL_MS, CLEANUP_POLL_MS, CLEANUP_STEP_MS, DISK_CHECK_MS,
     DISK_SPACE_TIMEOUT_MS, RESPONSE_BATCH_MIN,
 };
+use crate::state::exit_unwritable;
 
 /// A job for the apply thread.
 pub enum ApplyJob<O> {
@@ -75,7 +77,7 @@ pub struct SnapshotRequest {
     pub at_least: Index,
     /// What the follower already holds; empty if it needs everything.
     pub cursor: bytes::Bytes,
-    /// Receives the opened snapshot. Dropped if the cursor cannot be served.
+    /// Receives the opened snapshot. Dropped if it cannot be opened.
     pub reply: oneshot::Sender<Box<dyn SnapshotSource>>,
 }
 
@@ -210,7 +212,7 @@ impl<M: StateMachine> ApplyThread<M> {
             self.shared.applying.start();
             let worked = self.machine.clean_up();
             self.shared.applying.stop();
-            if worked.unwrap_or_else(|error| fatal("cleaning up the state", &error)) {
+            if worked.unwrap_or_else(|error| self.fail("cleaning up the state", &error)) {
                 pause_ms = CLEANUP_STEP_MS;
             }
         }
@@ -261,7 +263,7 @@ impl<M: StateMachine> ApplyThread<M> {
             timer.observe_duration();
             let done = done.inspect_err(|error| restart::await_if_disk_full(error));
             self.shared.applying.stop();
-            let (count, outcomes) = done.unwrap_or_else(|error| fatal("applying", &error));
+            let (count, outcomes) = done.unwrap_or_else(|error| self.fail("applying", &error));
             assert!(
                 count <= entries.len(),
                 "the state machine applied at most the given entries"
@@ -347,7 +349,8 @@ impl<M: StateMachine> ApplyThread<M> {
             return false;
         }
         let position = self.machine.checkpoint();
-        let position = position.unwrap_or_else(|error| fatal("checkpointing the state", &error));
+        let position =
+            position.unwrap_or_else(|error| self.fail("checkpointing the state", &error));
         self.publish_checkpoint(position);
         true
     }
@@ -389,6 +392,10 @@ impl<M: StateMachine> ApplyThread<M> {
         if self.shared.has_holes.swap(has_holes, Ordering::Relaxed) != has_holes {
             self.notify(Notification::ReportNow);
         }
+    }
+
+    fn fail(&self, what: &'static str, error: &MachineError) -> ! {
+        exit_unwritable(what, error, &self.shared.rebuildable)
     }
 
     fn notify(&self, notification: Notification) {

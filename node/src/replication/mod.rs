@@ -69,7 +69,7 @@ pub fn exit_fatally(fatal: &Fatal) -> ! {
 }
 
 /// Exits because the operation `what` failed, logging `error` with its chain of causes.
-fn fatal(what: &'static str, error: &dyn std::error::Error) -> ! {
+pub(crate) fn fatal(what: &'static str, error: &dyn std::error::Error) -> ! {
     let causes = std::iter::successors(Some(error), |error| error.source());
     let causes: Vec<_> = causes.map(ToString::to_string).collect();
     exit_fatally(&Fatal {

@@ -218,3 +218,21 @@ fn damage_at_run_time_is_an_error_if_not_rebuildable() {
     let read = FjallEngine::open(&volume.engine_dir(), &small()).map(drop);
     assert!(DamagePolicy::default().check(read).is_err());
 }
+
+#[test]
+fn a_write_that_meets_damage_advises_a_repair_only_without_another_copy() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let volume = used_volume(dir.path());
+    damage(&volume.engine_dir(), "/current");
+    for has_peer in [false, true] {
+        let exit = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+            let failed = FjallEngine::open(&volume.engine_dir(), &small()).map(drop);
+            let error = MachineError::Storage(failed.expect_err("damage").into());
+            let rebuildable = Rebuildable::default();
+            rebuildable.set_from_peer(has_peer);
+            exit_unwritable("applying", &error, &rebuildable)
+        }));
+        let message = exit.expect_err("an exit").downcast::<String>();
+        assert_eq!(message.expect("a message").contains(ADVICE), !has_peer);
+    }
+}

@@ -38,6 +38,8 @@ pub struct Store {
     pub discards: bool,
     /// How many of the next cursors cannot be served.
     pub bad_cursors: usize,
+    /// Whether opening a whole snapshot fails.
+    pub is_unreadable: bool,
     /// How many calls apply nothing before each one that applies entries.
     pub steps: usize,
     /// Total number of calls that applied nothing.
@@ -140,6 +142,9 @@ impl StateMachine for Machine {
     }
 
     fn snapshot(&self) -> Result<Box<dyn SnapshotSource>, MachineError> {
+        if self.store.lock().is_unreadable {
+            return Err(MachineError::Storage("injected fault".into()));
+        }
         let image = self.store.lock().now.clone();
         Ok(Box::new(Chunks { image, next: 0 }))
     }

@@ -54,18 +54,19 @@ impl<M: StateMachine> ApplyThread<M> {
         let applied = self.machine.applied().index;
         let is_due = |request: &mut SnapshotRequest| request.at_least <= applied;
         for SnapshotRequest { cursor, reply, .. } in snapshots.wanted.extract_if(.., is_due) {
-            let source = if cursor.is_empty() {
-                let source = self.machine.snapshot();
-                source.unwrap_or_else(|error| fatal("opening a snapshot", &error))
+            let opened = if cursor.is_empty() {
+                self.machine.snapshot()
             } else {
                 self.shared.resyncs_resume.store(true, Ordering::Relaxed);
-                match self.machine.snapshot_after(&cursor) {
-                    Ok(source) => source,
-                    // The cursor may be at fault, so only its connection closes.
-                    Err(error) => {
-                        tracing::warn!(%error, "cannot open a snapshot for a follower's cursor");
-                        continue;
-                    }
+                self.machine.snapshot_after(&cursor)
+            };
+            let source = match opened {
+                Ok(source) => source,
+                // This node can still serve, and the cursor may be at fault, so only the
+                // connection closes.
+                Err(error) => {
+                    tracing::warn!(%error, "cannot open a snapshot for another node");
+                    continue;
                 }
             };
             let (mark, sending) = (self.machine.mark(), Arc::clone(&self.shared.scrub.sending));

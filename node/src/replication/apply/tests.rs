@@ -163,3 +163,19 @@ fn no_checkpoint_is_attempted_on_a_completely_full_disk() {
     assert_eq!(closed.recv_timeout(TIMEOUT), Ok(()));
     assert_eq!(running.store.lock().checkpoints, 0);
 }
+
+#[test]
+fn snapshot_that_cannot_be_opened_fails_only_its_request() {
+    let running = start(Store {
+        is_unreadable: true,
+        ..Store::default()
+    });
+    let (reply, source) = oneshot::channel();
+    running.send(ApplyJob::Snapshot(SnapshotRequest {
+        at_least: Index(3),
+        cursor: bytes::Bytes::new(),
+        reply,
+    }));
+    assert!(source.blocking_recv().is_err());
+    assert_eq!(running.read().blocking_recv(), Ok(Ok(())));
+}
