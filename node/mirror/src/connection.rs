@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures::TryFutureExt as _;
 use futures::future::BoxFuture;
 use http::{HeaderValue, Uri};
 use hyper::body::Incoming;
@@ -24,6 +25,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tonic::body::Body;
 use tonic::{Code, Response, Status};
+use tower::BoxError;
 
 use crate::limits::{ALERT_TIMEOUT, CALL_TIMEOUT, PING_INTERVAL};
 use crate::options::{Credentials, Endpoint};
@@ -156,6 +158,8 @@ pub(crate) fn status_error(doing: &str, status: &Status) -> Error {
     } else {
         (SOURCE_UNREACHABLE, "")
     };
+    // tonic puts this before the error of a connection that ended between two calls.
+    let message = message.trim_start_matches("Service was not ready: ");
     let message = format!("cannot {doing}: {message}{advice}");
     match std::error::Error::source(status) {
         Some(cause) => Error::caused_by(reason, message, cause),
@@ -176,13 +180,21 @@ pub(crate) fn unless<T>(reason: &str, result: Result<T>) -> Result<Option<T>> {
     }
 }
 
+/// hyper reports a connection that has ended as a closed channel or a canceled operation.
+fn name_closed(error: hyper::Error) -> BoxError {
+    if error.is_closed() || error.is_canceled() {
+        return "the connection was closed".into();
+    }
+    error.into()
+}
+
 impl tower::Service<http::Request<Body>> for Connection {
     type Response = http::Response<Incoming>;
-    type Error = hyper::Error;
-    type Future = BoxFuture<'static, hyper::Result<Self::Response>>;
+    type Error = BoxError;
+    type Future = BoxFuture<'static, Result<Self::Response, BoxError>>;
 
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<hyper::Result<()>> {
-        self.requests.poll_ready(context)
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        self.requests.poll_ready(context).map_err(name_closed)
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
@@ -195,6 +207,31 @@ impl tower::Service<http::Request<Body>> for Connection {
         if let Some(token) = &self.token {
             headers.insert("token", token.clone());
         }
-        Box::pin(self.requests.send_request(request))
+        Box::pin(self.requests.send_request(request).map_err(name_closed))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use standby_etcd::pb::etcdserverpb::RangeRequest;
+    use standby_etcd::pb::etcdserverpb::kv_client::KvClient;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_call_names_a_connection_that_ended_before_it() {
+        let (stream, server) = tokio::io::duplex(4096);
+        let builder = Builder::new(TokioExecutor::new());
+        let (requests, driver) = builder.handshake(TokioIo::new(stream)).await.unwrap();
+        drop((driver, server));
+        let mut client = KvClient::new(Connection {
+            requests,
+            origin: Uri::from_static("http://source"),
+            token: None,
+        });
+        let read = call("read", client.range(RangeRequest::default())).await;
+        let error = read.unwrap_err();
+        assert_eq!(error.reason, SOURCE_UNREACHABLE);
+        assert_eq!(error.message, "cannot read: the connection was closed");
     }
 }
