@@ -311,6 +311,12 @@ impl LoopbackCluster {
         self.push(&[]).await
     }
 
+    /// Whether a node has a control session that is still open.
+    #[must_use]
+    pub fn is_attached(&self, at: usize) -> bool {
+        self.sessions[at].as_ref().is_some_and(|it| !it.is_closed())
+    }
+
     /// Whether a node's process is still running.
     pub fn is_running(&mut self, at: usize) -> anyhow::Result<bool> {
         self.nodes[at].is_running()

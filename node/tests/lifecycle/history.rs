@@ -2,6 +2,7 @@
 //! from the test's clock, which is never stepped.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 
 use anyhow::{Result, bail, ensure};
 use standby_node::limits::DISK_CHECK_MS;
@@ -216,6 +217,20 @@ impl History {
         let wanted = self.states[state].contents.clone();
         found.extend(wanted.into_iter().filter(|it| excepted.contains(&it.0)));
         self.compare(state, &found)
+    }
+
+    /// Whether `found` is a state without some changes at the marks `lost`. An entry whose last
+    /// change is among those may be missing, or have an earlier value.
+    pub fn lacks_only(&self, state: usize, found: &Contents, lost: &[RangeInclusive<u64>]) -> bool {
+        self.differences(state, found).all(|key| {
+            let value = |at: usize| self.states[at].contents.get(key);
+            let unchanged = self
+                .lineage(state)
+                .take_while(|&at| value(at) == value(state));
+            let changed = self.states[unchanged.last().unwrap_or(state)].mark;
+            let was = |found| self.lineage(state).any(|at| value(at) == Some(found));
+            lost.iter().any(|it| it.contains(&changed)) && found.get(key).is_none_or(was)
+        })
     }
 
     pub fn keys(&self, state: usize) -> Vec<String> {

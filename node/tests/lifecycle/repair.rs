@@ -44,7 +44,8 @@ impl DamagedNode<'_> {
             if !cluster.is_running(at)? {
                 return Ok(Some(None));
             }
-            if cluster.report(at).is_err() {
+            // A node that restarts itself closes the session, and the operator then opens another.
+            if !cluster.is_attached(at) {
                 let _ = timeout(EXIT_POLL, cluster.attach(at)).await;
             }
             let report = timeout(EXIT_POLL, cluster.fresh_report(at)).await;

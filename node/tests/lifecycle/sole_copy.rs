@@ -5,6 +5,7 @@
 //! to come back whole. If it does not start, the manual's procedure must bring it back.
 
 use std::fs;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -30,8 +31,8 @@ use crate::world::World;
 
 /// Maximum number of sole copies that are tested at once.
 const SOLE_COPIES_MAX: usize = 2;
-/// In the error for a state that only a backup can replace.
-const NEEDS_BACKUP: &str = "the log cannot rebuild it";
+/// In the losses of a repair that may have dropped the latest writes.
+const POSITION_LOST: &str = "position is lost";
 
 #[derive(Clone, Copy, Debug)]
 enum Job {
@@ -52,8 +53,12 @@ struct SoleCopy<'a, D> {
     /// The commit index that the operator has seen.
     commit: u64,
     damage: Damage,
-    /// It has exited to rebuild its state, so nothing may fail any more.
+    /// Its state was rebuilt after an exit or by a repair, so nothing may fail any more.
     is_rebuilt: bool,
+    /// The losses that an approved repair has named since the node last served.
+    approved: Option<String>,
+    /// It had applied every entry before the damage.
+    had_applied: bool,
 }
 
 impl<D: Database> World<D> {
@@ -89,6 +94,19 @@ fn forget_peers(path: &Path, name: &str, interface: Interface) -> Result<()> {
     Ok(volume.store_view(&stored)?)
 }
 
+/// The revisions whose changes a repair names as possibly lost.
+fn lost_revisions(losses: &str) -> Vec<RangeInclusive<u64>> {
+    let (_, rest) = losses
+        .split_once("changes of revisions ")
+        .unwrap_or_default();
+    let (list, _) = rest.split_once(" may be lost").unwrap_or_default();
+    let ranges = list.split(", ").filter_map(|range| {
+        let (from, through) = range.split_once('-')?;
+        Some(from.parse().ok()?..=through.parse().ok()?)
+    });
+    ranges.collect()
+}
+
 impl<'a, D: Database> SoleCopy<'a, D> {
     async fn test(
         shared: &'a Shared<D>,
@@ -118,7 +136,7 @@ impl<'a, D: Database> SoleCopy<'a, D> {
         cluster.enable_backups().await?;
         // A checkpoint follows within a second.
         pause(rng.random_range(0..1_500)).await;
-        let commit = cluster.fresh_report(0).await?.commit_index;
+        let report = cluster.fresh_report(0).await?;
         let is_running = rng.random_bool(0.5);
         if !is_running {
             cluster.kill(0)?;
@@ -132,9 +150,11 @@ impl<'a, D: Database> SoleCopy<'a, D> {
             dir,
             cluster,
             state,
-            commit,
+            commit: report.commit_index,
             damage,
             is_rebuilt: false,
+            approved: None,
+            had_applied: report.applied_index >= report.commit_index,
         };
         let result = Box::pin(sole.run(is_running, &mut rng)).await;
         if result.is_err() {
@@ -336,10 +356,9 @@ impl<'a, D: Database> SoleCopy<'a, D> {
         history.compare_except(self.state, found, &left_out)
     }
 
-    /// Starts the node as the operator does, with the manual's procedure. Returns false in the one
-    /// case for which the manual has only a backup: a state that the log cannot rebuild.
+    /// Starts the node as the operator does, with the manual's procedure. Returns false if it serves
+    /// a salvaged state that the oracle never had, which no further job can be compared with.
     async fn start(&mut self) -> Result<bool> {
-        let mut is_forced = false;
         for _ in 0..STARTS_MAX {
             self.cluster.launch(0)?;
             let (error, is_doubt) = match self.node().wait("a report", |_| true).await? {
@@ -350,55 +369,80 @@ impl<'a, D: Database> SoleCopy<'a, D> {
                 // Without an approval, the operator promotes no node that lacks committed entries.
                 Some(report) => {
                     let has_lost = report.log_last_index < self.commit;
-                    if !self.promote(is_forced || has_lost).await? {
-                        (self.node().exit_error()?, false)
-                    } else if has_lost || (is_forced && self.damage.part == Part::Log) {
-                        return self.accept_loss().await.map(|()| true);
-                    } else {
-                        return Ok(true);
+                    if self.promote(self.approved.is_some() || has_lost).await? {
+                        return self.check_losses(has_lost).await;
                     }
+                    (self.node().exit_error()?, false)
                 }
                 None => (self.node().exit_error()?, false),
             };
             self.explain("start", &error, &[Fault::Damage])?;
-            let text = error.to_string();
-            if !(is_doubt || text.contains(REPAIR_ADVICE) || text.contains(NEEDS_BACKUP)) {
-                continue;
-            }
-            match self.repair().await {
-                Ok(needed_approval) => is_forced |= needed_approval,
-                Err(error) if self.damage.is_in_engine() => {
-                    ensure!(error.to_string().contains(NEEDS_BACKUP), error);
-                    let mut history = self.shared.history.borrow_mut();
-                    history.note("Sole copy needs a backup", &self.damage);
-                    return Ok(false);
-                }
-                Err(error) => return Err(error.context("the repair")),
+            if is_doubt || error.to_string().contains(REPAIR_ADVICE) {
+                self.repair().await.context("the repair")?;
             }
         }
         bail!("no documented procedure starts the node")
     }
 
-    /// Returns whether the repair needed a data-loss approval.
-    async fn repair(&self) -> Result<bool> {
+    async fn repair(&mut self) -> Result<()> {
         let mut command = node(&self.dir);
         command.args(["repair", "--name=node-0", "--volume"]);
         command.arg(&self.cluster.view()?.primary.volume.0);
         command
             .arg("--data-dir")
             .arg(self.cluster.node(0).data_dir());
-        let needs_approval = match run(&mut command).await {
+        let is_in_engine = self.damage.is_in_engine();
+        match run(&mut command).await {
             Err(error) if error.to_string().contains("--accept-data-loss") => {
                 let may_lose = self.damage.part == Part::Log || self.damage.file == *"state";
-                ensure!(may_lose, error);
-                run(command.arg("--accept-data-loss")).await?;
-                true
+                ensure!(may_lose || is_in_engine, error);
+                let losses = error.to_string();
+                let flags = ["--accept-data-loss", "--accept-auth-off"].into_iter();
+                run(command.args(flags.filter(|flag| losses.contains(flag)))).await?;
+                self.approved = Some(losses);
             }
-            result => result.map(|()| false)?,
-        };
-        let kind = format!("Sole repair, approved: {needs_approval}");
+            result => result?,
+        }
+        self.is_rebuilt |= is_in_engine;
+        let (part, is_approved) = (self.damage.part, self.approved.is_some());
+        let kind = format!("Sole repair of {part:?}, approved: {is_approved}");
         self.shared.history.borrow_mut().note(kind, &self.damage);
-        Ok(needs_approval)
+        Ok(())
+    }
+
+    /// Checks a node that serves again. Returns whether it holds a state of the oracle.
+    async fn check_losses(&mut self, lacks_entries: bool) -> Result<bool> {
+        match self.approved.take() {
+            Some(losses) if self.damage.is_in_engine() => {
+                return self.check_salvage(&losses).await.context(losses);
+            }
+            Some(_) if self.damage.part == Part::Log => self.accept_loss().await?,
+            _ if lacks_entries => self.accept_loss().await?,
+            _ => {}
+        }
+        Ok(true)
+    }
+
+    /// A salvaged state must be intact, and lack only what the repair has named.
+    async fn check_salvage(&mut self, losses: &str) -> Result<bool> {
+        self.commit = self.cluster.fresh_report(0).await?.commit_index;
+        let findings = self.node().scrub().await?.context("the node exited")?;
+        ensure!(findings.is_empty(), "it is still damaged: {findings:?}");
+        let source = Source::Server(self.cluster.node(0).client_address());
+        let found = in_time(self.shared.database.read(&source, &[None])).await?;
+        // ZEO's record files have every applied transaction.
+        let has_records = D::INTERFACE == Interface::Zeo && self.had_applied;
+        let may_be_earlier = losses.contains(POSITION_LOST) && !has_records;
+        let (mut history, lost) = (self.shared.history.borrow_mut(), lost_revisions(losses));
+        let candidates = history.lineage(self.state);
+        let mut candidates = candidates.take(if may_be_earlier { usize::MAX } else { 1 });
+        let state = candidates.find(|&at| history.lacks_only(at, &found[0], &lost));
+        drop(candidates);
+        self.state = state.unwrap_or(self.state);
+        let compared = history.compare(self.state, &found[0]);
+        let is_whole = compared.is_ok();
+        history.note(format!("Sole salvage, whole: {is_whole}"), losses);
+        state.map_or(compared, |_| Ok(())).map(|()| is_whole)
     }
 
     /// Returns whether the node serves, or has exited.
