@@ -166,7 +166,7 @@ async fn a_grpc_proxy_is_never_frozen_and_copied_only_without_a_namespace() -> R
         for (goal, token) in [(Check, "dry run"), (Finish, "cutover")] {
             assert_fails(mirror.reach(goal, token).await, "is a gRPC proxy");
         }
-        let follows = ["--follow", "--revisions=keep"];
+        let follows = ["--follow", "--revisions=keep", "--cluster-id=loopback"];
         assert_fails(
             restore(dir.path(), &flags, &follows).await,
             "cannot be followed",
