@@ -1,10 +1,12 @@
 //! One node's process, its ports and its volume.
 
+use std::collections::VecDeque;
 use std::fs::{self, File};
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -48,22 +50,56 @@ pub struct NodeProcess {
 
 /// Ports for nodes. They are below the ephemeral range (from 32768 by default), so that no outgoing
 /// connection takes a node's port while it restarts.
-const PORTS: std::ops::Range<u32> = 10_000..32_000;
+const PORTS: Range<u16> = 10_000..32_000;
+const BLOCK_PORTS: u16 = 50;
+/// A process releases its older blocks, so that a long run leaves ports for others.
+const HELD_BLOCKS_MAX: usize = 20;
 
-/// A port that is free and that this process has not handed out before.
-pub fn free_port() -> anyhow::Result<u16> {
-    static NEXT_OFFSET: AtomicU32 = AtomicU32::new(0);
-    let count = PORTS.end - PORTS.start;
-    // Concurrent test binaries start at different offsets.
-    let first = std::process::id().wrapping_mul(97) % count;
-    for _ in 0..count {
-        let offset = (first + NEXT_OFFSET.fetch_add(1, Ordering::Relaxed)) % count;
-        let port = u16::try_from(PORTS.start + offset)?;
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            return Ok(port);
+/// Hands out ports from blocks that it has reserved against other test processes, which could
+/// otherwise take a port before its node starts or while it restarts.
+struct PortBlocks {
+    next: u16,
+    /// A UDP socket on a block's first port reserves the block.
+    held: VecDeque<UdpSocket>,
+}
+
+impl PortBlocks {
+    fn starting_at(block: u32) -> Self {
+        let offset = block % u32::from((PORTS.end - PORTS.start) / BLOCK_PORTS);
+        Self {
+            next: PORTS.start + u16::try_from(offset).unwrap_or(0) * BLOCK_PORTS,
+            held: VecDeque::new(),
         }
     }
-    anyhow::bail!("no port from {} to {} is free", PORTS.start, PORTS.end)
+
+    fn take(&mut self) -> anyhow::Result<u16> {
+        for _ in PORTS {
+            if self.next == PORTS.end {
+                self.next = PORTS.start;
+            }
+            let port = self.next;
+            if port.is_multiple_of(BLOCK_PORTS) {
+                let Ok(reservation) = UdpSocket::bind(("127.0.0.1", port)) else {
+                    self.next += BLOCK_PORTS;
+                    continue;
+                };
+                self.held.push_front(reservation);
+                self.held.truncate(HELD_BLOCKS_MAX);
+            }
+            self.next += 1;
+            if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+                return Ok(port);
+            }
+        }
+        anyhow::bail!("no port from {} to {} is free", PORTS.start, PORTS.end)
+    }
+}
+
+/// A port that is free, and that no test process has handed out recently.
+pub fn free_port() -> anyhow::Result<u16> {
+    static BLOCKS: LazyLock<Mutex<PortBlocks>> =
+        LazyLock::new(|| Mutex::new(PortBlocks::starting_at(std::process::id())));
+    BLOCKS.lock().unwrap_or_else(PoisonError::into_inner).take()
 }
 
 /// Timeout for a process to stop. A thread finishes its current system call first.
@@ -370,6 +406,22 @@ impl Drop for NodeProcess {
     fn drop(&mut self) {
         if let Err(error) = self.kill() {
             eprintln!("{}: {error}", self.name);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn two_processes_never_get_the_same_port() {
+        let mut processes = [7, 7].map(PortBlocks::starting_at);
+        let mut ports = std::collections::BTreeSet::new();
+        for _ in 0..3 * BLOCK_PORTS {
+            for process in &mut processes {
+                assert!(ports.insert(process.take().expect("a free port")));
+            }
         }
     }
 }
