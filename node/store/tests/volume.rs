@@ -357,3 +357,22 @@ fn feed_of_version_1_is_read_and_written() {
     let damaged = volume.load_feed();
     assert!(matches!(damaged, Err(VolumeError::Damaged { .. })));
 }
+
+#[test]
+fn deleted_view_is_written_again_unless_the_volume_was_wiped() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut volume, file) = (open(dir.path()), dir.path().join("state"));
+    volume.store_view(&stored(1)).unwrap();
+    fs::remove_file(&file).unwrap();
+    volume.store_view(&stored(2)).unwrap();
+    assert_eq!(volume.load_view().unwrap(), Some(stored(2)));
+    volume.store_view(&stored(3)).unwrap();
+    fs::remove_file(&file).unwrap();
+    volume.mirror_view().unwrap();
+    assert_eq!(volume.load_view().unwrap(), Some(stored(3)));
+
+    fs::remove_file(&file).unwrap();
+    fs::remove_file(dir.path().join("identity")).unwrap();
+    assert!(volume.store_view(&stored(4)).is_err());
+    assert!(!file.exists());
+}

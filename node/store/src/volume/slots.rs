@@ -13,8 +13,8 @@ use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
-use super::VolumeError;
 use super::checksummed::{self, Dir, Record};
+use super::{Volume, VolumeError};
 use crate::disk::DiskFile;
 use crate::limits::SLOT_BYTES;
 
@@ -183,8 +183,14 @@ impl Slots {
 
 fn overwrite(dir: Dir<'_>, name: &str, slot: u64, text: &[u8]) -> Result<(), VolumeError> {
     let path = dir.path.join(name);
-    let file = dir.disk.open(name);
-    let file = file.map_err(VolumeError::io("open", &path))?;
+    let file = match dir.disk.open(name) {
+        // `text` is the newest value. A volume that was wiped must stay empty.
+        Err(error) if error.kind() == io::ErrorKind::NotFound && !Volume::is_removed(dir.path) => {
+            tracing::warn!(name, "a file of the volume was deleted; writing it again");
+            return checksummed::replace(dir, name, &[text, text].concat());
+        }
+        opened => opened.map_err(VolumeError::io("open", &path))?,
+    };
     file.write_at(text, at(slot))
         .and_then(|()| file.sync())
         .map_err(VolumeError::io("write", &path))
