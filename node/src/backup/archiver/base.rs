@@ -139,7 +139,7 @@ impl Archiver {
             );
         }
         tracing::info!(base = %base.id, source = source.name, "taking a base backup");
-        let parts = Parts {
+        let mut parts = Parts {
             archiver: self,
             archive: &archive,
             base,
@@ -149,6 +149,7 @@ impl Archiver {
         let result = match parts.upload_all(client, source).await {
             Ok(base) => archive.complete(&base).await.map(|()| base),
             Err(error) => {
+                parts.end_uploads().await;
                 // Retention removes what this leaves.
                 let _ = archive.delete_base(base.history, base.id).await;
                 Err(error)
@@ -173,7 +174,7 @@ async fn next(client: &mut Client, source: &Source) -> Result<Packet> {
 
 impl Parts<'_> {
     /// Returns the base backup with its finished manifest.
-    async fn upload_all(mut self, mut client: Client, source: &Source) -> Result<Base> {
+    async fn upload_all(&mut self, mut client: Client, source: &Source) -> Result<Base> {
         loop {
             match next(&mut client, source).await? {
                 Packet::Peer(peer::Packet::SnapshotChunk { chunk, .. }) => {
@@ -220,6 +221,12 @@ impl Parts<'_> {
                 archive.upload(&sealed).await
             })));
         Ok(())
+    }
+
+    /// Gives the uploads in flight a moment to end. An aborted one may still create its object.
+    async fn end_uploads(self) {
+        let limit = Duration::from_millis(ARCHIVE_RETRY_MAX_MS);
+        let _ = tokio::time::timeout(limit, futures::future::join_all(self.uploads)).await;
     }
 
     /// Waits until at most `remaining` uploads are in flight.
