@@ -1,4 +1,4 @@
-//! Finds the state that a volume continues from, and mends it if it is damaged.
+//! Finds the state that a volume continues from, and repairs it if it is damaged.
 //!
 //! A state that has lost something is no longer the result of its log. It therefore moves to a
 //! position that no other node has, so that they all resync from it, and to a revision that no

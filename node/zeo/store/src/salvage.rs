@@ -1,4 +1,4 @@
-//! Mends a store that nothing can replace, for `standby-node repair`.
+//! Repairs a store that nothing can replace, for `standby-node repair`.
 //!
 //! The record files have everything that the index has, except the metadata and what a pack has
 //! removed from the index alone. Each checkpoint stores the whole metadata, so any readable version

@@ -128,7 +128,7 @@ async fn an_import_that_follows_reconnects_to_the_new_primary() {
             let cluster = state.objects.values_mut().next().unwrap();
             cluster["status"]["primary"] = json!("db-1");
         });
-        // The import must check the history of whoever answers now.
+        // The import must check the history of the new primary.
         serve_last_transaction(&new, Tid(7)).await
     };
     let import = run(&server, "import --follow", &file, &kubectl);
