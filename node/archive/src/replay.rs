@@ -88,6 +88,7 @@ pub async fn locate(
     catalog: &Catalog,
     choice: Choice,
     time_ms: u64,
+    now_ms: u64,
 ) -> Result<Located> {
     target::check_choice(catalog, choice)?;
     let mut ranges = catalog.ranges();
@@ -101,7 +102,7 @@ pub async fn locate(
         let read = async |id| Ok(retrying(|| archive.read_log(history, id)).await?.1);
         for search in ranges
             .iter()
-            .filter_map(|it| Search::new(catalog, *it, time_ms))
+            .filter_map(|it| Search::new(catalog, *it, time_ms, now_ms))
         {
             let (found, may_precede) = search.run(read).await?;
             indexes.extend(found);

@@ -7,7 +7,7 @@ use crate::catalog::{Base, Catalog, Date, History, Range};
 use crate::clock::is_future;
 use crate::error::Result;
 use crate::format::names::LogId;
-use crate::limits::CLOCKS_AGREE_MS;
+use crate::limits::{CLOCK_STEP_LASTS_MS, CLOCKS_AGREE_MS};
 
 /// A clock entry, or the base backup before the first.
 #[derive(Clone, Copy, Debug)]
@@ -49,11 +49,14 @@ pub struct Search<'a> {
     from: Index,
     /// The first of those dates that is surely late.
     until: Option<Date>,
+    /// Objects from this date on are read in any case. If the range ends in the future, the archiver
+    /// may still be ignoring a correction of its clock, which only their clock entries show.
+    unconfirmed_ms: u64,
 }
 
 impl<'a> Search<'a> {
     /// `None` if the time is outside the range.
-    pub fn new(catalog: &'a Catalog, range: Range, time_ms: u64) -> Option<Self> {
+    pub fn new(catalog: &'a Catalog, range: Range, time_ms: u64, now_ms: u64) -> Option<Self> {
         let history = catalog.histories.get(&range.history)?;
         let dates = history.dates(range.from.index, range.end.index);
         let (early, late) = bracket(&dates, |it| (it.unix_ms, it.unix_ms > time_ms));
@@ -67,6 +70,11 @@ impl<'a> Search<'a> {
                 .last()
                 .map_or(range.from.index, |it| it.index),
             until: dates.get(late).copied(),
+            unconfirmed_ms: if is_future(range.until_ms, now_ms) {
+                range.until_ms.saturating_sub(CLOCK_STEP_LASTS_MS)
+            } else {
+                u64::MAX
+            },
             dates,
         })
     }
@@ -132,9 +140,11 @@ impl<'a> Search<'a> {
                 });
             }
         }
+        let mut has_passed = false;
         for log in self.history.logs_after(start) {
             let is_past = !is_guess && readings.last().is_some_and(|it| it.is_late);
-            if is_past && self.until.is_some_and(|until| until.index <= seen) {
+            if !has_passed && is_past && self.until.is_some_and(|until| until.index <= seen) {
+                has_passed = true;
                 // It ends the last candidate, if the readings before it are in doubt.
                 readings.push(Reading {
                     after: seen,
@@ -142,7 +152,9 @@ impl<'a> Search<'a> {
                     is_late: true,
                     is_doubtful: false,
                 });
-                break;
+            }
+            if has_passed && log.until_ms < self.unconfirmed_ms {
+                continue;
             }
             let entries = read(log).await?;
             let new = entries.iter().filter(|it| it.position.index > seen);

@@ -155,6 +155,7 @@ async fn stored_tips_and_stamps_keep_their_meaning() {
             &catalog,
             crate::target::Choice::default(),
             time_ms,
+            range.until_ms,
         );
         let located = located.await.unwrap();
         assert_eq!((located.indexes, located.is_certain), (vec![index], true));

@@ -75,7 +75,12 @@ impl Archived {
 
     /// The candidates, as numbers of writes.
     fn find(&self, time_ms: u64) -> Vec<u64> {
-        let Some(search) = Search::new(&self.catalog, self.catalog.ranges()[0], time_ms) else {
+        self.find_at(time_ms, u64::MAX)
+    }
+
+    fn find_at(&self, time_ms: u64, now_ms: u64) -> Vec<u64> {
+        let range = self.catalog.ranges()[0];
+        let Some(search) = Search::new(&self.catalog, range, time_ms, now_ms) else {
             return Vec::new();
         };
         let found = search.run(async |id| {
@@ -159,6 +164,18 @@ fn a_step_of_one_clock_leaves_other_times_restorable() {
 fn a_time_that_the_clocks_passed_twice_has_two_candidates() {
     let writes = [(10, 0, 0), (20, HOURS, HOURS), (30, 0, 0), (40, 0, 0)];
     assert_eq!(Archived::new(&writes, 1).find(ms(35)), [1, 3]);
+}
+
+#[test]
+fn a_correction_that_the_archiver_still_ignores_is_noticed() {
+    let ahead = (20..400).map(|second| (second, HOURS, HOURS));
+    let corrected = [(410, 0, HOURS), (420, 0, HOURS)];
+    let writes = [(10, 0, 0)].into_iter().chain(ahead).chain(corrected);
+    let mut archived = Archived::new(&writes.collect::<Vec<_>>(), 1);
+    archived.catalog.history_mut(Epoch(0)).tips.pop_last();
+    assert_eq!(archived.find_at(ms(415), ms(430)), [1, 382]);
+    assert!(archived.reads.take() < 70);
+    assert_eq!(archived.find_at(ms(5), ms(430)), [0]);
 }
 
 #[test]

@@ -108,7 +108,14 @@ impl<I: Interface> Restorer<'_, I> {
 
     /// The target that a time stands for, if it is unambiguous (B7).
     async fn resolve(&mut self, time_ms: u64) -> Result<Target> {
-        let located = locate(&self.archive, &self.catalog, self.choice, time_ms).await?;
+        let located = locate(
+            &self.archive,
+            &self.catalog,
+            self.choice,
+            time_ms,
+            unix_ms(),
+        )
+        .await?;
         self.choice.history = Some(located.history);
         if located.is_certain {
             return Ok(Target::Index(located.indexes[0]));
