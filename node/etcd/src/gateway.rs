@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
+use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Version, header};
 use http_body_util::{Full, StreamBody};
 use hyper::body::Frame;
@@ -21,6 +22,7 @@ use tokio::time::timeout;
 use tonic::Status;
 use tonic::body::Body;
 
+use crate::call::Call;
 use crate::error::EtcdError;
 use crate::limits::{GATEWAY_BODY_MS, GATEWAY_QUEUED_MS};
 use crate::server::messages::{Item, Messages};
@@ -86,9 +88,7 @@ impl Gateway {
         } else {
             Body::new(Full::new(single_request(documents, route).await?))
         };
-        let Ok(response) = services
-            .call(grpc_request(&parts.headers, route, body))
-            .await;
+        let Ok(response) = services.call(grpc_request(&parts, route, body)).await;
         let mut responses = Responses::new(response, invalid_request, permit);
         if route.streams_responses {
             return Ok(response_stream(responses, Arc::clone(route), reply).await);
@@ -98,9 +98,8 @@ impl Gateway {
         // The status follows the message.
         responses.next().await?;
         // A write has happened by now, so only a range may still be refused.
-        let mut memory = self.limits.memory().response().filter(|_| route.is_range);
         let needed = message.len() + encode::estimate(message.len());
-        if memory.as_mut().is_some_and(|it| !it.grow(needed as u64)) {
+        if route.is_range && needed as u64 > self.limits.memory().response_max() {
             return Err(EtcdError::ResponseTooLarge.into());
         }
         let json = encode::to_json(&route.response, &message, ("", ""))?;
@@ -149,12 +148,15 @@ fn request_stream(documents: Documents, route: Arc<Route>, invalid: Arc<OnceLock
 
 /// As in etcd, the client's certificate names no user here: a browser that holds one can be made to
 /// send requests by any site.
-fn grpc_request(headers: &HeaderMap, route: &Route, body: Body) -> Request<Body> {
+fn grpc_request(parts: &Parts, route: &Route, body: Body) -> Request<Body> {
     let mut request = Request::new(body);
     *request.method_mut() = Method::POST;
     *request.version_mut() = Version::HTTP_2;
     *request.uri_mut() = route.uri.clone();
-    *request.headers_mut() = metadata(headers);
+    *request.headers_mut() = metadata(&parts.headers);
+    if let Some(call) = parts.extensions.get::<Call>() {
+        request.extensions_mut().insert(call.clone());
+    }
     request
 }
 

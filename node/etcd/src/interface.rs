@@ -86,7 +86,7 @@ impl Interface for Etcd {
         let mut state = EtcdState::open_within(engine, memory)?;
         let view = state.view();
         let hub = WatchHub::new(view.current_revision());
-        hub.limit_watchers(view.memory().watchers_max());
+        hub.limit(view.memory());
         state.set_event_sink(Arc::new(hub.clone()));
         let etcd = Self {
             options: options.clone(),

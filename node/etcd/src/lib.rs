@@ -5,6 +5,8 @@
 #![forbid(unsafe_code)]
 
 pub mod auth;
+mod blocking;
+pub mod call;
 mod codec;
 pub mod command;
 pub mod error;

@@ -120,8 +120,6 @@ pub const SNAPSHOT_HELD_BYTES: usize = 16 * 1024 * 1024;
 /// Keys in the first message of a streamed range. Later messages grow toward the request size
 /// limit.
 pub const RANGE_STREAM_FIRST_KEYS: i64 = 10;
-/// Messages buffered per streamed range.
-pub const RANGE_STREAM_QUEUE: usize = 2;
 
 // Snapshots in etcd's format, hashes, alarms, locks and elections.
 
@@ -157,9 +155,12 @@ pub const QUEUE_RECHECK_MS: u64 = 10_000;
 /// history.
 pub const WATCH_QUEUE_BYTES: usize = 4 << 20;
 /// An unsynced stream reads more history once its queue has drained to this size.
-pub const WATCH_QUEUE_LOW_BYTES: usize = 1 << 20;
+pub const WATCH_QUEUE_LOW_BYTES: usize = 32 << 10;
 /// Target size of the events returned by one history read.
 pub const WATCH_HISTORY_BYTES: usize = 1 << 20;
+/// The same for a stream's first read. It doubles with each read, so that a client that does not
+/// read costs little.
+pub const WATCH_HISTORY_FIRST_BYTES: usize = 64 << 10;
 /// A history read returns about this many events for each of its watchers, if they all watch the
 /// same keys. This bounds the work and memory of queuing them.
 pub const WATCH_HISTORY_EVENTS_EACH: usize = 64;
@@ -171,9 +172,6 @@ pub const WATCH_SCAN_MAX_BYTES: usize = 16 << 20;
 pub const WATCH_INDEX_KEYS_MAX: usize = 10_000;
 /// Fewer revisions than this are cheaper to scan than to search the index for.
 pub const WATCH_SEARCH_REVISIONS_MIN: i64 = 1_000;
-/// Maximum number of concurrent history reads. All clients reconnect at once after a change of
-/// primary.
-pub const WATCH_READERS_MAX: usize = 2;
 /// Revisions are batched into one response up to this size.
 pub const WATCH_RESPONSE_BYTES: usize = 256 << 10;
 /// Size limit of a response fragment. As in etcd, it is the request size limit plus the gRPC
@@ -181,8 +179,6 @@ pub const WATCH_RESPONSE_BYTES: usize = 256 << 10;
 pub const WATCH_FRAGMENT_BYTES: usize = (1536 + 512) << 10;
 /// Maximum number of watchers on a node, across all streams.
 pub const WATCHERS_MAX: usize = 1_000_000;
-/// Responses buffered between a watch stream's task and its connection.
-pub const WATCH_RESPONSES_READY: usize = 4;
 /// Default interval of progress notifications. Clients resume a watch from the last revision they
 /// received, which may be compacted if it is old. kubeadm configures etcd with the same value.
 pub const WATCH_PROGRESS_INTERVAL_MS: u64 = 5_000;
@@ -380,6 +376,40 @@ pub const TOKEN_TTL_S: u64 = 300;
 /// Maximum number of verified tokens that a node remembers.
 pub const TOKENS_REMEMBERED_MAX: usize = 16_384;
 
+// Responses on their way to clients.
+
+/// The budget for responses and queued watch events, without a memory limit.
+pub const BUDGET_DEFAULT_BYTES: u64 = 256 << 20;
+/// With a limit, it is the memory of the largest response divided by this.
+pub const BUDGET_DIVISOR: u64 = 4;
+/// The bounds of that budget. Half of the smallest holds an event of the default maximum size.
+pub const BUDGET_BYTES: RangeInclusive<u64> = 16 << 20..=1 << 30;
+/// A response's reservation grows in steps of this size.
+pub const RESERVATION_STEP_BYTES: u64 = 8 << 10;
+/// A response up to this size may use the part of the budget that large ones must leave.
+pub const SMALL_RESPONSE_BYTES: u64 = 64 << 10;
+/// A range that needs more memory than this waits for a turn.
+pub const INLINE_READ_BYTES: u64 = 256 << 10;
+/// So does one that visits more keys.
+pub const INLINE_READ_KEYS: usize = 2_048;
+/// How long a request waits for its turn.
+pub const TURN_WAIT_MS: u64 = 120_000;
+/// The size of a response's frames while unwritten frames take under half of their share, under all
+/// of it, and more.
+pub const FRAME_BYTES: [usize; 3] = [64 << 10, 8 << 10, 1 << 10];
+/// A chunk of a body is one frame if it is at most this much larger.
+pub const FRAME_SLACK_BYTES: usize = 256;
+/// The unwritten frames of one call.
+pub const FRAMES_IN_FLIGHT: usize = 2;
+/// The share of unwritten frames, without a memory limit.
+pub const FRAMES_DEFAULT_BYTES: u64 = 64 << 20;
+/// At least this much of a reloaded response is kept.
+pub const RELOAD_WINDOW_BYTES: usize = 256 << 10;
+/// A connection may have this many calls even when the node has too many.
+pub const CALLS_PER_CONNECTION_MIN: usize = 2;
+/// A stream's waiting requests are decoded in chunks of this size.
+pub const BACKLOG_CHUNK_BYTES: usize = 4 << 10;
+
 // Memory, if the process has a limit.
 
 /// Each cache gets at most the limit divided by this.
@@ -401,8 +431,18 @@ pub const MEMORY_RESPONSES_RESERVE_DIVISOR: u64 = 2;
 pub const MEMORY_OVERDRAFT_DIVISOR: u64 = 32;
 /// One watcher is allowed for each this much of the limit.
 pub const MEMORY_PER_WATCHER_BYTES: u64 = 4 << 10;
-/// A message up to this size is received or sent without a reservation.
+/// One concurrent call is allowed for each this much of the limit.
+pub const MEMORY_PER_CALL_BYTES: u64 = 32 << 10;
+/// Memory charged for a connection's buffers.
+pub const MEMORY_CONNECTION_BYTES: u64 = 32 << 10;
+/// Memory charged for a call in progress.
+pub const MEMORY_CALL_BYTES: u64 = 8 << 10;
+/// Unwritten frames get the limit divided by this.
+pub const MEMORY_FRAMES_DIVISOR: u64 = 32;
+/// Requests up to this size may exceed the share of requests by a quarter.
 pub const MEMORY_UNRESERVED_BYTES: u64 = 64 << 10;
+/// A request up to this size is never refused for memory.
+pub const MEMORY_TINY_REQUEST_BYTES: u64 = 2 << 10;
 /// A write's response, or a revision's events, may take this much even if no memory is free. It
 /// covers two copies of a value of the default maximum size, and of its previous version.
 pub const MEMORY_PER_WRITE_BYTES: u64 = 8 << 20;

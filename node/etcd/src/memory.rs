@@ -3,20 +3,28 @@
 //! The index is counted by an estimate and not by the allocator, so the count is the same on every
 //! node and after a restart.
 
-use std::ops::{Add, Sub};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+mod allowance;
 
+use std::ops::{Add, Sub};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use standby_interface::budget::Budget;
 use standby_interface::limits::MEMORY_MIN_BYTES;
 use standby_store::engine::FjallOptions;
 
 use crate::limits::{
-    MEMORY_BLOCK_CACHE_MAX_BYTES, MEMORY_CACHE_DIVISOR, MEMORY_GENERATION_BYTES, MEMORY_KEY_BYTES,
+    BUDGET_BYTES, BUDGET_DEFAULT_BYTES, BUDGET_DIVISOR, FRAME_BYTES, FRAMES_DEFAULT_BYTES,
+    MEMORY_BLOCK_CACHE_MAX_BYTES, MEMORY_CACHE_DIVISOR, MEMORY_CALL_BYTES, MEMORY_CONNECTION_BYTES,
+    MEMORY_FRAMES_DIVISOR, MEMORY_GENERATION_BYTES, MEMORY_KEY_BYTES,
     MEMORY_KEY_ROUNDING_BYTES_MAX, MEMORY_MEMTABLE_DIVISOR, MEMORY_OVERDRAFT_DIVISOR,
-    MEMORY_PER_WATCHER_BYTES, MEMORY_PER_WRITE_BYTES, MEMORY_REQUESTS_DIVISOR,
-    MEMORY_RESERVE_BYTES, MEMORY_RESERVE_DIVISOR, MEMORY_RESPONSES_RESERVE_DIVISOR,
-    MEMORY_UNRESERVED_BYTES, MEMORY_VERSION_BYTES, RECORD_CACHE_BYTES,
+    MEMORY_PER_CALL_BYTES, MEMORY_PER_WATCHER_BYTES, MEMORY_PER_WRITE_BYTES,
+    MEMORY_REQUESTS_DIVISOR, MEMORY_RESERVE_BYTES, MEMORY_RESERVE_DIVISOR,
+    MEMORY_RESPONSES_RESERVE_DIVISOR, MEMORY_TINY_REQUEST_BYTES, MEMORY_UNRESERVED_BYTES,
+    MEMORY_VERSION_BYTES, RECORD_CACHE_BYTES,
 };
+
+pub use allowance::Allowance;
 
 /// The estimated memory of a part of the state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -108,6 +116,8 @@ impl Sub for Footprint {
 pub struct Memory {
     limit: Option<u64>,
     used: Arc<Used>,
+    /// Created on first use, because most instances serve no clients.
+    budget: Arc<OnceLock<Budget>>,
 }
 
 #[derive(Debug, Default)]
@@ -121,7 +131,24 @@ struct Used {
     /// The value of `state` at the last compaction.
     at_compaction: AtomicU64,
     requests: Arc<AtomicU64>,
-    responses: Arc<AtomicU64>,
+    connections: Arc<AtomicU64>,
+    calls: Arc<AtomicU64>,
+    /// The size of the frames that connections have taken but not written.
+    frames: Arc<AtomicU64>,
+}
+
+impl Used {
+    /// The memory of one response that is alone, under `limit`.
+    fn response_max(&self, limit: u64) -> u64 {
+        let usable = limit - reserve(limit) / MEMORY_RESPONSES_RESERVE_DIVISOR;
+        // A state beyond its share, as after lowering the limit, must stay readable.
+        let state = load(&self.state).min(limit - reserve(limit));
+        let clients = load(&self.connections) * MEMORY_CONNECTION_BYTES
+            + load(&self.calls) * MEMORY_CALL_BYTES;
+        (usable - state)
+            .saturating_sub(clients)
+            .max(*BUDGET_BYTES.start())
+    }
 }
 
 fn load(bytes: &AtomicU64) -> u64 {
@@ -139,7 +166,7 @@ impl Memory {
     pub fn new(limit: Option<u64>) -> Self {
         Self {
             limit: limit.map(|limit| limit.max(MEMORY_MIN_BYTES)),
-            used: Arc::default(),
+            ..Self::default()
         }
     }
 
@@ -230,86 +257,125 @@ impl Memory {
         self.state_bytes() >= max - max / 8 && dead >= max / 16
     }
 
-    /// An empty reservation for a request; `None` without a limit. A request that is alone always
-    /// fits, because the request size limit bounds it.
+    /// An empty reservation for a request; `None` without a limit.
     pub(crate) fn request(&self) -> Option<Reservation> {
         Some(Reservation {
-            total: Arc::clone(&self.used.requests),
+            counted: Counted::new(&self.used.requests, 0),
             max: self.limit? / MEMORY_REQUESTS_DIVISOR,
-            fits_alone: true,
-            small_bytes: MEMORY_UNRESERVED_BYTES,
-            bytes: 0,
         })
     }
 
-    /// An empty reservation for a response that is being built; `None` without a limit.
-    pub(crate) fn response(&self) -> Option<Reservation> {
-        let limit = self.limit?;
-        let usable = limit - reserve(limit) / MEMORY_RESPONSES_RESERVE_DIVISOR;
-        Some(Reservation {
-            total: Arc::clone(&self.used.responses),
-            // A state beyond its share, as after lowering the limit, must stay readable.
-            max: usable - self.state_bytes().min(self.state_max()),
-            fits_alone: false,
-            small_bytes: MEMORY_UNRESERVED_BYTES,
-            bytes: 0,
+    /// The memory that all responses and queued watch events share.
+    #[must_use]
+    pub fn budget(&self) -> &Budget {
+        self.budget.get_or_init(|| {
+            let (limit, used) = (self.limit, Arc::clone(&self.used));
+            let share = move |limit| used.response_max(limit) / BUDGET_DIVISOR;
+            Budget::new(move || {
+                let bytes = limit.map_or(BUDGET_DEFAULT_BYTES, &share);
+                bytes.clamp(*BUDGET_BYTES.start(), *BUDGET_BYTES.end())
+            })
         })
     }
 
-    /// Like [`Memory::response`], for a write that is being applied.
-    pub(crate) fn write_response(&self) -> Option<Reservation> {
-        let mut reservation = self.response()?;
-        reservation.small_bytes = MEMORY_PER_WRITE_BYTES;
-        Some(reservation)
+    /// The memory that one response may take.
+    pub(crate) fn response_max(&self) -> u64 {
+        self.limit
+            .map_or(u64::MAX, |limit| self.used.response_max(limit))
     }
 
-    /// Like [`Memory::write_response`], but leaves half of the free memory. It is for watch events,
-    /// and for trying a write's reads, so that they still fit when it is applied.
-    pub(crate) fn half_response(&self) -> Option<Reservation> {
-        let mut reservation = self.write_response()?;
-        reservation.max /= 2;
-        Some(reservation)
+    /// Half of that. It is for a revision's watch events, and for trying a write's reads, so that
+    /// they still fit when it is applied.
+    pub(crate) fn half_response_max(&self) -> u64 {
+        (self.response_max() / 2).max(MEMORY_PER_WRITE_BYTES)
+    }
+
+    /// What the response of a write that is being applied may take. Applying cannot wait.
+    pub(crate) fn write_response(&self) -> Allowance {
+        let reserved = self.budget.get().map_or(0, Budget::reserved);
+        Allowance::up_to((self.response_max().saturating_sub(reserved)).max(MEMORY_PER_WRITE_BYTES))
+    }
+
+    pub(crate) fn count_connection(&self) -> Counted {
+        Counted::new(&self.used.connections, 1)
+    }
+
+    pub(crate) fn count_call(&self) -> Counted {
+        Counted::new(&self.used.calls, 1)
+    }
+
+    pub(crate) fn count_frame(&self, bytes: usize) -> Counted {
+        Counted::new(&self.used.frames, bytes as u64)
+    }
+
+    /// The maximum number of concurrent calls; `None` without a limit.
+    pub(crate) fn calls_max(&self) -> Option<u64> {
+        Some(self.limit? / MEMORY_PER_CALL_BYTES)
+    }
+
+    pub(crate) fn has_too_many_calls(&self) -> bool {
+        self.calls_max()
+            .is_some_and(|max| load(&self.used.calls) > max)
+    }
+
+    /// The size of the next frame of a response. It shrinks as unwritten frames fill their share.
+    pub(crate) fn frame_bytes(&self) -> usize {
+        let share = self
+            .limit
+            .map_or(FRAMES_DEFAULT_BYTES, |limit| limit / MEMORY_FRAMES_DIVISOR);
+        let halves = usize::try_from(load(&self.used.frames) / (share / 2)).unwrap_or(usize::MAX);
+        FRAME_BYTES[halves.min(FRAME_BYTES.len() - 1)]
     }
 }
 
-/// Memory taken from a shared budget until this is dropped.
+/// An amount that is part of a total until this is dropped.
+#[derive(Debug)]
+pub(crate) struct Counted {
+    total: Arc<AtomicU64>,
+    amount: u64,
+}
+
+impl Counted {
+    fn new(total: &Arc<AtomicU64>, amount: u64) -> Self {
+        total.fetch_add(amount, Ordering::Relaxed);
+        let total = Arc::clone(total);
+        Self { total, amount }
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.amount, Ordering::Relaxed);
+    }
+}
+
+/// Memory taken from the share of requests until this is dropped.
 #[derive(Debug)]
 pub struct Reservation {
-    total: Arc<AtomicU64>,
+    counted: Counted,
     max: u64,
-    fits_alone: bool,
-    /// The size up to which it always fits.
-    small_bytes: u64,
-    bytes: u64,
 }
 
 impl Reservation {
-    /// Takes `bytes` more, and returns whether they fit. A small reservation always does, so that
-    /// large requests cannot lock out the others.
+    /// Takes `bytes` more, and returns whether they fit. Small requests may exceed the share, so
+    /// that large ones cannot lock them out. One that is alone fits, because its size is limited.
     pub fn grow(&mut self, bytes: u64) -> bool {
-        self.bytes += bytes;
-        let total = self.total.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        total <= self.max || self.is_small() || (self.fits_alone && total == self.bytes)
+        self.counted.amount += bytes;
+        let total = self.counted.total.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        let max = match self.bytes() {
+            ..=MEMORY_TINY_REQUEST_BYTES => u64::MAX,
+            own if own <= MEMORY_UNRESERVED_BYTES => self.max + self.max / 4,
+            own => self.max.max(own),
+        };
+        total <= max
     }
 
     pub(crate) const fn bytes(&self) -> u64 {
-        self.bytes
+        self.counted.amount
     }
 
-    pub(crate) const fn is_small(&self) -> bool {
-        self.bytes <= self.small_bytes
-    }
-
-    /// Returns all but `bytes` to the budget.
-    pub(crate) fn shrink_to(&mut self, bytes: u64) {
-        let excess = self.bytes.saturating_sub(bytes);
-        self.bytes -= excess;
-        self.total.fetch_sub(excess, Ordering::Relaxed);
-    }
-}
-
-impl Drop for Reservation {
-    fn drop(&mut self) {
-        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
+    /// Returns all of it to the share.
+    pub(crate) fn clear(&mut self) {
+        self.counted = Counted::new(&self.counted.total, 0);
     }
 }

@@ -22,6 +22,7 @@ mod ping_acks;
 mod preface;
 mod request_size;
 mod switchover;
+mod watch;
 
 use std::convert::Infallible;
 
@@ -42,6 +43,7 @@ pub use request_size::MessageLimits;
 pub use standby_interface::TlsSource;
 pub use switchover::SwitchoverProxy;
 pub(crate) use switchover::connect_to_node;
+pub use watch::WatchHandler;
 
 /// A service that answers HTTP requests, is always ready, and is cloned for each request.
 pub trait Handler:

@@ -187,7 +187,7 @@ async fn tls_offers_both_protocols_and_picks_up_a_rotated_certificate() {
     let shutdown = CancellationToken::new();
     let port = standby_etcd::server::ClientServer::new(
         standby_etcd::server::CloseSignals::default(),
-        None,
+        standby_etcd::memory::Memory::default(),
         None,
     );
     let service = tower::service_fn(async |_| {

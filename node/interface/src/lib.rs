@@ -1,6 +1,7 @@
 //! The traits between replication and a client protocol (etcd, ZEO). Replication handles entries
 //! and opaque bytes; the protocol handles their outcomes.
 
+pub mod budget;
 mod connections;
 mod interface;
 pub mod limits;
@@ -19,7 +20,7 @@ pub use interface::{
 };
 pub use machine::{Jump, MachineError, Rebase, SnapshotChunk, SnapshotSource, StateMachine};
 pub use memory::cgroup_memory_limit;
-pub use port::{ListenAddress, Listener, Port, Stream, detect_dead_peer, listen};
+pub use port::{ListenAddress, Listener, Port, Stream, detect_dead_peer, limit_unsent, listen};
 pub use replication::{
     LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_MAX, LevelError, LevelFuture, MemberInfo, Replication,
     ReplicationError, ReplicationFuture, Role, RoleInfo, StatusInfo,

@@ -1,5 +1,7 @@
 //! Limits on the process's resources that apply to every interface.
 
+use std::time::Duration;
+
 /// The lowest memory limit by which caches are sized.
 pub const MEMORY_MIN_BYTES: u64 = 128 << 20;
 /// File descriptors kept from clients for the log, the state, peers and probes. With a low limit,
@@ -11,3 +13,18 @@ pub const FILES_RESERVED_DIVISOR: u64 = standby_store::limits::ENGINE_FILES_DIVI
 pub const MEMORY_PER_CONNECTION_BYTES: u64 = 128 << 10;
 /// Minimum interval between warnings that all connection slots are taken.
 pub const CONNECTIONS_WARNING_EVERY_MS: u64 = 60_000;
+/// Unsent data that the kernel buffers for a client. It counts toward the container's memory.
+pub const UNSENT_BYTES: u32 = 32 << 10;
+/// Encrypted data that a TLS connection buffers.
+pub const TLS_BUFFER_BYTES: usize = 20 << 10;
+
+/// A client that reads more slowly than this falls behind.
+pub const READER_BYTES_PER_S: u64 = 4 << 20;
+/// How far a client may fall behind before its response is dropped and later read again.
+pub const RELEASE_AFTER: Duration = Duration::from_millis(250);
+/// How far it may fall behind if its response cannot be read again.
+pub const ABORT_AFTER: Duration = Duration::from_secs(2);
+/// Interval between searches for such clients, while a read waits for memory.
+pub const EVICTION_INTERVAL: Duration = Duration::from_millis(25);
+/// A connection whose last turn was shorter may use one more turn than the others.
+pub const LIGHT_TURN_US: u64 = 5_000;

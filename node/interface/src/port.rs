@@ -202,5 +202,14 @@ pub fn detect_dead_peer(
     socket.set_tcp_keepalive(keepalive)
 }
 
+/// Keeps the kernel from buffering megabytes for a client that does not read. Only Linux can.
+pub fn limit_unsent(
+    #[cfg_attr(not(target_os = "linux"), expect(unused_variables))] stream: &tokio::net::TcpStream,
+) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    socket2::SockRef::from(stream).set_tcp_notsent_lowat(crate::limits::UNSENT_BYTES)?;
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests;

@@ -16,20 +16,21 @@ use super::auth::AuthHandler;
 use super::concurrency::ConcurrencyServices;
 use super::request_size::MessageLimits;
 use super::switchover::SwitchoverProxy;
+use super::watch::WatchHandler;
+use crate::call::read_ahead;
 use crate::http::HttpApi;
 use crate::pb::etcdserverpb::cluster_server::{Cluster, ClusterServer};
 use crate::pb::etcdserverpb::kv_server::{Kv, KvServer};
 use crate::pb::etcdserverpb::lease_server::{Lease, LeaseServer};
 use crate::pb::etcdserverpb::maintenance_server::{Maintenance, MaintenanceServer};
-use crate::pb::etcdserverpb::watch_server::{Watch, WatchServer};
 
 /// The services of the client port.
 #[derive(Clone)]
-pub struct GrpcServices<K, W, L, M, C> {
+pub struct GrpcServices<K, L, M, C> {
     /// etcdserverpb.KV
     pub kv: K,
     /// etcdserverpb.Watch
-    pub watch: W,
+    pub watch: WatchHandler,
     /// etcdserverpb.Lease
     pub lease: L,
     /// etcdserverpb.Maintenance
@@ -45,13 +46,13 @@ pub struct GrpcServices<K, W, L, M, C> {
 }
 
 /// Routes each request to its service. Cheap to clone.
-pub struct Dispatch<K, W, L, M, C, H> {
-    servers: Arc<Servers<K, W, L, M, C, H>>,
+pub struct Dispatch<K, L, M, C, H> {
+    servers: Arc<Servers<K, L, M, C, H>>,
 }
 
-struct Servers<K, W, L, M, C, H> {
+struct Servers<K, L, M, C, H> {
     kv: KvServer<K>,
-    watch: WatchServer<W>,
+    watch: WatchHandler,
     lease: LeaseServer<L>,
     maintenance: MaintenanceServer<M>,
     cluster: ClusterServer<C>,
@@ -63,11 +64,11 @@ struct Servers<K, W, L, M, C, H> {
     proxy: SwitchoverProxy,
 }
 
-impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Dispatch<K, W, L, M, C, H> {
+impl<K: Kv, L: Lease, M: Maintenance, C: Cluster, H: Health> Dispatch<K, L, M, C, H> {
     /// Creates a dispatcher for the given services.
     #[must_use]
     pub fn new(
-        services: GrpcServices<K, W, L, M, C>,
+        services: GrpcServices<K, L, M, C>,
         health: HealthServer<H>,
         http: HttpApi,
         proxy: SwitchoverProxy,
@@ -86,7 +87,7 @@ impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Dispatch<
             kv: KvServer::new(kv)
                 .max_decoding_message_size(limits.message_bytes())
                 .max_encoding_message_size(usize::MAX),
-            watch: WatchServer::new(watch).max_encoding_message_size(usize::MAX),
+            watch,
             lease: LeaseServer::new(lease).max_encoding_message_size(usize::MAX),
             maintenance: MaintenanceServer::new(maintenance).max_encoding_message_size(usize::MAX),
             cluster: ClusterServer::new(cluster),
@@ -103,7 +104,7 @@ impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Dispatch<
     }
 }
 
-impl<K, W, L, M, C, H> Clone for Dispatch<K, W, L, M, C, H> {
+impl<K, L, M, C, H> Clone for Dispatch<K, L, M, C, H> {
     fn clone(&self) -> Self {
         Self {
             servers: Arc::clone(&self.servers),
@@ -114,8 +115,8 @@ impl<K, W, L, M, C, H> Clone for Dispatch<K, W, L, M, C, H> {
 pub(super) type ResponseFuture =
     Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
 
-impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Service<Request<Body>>
-    for Dispatch<K, W, L, M, C, H>
+impl<K: Kv, L: Lease, M: Maintenance, C: Cluster, H: Health> Service<Request<Body>>
+    for Dispatch<K, L, M, C, H>
 {
     type Response = Response<Body>;
     type Error = Infallible;
@@ -140,7 +141,7 @@ impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Service<R
     }
 }
 
-impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Servers<K, W, L, M, C, H> {
+impl<K: Kv, L: Lease, M: Maintenance, C: Cluster, H: Health> Servers<K, L, M, C, H> {
     fn handle(&self, request: Request<Body>) -> ResponseFuture {
         // Cloning a server only increments a reference count.
         let servers = self;
@@ -149,12 +150,16 @@ impl<K: Kv, W: Watch, L: Lease, M: Maintenance, C: Cluster, H: Health> Servers<K
             .get(1..)
             .and_then(|path| path.split_once('/'))
             .map(|(name, _)| name);
+        let counted = |body| read_ahead(body, servers.limits.memory());
         match service {
             Some("etcdserverpb.KV") => servers
                 .kv
                 .clone()
                 .call(request.map(|body| servers.limits.apply(body))),
-            Some("etcdserverpb.Watch") => servers.watch.clone().call(request),
+            Some("etcdserverpb.Watch") => (servers.watch.0)(request.map(counted)),
+            Some("etcdserverpb.Lease") if path.ends_with("/LeaseKeepAlive") => {
+                servers.lease.clone().call(request.map(counted))
+            }
             Some("etcdserverpb.Lease") => servers.lease.clone().call(request),
             Some("etcdserverpb.Maintenance") => servers.maintenance.clone().call(request),
             Some("etcdserverpb.Cluster") => servers.cluster.clone().call(request),

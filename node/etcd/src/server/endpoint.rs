@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use rustls::pki_types::CertificateDer;
 use socket2::{SockRef, TcpKeepalive};
-use standby_interface::{ClientIdentity, Listener, Stream, TlsSource};
+use standby_interface::limits::TLS_BUFFER_BYTES;
+use standby_interface::{ClientIdentity, Listener, Stream, TlsSource, limit_unsent};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
@@ -94,7 +95,11 @@ impl EndpointTls {
                 return Ok((stream, None));
             }
         }
-        let stream = TlsAcceptor::from((self.config)()).accept(stream).await?;
+        let limit =
+            |tls: &mut rustls::ServerConnection| tls.set_buffer_limit(Some(TLS_BUFFER_BYTES));
+        let stream = TlsAcceptor::from((self.config)())
+            .accept_with(stream, limit)
+            .await?;
         let chain = stream.get_ref().1.peer_certificates();
         let peer = chain.map(|chain| Peer::from((self.identify)(chain)));
         Ok((Box::new(stream), peer))
@@ -110,6 +115,7 @@ fn set_socket_options(stream: &TcpStream) {
         .with_retries(CLIENT_KEEPALIVES_MAX);
     let set = stream
         .set_nodelay(true)
+        .and_then(|()| limit_unsent(stream))
         .and_then(|()| SockRef::from(stream).set_tcp_keepalive(&keepalive));
     if let Err(error) = set {
         // A socket that rejects options is about to close anyway.

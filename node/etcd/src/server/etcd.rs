@@ -17,7 +17,7 @@ use super::front::{Conversions, Front};
 use super::listen::ClientServer;
 use super::request_size::MessageLimits;
 use super::switchover::SwitchoverProxy;
-use super::{Endpoint, HaPort, Traffic};
+use super::{Endpoint, HaPort, Traffic, WatchHandler};
 use crate::gateway::Gateway;
 use crate::health::{HealthChecks, HealthSource, grpc_health};
 use crate::http::HttpApi;
@@ -65,7 +65,7 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
         let close_signals = CloseSignals::default();
         let connections = ClientServer::new(
             close_signals.clone(),
-            node.view().memory().limit(),
+            node.view().memory().clone(),
             options.max_concurrent_streams,
         );
         Self {
@@ -183,7 +183,7 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
         let header: HeaderSource = Arc::new(move || headers.header(0));
         let service = WatchService::new(
             self.hub.clone(),
-            Arc::new(node.view().clone()),
+            node.view().clone(),
             header,
             Arc::clone(node.guard()),
             node.replication().role(),
@@ -191,10 +191,10 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
             self.options.watch_progress_interval_ms,
         );
         GrpcServices {
-            watch: WatchGate {
+            watch: WatchHandler::new(WatchGate {
                 node: node.clone(),
                 service,
-            },
+            }),
             lease: LeaseService::new(node.clone()),
             maintenance: self.maintenance.with_node(node.clone()),
             cluster: ClusterService::new(node.clone()),
@@ -206,13 +206,8 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
     }
 }
 
-type Services<R> = GrpcServices<
-    KvService<R>,
-    WatchGate<R>,
-    LeaseService<R>,
-    MaintenanceService<R>,
-    ClusterService<R>,
->;
+type Services<R> =
+    GrpcServices<KvService<R>, LeaseService<R>, MaintenanceService<R>, ClusterService<R>>;
 
 fn health_checks<R: Replication<Outcome>>(
     node: &Node<R>,

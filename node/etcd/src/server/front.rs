@@ -15,6 +15,7 @@ use tower::Service;
 use super::dispatch::is_grpc;
 use super::endpoint::Traffic;
 use super::{Handler, MessageLimits, gzip};
+use crate::call::Call;
 use crate::gateway::Gateway;
 use crate::http::{HttpApi, not_found};
 
@@ -55,6 +56,9 @@ impl<S: Handler> Service<Request<Body>> for Front<S> {
         }
         if !is_json && !gzip::is_used(request.headers()) {
             return Either::Left(self.services.call(request));
+        }
+        if let Some(call) = request.extensions().get::<Call>() {
+            call.set_converted();
         }
         let (services, conversions) = (self.services.clone(), Arc::clone(&self.conversions));
         Either::Right(Box::pin(async move {

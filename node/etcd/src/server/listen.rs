@@ -3,12 +3,15 @@
 //! Bounds the number of connections, the handshake, the wait for a client's first bytes, and the
 //! grace period on close.
 
+use std::convert::Infallible;
+use std::future::ready;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use http::Request;
+use futures::future::Either;
+use http::{Request, Response, Version};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
@@ -18,6 +21,7 @@ use standby_interface::tls::handshake_remedy;
 use standby_interface::{ConnectionLimits, ConnectionSlots, MemberInfo, Stream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
 use tokio_util::sync::CancellationToken;
+use tonic::Status;
 use tonic::body::Body;
 
 use super::authority::LenientAuthority;
@@ -25,11 +29,14 @@ use super::connections::{CloseSignals, Generation};
 use super::ping_acks::DelayedPingAcks;
 use super::preface::PrefaceTimeout;
 use super::{Endpoint, EndpointTls, Handler, Peer, ha, not_primary};
+use crate::call::{self, Outbound};
+use crate::error::EtcdError;
 use crate::limits::{
     ACCEPT_RETRY_MS, CLIENT_CONNECTIONS_MAX, CLIENT_HANDSHAKE_MS, CLOSE_GRACE_MS,
     H2_CONNECTION_WINDOW_BYTES, H2_KEEPALIVE_INTERVAL_MS, H2_KEEPALIVE_TIMEOUT_MS,
     H2_RESETS_PENDING_MAX, H2_STREAM_WINDOW_BYTES, HANDSHAKE_WARNING_EVERY_MS,
 };
+use crate::memory::Memory;
 
 /// The ALPN protocols that the TLS configuration must offer for gRPC and HTTP/1.1 clients.
 pub const ALPN_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
@@ -39,6 +46,7 @@ pub const ALPN_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 pub struct ClientServer {
     close_signals: CloseSignals,
     slots: ConnectionSlots,
+    memory: Memory,
     /// The limit on the concurrent streams of an HTTP/2 connection.
     streams_max: Option<u32>,
     /// When a failed handshake was last logged as a warning.
@@ -48,23 +56,20 @@ pub struct ClientServer {
 }
 
 impl ClientServer {
-    /// Creates a server whose connections and streams close on `close_signals`. `memory_limit` is
-    /// the process's, in bytes.
+    /// Creates a server whose connections and streams close on `close_signals`.
     #[must_use]
-    pub fn new(
-        close_signals: CloseSignals,
-        memory_limit: Option<u64>,
-        streams_max: Option<u32>,
-    ) -> Self {
+    pub fn new(close_signals: CloseSignals, memory: Memory, streams_max: Option<u32>) -> Self {
         let slots = ConnectionSlots::new(ConnectionLimits {
             max: CLIENT_CONNECTIONS_MAX,
             files_each: 1,
-            memory_limit,
+            memory_limit: memory.limit(),
         });
+        let calls_max = memory.calls_max().and_then(|max| u32::try_from(max).ok());
         Self {
             close_signals,
             slots,
-            streams_max,
+            memory,
+            streams_max: streams_max.into_iter().chain(calls_max).min(),
             warned: Arc::default(),
             rebalance: watch::Sender::default(),
         }
@@ -186,6 +191,8 @@ impl<S: Handler> Connection<S> {
         let on_reject = Arc::clone(&rejected);
         let authority = Arc::new(OnceLock::new());
         let first_authority = Arc::clone(&authority);
+        let shared = call::Connection::new(&self.server.memory);
+        let calls = Arc::clone(&shared);
         let handler = hyper::service::service_fn(move |request: Request<Incoming>| {
             if let Some(named) = request.uri().authority() {
                 first_authority.get_or_init(|| named.clone());
@@ -194,14 +201,7 @@ impl<S: Handler> Connection<S> {
             if let Some(peer) = &peer {
                 peer.attach(&mut request);
             }
-            let (response, on_reject) = (service.clone().call(request), Arc::clone(&on_reject));
-            async move {
-                let response = response.await;
-                if response.as_ref().is_ok_and(not_primary::is_not_primary) {
-                    on_reject.notify_one();
-                }
-                response
-            }
+            respond(&service, &calls, request, Arc::clone(&on_reject))
         });
         let (reader, writer) = tokio::io::split(crate::metrics::count_traffic(io));
         let reader = LenientAuthority::new(PrefaceTimeout::new(reader));
@@ -212,6 +212,7 @@ impl<S: Handler> Connection<S> {
         let result = tokio::select! {
             biased;
             end = connection.as_mut() => Some(end),
+            () = shared.aborted() => return tracing::debug!(peer = ?self.address, "closed a connection whose client did not read"),
             () = generation.closing.cancelled() => None,
             () = not_primary::reconnect_delay(&rejected) => None,
             () = ha::must_move(self.server.rebalance.subscribe(), &authority) => None,
@@ -221,6 +222,7 @@ impl<S: Handler> Connection<S> {
             connection.as_mut().graceful_shutdown();
             tokio::select! {
                 end = connection.as_mut() => Some(end),
+                () = shared.aborted() => None,
                 () = generation.closed.cancelled() => None,
             }
         } else {
@@ -230,6 +232,35 @@ impl<S: Handler> Connection<S> {
             tracing::debug!(%error, "a client connection failed");
         }
         drop(slot);
+    }
+}
+
+/// Handles one request of `connection`. `on_reject` is notified if it belongs to the primary.
+fn respond<S: Handler>(
+    service: &S,
+    connection: &Arc<call::Connection>,
+    mut request: Request<Body>,
+    on_reject: Arc<Notify>,
+) -> impl Future<Output = Result<Response<Outbound>, Infallible>> + use<S> {
+    let (call, is_http1) = (connection.call(), request.version() < Version::HTTP_2);
+    let response = if call.is_excess() {
+        Either::Right(ready(Ok(
+            Status::from(EtcdError::TooManyRequests).into_http()
+        )))
+    } else {
+        request.extensions_mut().insert(call.clone());
+        Either::Left(service.clone().call(request))
+    };
+    async move {
+        let Ok(response) = response.await;
+        if not_primary::is_not_primary(&response) {
+            on_reject.notify_one();
+        }
+        let (head, body) = response.into_parts();
+        Ok(Response::from_parts(
+            head,
+            Outbound::new(call, body, is_http1).await,
+        ))
     }
 }
 

@@ -44,6 +44,11 @@ impl Credentials {
         &self.metadata
     }
 
+    /// The request's extensions.
+    pub(crate) const fn extensions(&self) -> &http::Extensions {
+        &self.extensions
+    }
+
     /// A request with these credentials and no other metadata.
     pub fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);

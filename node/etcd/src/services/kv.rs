@@ -1,40 +1,36 @@
 //! The KV service: validates requests, then logs writes or reads from the state.
 
-use std::pin::Pin;
+mod chunks;
+mod reads;
+
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures::Stream;
 use prost::Message;
 use standby_core::Position;
 use standby_interface::Replication;
-use tokio::sync::mpsc;
 use tokio::time::sleep;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::blocking::run_blocking;
 use super::guard::{Credentials, root_role};
 use super::node::{Node, outcome_mismatch};
 use super::{ignore_value, validate};
 use crate::auth::{Access, Permission};
+use crate::call::{Call, Effort};
 use crate::command;
 use crate::error::{AuthError, EtcdError};
-use crate::limits::{
-    MAX_REQUEST_BYTES, RANGE_STREAM_FIRST_KEYS, RANGE_STREAM_QUEUE, SWEEP_ENTRIES_MAX,
-    SWEEP_PAUSE_MS,
-};
+use crate::limits::{SWEEP_ENTRIES_MAX, SWEEP_PAUSE_MS};
 use crate::pb::etcdserverpb::kv_server::Kv;
 use crate::pb::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
-    PutResponse, RangeRequest, RangeResponse, RangeStreamResponse, ResponseHeader, TxnRequest,
-    TxnResponse,
+    PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
 };
 use crate::state::{
-    Outcome, ReadView, deleted_range, has_revision_filters, is_key_order, is_read_only,
-    is_serializable, returns_ranges,
+    Outcome, deleted_range, has_revision_filters, is_key_order, is_read_only, is_serializable,
+    replaced_range,
 };
+
+use chunks::Chunks;
 
 /// etcdserverpb.KV
 pub struct KvService<R> {
@@ -72,6 +68,22 @@ impl<R: Replication<Outcome>> KvService<R> {
         self.node.check_not_mirroring()
     }
 
+    fn call(&self, who: &Credentials) -> Call {
+        Call::of(who.extensions(), self.node.view().memory())
+    }
+
+    /// Reserves the memory for a write that returns the previous versions in `range`.
+    async fn reserve_previous(
+        &self,
+        who: &Credentials,
+        range: &RangeRequest,
+    ) -> Result<Call, EtcdError> {
+        let (call, view) = (self.call(who), self.node.view());
+        let read = |memory: &mut _| view.range_within(range, memory).map(drop);
+        reads::reserve_for_write(&call, (view, Effort::of_range(&range.range_end)), read).await?;
+        Ok(call)
+    }
+
     /// Logs sweep entries until the compaction's deletions are done.
     pub(super) async fn sweep(&self) -> Result<(), EtcdError> {
         for _ in 0..SWEEP_ENTRIES_MAX {
@@ -87,11 +99,17 @@ impl<R: Replication<Outcome>> KvService<R> {
     }
 }
 
+/// Responds to a write. The values that it returns may have grown since `call` reserved for them.
+async fn respond<M: Message>(call: Option<Call>, response: M) -> Response<M> {
+    if let Some(call) = call {
+        call.reserve(response.encoded_len()).await;
+    }
+    Response::new(response)
+}
+
 fn may_read(access: Access<'_>, request: &RangeRequest) -> Result<(), AuthError> {
     access.range(Permission::Read, &request.key, &request.range_end)
 }
-
-type Chunks = Pin<Box<dyn Stream<Item = Result<RangeStreamResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl<R: Replication<Outcome>> Kv for KvService<R> {
@@ -110,13 +128,17 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         let rule = |access: Access<'_>| may_read(access, &request);
         self.node.authorize(&who, rule).await?;
         self.await_readable(request.serializable).await?;
-        let mut response = if request.range_end.is_empty() {
-            self.node.view().range(&request)?
-        } else {
-            run_blocking(|| self.node.view().range(&request))?
-        };
+        let (call, view) = (self.call(&who), self.node.view());
+        let bounds = (
+            Effort::of_range(&request.range_end),
+            view.memory().response_max(),
+        );
+        let mut response = call
+            .read(bounds, |memory| view.range_within(&request, memory))
+            .await?;
         self.node.guard().check(&who, rule)?;
         self.node.complete(&mut response.header);
+        reads::allow_range_reload(&call, view, &request, &response);
         Ok(Response::new(response))
     }
 
@@ -141,12 +163,14 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         let rule = move |access: Access<'_>| may_read(access, &range);
         self.node.authorize(&who, &rule).await?;
         self.await_readable(request.serializable).await?;
-        let (sender, receiver) = mpsc::channel(RANGE_STREAM_QUEUE);
-        let chunks = ChunkReader::new(self.node.view().clone(), request);
-        let header = self.node.header(0);
+        let (call, view) = (self.call(&who), self.node.view().clone());
         let recheck = move || guard.check(&who, rule).map(drop);
-        tokio::spawn(stream_chunks(chunks, header, recheck, sender));
-        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+        Ok(Response::new(chunks::stream(
+            call,
+            view,
+            (request, self.node.header(0)),
+            recheck,
+        )))
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
@@ -163,11 +187,18 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         }
         ignore_value::pad_put(self.node.view(), &mut request)?;
         let _memory = self.node.admit(validate::put_cost(&request))?;
+        let mut call = None;
+        if request.prev_kv {
+            call = Some(
+                self.reserve_previous(&who, &replaced_range(&request))
+                    .await?,
+            );
+        }
         match self.node.write_as(request.into(), caller).await? {
             Outcome::Put(response) => {
                 let mut response = response?;
                 self.node.complete(&mut response.header);
-                Ok(Response::new(response))
+                Ok(respond(call, response).await)
             }
             other => Err(outcome_mismatch(&other)),
         }
@@ -183,15 +214,18 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         validate::delete_range(&request)?;
         let rule = |access: Access<'_>| access.delete(&request);
         let caller = self.node.authorize(&who, rule).await?;
-        let fits = || self.node.view().fits_range(&deleted_range(&request));
-        if request.prev_kv && !request.range_end.is_empty() && !run_blocking(fits) {
-            return Err(EtcdError::ResponseTooLarge.into());
+        let mut call = None;
+        if request.prev_kv {
+            call = Some(
+                self.reserve_previous(&who, &deleted_range(&request))
+                    .await?,
+            );
         }
         match self.node.write_as(request.into(), caller).await? {
             Outcome::DeleteRange(response) => {
                 let mut response = response?;
                 self.node.complete(&mut response.header);
-                Ok(Response::new(response))
+                Ok(respond(call, response).await)
             }
             other => Err(outcome_mismatch(&other)),
         }
@@ -212,22 +246,32 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
             pad()?;
         }
         let _memory = self.node.admit(validate::txn_cost(&request))?;
+        let (view, effort) = (self.node.view(), reads::effort(&request));
         if is_read_only(&request) {
             self.await_readable(is_serializable(&request)).await?;
-            let mut response = run_blocking(|| self.node.view().txn(&request))?;
+            let (call, effort) = (
+                self.call(&who),
+                effort.unwrap_or_else(|| reads::compare_effort(&request)),
+            );
+            let read = |memory: &mut _| view.txn_within(&request, memory);
+            let mut response = call
+                .read((effort, view.memory().response_max()), read)
+                .await?;
             let rule = |access: Access<'_>| access.txn(&request, &|_| None);
             self.node.guard().check(&who, rule)?;
             self.node.complete(&mut response.header);
+            reads::allow_txn_reload(&call, view, &request, &response);
             return Ok(Response::new(response));
         }
-        if returns_ranges(&request) && !run_blocking(|| self.node.view().fits_txn(&request)) {
-            return Err(EtcdError::ResponseTooLarge.into());
+        let call = effort.map(|_| self.call(&who));
+        if let Some((call, effort)) = call.as_ref().zip(effort) {
+            reads::reserve_for_write(call, (view, effort), |it| view.try_txn(&request, it)).await?;
         }
         match self.node.write_as(request.into(), caller).await? {
             Outcome::Txn(response) => {
                 let mut response = response?;
                 self.node.complete(&mut response.header);
-                Ok(Response::new(response))
+                Ok(respond(call, response).await)
             }
             other => Err(outcome_mismatch(&other)),
         }
@@ -253,122 +297,5 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         }
         let header = Some(self.node.current_header());
         Ok(Response::new(CompactionResponse { header }))
-    }
-}
-
-/// Reads a range in chunks, all at one revision.
-struct ChunkReader {
-    view: ReadView,
-    request: RangeRequest,
-    /// The limit for the whole stream; 0 for none.
-    limit: i64,
-    sent: i64,
-    /// The revision for the header, set by the first chunk.
-    newest: Option<i64>,
-    done: bool,
-}
-
-impl ChunkReader {
-    fn new(view: ReadView, mut request: RangeRequest) -> Self {
-        let limit = request.limit.max(0);
-        if !request.count_only {
-            request.limit = if limit == 0 {
-                RANGE_STREAM_FIRST_KEYS
-            } else {
-                RANGE_STREAM_FIRST_KEYS.min(limit)
-            };
-        }
-        Self {
-            view,
-            request,
-            limit,
-            sent: 0,
-            newest: None,
-            done: false,
-        }
-    }
-
-    /// Reads the next chunk. The last one has the header, `more` and the total count.
-    fn next(&mut self) -> Result<RangeResponse, EtcdError> {
-        let mut chunk = self.view.range(&self.request)?;
-        let revision = chunk.header.take().map_or(0, |header| header.revision);
-        let newest = *self.newest.get_or_insert(revision);
-        if self.request.revision <= 0 {
-            self.request.revision = newest;
-        }
-        let keys = i64::try_from(chunk.kvs.len()).expect("the key count fits in i64");
-        // A chunk's count covers all keys from its first one to the end of the range.
-        let count = self.sent + chunk.count;
-        self.sent += keys;
-        self.done =
-            self.request.count_only || !chunk.more || (self.limit > 0 && self.sent >= self.limit);
-        if self.done {
-            chunk.header = Some(ResponseHeader {
-                revision: newest,
-                ..ResponseHeader::default()
-            });
-            chunk.count = count;
-            return Ok(chunk);
-        }
-        self.advance_past(&chunk);
-        chunk.count = 0;
-        chunk.more = false;
-        Ok(chunk)
-    }
-
-    fn advance_past(&mut self, chunk: &RangeResponse) {
-        let last = chunk
-            .kvs
-            .last()
-            .expect("a chunk with `more` set is not empty");
-        let mut next = Vec::with_capacity(last.key.len() + 1);
-        next.extend_from_slice(&last.key);
-        next.push(0);
-        self.request.key = Bytes::from(next);
-        // Aim for chunks near the request size limit, balancing round trips against memory.
-        let bytes = chunk.encoded_len();
-        if bytes < MAX_REQUEST_BYTES / 2 {
-            self.request.limit = self.request.limit.saturating_mul(2);
-        } else if bytes > MAX_REQUEST_BYTES * 2 {
-            self.request.limit = (self.request.limit / 2).max(1);
-        }
-        if self.limit > 0 {
-            self.request.limit = self.request.limit.min(self.limit - self.sent);
-        }
-    }
-}
-
-/// Sends the chunks. `recheck` runs once the first has fixed the revision.
-async fn stream_chunks(
-    mut chunks: ChunkReader,
-    header: ResponseHeader,
-    recheck: impl FnOnce() -> Result<(), AuthError>,
-    sender: mpsc::Sender<Result<RangeStreamResponse, Status>>,
-) {
-    let mut recheck = Some(recheck);
-    while !chunks.done {
-        let chunk = run_blocking(|| chunks.next());
-        let checked = recheck.take().map_or(Ok(()), |recheck| recheck());
-        let message = match checked.map_err(EtcdError::from).and(chunk) {
-            Ok(mut chunk) => {
-                if let Some(own) = &mut chunk.header {
-                    *own = ResponseHeader {
-                        revision: own.revision,
-                        ..header
-                    };
-                }
-                Ok(RangeStreamResponse {
-                    range_response: Some(chunk),
-                })
-            }
-            Err(error) => {
-                chunks.done = true;
-                Err(error.into())
-            }
-        };
-        // The client has disconnected.
-        if sender.send(message).await.is_err() {
-            return;
-        }
     }
 }

@@ -4,8 +4,8 @@ use futures::future::try_join_all;
 use prost::Message as _;
 use standby_interface::{LEVEL_3, LEVEL_4, Replication, ReplicationError};
 
-use super::blocking::run_blocking;
 use super::node::Node;
+use crate::blocking::run_blocking;
 use crate::command::{self, Command};
 use crate::error::EtcdError;
 use crate::pb::mirrorpb::mirror::Step;

@@ -3,7 +3,6 @@
 
 mod alarms;
 pub mod auth;
-mod blocking;
 pub mod cluster;
 pub mod election;
 pub(crate) mod forwarding;

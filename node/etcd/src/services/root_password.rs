@@ -6,9 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use standby_interface::{Replication, Role};
 
-use super::blocking::run_blocking;
 use super::node::Node;
 use crate::auth::{ROOT, new_token_key, read_password_file};
+use crate::blocking::run_blocking;
 use crate::error::EtcdError;
 use crate::limits::AUTH_CHECK_MS;
 use crate::pb::commandpb::ManageRoot;

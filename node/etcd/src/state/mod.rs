@@ -66,11 +66,10 @@ pub use events::EventSink;
 pub(crate) use leases::{Changed, LeaseChanges};
 pub use leases::{Grant, LeaseInfo};
 pub(crate) use range::{has_revision_filters, is_key_order};
-pub(crate) use read_txn::returns_ranges;
 pub use records::HOT_KEYS_FROM;
 pub(crate) use records::engine_options;
 pub use salvage::Salvage;
-pub(crate) use txn::deleted_range;
+pub(crate) use txn::{deleted_range, replaced_range};
 pub use txn::{is_read_only, is_serializable};
 pub use view::ReadView;
 

@@ -11,7 +11,7 @@ use super::core::{Core, decode, missing};
 use super::index::{KeyRange, Located, Rev};
 use crate::error::EtcdError;
 use crate::limits::MEMORY_RESPONSE_KEY_BYTES;
-use crate::memory::Reservation;
+use crate::memory::Allowance;
 use crate::pb::etcdserverpb::range_request::{SortOrder, SortTarget};
 use crate::pb::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
 use crate::pb::mvccpb::KeyValue;
@@ -88,7 +88,7 @@ pub(crate) fn plan(
     core: &Core,
     (newest, compacted): (i64, i64),
     request: &RangeRequest,
-    mut memory: Option<&mut Reservation>,
+    memory: &mut Allowance,
 ) -> Result<Plan, EtcdError> {
     let revision = read_revision(request.revision, newest, compacted)?;
     let range = KeyRange::new(&request.key, &request.range_end);
@@ -102,6 +102,9 @@ pub(crate) fn plan(
             return ControlFlow::Break(Ok(()));
         }
         visited += 1;
+        if !memory.visit() {
+            return ControlFlow::Break(Err(EtcdError::ResponseTooLarge));
+        }
         if !passes_filters(request, located) {
             return ControlFlow::Continue(());
         }
@@ -111,7 +114,7 @@ pub(crate) fn plan(
         if found.len() == reserved {
             reserved += 1;
             let bytes = MEMORY_RESPONSE_KEY_BYTES + key.len() as u64;
-            if memory.as_mut().is_some_and(|memory| !memory.grow(bytes)) {
+            if !memory.grow(bytes) {
                 return ControlFlow::Break(Err(EtcdError::ResponseTooLarge));
             }
         }
@@ -154,7 +157,7 @@ impl Plan {
         self,
         request: &RangeRequest,
         fetch: Fetch<'_>,
-        memory: Option<&mut Reservation>,
+        memory: &mut Allowance,
     ) -> Result<RangeResponse, EtcdError> {
         let fetched = |rev| fetch(rev)?.ok_or_else(|| missing(rev)).map(Some);
         let response = self.finish(request, &fetched, memory)?;
@@ -167,7 +170,7 @@ impl Plan {
         mut self,
         request: &RangeRequest,
         fetch: Fetch<'_>,
-        mut memory: Option<&mut Reservation>,
+        memory: &mut Allowance,
     ) -> Result<Option<RangeResponse>, EtcdError> {
         let limit = limit(request);
         let more = self.found.len() > limit;
@@ -190,7 +193,7 @@ impl Plan {
             };
             // The response is encoded into a second copy. The plan reserved the first of the key.
             let bytes = (kv.key.len() + 2 * kv.value.len()) as u64;
-            if memory.as_mut().is_some_and(|memory| !memory.grow(bytes)) {
+            if !memory.grow(bytes) {
                 return Err(EtcdError::ResponseTooLarge);
             }
             kvs.push(kv);

@@ -7,7 +7,7 @@ use super::txn::{self, CompareSource};
 use super::view::ReadView;
 use crate::error::EtcdError;
 use crate::limits::READ_ATTEMPTS;
-use crate::memory::Reservation;
+use crate::memory::Allowance;
 use crate::pb::etcdserverpb::request_op::Request;
 use crate::pb::etcdserverpb::response_op::Response;
 use crate::pb::etcdserverpb::{RangeRequest, RangeResponse, ResponseOp, TxnRequest, TxnResponse};
@@ -28,49 +28,50 @@ impl ReadView {
     /// As for [`ReadView::range`]. Also the learner error if the transaction writes, and a timeout
     /// if compactions invalidate every attempt.
     pub fn txn(&self, request: &TxnRequest) -> Result<TxnResponse, EtcdError> {
+        self.txn_within(request, &mut Allowance::up_to(self.memory().response_max()))
+    }
+
+    /// Like [`ReadView::txn`], within `memory`.
+    pub(crate) fn txn_within(
+        &self,
+        request: &TxnRequest,
+        memory: &mut Allowance,
+    ) -> Result<TxnResponse, EtcdError> {
         if !txn::is_read_only(request) {
             return Err(EtcdError::NotSupportedForLearner);
         }
         for _ in 0..READ_ATTEMPTS {
             let pinned = Pinned::now(self)?;
-            match pinned.run(request) {
-                Err(_) if pinned.is_invalidated() => {}
+            match pinned.run(request, memory) {
+                Err(_) if pinned.is_invalidated() => memory.rewind_to(0),
                 response => return response,
             }
         }
         Err(EtcdError::Timeout)
     }
 
-    /// Whether the ranges that a writing transaction would return now fit in memory. Once it is
-    /// committed, it can no longer be refused. Other errors are left to applying.
-    pub(crate) fn fits_txn(&self, request: &TxnRequest) -> bool {
-        let memory = &mut self.memory().half_response();
-        memory.is_none()
-            || Pinned::now(self).and_then(|it| it.try_ranges(request, memory))
-                != Err(EtcdError::ResponseTooLarge)
+    /// Serves a read-only transaction again at the `revision` at which it was served.
+    pub(crate) fn txn_at(
+        &self,
+        request: &TxnRequest,
+        revision: i64,
+    ) -> Result<TxnResponse, EtcdError> {
+        let pinned = Pinned {
+            revision,
+            ..Pinned::now(self)?
+        };
+        pinned.run(request, &mut Allowance::up_to(u64::MAX))
     }
 
-    /// Like [`ReadView::fits_txn`], for one range that a write returns.
-    pub(crate) fn fits_range(&self, request: &RangeRequest) -> bool {
-        let memory = &mut self.memory().half_response();
-        memory.is_none() || self.range_within(request, memory) != Err(EtcdError::ResponseTooLarge)
+    /// Reads the values that a writing transaction would return now, to count them in `memory`. Once
+    /// it is committed, it can no longer wait or be refused.
+    pub(crate) fn try_txn(
+        &self,
+        request: &TxnRequest,
+        memory: &mut Allowance,
+    ) -> Result<(), EtcdError> {
+        Pinned::now(self)?.try_ranges(request, memory)
     }
-}
-
-/// Whether one of the transaction's operations can return several keys.
-pub(crate) fn returns_ranges(request: &TxnRequest) -> bool {
-    request
-        .success
-        .iter()
-        .chain(&request.failure)
-        .any(|op| match &op.request {
-            Some(Request::RequestRange(it)) => {
-                !it.range_end.is_empty() && !it.count_only && it.limit != 1
-            }
-            Some(Request::RequestDeleteRange(it)) => !it.range_end.is_empty() && it.prev_kv,
-            Some(Request::RequestTxn(nested)) => returns_ranges(nested),
-            Some(Request::RequestPut(_)) | None => false,
-        })
 }
 
 impl<'a> Pinned<'a> {
@@ -90,7 +91,7 @@ impl<'a> Pinned<'a> {
         self.view.is_changed_since(self.compacted, self.restores)
     }
 
-    fn run(&self, request: &TxnRequest) -> Result<TxnResponse, EtcdError> {
+    fn run(&self, request: &TxnRequest, memory: &mut Allowance) -> Result<TxnResponse, EtcdError> {
         let succeeded = txn::succeeds(self, request)?;
         let ranges = txn::branch(request, succeeded)
             .iter()
@@ -101,7 +102,6 @@ impl<'a> Pinned<'a> {
         for range in ranges.clone() {
             txn::check_range(range, self.revision, self.compacted)?;
         }
-        let memory = &mut self.view.memory().response();
         let responses = ranges.map(|range| {
             let response = Some(Response::ResponseRange(self.range(range, memory)?));
             Ok(ResponseOp { response })
@@ -114,16 +114,15 @@ impl<'a> Pinned<'a> {
     }
 
     /// Reads the ranges that a writing transaction returns.
-    fn try_ranges(
-        &self,
-        request: &TxnRequest,
-        memory: &mut Option<Reservation>,
-    ) -> Result<(), EtcdError> {
+    fn try_ranges(&self, request: &TxnRequest, memory: &mut Allowance) -> Result<(), EtcdError> {
         for op in txn::branch(request, txn::succeeds(self, request)?) {
             match &op.request {
                 Some(Request::RequestRange(range)) => drop(self.range(range, memory)?),
                 Some(Request::RequestDeleteRange(delete)) if delete.prev_kv => {
                     self.range(&txn::deleted_range(delete), memory)?;
+                }
+                Some(Request::RequestPut(put)) if put.prev_kv => {
+                    self.range(&txn::replaced_range(put), memory)?;
                 }
                 Some(Request::RequestTxn(nested)) => self.try_ranges(nested, memory)?,
                 _ => {}
@@ -135,7 +134,7 @@ impl<'a> Pinned<'a> {
     fn range(
         &self,
         request: &RangeRequest,
-        memory: &mut Option<Reservation>,
+        memory: &mut Allowance,
     ) -> Result<RangeResponse, EtcdError> {
         let mut request = request.clone();
         if request.revision <= 0 {

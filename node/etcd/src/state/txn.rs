@@ -282,6 +282,14 @@ pub(crate) fn deleted_range(request: &DeleteRangeRequest) -> RangeRequest {
     }
 }
 
+/// The range that returns the version that a put replaces.
+pub(crate) fn replaced_range(request: &PutRequest) -> RangeRequest {
+    RangeRequest {
+        key: request.key.clone(),
+        ..RangeRequest::default()
+    }
+}
+
 /// Runs a deletion.
 pub(crate) fn delete_range(
     txn: &mut WriteTxn<'_>,

@@ -27,7 +27,7 @@ use crate::error::EtcdError;
 use crate::limits::{
     READ_ATTEMPTS, WATCH_INDEX_KEYS_MAX, WATCH_SCAN_MAX_BYTES, WATCH_SEARCH_REVISIONS_MIN,
 };
-use crate::memory::{Memory, Reservation};
+use crate::memory::{Allowance, Memory};
 use crate::pb::etcdserverpb::{AlarmMember, RangeRequest, RangeResponse};
 use crate::pb::mirrorpb::Mirroring;
 use crate::pb::mvccpb::{Event, KeyValue};
@@ -218,41 +218,36 @@ impl ReadView {
     /// # Errors
     /// etcd's errors for a compacted or future revision, and storage failures.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResponse, EtcdError> {
-        self.range_within(request, &mut self.memory().response())
+        self.range_within(request, &mut Allowance::up_to(self.memory().response_max()))
     }
 
     /// Like [`ReadView::range`], as part of a response that `memory` accounts for.
-    pub(super) fn range_within(
+    pub(crate) fn range_within(
         &self,
         request: &RangeRequest,
-        memory: &mut Option<Reservation>,
+        memory: &mut Allowance,
     ) -> Result<RangeResponse, EtcdError> {
-        let plan_in = |core: &Core, memory: Option<&mut Reservation>| {
+        let plan_in = |core: &Core, memory: &mut Allowance| {
             range::plan(core, (core.readable, core.compacted), request, memory)
         };
-        let reserved = memory.as_ref().map_or(0, Reservation::bytes);
+        let reserved = memory.bytes();
         for _ in 0..READ_ATTEMPTS {
-            let plan = plan_in(&*self.readable()?, memory.as_mut())?;
+            let plan = plan_in(&*self.readable()?, memory)?;
             let records = RefCell::new(ReadAhead::new(&*self.shared.engine));
             let fetch = |rev| records.borrow_mut().fetch(rev);
-            if let Some(response) = plan.finish(request, &fetch, memory.as_mut())? {
+            if let Some(response) = plan.finish(request, &fetch, memory)? {
                 return Ok(response);
             }
-            if let Some(memory) = memory {
-                memory.shrink_to(reserved);
-            }
+            memory.rewind_to(reserved);
         }
         // Compactions invalidated every attempt, so read from an engine snapshot, which they cannot
         // change.
         let (plan, image) = {
             let core = self.readable()?;
-            (
-                plan_in(&core, memory.as_mut())?,
-                self.shared.engine.snapshot(),
-            )
+            (plan_in(&core, memory)?, self.shared.engine.snapshot())
         };
         let fetch = |rev| fetch_from(&*image, rev);
-        plan.finish_pinned(request, &fetch, memory.as_mut())
+        plan.finish_pinned(request, &fetch, memory)
     }
 
     pub(super) fn readable(&self) -> Result<RwLockReadGuard<'_, Core>, EtcdError> {
@@ -416,10 +411,6 @@ impl History for ReadView {
             return Err(HistoryError::Compacted { compacted });
         }
         read
-    }
-
-    fn reservation(&self) -> Option<Reservation> {
-        self.memory().half_response()
     }
 }
 

@@ -15,7 +15,7 @@ use crate::limits::{
     CHANGES_PER_APPLY, DELETE_KEYS_BYTES, MEMORY_PER_WRITE_BYTES, RECORDS_PER_APPLY_BYTES,
     RECORDS_PER_PART,
 };
-use crate::memory::{Memory, Reservation};
+use crate::memory::{Allowance, Memory};
 use crate::pb::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::pb::mvccpb::{Event, KeyValue};
 use crate::pb::statepb;
@@ -82,7 +82,7 @@ pub(crate) struct WriteTxn<'a> {
     changes: u32,
     events: Vec<Event>,
     events_bytes: u64,
-    response_memory: Option<Reservation>,
+    response_memory: Allowance,
     is_response_dropped: bool,
 }
 
@@ -248,7 +248,7 @@ impl<'a> WriteTxn<'a> {
     }
 
     /// Adds an event. Under a memory limit, watchers read a large revision from the history instead,
-    /// where its memory is reserved for each stream.
+    /// where they can wait for its memory.
     fn collect(&mut self, event: Event) {
         let bytes = delivery_bytes(&event);
         self.events_bytes += bytes;
@@ -300,8 +300,8 @@ impl<'a> WriteTxn<'a> {
         if !self.is_response_dropped {
             let (revisions, memory) = ((self.newest(), self.compacted), &mut self.response_memory);
             let fetch = |rev| fetch(self.engine, rev);
-            let plan = range::plan(self.core, revisions, request, memory.as_mut());
-            match plan.and_then(|plan| plan.finish_pinned(request, &fetch, memory.as_mut())) {
+            let plan = range::plan(self.core, revisions, request, memory);
+            match plan.and_then(|plan| plan.finish_pinned(request, &fetch, memory)) {
                 Err(EtcdError::ResponseTooLarge) => self.is_response_dropped = true,
                 response => return response,
             }
@@ -311,8 +311,10 @@ impl<'a> WriteTxn<'a> {
 
     /// Reserves memory for `kv` in the response, and returns whether the response still fits.
     pub fn reserve(&mut self, kv: &KeyValue) -> bool {
-        if let (Some(memory), false) = (&mut self.response_memory, self.is_response_dropped) {
-            self.is_response_dropped = !memory.grow(2 * (kv.key.len() + kv.value.len()) as u64);
+        if !self.is_response_dropped {
+            self.is_response_dropped = !self
+                .response_memory
+                .grow(2 * (kv.key.len() + kv.value.len()) as u64);
         }
         !self.is_response_dropped
     }

@@ -3,7 +3,8 @@
 //! A watcher is *synced* when everything up to the last applied revision has been queued for it. It
 //! is then in the index and receives events as they are applied. Otherwise it is *unsynced*, and
 //! reads history together with the stream's other unsynced watchers whenever the queue has space. A
-//! watcher on a slow stream becomes unsynced, which bounds the stream's memory.
+//! watcher becomes unsynced when its stream's queue or the node's memory budget is full, and when its
+//! queued events are dropped to make room.
 //!
 //! Only applied events arrive here. They are committed (V6), so watchers never see anything that
 //! could be undone.
@@ -12,17 +13,18 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use standby_interface::budget::{Budget, Priority, Reservation};
 
+use super::event::SharedEvents;
 use super::history::{HistoryError, Interest, RevisionEvents};
 use super::interests::Interests;
 use super::plan::{Deliveries, ReadPlan};
-use super::queue::{EventOptions, Item, ItemKind, NO_WATCH, size_of_events};
+use super::queue::{EventOptions, Item, ItemKind, NO_WATCH, Queue, delivery_bytes};
 use super::range::{KeyRange, RangeIndex};
-use super::stream::{Serial, SharedEvents, Stream, StreamId, Watcher, WatcherState, reason};
+use super::stream::{Serial, Stream, StreamId, Watcher, WatcherState, reason};
 use crate::limits::{WATCH_QUEUE_LOW_BYTES, WATCHERS_MAX};
 use crate::pb::etcdserverpb::WatchCreateRequest;
 use crate::pb::etcdserverpb::watch_create_request::FilterType;
-use crate::pb::mvccpb::Event;
 
 /// Stream and watcher counts, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,6 +52,7 @@ pub struct WatchCore {
     watchers_max: Option<usize>,
     /// Number of times the state was replaced.
     restores: u64,
+    budget: Option<Budget>,
 }
 
 impl WatchCore {
@@ -62,9 +65,10 @@ impl WatchCore {
         }
     }
 
-    /// Lowers the maximum number of watchers.
-    pub fn limit_watchers(&mut self, max: usize) {
-        self.watchers_max = Some(max.min(WATCHERS_MAX));
+    /// Keeps the queued events within `budget`, and lowers the maximum number of watchers.
+    pub fn limit(&mut self, budget: Budget, watchers_max: usize) {
+        self.budget = Some(budget);
+        self.watchers_max = Some(watchers_max.min(WATCHERS_MAX));
     }
 
     /// Returns what to collect of a change to `key` for the next call of [`WatchCore::applied`].
@@ -98,11 +102,16 @@ impl WatchCore {
         }
     }
 
-    /// Opens a stream without watchers.
-    pub fn open(&mut self) -> StreamId {
+    /// Opens a stream without watchers. One that converts events needs memory for its own copies.
+    pub fn open(&mut self, copies_events: bool) -> StreamId {
         let id = StreamId(self.next_stream);
         self.next_stream += 1;
-        self.streams.insert(id, Stream::default());
+        let memory = self.budget.as_ref().map(Budget::reservation);
+        let stream = Stream {
+            queue: Queue::within(memory, copies_events),
+            ..Stream::default()
+        };
+        self.streams.insert(id, stream);
         id
     }
 
@@ -261,7 +270,8 @@ impl WatchCore {
         }
         // Group the events by stream and watch ID, keeping their order.
         hits.sort_unstable();
-        let mut shared = SharedEvents::default();
+        let (fits, memory) = self.reserve(applied);
+        let mut shared = SharedEvents::new(memory.map(Arc::new));
         for group in hits.chunk_by(|one, next| one.0 == next.0) {
             let (stream_id, watch_id) = group[0].0;
             let Some(stream) = self.streams.get_mut(&stream_id) else {
@@ -273,7 +283,7 @@ impl WatchCore {
             if revision < watcher.start {
                 continue;
             }
-            let events: Vec<Arc<Event>> = group
+            let events: Vec<_> = group
                 .iter()
                 .filter(|(_, at)| watcher.wants(&applied.events[*at]))
                 .map(|(_, at)| shared.of(&applied.events, *at))
@@ -281,11 +291,9 @@ impl WatchCore {
             if events.is_empty() {
                 continue;
             }
-            if stream.queue.has_capacity(size_of_events(&events)) {
+            if fits && stream.queue.admits(&events) {
                 watcher.suppress_progress();
-                stream
-                    .queue
-                    .push_events(watch_id, revision, watcher.options, events);
+                (stream.queue).push_events((watch_id, watcher), revision, events);
             } else {
                 watcher.state = WatcherState::Unsynced(revision);
                 stream.unsynced.insert(watcher.serial, watch_id);
@@ -295,6 +303,14 @@ impl WatchCore {
                 woken.push(stream_id);
             }
         }
+    }
+
+    /// Reserves the memory for a revision's events, and returns whether they fit.
+    fn reserve(&self, applied: &RevisionEvents) -> (bool, Option<Reservation>) {
+        let mut memory = self.budget.as_ref().map(Budget::reservation);
+        let bytes = applied.events.iter().map(delivery_bytes).sum();
+        let fits = (memory.as_mut()).is_none_or(|it| it.try_grow_to(bytes, Priority::High));
+        (fits, memory)
     }
 
     /// Makes the watchers whose events may not have been collected read them from history.
@@ -381,9 +397,34 @@ impl WatchCore {
         }
     }
 
-    /// Takes the stream's next item to send.
-    pub fn take(&mut self, id: StreamId) -> Option<Item> {
-        self.streams.get_mut(&id)?.queue.pop()
+    /// Takes the stream's next item to send. It exceeds `max_bytes` only with a single revision.
+    pub fn take(&mut self, id: StreamId, max_bytes: usize) -> Option<Item> {
+        self.streams.get_mut(&id)?.queue.pop(max_bytes)
+    }
+
+    /// Drops the stream's queued events. Their watchers read them from history instead.
+    pub fn rewind(&mut self, id: StreamId) {
+        let Some(stream) = self.streams.get_mut(&id) else {
+            return;
+        };
+        for watch_id in stream.rewind() {
+            (self.index).remove(&stream.watchers[&watch_id].range, (id, watch_id));
+        }
+    }
+
+    /// Plans a read of the events of `item`, which has a single revision, unless its watcher is gone.
+    #[must_use]
+    pub fn plan_again(&self, id: StreamId, item: &Item) -> Option<ReadPlan> {
+        let watcher = self.streams.get(&id)?.watchers.get(&item.watch_id);
+        let mut watcher = watcher.filter(|it| it.serial == item.serial)?.clone();
+        let revision = item.events().first()?.revision();
+        watcher.state = WatcherState::Unsynced(revision);
+        Some(ReadPlan::new(
+            id,
+            (self.restores, 0),
+            vec![watcher],
+            revision,
+        ))
     }
 
     /// Whether the stream's queue has space, so that it may accept another request.
@@ -411,7 +452,12 @@ impl WatchCore {
             .unsynced
             .values()
             .map(|id| stream.watchers[id].clone());
-        Some(ReadPlan::new(id, self.restores, readers.collect(), to))
+        Some(ReadPlan::new(
+            id,
+            (self.restores, stream.rewinds),
+            readers.collect(),
+            to,
+        ))
     }
 
     /// Handles the result of a planned read. If a snapshot is replacing the history, the next plan
@@ -421,6 +467,9 @@ impl WatchCore {
             return;
         };
         stream.reading = false;
+        if plan.rewinds != stream.rewinds {
+            return;
+        }
         match read {
             Ok(Deliveries { covered, events }) => {
                 for (serial, events) in events {

@@ -5,7 +5,6 @@ use std::collections::HashSet;
 use bytes::Bytes;
 
 use super::range::KeyRange;
-use crate::memory::Reservation;
 use crate::pb::mvccpb::{Event, KeyValue};
 
 /// All events of one revision, in operation order.
@@ -104,9 +103,4 @@ pub trait History: Send + Sync + 'static {
         filter: &dyn KeyFilter,
         limit_bytes: usize,
     ) -> Result<HistoryChunk, HistoryError>;
-
-    /// An empty reservation for the events of a read; `None` without a memory limit.
-    fn reservation(&self) -> Option<Reservation> {
-        None
-    }
 }

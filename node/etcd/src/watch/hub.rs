@@ -2,7 +2,7 @@
 //!
 //! The state calls [`WatchHub::applied`] after a revision becomes readable and before the client
 //! gets its response, so a progress request after a write reports at least that write's revision.
-//! The lock covers only lookups; each stream's task builds its own responses.
+//! The lock covers only lookups; each stream builds its own responses.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use super::history::{HistoryChunk, HistoryError, Interest, RevisionEvents};
 use super::plan::ReadPlan;
 use super::queue::Item;
 use super::stream::StreamId;
+use crate::memory::Memory;
 use crate::pb::etcdserverpb::WatchCreateRequest;
 
 #[derive(Debug, Default)]
@@ -43,9 +44,9 @@ impl WatchHub {
         }
     }
 
-    /// Lowers the maximum number of watchers.
-    pub fn limit_watchers(&self, max: usize) {
-        self.shared.lock().core.limit_watchers(max);
+    /// Keeps the watchers and their queued events within `memory`.
+    pub fn limit(&self, memory: &Memory) {
+        (self.shared.lock().core).limit(memory.budget().clone(), memory.watchers_max());
     }
 
     /// Returns what to collect of a change to `key`; see [`WatchCore::interest`].
@@ -118,9 +119,15 @@ impl WatchHub {
     /// Opens a stream; it is closed when the handle is dropped.
     #[must_use]
     pub fn open(&self) -> WatchStream {
+        self.open_with(false)
+    }
+
+    /// Like [`WatchHub::open`]; see [`WatchCore::open`].
+    #[must_use]
+    pub fn open_with(&self, copies_events: bool) -> WatchStream {
         let wake = Arc::new(Notify::new());
         let mut shared = self.shared.lock();
-        let id = shared.core.open();
+        let id = shared.core.open(copies_events);
         shared.wake.insert(id, Arc::clone(&wake));
         WatchStream {
             hub: self.clone(),
@@ -166,7 +173,24 @@ impl WatchStream {
 
     /// Takes the next item to send.
     pub fn take(&self) -> Option<Item> {
-        self.hub.shared.lock().core.take(self.id)
+        self.take_within(usize::MAX)
+    }
+
+    /// Like [`WatchStream::take`]; see [`WatchCore::take`].
+    pub fn take_within(&self, max_bytes: usize) -> Option<Item> {
+        self.hub.shared.lock().core.take(self.id, max_bytes)
+    }
+
+    /// Drops the queued events; see [`WatchCore::rewind`].
+    pub fn rewind(&self) {
+        self.hub.shared.lock().core.rewind(self.id);
+        self.wake.notify_one();
+    }
+
+    /// Plans another read of an item's events; see [`WatchCore::plan_again`].
+    #[must_use]
+    pub fn plan_again(&self, item: &Item) -> Option<ReadPlan> {
+        self.hub.shared.lock().core.plan_again(self.id, item)
     }
 
     /// Whether the stream may accept another request; see [`WatchCore::has_capacity`].

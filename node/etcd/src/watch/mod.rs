@@ -2,6 +2,8 @@
 //! committed and applied changes reach it (V6).
 
 mod core;
+mod encode;
+mod event;
 mod history;
 mod hub;
 mod interests;
@@ -15,12 +17,11 @@ mod stream;
 mod tests;
 
 pub use self::core::{WatchCore, WatchCounts};
+pub use event::SharedEvent;
 pub use history::{History, HistoryChunk, HistoryError, Interest, KeyFilter, RevisionEvents};
 pub use hub::{WatchHub, WatchStream};
 pub use metrics::register_metrics;
 pub use plan::{Deliveries, ReadPlan};
-pub use queue::{
-    EventOptions, Item, ItemKind, NO_WATCH, delivery_bytes, fragments, responses, size_of_event,
-};
+pub use queue::{EventOptions, Item, ItemKind, NO_WATCH, delivery_bytes, size_of_event};
 pub use range::{EmptyRange, KeyRange, RangeIndex};
 pub use stream::StreamId;

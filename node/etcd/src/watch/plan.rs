@@ -7,15 +7,16 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::event::{SharedEvent, SharedEvents};
 use super::history::{HistoryChunk, Interest, KeyFilter};
 use super::queue::delivery_bytes;
 use super::range::{KeyRange, RangeIndex};
-use super::stream::{Serial, SharedEvents, StreamId, Watcher, WatcherState};
+use super::stream::{Serial, StreamId, Watcher, WatcherState};
 use crate::limits::{
     MEMORY_EVENT_WATCHER_BYTES, WATCH_HISTORY_BYTES, WATCH_HISTORY_EVENTS_EACH,
     WATCH_HISTORY_WATCHERS_MIN,
 };
-use crate::memory::Reservation;
+use crate::memory::Allowance;
 use crate::pb::mvccpb::{Event, KeyValue};
 
 /// A history read for one stream. Pass its result to [`super::WatchCore::complete_read`].
@@ -24,6 +25,8 @@ pub struct ReadPlan {
     pub(super) stream: StreamId,
     /// The restore count when the plan was made.
     pub(super) restores: u64,
+    /// The stream's count of rewinds at that time.
+    pub(super) rewinds: u64,
     /// First revision to read.
     pub from: i64,
     /// Last revision to read.
@@ -38,7 +41,7 @@ pub struct ReadPlan {
 /// The memory of the events that were read.
 #[derive(Debug)]
 struct Budget {
-    memory: Reservation,
+    memory: Allowance,
     /// What each of `readers` would need by itself.
     by_reader: Vec<u64>,
 }
@@ -56,7 +59,15 @@ pub struct Deliveries {
     /// The last revision scanned.
     pub(super) covered: i64,
     /// The watchers that have events.
-    pub(super) events: Vec<(Serial, Vec<Arc<Event>>)>,
+    pub(super) events: Vec<(Serial, Vec<Arc<SharedEvent>>)>,
+}
+
+impl Deliveries {
+    /// The events of a plan with one watcher.
+    #[must_use]
+    pub fn into_events(mut self) -> Option<Vec<Arc<SharedEvent>>> {
+        self.events.pop().map(|(_, events)| events)
+    }
 }
 
 /// The first revision that `watcher` needs from history.
@@ -68,10 +79,16 @@ const fn next_revision(watcher: &Watcher) -> i64 {
 }
 
 impl ReadPlan {
-    pub(super) fn new(stream: StreamId, restores: u64, readers: Vec<Watcher>, to: i64) -> Self {
+    pub(super) fn new(
+        stream: StreamId,
+        (restores, rewinds): (u64, u64),
+        readers: Vec<Watcher>,
+        to: i64,
+    ) -> Self {
         Self {
             stream,
             restores,
+            rewinds,
             from: readers.iter().map(next_revision).min().unwrap_or(i64::MAX),
             to,
             readers,
@@ -81,18 +98,22 @@ impl ReadPlan {
     }
 
     /// Makes the read fail if its events outgrow `memory`.
-    pub fn limit_memory(&mut self, memory: Option<Reservation>) {
-        let budget = |memory| Budget {
-            memory,
-            by_reader: vec![0; self.readers.len()],
-        };
-        self.budget = memory.map(budget).map(Mutex::new);
+    pub fn limit_memory(&mut self, memory: Allowance) {
+        let by_reader = vec![0; self.readers.len()];
+        self.budget = Some(Mutex::new(Budget { memory, by_reader }));
     }
 
-    /// The reservation, which must be kept until the events are sent.
-    #[must_use]
-    pub fn into_memory(self) -> Option<Reservation> {
-        Some(self.budget?.into_inner().memory)
+    /// After a read that did not fit: frees its memory, and returns what another attempt should wait
+    /// for. `None` if the revision can never fit.
+    pub fn next_attempt_bytes(&mut self) -> Option<u64> {
+        let bytes = self
+            .budget
+            .as_mut()?
+            .get_mut()
+            .memory
+            .next_attempt_bytes()?;
+        self.budget = None;
+        Some(bytes)
     }
 
     /// The watchers that needed more than half as much memory as any other.
@@ -148,8 +169,13 @@ impl ReadPlan {
     #[must_use]
     pub fn distribute(&self, chunk: &HistoryChunk) -> Deliveries {
         let mut found = vec![Vec::new(); self.readers.len()];
+        let memory = self
+            .budget
+            .as_ref()
+            .and_then(|it| it.lock().memory.take_reservation());
+        let memory = memory.map(Arc::new);
         for past in &chunk.revisions {
-            let mut shared = SharedEvents::default();
+            let mut shared = SharedEvents::new(memory.clone());
             for (at, event) in past.events.iter().enumerate() {
                 let Some(kv) = &event.kv else { continue };
                 for position in self.lookup().index.matching(&kv.key) {

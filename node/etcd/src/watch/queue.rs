@@ -6,14 +6,12 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use prost::Message as _;
+use standby_interface::budget::{Priority, Reservation};
 
-use crate::limits::{
-    MEMORY_EVENT_BYTES, WATCH_FRAGMENT_BYTES, WATCH_QUEUE_BYTES, WATCH_RESPONSE_BYTES,
-};
-use crate::pb::etcdserverpb::{ResponseHeader, WatchResponse};
+use super::event::SharedEvent;
+use super::stream::{Serial, Watcher};
+use crate::limits::{MEMORY_EVENT_BYTES, WATCH_QUEUE_BYTES, WATCH_RESPONSE_BYTES};
 use crate::pb::mvccpb::Event;
-use crate::pb::mvccpb::event::EventType;
 
 /// The watch ID of a response that belongs to no watch: a rejected create, or stream-wide progress.
 pub const NO_WATCH: i64 = -1;
@@ -41,7 +39,7 @@ pub enum ItemKind {
     /// All events up to the item's revision were sent.
     Progress,
     /// Events of one or more whole revisions.
-    Events(EventOptions, Vec<Arc<Event>>),
+    Events(EventOptions, Vec<Arc<SharedEvent>>),
 }
 
 /// A queued response.
@@ -55,17 +53,21 @@ pub struct Item {
     pub kind: ItemKind,
     /// Its approximate size in memory.
     bytes: usize,
+    /// The watcher of its events.
+    pub(super) serial: Serial,
 }
 
 /// Memory charged for an item in addition to its events.
 const ITEM_BYTES: usize = 128;
+/// The items that an empty queue keeps space for.
+const ITEMS_KEPT: usize = 16;
 /// Charged for an event in addition to its keys and values. It also covers the encoding of the
 /// other fields, so that limits hold on the wire.
 const EVENT_BYTES: usize = 128;
 
 /// Approximate size of the events in memory.
 #[must_use]
-pub fn size_of_events(events: &[Arc<Event>]) -> usize {
+pub fn size_of_events(events: &[Arc<SharedEvent>]) -> usize {
     events.iter().map(|event| size_of_event(event)).sum()
 }
 
@@ -76,7 +78,7 @@ pub fn size_of_event(event: &Event) -> usize {
     EVENT_BYTES + event.kv.as_ref().map_or(0, pair) + event.prev_kv.as_ref().map_or(0, pair)
 }
 
-/// Approximate memory that an event takes on its way to one stream, including its encoding.
+/// Approximate memory that an event takes on its way to watchers, including its encoding.
 #[must_use]
 pub fn delivery_bytes(event: &Event) -> u64 {
     2 * size_of_event(event) as u64 + MEMORY_EVENT_BYTES
@@ -91,165 +93,171 @@ impl Item {
             revision,
             kind,
             bytes: ITEM_BYTES,
+            serial: 0,
         }
     }
 
-    /// Converts the item to a response. `header` supplies everything but the revision.
+    /// Its approximate size in memory, which is more than its encoding.
     #[must_use]
-    pub fn into_response(self, header: ResponseHeader) -> WatchResponse {
-        let mut response = WatchResponse {
-            header: Some(ResponseHeader {
-                revision: self.revision,
-                ..header
-            }),
-            watch_id: self.watch_id,
-            ..WatchResponse::default()
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Its events; none if it is another kind of response.
+    #[must_use]
+    pub fn events(&self) -> &[Arc<SharedEvent>] {
+        match &self.kind {
+            ItemKind::Events(_, events) => events,
+            _ => &[],
+        }
+    }
+
+    /// Splits off the leading revisions that fit in `max_bytes`, and at least one, if more follow.
+    fn split_front(&mut self, max_bytes: usize) -> Option<Self> {
+        let ItemKind::Events(options, events) = &mut self.kind else {
+            return None;
         };
-        match self.kind {
-            ItemKind::Created => response.created = true,
-            ItemKind::Rejected(reason) => {
-                response.created = true;
-                response.canceled = true;
-                reason.clone_into(&mut response.cancel_reason);
+        let (mut count, mut bytes) = (0, 0);
+        for revision in events.chunk_by(|one, next| one.revision() == next.revision()) {
+            let more = size_of_events(revision);
+            if count > 0 && ITEM_BYTES + bytes + more > max_bytes {
+                let front: Vec<_> = events.drain(..count).collect();
+                self.bytes -= bytes;
+                return Some(Self {
+                    watch_id: self.watch_id,
+                    revision: front[count - 1].revision(),
+                    kind: ItemKind::Events(*options, front),
+                    bytes: ITEM_BYTES + bytes,
+                    serial: self.serial,
+                });
             }
-            ItemKind::Canceled => response.canceled = true,
-            ItemKind::Compacted(at) => {
-                response.canceled = true;
-                response.compact_revision = at;
-            }
-            ItemKind::Progress => {}
-            ItemKind::Events(options, events) => {
-                response.events = events
-                    .iter()
-                    .map(|event| apply_options(event, options))
-                    .collect();
-            }
+            (count, bytes) = (count + revision.len(), bytes + more);
         }
-        response
-    }
-
-    /// Whether the watcher asked for large responses to be fragmented.
-    #[must_use]
-    pub fn fragments(&self) -> bool {
-        matches!(
-            self.kind,
-            ItemKind::Events(EventOptions { fragment: true, .. }, _)
-        )
+        None
     }
 }
-
-fn apply_options(event: &Event, options: EventOptions) -> Event {
-    // A transaction can delete a key and put it again, because etcd misses the overlap with an
-    // open-ended deletion. That put creates the key, so it has no previous version.
-    let creates = event.r#type == EventType::Put as i32
-        && event
-            .kv
-            .as_ref()
-            .is_some_and(|kv| kv.create_revision == kv.mod_revision);
-    let prev_kv = event
-        .prev_kv
-        .as_ref()
-        .filter(|_| options.prev_kv && !creates)
-        .cloned();
-    Event {
-        r#type: event.r#type,
-        kv: event.kv.clone(),
-        prev_kv,
-    }
-}
-
-/// Splits a response between events into fragments below `limit_bytes` where possible. All but the
-/// last have `fragment` set.
-#[must_use]
-pub fn fragments(mut response: WatchResponse, limit_bytes: usize) -> Vec<WatchResponse> {
-    if response.events.len() < 2 || response.encoded_len() < limit_bytes {
-        return vec![response];
-    }
-    let events = std::mem::take(&mut response.events);
-    let empty_bytes = response.encoded_len();
-    let mut parts = Vec::new();
-    let mut part = WatchResponse {
-        fragment: true,
-        ..response.clone()
-    };
-    let mut part_bytes = empty_bytes;
-    for event in events {
-        let event_bytes = event.encoded_len() + EVENT_FRAME_BYTES;
-        if !part.events.is_empty() && part_bytes + event_bytes >= limit_bytes {
-            parts.push(part);
-            part = WatchResponse {
-                fragment: true,
-                ..response.clone()
-            };
-            part_bytes = empty_bytes;
-        }
-        part_bytes += event_bytes;
-        part.events.push(event);
-    }
-    part.fragment = false;
-    parts.push(part);
-    parts
-}
-
-/// Upper bound of the protobuf tag and length that precede an event.
-const EVENT_FRAME_BYTES: usize = 6;
 
 /// The queue of one stream.
 #[derive(Debug, Default)]
 pub struct Queue {
     items: VecDeque<Item>,
     bytes: usize,
+    events: usize,
+    /// Covers what is the stream's own. The events are shared, and have their own reservation.
+    memory: Option<Reservation>,
+    /// Whether the stream converts, and so copies, the events that it sends.
+    copies_events: bool,
 }
 
 impl Queue {
-    /// Appends an item.
+    /// Creates a queue that accounts for its memory.
+    pub fn within(memory: Option<Reservation>, copies_events: bool) -> Self {
+        Self {
+            memory,
+            copies_events,
+            ..Self::default()
+        }
+    }
+
+    /// The stream's own memory, with one more item of `events` and `bytes`.
+    fn own_bytes(&self, events: usize, bytes: usize) -> u64 {
+        let items = self.items.len() + usize::from(events > 0);
+        let copies = if self.copies_events {
+            2 * (self.bytes + bytes)
+        } else {
+            0
+        };
+        (items * ITEM_BYTES + (self.events + events) * size_of::<usize>() + copies) as u64
+    }
+
+    fn account(&mut self) {
+        let bytes = self.own_bytes(0, 0);
+        if let Some(memory) = &mut self.memory {
+            memory.resize(bytes);
+        }
+    }
+
+    /// Appends an item without events.
     pub fn push(&mut self, item: Item) {
         self.bytes += item.bytes;
         self.items.push_back(item);
+        self.account();
+    }
+
+    /// Reserves space for live events, and returns whether there is any.
+    pub fn admits(&mut self, events: &[Arc<SharedEvent>]) -> bool {
+        let bytes = size_of_events(events);
+        let own_bytes = self.own_bytes(events.len(), bytes);
+        self.has_capacity(bytes)
+            && (self.memory.as_mut()).is_none_or(|it| it.try_grow_to(own_bytes, Priority::High))
     }
 
     /// Appends one watcher's events up to and including `revision`. They are merged into the last
     /// item if it is small and for the same watcher, so a slightly slow client gets fewer, larger
     /// responses.
-    pub fn push_events(
+    pub(super) fn push_events(
         &mut self,
-        watch_id: i64,
+        (watch_id, watcher): (i64, &Watcher),
         revision: i64,
-        options: EventOptions,
-        events: Vec<Arc<Event>>,
+        events: Vec<Arc<SharedEvent>>,
     ) {
         let bytes = size_of_events(&events);
         self.bytes += bytes;
-        if let Some(Item {
-            watch_id: last,
-            revision: at,
-            kind: ItemKind::Events(queued_options, queued),
-            bytes: item_bytes,
-        }) = self.items.back_mut()
-            && *last == watch_id
-            && *queued_options == options
-            && *item_bytes + bytes <= WATCH_RESPONSE_BYTES
+        self.events += events.len();
+        if let Some(last) = self.items.back_mut()
+            && let ItemKind::Events(_, queued) = &mut last.kind
+            && last.serial == watcher.serial
+            && last.bytes + bytes <= WATCH_RESPONSE_BYTES
         {
-            *at = revision;
-            *item_bytes += bytes;
+            last.revision = revision;
+            last.bytes += bytes;
             queued.extend(events);
-            return;
+        } else {
+            self.bytes += ITEM_BYTES;
+            self.items.push_back(Item {
+                watch_id,
+                revision,
+                kind: ItemKind::Events(watcher.options, events),
+                bytes: bytes + ITEM_BYTES,
+                serial: watcher.serial,
+            });
         }
-        self.bytes += ITEM_BYTES;
-        let bytes = bytes + ITEM_BYTES;
-        self.items.push_back(Item {
-            watch_id,
-            revision,
-            kind: ItemKind::Events(options, events),
-            bytes,
-        });
+        self.account();
     }
 
-    /// Removes the next item to send.
-    pub fn pop(&mut self) -> Option<Item> {
-        let item = self.items.pop_front()?;
+    /// Removes the next item to send. It exceeds `max_bytes` only if it has a single revision.
+    pub fn pop(&mut self, max_bytes: usize) -> Option<Item> {
+        let first = self.items.front_mut()?;
+        let front = (first.bytes > max_bytes).then(|| first.split_front(max_bytes));
+        let item = match front.flatten() {
+            Some(front) => {
+                self.bytes += ITEM_BYTES;
+                front
+            }
+            None => self.items.pop_front()?,
+        };
         self.bytes -= item.bytes;
+        self.events -= item.events().len();
+        if self.items.is_empty() {
+            self.items.shrink_to(ITEMS_KEPT);
+        }
+        self.account();
         Some(item)
+    }
+
+    /// Removes all events, and the progress notifications that would now overtake them. Returns the
+    /// watch ID, the serial and the first revision of each removed item with events.
+    pub(super) fn drop_events(&mut self) -> Vec<(i64, Serial, i64)> {
+        if self.events == 0 {
+            return Vec::new();
+        }
+        let first = |it: &Item| Some((it.watch_id, it.serial, it.events().first()?.revision()));
+        let dropped = self.items.iter().filter_map(first).collect();
+        (self.items).retain(|it| !matches!(it.kind, ItemKind::Events(..) | ItemKind::Progress));
+        self.items.shrink_to_fit();
+        (self.bytes, self.events) = (self.items.len() * ITEM_BYTES, 0);
+        self.account();
+        dropped
     }
 
     /// Approximate size of the queued items in memory.
@@ -262,17 +270,5 @@ impl Queue {
     #[must_use]
     pub fn has_capacity(&self, bytes: usize) -> bool {
         self.items.is_empty() || self.bytes + bytes <= WATCH_QUEUE_BYTES
-    }
-}
-
-/// Converts an item to one response, or to fragments if its watcher asked for them.
-#[must_use]
-pub fn responses(item: Item, header: ResponseHeader) -> Vec<WatchResponse> {
-    let fragmented = item.fragments();
-    let response = item.into_response(header);
-    if fragmented {
-        fragments(response, WATCH_FRAGMENT_BYTES)
-    } else {
-        vec![response]
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::event::SharedEvent;
 use super::queue::{EventOptions, Item, ItemKind, Queue};
 use super::range::KeyRange;
 use crate::pb::mvccpb::Event;
@@ -49,18 +50,6 @@ pub(super) struct Watcher {
     pub progress: Option<bool>,
 }
 
-/// One revision's events, each copied on first use and then shared by all watchers.
-#[derive(Default)]
-pub(super) struct SharedEvents(Vec<Option<Arc<Event>>>);
-
-impl SharedEvents {
-    /// Returns the shared copy of `events[at]`.
-    pub fn of(&mut self, events: &[Event], at: usize) -> Arc<Event> {
-        self.0.resize(events.len(), None);
-        Arc::clone(self.0[at].get_or_insert_with(|| Arc::new(events[at].clone())))
-    }
-}
-
 #[derive(Debug, Default)]
 pub(super) struct Stream {
     pub watchers: BTreeMap<i64, Watcher>,
@@ -73,6 +62,8 @@ pub(super) struct Stream {
     /// The restore count when a read last found the history being replaced. Reading resumes once
     /// the count has grown.
     pub replaced: Option<u64>,
+    /// How often its queued events were dropped. A read that was planned before is of no use.
+    pub rewinds: u64,
 }
 
 impl Watcher {
@@ -116,14 +107,38 @@ impl Stream {
     }
 
     /// Queues the history up to `covered` as one response, unless the watcher was canceled.
-    pub fn deliver(&mut self, serial: Serial, covered: i64, events: Vec<Arc<Event>>) {
+    pub fn deliver(&mut self, serial: Serial, covered: i64, events: Vec<Arc<SharedEvent>>) {
         if let Some(watch_id) = self.unsynced.get(&serial)
             && let Some(watcher) = self.watchers.get_mut(watch_id)
         {
             watcher.suppress_progress();
             self.queue
-                .push_events(*watch_id, covered, watcher.options, events);
+                .push_events((*watch_id, watcher), covered, events);
         }
+    }
+
+    /// Drops the queued events, and makes their watchers read them from history. Returns the IDs of
+    /// those that were synced.
+    pub fn rewind(&mut self) -> Vec<i64> {
+        let mut were_synced = Vec::new();
+        for (watch_id, serial, revision) in self.queue.drop_events() {
+            self.rewinds += 1;
+            let watcher = self.watchers.get_mut(&watch_id);
+            let Some(watcher) = watcher.filter(|it| it.serial == serial) else {
+                continue;
+            };
+            let next = match watcher.state {
+                WatcherState::Synced => {
+                    were_synced.push(watch_id);
+                    revision
+                }
+                WatcherState::Unsynced(next) => next.min(revision),
+                WatcherState::Ended => continue,
+            };
+            watcher.state = WatcherState::Unsynced(next);
+            self.unsynced.insert(serial, watch_id);
+        }
+        were_synced
     }
 
     /// The watchers that have not ended.

@@ -51,6 +51,7 @@ impl LocalServer {
     async fn serve(mut state: EtcdState, options: ServerOptions, limits: RequestLimits) -> Self {
         let view = state.view();
         let hub = WatchHub::new(view.current_revision());
+        hub.limit(view.memory());
         state.set_event_sink(Arc::new(hub.clone()));
         let replication = Arc::new(LocalReplication::start(state));
         let parts = NodeParts {

@@ -2,10 +2,10 @@
 //! progress, or because this node has not applied what its token depends on.
 
 use standby_interface::{Replication, Role};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::body::Body;
+use tonic::{Request, Status, Streaming};
 
 use crate::pb::etcdserverpb::WatchRequest;
-use crate::pb::etcdserverpb::watch_server::Watch;
 use crate::services::guard::Credentials;
 use crate::services::node::{Node, wants_leader};
 use crate::services::watch::WatchService;
@@ -17,14 +17,12 @@ pub(crate) struct WatchGate<R> {
     pub service: WatchService,
 }
 
-#[tonic::async_trait]
-impl<R: Replication<Outcome>> Watch for WatchGate<R> {
-    type WatchStream = <WatchService as Watch>::WatchStream;
-
-    async fn watch(
+impl<R: Replication<Outcome>> WatchGate<R> {
+    /// Like [`WatchService::watch`].
+    pub(crate) async fn watch(
         &self,
         request: Request<Streaming<WatchRequest>>,
-    ) -> Result<Response<Self::WatchStream>, Status> {
+    ) -> Result<Body, Status> {
         let Some(forwarding) = self.node.forwarding() else {
             return self.service.watch(request).await;
         };

@@ -1,6 +1,7 @@
 use standby_core::{Epoch, NodeId};
 use standby_interface::Role;
 use tokio::time::{Instant, advance};
+use tonic::Code;
 
 use super::*;
 

@@ -4,6 +4,7 @@ use standby_interface::limits::MEMORY_MIN_BYTES;
 
 use super::*;
 use crate::limits::WATCH_HISTORY_BYTES;
+use crate::memory::Allowance;
 use crate::pb::etcdserverpb::WatchCreateRequest;
 use crate::pb::etcdserverpb::watch_create_request::FilterType;
 use crate::watch::{History as _, ItemKind, WatchHub, WatchStream};
@@ -64,8 +65,8 @@ fn a_committed_write_takes_effect_even_if_its_response_does_not_fit() {
 #[test]
 fn one_previous_value_is_returned_while_reads_hold_all_memory() {
     let mut m = filled(1);
-    let mut reads = m.state.view().memory().response().unwrap();
-    assert!(!reads.grow(MEMORY_MIN_BYTES));
+    let mut reads = m.state.view().memory().budget().reservation();
+    reads.resize(MEMORY_MIN_BYTES);
     assert_eq!(m.delete(with_previous("")).prev_kvs.len(), 1);
 }
 
@@ -83,7 +84,7 @@ fn the_ranges_of_a_read_only_transaction_add_up() {
 fn received(m: &Machine, stream: &WatchStream) -> Vec<(i64, Result<usize, i64>)> {
     let (view, mut found) = (m.state.view(), Vec::new());
     while let Some(mut plan) = stream.plan() {
-        plan.limit_memory(view.reservation());
+        plan.limit_memory(Allowance::up_to(view.memory().half_response_max()));
         stream.complete_read(
             &plan,
             view.read(plan.from, plan.to, &plan, WATCH_HISTORY_BYTES),

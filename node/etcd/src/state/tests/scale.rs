@@ -7,6 +7,7 @@ use super::*;
 use crate::limits::{
     DELETE_KEYS_BYTES, INDEX_LOAD_BYTES, WATCH_HISTORY_BYTES, WATCH_HISTORY_EVENTS_EACH,
 };
+use crate::memory::Allowance;
 use crate::pb::etcdserverpb::WatchCreateRequest;
 use crate::pb::etcdserverpb::range_request::{SortOrder, SortTarget};
 use crate::state::index::work::steps_of;
@@ -162,21 +163,19 @@ fn sorted_range_with_a_limit_needs_memory_only_for_its_result() {
     let mut m = Machine::within(0);
     put_keys(&mut m, 0..2_000);
     m.put(put(&key(700), "newest")).unwrap();
-    // Other responses have taken all memory, so that only small ones fit.
-    let mut taken = m.state.view().memory().response().unwrap();
-    taken.grow(1 << 30);
+    let read = |request| (m.state.view()).range_within(&request, &mut Allowance::up_to(64 << 10));
     let newest = |limit| RangeRequest {
         limit,
         sort_target: SortTarget::Mod.into(),
         sort_order: SortOrder::Descend.into(),
         ..range("k", "l")
     };
-    let response = m.range(&newest(2)).unwrap();
+    let response = read(newest(2)).unwrap();
     let keys: Vec<_> = response.kvs.iter().map(|kv| kv.key.clone()).collect();
     assert_eq!(
         (keys, response.count),
         (vec![key(700).into(), key(0).into()], 2_000)
     );
-    let refused = steps_of(|| assert_eq!(m.range(&newest(0)), Err(EtcdError::ResponseTooLarge)));
+    let refused = steps_of(|| assert_eq!(read(newest(0)), Err(EtcdError::ResponseTooLarge)));
     assert!(refused < 500, "the search stops early: {refused}");
 }

@@ -5,10 +5,12 @@ use crate::limits::{WATCH_QUEUE_BYTES, WATCH_QUEUE_LOW_BYTES};
 use crate::pb::etcdserverpb::watch_create_request::FilterType;
 use crate::pb::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchResponse};
 use crate::pb::mvccpb::Event;
+use crate::watch::SharedEvent;
 use crate::watch::history::HistoryError;
 use crate::watch::history::KeyFilter as _;
-use crate::watch::queue::{EventOptions, Item, ItemKind, fragments};
-use std::sync::Arc;
+use crate::watch::queue::{EventOptions, Item, ItemKind};
+use bytes::Buf as _;
+use prost::Message as _;
 
 fn request(key: &'static str, end: &'static str) -> WatchCreateRequest {
     WatchCreateRequest {
@@ -388,20 +390,33 @@ fn nearly_full_queue_reads_no_history() {
     );
 }
 
-fn response(events: Vec<Event>) -> WatchResponse {
-    let options = EventOptions {
-        prev_kv: false,
-        fragment: true,
-    };
-    let events = events.into_iter().map(Arc::new).collect();
-    Item::plain(3, 9, ItemKind::Events(options, events)).into_response(ResponseHeader::default())
+/// Encodes and decodes the events.
+fn responses(events: &[Event], options: EventOptions, fragment_bytes: usize) -> Vec<WatchResponse> {
+    let events = events.iter().map(|it| SharedEvent::new(it.clone(), None));
+    let item = Item::plain(3, 9, ItemKind::Events(options, events.collect()));
+    let (mut wire, mut found) = (
+        item.encode(ResponseHeader::default(), fragment_bytes),
+        Vec::new(),
+    );
+    while wire.has_remaining() {
+        assert_eq!(wire.get_u8(), 0);
+        let length = wire.get_u32() as usize;
+        found.push(WatchResponse::decode(wire.copy_to_bytes(length)).unwrap());
+    }
+    found
 }
 
 #[test]
 fn large_response_is_fragmented_between_events() {
-    let whole = response((2..=9).map(|revision| put("key", revision)).collect());
+    let events: Vec<_> = (2..=9).map(|revision| put("key", revision)).collect();
+    let options = |fragment| EventOptions {
+        prev_kv: true,
+        fragment,
+    };
+    let [whole] = responses(&events, options(false), 1).try_into().unwrap();
+    assert_eq!(whole.events, events);
     for limit in [1, 50, 100, 10_000] {
-        let chunks = fragments(whole.clone(), limit);
+        let chunks = responses(&events, options(true), limit);
         let (last, others) = chunks.split_last().unwrap();
         assert!(
             !last.fragment && others.iter().all(|chunk| chunk.fragment),
@@ -434,8 +449,7 @@ fn prev_kv_is_sent_only_on_request_and_never_for_a_creation() {
             prev_kv: requested,
             fragment: false,
         };
-        let item = Item::plain(0, 4, ItemKind::Events(options, vec![Arc::new(event)]));
-        let response = item.into_response(ResponseHeader::default());
+        let response = responses(&[event], options, usize::MAX).remove(0);
         assert_eq!(response.events[0].prev_kv.is_some(), expected);
     }
 }

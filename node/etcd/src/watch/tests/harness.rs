@@ -9,6 +9,7 @@ use bytes::Bytes;
 use crate::pb::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use crate::pb::mvccpb::event::EventType;
 use crate::pb::mvccpb::{Event, KeyValue};
+use crate::watch::SharedEvent;
 use crate::watch::core::WatchCore;
 use crate::watch::history::{HistoryChunk, HistoryError, Interest, RevisionEvents};
 use crate::watch::queue::{Item, ItemKind};
@@ -97,7 +98,7 @@ impl Harness {
     /// Starts at revision 1, like an empty store.
     pub fn new() -> Self {
         let mut core = WatchCore::new(1);
-        let stream = core.open();
+        let stream = core.open(false);
         Self {
             core,
             stream,
@@ -154,9 +155,19 @@ impl Harness {
 
     /// Performs one history read, if the stream needs one.
     pub fn read(&mut self, limit_events: usize) -> bool {
+        self.read_after(limit_events, |_, _| {})
+    }
+
+    /// Like [`Self::read`], with `meanwhile` between planning and reading.
+    pub fn read_after(
+        &mut self,
+        limit_events: usize,
+        meanwhile: fn(&mut WatchCore, StreamId),
+    ) -> bool {
         let Some(plan) = self.core.plan(self.stream) else {
             return false;
         };
+        meanwhile(&mut self.core, self.stream);
         let want = |key: &Bytes| plan.interest(key);
         let read = self.history.read(plan.from, plan.to, &want, limit_events);
         let read = read.map(|chunk| plan.distribute(&chunk));
@@ -168,7 +179,7 @@ impl Harness {
     pub fn drain(&mut self) -> Vec<String> {
         let mut lines = Vec::new();
         loop {
-            while let Some(item) = self.core.take(self.stream) {
+            while let Some(item) = self.core.take(self.stream, usize::MAX) {
                 lines.push(line(&item));
             }
             if !self.read(2) {
@@ -193,7 +204,7 @@ fn line(item: &Item) -> String {
     }
 }
 
-fn short(event: &Arc<Event>) -> String {
+fn short(event: &Arc<SharedEvent>) -> String {
     let kv = event.kv.as_ref().unwrap();
     let sign = if event.r#type == i32::from(EventType::Delete) {
         "-"

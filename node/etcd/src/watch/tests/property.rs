@@ -10,6 +10,7 @@ use super::harness::Harness;
 use crate::pb::etcdserverpb::WatchCreateRequest;
 use crate::pb::etcdserverpb::watch_create_request::FilterType;
 use crate::pb::mvccpb::event::EventType;
+use crate::watch::WatchCore;
 use crate::watch::queue::ItemKind;
 
 #[derive(Clone, Debug)]
@@ -25,8 +26,12 @@ enum Step {
         filter: Option<bool>,
     },
     Cancel(i64),
-    Take(usize),
+    /// That many items of at most that size.
+    Take(usize, usize),
     Read(usize),
+    Rewind,
+    /// Rewinds between planning and completing a read.
+    RewindDuringRead,
     Compact(i64),
     Progress,
     Tick,
@@ -39,7 +44,9 @@ fn step() -> impl Strategy<Value = Step> {
         3 => (0u8..6, 0u8..6, -3i64..20, any::<Option<bool>>())
             .prop_map(|(key, span, back, filter)| Step::Create { key, span, back, filter }),
         1 => (0i64..8).prop_map(Step::Cancel),
-        4 => (0usize..6).prop_map(Step::Take),
+        4 => (0usize..6, 0usize..2_000).prop_map(|(items, bytes)| Step::Take(items, bytes)),
+        1 => Just(Step::Rewind),
+        1 => Just(Step::RewindDuringRead),
         3 => (1usize..6).prop_map(Step::Read),
         1 => (0i64..10).prop_map(Step::Compact),
         1 => Just(Step::Progress),
@@ -96,8 +103,8 @@ impl Run {
         }
     }
 
-    fn take(&mut self) -> Result<bool, TestCaseError> {
-        let Some(item) = self.harness.core.take(self.harness.stream) else {
+    fn take(&mut self, max_bytes: usize) -> Result<bool, TestCaseError> {
+        let Some(item) = self.harness.core.take(self.harness.stream, max_bytes) else {
             return Ok(false);
         };
         match &item.kind {
@@ -221,12 +228,14 @@ impl Run {
                 filter,
             } => self.create(key, span, back, filter),
             Step::Cancel(watch_id) => self.harness.core.cancel(self.harness.stream, watch_id),
-            Step::Take(items) => {
+            Step::Take(items, max_bytes) => {
                 for _ in 0..items {
-                    self.take()?;
+                    self.take(max_bytes)?;
                 }
             }
             Step::Read(limit) => drop(self.harness.read(limit)),
+            Step::Rewind => self.harness.core.rewind(self.harness.stream),
+            Step::RewindDuringRead => drop(self.harness.read_after(3, WatchCore::rewind)),
             Step::Compact(back) => {
                 let at = self.harness.core.revision() - back;
                 self.harness.history.compacted = self.harness.history.compacted.max(at);
@@ -239,7 +248,7 @@ impl Run {
 
     fn finish(&mut self) -> Result<(), TestCaseError> {
         loop {
-            while self.take()? {}
+            while self.take(usize::MAX)? {}
             if !self.harness.read(3) {
                 break;
             }

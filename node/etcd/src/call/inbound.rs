@@ -1,0 +1,92 @@
+//! Counts the requests that a stream has not handled yet. A client that sends without reading would
+//! otherwise leave a whole HTTP/2 window of them in memory, on each of its streams.
+
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use futures::stream;
+use http_body_util::{BodyExt as _, StreamBody};
+use hyper::body::Frame;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio_util::task::AbortOnDropHandle;
+use tonic::Status;
+use tonic::body::Body;
+
+use crate::error::EtcdError;
+use crate::limits::BACKLOG_CHUNK_BYTES;
+use crate::memory::{Memory, Reservation};
+
+struct Backlog {
+    bytes: BytesMut,
+    memory: Reservation,
+    end: Option<Result<(), Status>>,
+}
+
+/// Reads `body` as it arrives, within the memory for requests. Beyond that the stream fails.
+pub(crate) fn read_ahead(body: Body, memory: &Memory) -> Body {
+    let Some(memory) = memory.request() else {
+        return body;
+    };
+    let backlog = Backlog {
+        bytes: BytesMut::new(),
+        memory,
+        end: None,
+    };
+    let shared = Arc::new((Mutex::new(backlog), Notify::new()));
+    let receiver = AbortOnDropHandle::new(tokio::spawn(receive(body, Arc::clone(&shared))));
+    let chunks = stream::try_unfold((shared, receiver), async |(shared, receiver)| {
+        loop {
+            let next = shared.0.lock().take();
+            match next {
+                Some(next) => {
+                    return next.map(|it| it.map(|it| (Frame::data(it), (shared, receiver))));
+                }
+                None => shared.1.notified().await,
+            }
+        }
+    });
+    Body::new(StreamBody::new(chunks))
+}
+
+impl Backlog {
+    /// The next chunk or the end, if either has arrived.
+    fn take(&mut self) -> Option<Result<Option<bytes::Bytes>, Status>> {
+        if self.bytes.is_empty() {
+            return self.end.clone().map(|end| end.map(|()| None));
+        }
+        let chunk = if self.bytes.len() > BACKLOG_CHUNK_BYTES {
+            self.bytes.split_to(BACKLOG_CHUNK_BYTES)
+        } else {
+            self.memory.clear();
+            std::mem::take(&mut self.bytes)
+        };
+        Some(Ok(Some(chunk.freeze())))
+    }
+
+    fn push(&mut self, data: &[u8]) -> Result<(), Status> {
+        let needed = (self.bytes.len() + data.len()) as u64;
+        if !self.memory.grow(needed.saturating_sub(self.memory.bytes())) {
+            self.memory.clear();
+            self.bytes = BytesMut::new();
+            return Err(EtcdError::TooManyRequests.into());
+        }
+        self.bytes.extend_from_slice(data);
+        Ok(())
+    }
+}
+
+async fn receive(mut body: Body, shared: Arc<(Mutex<Backlog>, Notify)>) {
+    let end = async {
+        while let Some(frame) = body.frame().await {
+            if let Some(data) = frame?.data_ref() {
+                shared.0.lock().push(data)?;
+                shared.1.notify_one();
+            }
+        }
+        Ok(())
+    };
+    let end = end.await;
+    shared.0.lock().end = Some(end);
+    shared.1.notify_one();
+}

@@ -1,0 +1,84 @@
+//! Counts the memory of one response while it is built, and stops a read that outgrows its bounds.
+
+use standby_interface::budget::{Priority, Reservation};
+
+use crate::limits::{RESERVATION_STEP_BYTES, SMALL_RESPONSE_BYTES};
+
+/// What one response may take.
+#[derive(Debug)]
+pub struct Allowance {
+    bytes: u64,
+    max: u64,
+    /// How many more keys the read may visit.
+    keys_left: usize,
+    /// Covers `bytes` once they exceed `unreserved_bytes`.
+    reservation: Option<Reservation>,
+    unreserved_bytes: u64,
+}
+
+impl Allowance {
+    /// Allows `max` bytes, outside the budget.
+    #[must_use]
+    pub const fn up_to(max: u64) -> Self {
+        Self {
+            bytes: 0,
+            max,
+            keys_left: usize::MAX,
+            reservation: None,
+            unreserved_bytes: 0,
+        }
+    }
+
+    /// Also requires `reservation` to grow along, once the response exceeds `unreserved_bytes`.
+    pub(crate) fn within(mut self, reservation: Reservation, unreserved_bytes: u64) -> Self {
+        (self.reservation, self.unreserved_bytes) = (Some(reservation), unreserved_bytes);
+        self
+    }
+
+    /// Also limits the keys that the read visits.
+    pub(crate) const fn visiting(mut self, keys: usize) -> Self {
+        self.keys_left = keys;
+        self
+    }
+
+    /// Counts a visited key, and returns whether that is allowed.
+    pub(crate) const fn visit(&mut self) -> bool {
+        self.keys_left = self.keys_left.saturating_sub(1);
+        self.keys_left > 0
+    }
+
+    /// Counts `bytes` more, and returns whether they fit.
+    pub fn grow(&mut self, bytes: u64) -> bool {
+        self.bytes += bytes;
+        let priority = if self.bytes <= SMALL_RESPONSE_BYTES {
+            Priority::High
+        } else {
+            Priority::Low
+        };
+        let reserved = self.bytes.next_multiple_of(RESERVATION_STEP_BYTES);
+        self.bytes <= self.max
+            && (self.bytes <= self.unreserved_bytes
+                || (self.reservation.as_mut()).is_none_or(|it| it.try_grow_to(reserved, priority)))
+    }
+
+    pub(crate) const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Forgets what a failed attempt counted beyond `bytes`.
+    pub(crate) const fn rewind_to(&mut self, bytes: u64) {
+        self.bytes = bytes;
+    }
+
+    /// What to wait for before another attempt at a read that did not fit; `None` if it never will.
+    pub(crate) fn next_attempt_bytes(&self) -> Option<u64> {
+        (self.bytes <= self.max).then_some(2 * self.bytes + RESERVATION_STEP_BYTES)
+    }
+
+    /// Takes the memory that the finished response needs, if any.
+    pub(crate) fn take_reservation(&mut self) -> Option<Reservation> {
+        let mut reservation = self.reservation.take().filter(|it| it.bytes() > 0)?;
+        reservation.resize(self.bytes);
+        Some(reservation)
+    }
+}

@@ -1,0 +1,46 @@
+//! The Watch service, without the node's type, which the dispatcher need not know.
+
+use std::sync::Arc;
+
+use http::{HeaderValue, Request, Response, header};
+use standby_interface::Replication;
+use tonic::body::Body;
+use tonic::codec::Codec as _;
+use tonic::{Status, Streaming};
+
+use super::concurrency::Handler;
+use crate::codec::SmallBuffers;
+use crate::pb::etcdserverpb::WatchRequest;
+use crate::services::forwarding::WatchGate;
+use crate::state::Outcome;
+
+/// etcdserverpb.Watch
+#[derive(Clone)]
+pub struct WatchHandler(pub(super) Handler);
+
+impl WatchHandler {
+    pub(super) fn new<R: Replication<Outcome>>(gate: WatchGate<R>) -> Self {
+        let gate = Arc::new(gate);
+        Self(Arc::new(move |request| {
+            let gate = Arc::clone(&gate);
+            Box::pin(
+                async move { Ok(open(&gate, request).await.unwrap_or_else(Status::into_http)) },
+            )
+        }))
+    }
+}
+
+async fn open<R: Replication<Outcome>>(
+    gate: &WatchGate<R>,
+    request: Request<Body>,
+) -> Result<Response<Body>, Status> {
+    if request.uri().path() != "/etcdserverpb.Watch/Watch" {
+        return Err(Status::unimplemented(""));
+    }
+    let decoder = SmallBuffers::<(), WatchRequest>::default().decoder();
+    let request = request.map(|body| Streaming::new_request(decoder, body, None, None));
+    let mut response = Response::new(gate.watch(tonic::Request::from_http(request)).await?);
+    let grpc = HeaderValue::from_static("application/grpc");
+    response.headers_mut().insert(header::CONTENT_TYPE, grpc);
+    Ok(response)
+}

@@ -1,0 +1,183 @@
+//! One watch stream: handles its requests, and produces its responses on demand.
+
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf as _, BufMut as _, Bytes};
+use futures::future::BoxFuture;
+use futures::{FutureExt as _, stream};
+use http::HeaderMap;
+use http_body_util::StreamBody;
+use hyper::body::Frame;
+use rand::Rng as _;
+use tokio::time::{Interval, MissedTickBehavior};
+use tonic::body::Body;
+use tonic::{Code, Status, Streaming};
+
+use super::Parts;
+use super::history::{self, CatchUp};
+use crate::auth::{Access, Permission};
+use crate::call::Call;
+use crate::command::Caller;
+use crate::error::AuthError;
+use crate::limits::WATCH_FRAGMENT_BYTES;
+use crate::pb::etcdserverpb::watch_request::RequestUnion;
+use crate::pb::etcdserverpb::{WatchCreateRequest, WatchRequest};
+use crate::services::guard::Credentials;
+use crate::watch::{Item, WatchStream};
+
+pub(super) struct Responses {
+    parts: Arc<Parts>,
+    call: Call,
+    stream: Arc<WatchStream>,
+    /// `None` once the client has sent its last request.
+    inbound: Option<Streaming<WatchRequest>>,
+    who: Credentials,
+    /// The user who created the stream's watches.
+    reader: Option<Caller>,
+    catch_up: CatchUp,
+    ticker: Interval,
+    /// Resolves with the final status.
+    end: BoxFuture<'static, Status>,
+}
+
+impl Responses {
+    pub(super) fn new(
+        parts: Arc<Parts>,
+        who: Credentials,
+        inbound: Streaming<WatchRequest>,
+        end: impl Future<Output = Status> + Send + 'static,
+    ) -> Self {
+        let call = Call::of(who.extensions(), parts.view.memory());
+        let stream = Arc::new(parts.hub.open_with(!call.is_direct()));
+        let backlog = Arc::downgrade(&stream);
+        call.release_backlog_with(move || backlog.upgrade().iter().for_each(|it| it.rewind()));
+        // Add jitter, so that streams opened together do not tick together.
+        let jitter = rand::rng().random_range(Duration::ZERO..=parts.progress_interval / 10);
+        let mut ticker = tokio::time::interval(parts.progress_interval + jitter);
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        ticker.reset();
+        Self {
+            parts,
+            call,
+            stream,
+            inbound: Some(inbound),
+            who,
+            reader: None,
+            catch_up: CatchUp::default(),
+            ticker,
+            end: end.boxed(),
+        }
+    }
+
+    pub(super) fn into_body(self) -> Body {
+        let frames = stream::unfold(Some(Box::new(self)), async |responses| {
+            let mut responses = responses?;
+            match responses.next().await {
+                Ok(chunk) => Some((Ok(Frame::data(chunk)), Some(responses))),
+                Err(status) => {
+                    let mut trailers = HeaderMap::new();
+                    let added = status.add_header(&mut trailers);
+                    Some((added.map(|()| Frame::trailers(trailers)), None))
+                }
+            }
+        });
+        Body::new(StreamBody::new(frames))
+    }
+
+    /// Waits for the next chunk of the body, or for the final status.
+    async fn next(&mut self) -> Result<Bytes, Status> {
+        let mut may_have_items = true;
+        loop {
+            self.catch_up.start(&self.parts, &self.stream, &self.call);
+            let may_receive = self.stream.has_capacity();
+            let inbound = self.inbound.as_mut().filter(|_| may_receive);
+            tokio::select! {
+                biased;
+                status = &mut self.end => return Err(status),
+                read = self.catch_up.finish() => read?,
+                _ = self.ticker.tick() => self.stream.tick(),
+                Some(request) = async { Some(inbound?.message().await) } => match request {
+                    Ok(Some(request)) => self.handle_request(request),
+                    // Half-closed: the client sends no more requests but still receives.
+                    Ok(None) => self.inbound = None,
+                    Err(status) if status.code() == Code::ResourceExhausted => return Err(status),
+                    Err(_) => return Err(Status::cancelled("etcdserver: watch canceled")),
+                },
+                () = ready(()), if may_have_items => {
+                    if let Some(chunk) = self.take_chunk() {
+                        return Ok(chunk);
+                    }
+                    may_have_items = false;
+                    continue;
+                }
+                () = self.stream.woken() => {}
+            }
+            may_have_items = true;
+        }
+    }
+
+    /// Encodes about a frame of queued items. A revision that does not fit follows it, uncopied.
+    fn take_chunk(&mut self) -> Option<Bytes> {
+        let frame_bytes = self.parts.view.memory().frame_bytes();
+        let mut chunk = Vec::new();
+        while let Some(item) = self.stream.take_within(frame_bytes - chunk.len()) {
+            if !self.may_deliver(&item) {
+                self.end = ready(AuthError::WatchRevoked.into()).boxed();
+                return Some(chunk.into());
+            }
+            let (header, space) = ((self.parts.header)(), frame_bytes - chunk.len());
+            if self.call.is_direct() && item.bytes() > space && !item.events().is_empty() {
+                let reload = history::reload(&self.parts, &self.stream, &item, header);
+                self.call
+                    .send(item.encode(header, WATCH_FRAGMENT_BYTES), reload);
+                return Some(chunk.into());
+            }
+            let messages = item.encode(header, WATCH_FRAGMENT_BYTES);
+            chunk.reserve(messages.remaining());
+            chunk.put(messages);
+            // A conversion would keep the rest of a chunk where it cannot be released.
+            if chunk.len() >= frame_bytes || !self.call.is_direct() {
+                break;
+            }
+        }
+        (!chunk.is_empty()).then(|| chunk.into())
+    }
+
+    /// Checks the events too, because a watch can predate a revocation, or auth itself: a new
+    /// replica accepts watches before it has received any user.
+    fn may_deliver(&mut self, item: &Item) -> bool {
+        let keys = (item.events().iter()).filter_map(|event| Some(&event.kv.as_ref()?.key[..]));
+        (self.parts.guard).may_deliver(&self.who, &mut self.reader, keys)
+    }
+
+    fn create(&mut self, create: &WatchCreateRequest) {
+        // An empty key stands for the smallest one.
+        let key: &[u8] = if create.key.is_empty() {
+            &[0]
+        } else {
+            &create.key
+        };
+        let rule = |access: Access<'_>| access.range(Permission::Read, key, &create.range_end);
+        match self.parts.guard.check(&self.who, rule) {
+            Ok(caller) => self.reader = caller,
+            // A negative revision is refused below, which comes first in etcd.
+            Err(error) if create.start_revision >= 0 => {
+                return self.stream.reject(error.cancel_reason());
+            }
+            Err(_) => {}
+        }
+        self.stream.create(create);
+    }
+
+    fn handle_request(&mut self, request: WatchRequest) {
+        match request.request_union {
+            Some(RequestUnion::CreateRequest(create)) => self.create(&create),
+            Some(RequestUnion::CancelRequest(cancel)) => self.stream.cancel(cancel.watch_id),
+            Some(RequestUnion::ProgressRequest(_)) => self.stream.progress(),
+            // Ignore unknown request types.
+            None => {}
+        }
+    }
+}

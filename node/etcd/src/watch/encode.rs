@@ -1,0 +1,79 @@
+//! Encodes a queued item as gRPC messages. Only their headers are the stream's own bytes.
+
+use bytes::Bytes;
+
+use super::queue::{Item, ItemKind};
+use crate::call::Pieces;
+use crate::pb::etcdserverpb::{ResponseHeader, WatchResponse};
+
+impl Item {
+    /// Encodes the item as one response, or as fragments below `fragment_bytes` where possible if its
+    /// watcher asked for them. `header` supplies everything but the revision.
+    #[must_use]
+    pub fn encode(self, header: ResponseHeader, fragment_bytes: usize) -> Pieces {
+        let mut response = self.without_events(header);
+        let ItemKind::Events(options, events) = self.kind else {
+            return Pieces::of(&response);
+        };
+        let limit = if options.fragment {
+            fragment_bytes
+        } else {
+            usize::MAX
+        };
+        response.fragment = true;
+        let empty_bytes = prost::Message::encoded_len(&response);
+        // Each message's start, with the position of its first event.
+        let mut starts: Vec<(usize, Bytes)> = Vec::new();
+        let (mut first, mut bytes, mut total) = (0, 0, 0);
+        for (at, event) in events.iter().enumerate() {
+            let size = event.encoded(options.prev_kv).len();
+            if at > first && empty_bytes + bytes + size >= limit {
+                starts.push((first, Pieces::frame(&response, bytes)));
+                (first, bytes) = (at, 0);
+            }
+            bytes += size;
+            total += size;
+        }
+        response.fragment = false;
+        starts.push((first, Pieces::frame(&response, bytes)));
+        total += starts.iter().map(|(_, start)| start.len()).sum::<usize>();
+
+        let mut starts = starts.into_iter().peekable();
+        // The events stay alive until the end, because they hold the reservation.
+        let parts = (0..events.len()).flat_map(move |at| {
+            let start = starts
+                .next_if(|(first, _)| *first == at)
+                .map(|(_, start)| start);
+            start
+                .into_iter()
+                .chain([events[at].encoded(options.prev_kv).clone()])
+        });
+        Pieces::new(parts, total)
+    }
+
+    fn without_events(&self, header: ResponseHeader) -> WatchResponse {
+        let mut response = WatchResponse {
+            header: Some(ResponseHeader {
+                revision: self.revision,
+                ..header
+            }),
+            watch_id: self.watch_id,
+            ..WatchResponse::default()
+        };
+        match self.kind {
+            ItemKind::Created => response.created = true,
+            ItemKind::Rejected(reason) => {
+                response.created = true;
+                response.canceled = true;
+                reason.clone_into(&mut response.cancel_reason);
+            }
+            ItemKind::Canceled => response.canceled = true,
+            ItemKind::Compacted(at) => {
+                response.canceled = true;
+                response.compact_revision = at;
+            }
+            ItemKind::Progress | ItemKind::Events(..) => {}
+        }
+        response
+    }
+}

@@ -1,0 +1,134 @@
+use std::sync::Weak;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::*;
+use crate::limits::{ABORT_AFTER, READER_BYTES_PER_S, RELEASE_AFTER};
+
+const CAPACITY: u64 = 1_000;
+const LONG: Duration = Duration::from_hours(1);
+
+fn budget() -> Budget {
+    Budget::with_turns(1, || CAPACITY)
+}
+
+async fn reserve(budget: &Budget, bytes: u64) -> Option<Reservation> {
+    let granted = timeout(LONG, budget.client().turn(bytes)).await;
+    granted.ok().map(|(_, memory)| memory)
+}
+
+/// A response whose client has stopped reading.
+struct Stalled {
+    memory: Mutex<Reservation>,
+    needs: Eviction,
+    pace: Pace,
+}
+
+impl Holder for Stalled {
+    fn evictable(&self, eviction: Eviction, now: Instant) -> u64 {
+        let is_due = eviction == self.needs && self.pace.allows(eviction, now);
+        u64::from(is_due) * self.memory.lock().bytes()
+    }
+
+    fn evict(&self, _: Eviction) {
+        self.memory.lock().resize(0);
+    }
+}
+
+async fn stall(budget: &Budget, bytes: u64, needs: Eviction) -> (Arc<Stalled>, Registration) {
+    let mut pace = Pace::default();
+    pace.advance(1, Instant::now());
+    let memory = Mutex::new(reserve(budget, bytes).await.unwrap());
+    let holder = Arc::new(Stalled {
+        memory,
+        needs,
+        pace,
+    });
+    let registration = budget.register(Arc::downgrade(&holder) as Weak<Stalled>);
+    (holder, registration)
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_reads_leave_a_quarter_to_small_ones() {
+    let budget = budget();
+    let held = [reserve(&budget, 400).await, reserve(&budget, 350).await];
+    assert!(reserve(&budget, 1).await.is_none());
+    let mut small = budget.reservation();
+    assert!(!small.try_grow_to(1, Priority::Low));
+    assert!(small.try_grow_to(250, Priority::High));
+    assert!(!small.try_grow_to(251, Priority::High));
+    drop((held, small));
+    assert_eq!((budget.reserved(), budget.waiting()), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_oversized_read_runs_at_a_time_and_smaller_ones_pass_the_next() {
+    let budget = budget();
+    let first = reserve(&budget, 50 * CAPACITY).await.unwrap();
+    let client = budget.client();
+    let second = tokio::spawn(async move { client.turn(50 * CAPACITY).await.1.bytes() });
+    sleep(LONG).await;
+    assert!(!second.is_finished());
+    assert!(reserve(&budget, 100).await.is_some());
+    drop(first);
+    assert_eq!(second.await.unwrap(), 50 * CAPACITY);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_light_connection_goes_before_the_queued_reads_of_a_heavy_one() {
+    let budget = budget();
+    let (heavy, light) = (budget.client(), budget.client());
+    let (order, mut finished) = mpsc::unbounded_channel();
+    let read = |client: &Client, name: &'static str, ms| {
+        let (client, order) = (client.clone(), order.clone());
+        tokio::spawn(async move {
+            let _turn = client.turn(1).await;
+            sleep(Duration::from_millis(ms)).await;
+            order.send(name).unwrap();
+        })
+    };
+    read(&heavy, "first", 100).await.unwrap();
+    for _ in 0..50 {
+        read(&heavy, "heavy", 100);
+    }
+    sleep(Duration::from_millis(150)).await;
+    for _ in 0..3 {
+        read(&light, "light", 1).await.unwrap();
+    }
+    let mut names = Vec::new();
+    finished.recv_many(&mut names, 10).await;
+    assert_eq!(names, ["first", "heavy", "light", "light", "light"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stalled_responses_are_evicted_only_for_a_waiting_read_and_harmlessly_first() {
+    let budget = budget();
+    let _released = stall(&budget, 200, Eviction::Release).await;
+    let (small, _registration) = stall(&budget, 150, Eviction::Abort).await;
+    let _large = stall(&budget, 400, Eviction::Abort).await;
+    let evictions = || [Eviction::Release, Eviction::Abort].map(|it| budget.evictions(it));
+    sleep(LONG).await;
+    assert_eq!(evictions(), [0, 0]);
+    let _first = reserve(&budget, 200).await.unwrap();
+    assert_eq!(evictions(), [1, 0]);
+    let _second = reserve(&budget, 100).await.unwrap();
+    assert_eq!((evictions(), small.memory.lock().bytes()), ([1, 1], 150));
+}
+
+#[test]
+fn a_client_falls_behind_by_reading_slowly_and_earns_no_credit_by_reading_fast() {
+    let (start, step) = (Instant::now(), Duration::from_millis(10));
+    let per_step = usize::try_from(READER_BYTES_PER_S / 100).unwrap();
+    for (bytes, is_behind) in [(per_step / 2, true), (per_step * 100, false)] {
+        let (mut pace, mut now) = (Pace::default(), start);
+        assert!(!pace.allows(Eviction::Release, now + LONG));
+        while now < start + 3 * ABORT_AFTER {
+            now += step;
+            pace.advance(bytes, now);
+        }
+        assert_eq!(pace.allows(Eviction::Abort, now), is_behind);
+        assert!(pace.allows(Eviction::Release, now + RELEASE_AFTER));
+    }
+}
