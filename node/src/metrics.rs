@@ -36,6 +36,7 @@ pub(crate) fn register(
     )?))?;
     shared.meters.register(registry)?;
     scrub::register(registry, &shared.scrub)?;
+    standby_interface::request_log::register(registry)?;
     registry.register(Box::new(PullingGauge::new(
         "etcd_server_has_leader",
         "1 while a live primary is known.",

@@ -9,6 +9,7 @@ mod machine;
 mod memory;
 mod port;
 mod replication;
+pub mod request_log;
 pub mod tls;
 pub mod units;
 mod writer;

@@ -13,6 +13,12 @@ pub const FILES_RESERVED_DIVISOR: u64 = standby_store::limits::ENGINE_FILES_DIVI
 pub const MEMORY_PER_CONNECTION_BYTES: u64 = 128 << 10;
 /// Minimum interval between warnings that all connection slots are taken.
 pub const CONNECTIONS_WARNING_EVERY_MS: u64 = 60_000;
+/// A request or a hold of the commit lock that takes this long is logged.
+pub const SLOW_REQUEST: Duration = Duration::from_millis(100);
+/// The lines of the request log that may wait for standard error.
+pub const REQUEST_LOG_QUEUE_LINES: usize = 1_024;
+/// The period of the request log's rate limits.
+pub const REQUEST_LOG_WINDOW: Duration = Duration::from_secs(1);
 /// Unsent data that the kernel buffers for a client. It counts toward the container's memory.
 pub const UNSENT_BYTES: u32 = 32 << 10;
 /// Encrypted data that a TLS connection buffers.

@@ -1,0 +1,118 @@
+//! The HTTP endpoints on etcd's client ports. A response has one JSON [`Message`] on each line, and
+//! ends with a result or an error.
+
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Grouping;
+use crate::limits::{DEPTH_MAX, ROWS_DEFAULT, ROWS_MAX, TOP_DEFAULT, TOP_MAX};
+use crate::text::{escape, split_hex};
+
+/// The path of a scan, whose result is a [`crate::usage::Usage`].
+pub const USAGE: &str = "/standby/usage";
+/// The path of a run of `top`, whose result is a [`crate::top::Report`].
+pub const TOP: &str = "/standby/top";
+
+/// A line of a response.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Message<T> {
+    /// The work goes on.
+    Progress(Progress),
+    /// It is done.
+    Result(T),
+    /// It has failed.
+    Error(String),
+}
+
+/// Bytes of a scan, or milliseconds of a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// So far.
+    pub done: u64,
+    /// In all. For a scan this is an estimate.
+    pub total: u64,
+}
+
+/// The parameters of a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Query {
+    /// `prefix` and `depth`.
+    pub grouping: Grouping,
+    /// `limit`: the rows of each list of a scan.
+    pub rows: usize,
+    /// `millis`: the duration of a run.
+    pub duration: Duration,
+}
+
+impl Default for Query {
+    fn default() -> Self {
+        Self {
+            grouping: Grouping::default(),
+            rows: ROWS_DEFAULT,
+            duration: TOP_DEFAULT,
+        }
+    }
+}
+
+impl Query {
+    /// Parses the query string of a URL.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let mut query = Self::default();
+        for pair in text.split('&').filter(|pair| !pair.is_empty()) {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            let number = |max: usize| {
+                let number = value.parse().ok().filter(|it| (1..=max).contains(it));
+                let value = escape(value.as_bytes());
+                number.ok_or_else(|| format!("{name} must be from 1 to {max}, was \"{value}\""))
+            };
+            match name {
+                "prefix" => {
+                    let prefix = percent_decode(value).and_then(Grouping::check_prefix);
+                    query.grouping.prefix = prefix.map_err(|error| format!("prefix {error}"))?;
+                }
+                "depth" => query.grouping.depth = number(DEPTH_MAX)?,
+                "limit" => query.rows = number(ROWS_MAX)?,
+                "millis" => {
+                    let max = usize::try_from(TOP_MAX.as_millis()).unwrap_or(usize::MAX);
+                    query.duration = Duration::from_millis(number(max)? as u64);
+                }
+                _ => {
+                    return Err(format!(
+                        "unknown parameter \"{}\"; valid are prefix, depth, limit and millis",
+                        escape(name.as_bytes())
+                    ));
+                }
+            }
+        }
+        Ok(query)
+    }
+
+    pub(crate) fn encode(&self) -> String {
+        let (depth, rows, millis) = (self.grouping.depth, self.rows, self.duration.as_millis());
+        let mut text = format!("depth={depth}&limit={rows}&millis={millis}&prefix=");
+        for byte in &self.grouping.prefix {
+            write!(text, "%{byte:02x}").expect("writing to a String cannot fail");
+        }
+        text
+    }
+}
+
+fn percent_decode(text: &str) -> Result<Vec<u8>, String> {
+    let (mut bytes, mut rest) = (Vec::new(), text.as_bytes());
+    while let Some((&first, after)) = rest.split_first() {
+        let byte;
+        (byte, rest) = match first {
+            b'%' => split_hex(after).ok_or("has a % without two hexadecimal digits")?,
+            b'+' => (b' ', after),
+            _ => (first, after),
+        };
+        bytes.push(byte);
+    }
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests;

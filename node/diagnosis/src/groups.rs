@@ -1,0 +1,102 @@
+//! Groups keys by prefix, and sums up figures by group in bounded memory.
+//!
+//! A full table moves its lighter half into a remainder. The total stays exact, and a heavy group
+//! survives however many light ones come before it. A group that returns has lost its earlier part.
+
+use std::collections::HashMap;
+
+use crate::limits::{DEPTH_DEFAULT, NAME_BYTES_MAX};
+use crate::text::shorten;
+
+/// Which keys count, and how they are grouped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Grouping {
+    /// Only keys with this prefix count.
+    pub prefix: Vec<u8>,
+    /// The number of segments after the prefix that name a group. A segment ends in `/`.
+    pub depth: usize,
+}
+
+impl Default for Grouping {
+    fn default() -> Self {
+        Self {
+            prefix: Vec::new(),
+            depth: DEPTH_DEFAULT,
+        }
+    }
+}
+
+impl Grouping {
+    /// Checks a prefix that a user gave.
+    pub fn check_prefix(prefix: Vec<u8>) -> Result<Vec<u8>, String> {
+        match prefix.len() {
+            0..=NAME_BYTES_MAX => Ok(prefix),
+            bytes => Err(format!(
+                "must have at most {NAME_BYTES_MAX} bytes, but has {bytes}"
+            )),
+        }
+    }
+
+    /// The group of `key`, if it counts. A key without a complete segment is its own group.
+    pub fn group<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
+        let key = shorten(key);
+        let rest = key.strip_prefix(&self.prefix[..])?;
+        // A leading slash ends no segment.
+        let ends = (1..rest.len()).filter(|at| rest[*at] == b'/');
+        let end = ends.take(self.depth).last();
+        Some(end.map_or(key, |at| &key[..=self.prefix.len() + at]))
+    }
+}
+
+/// The figures of a group.
+pub(crate) trait Figures: Copy + Default {
+    fn add(&mut self, other: &Self);
+    /// Heavier groups are listed first, and are kept when the table is full.
+    fn weight(&self) -> u64;
+}
+
+#[derive(Debug)]
+pub(crate) struct Groups<F> {
+    by_name: HashMap<Box<[u8]>, F>,
+    capacity: usize,
+    pub rest: F,
+    /// Whether any group was moved into the remainder.
+    pub overflowed: bool,
+}
+
+impl<F: Figures> Groups<F> {
+    pub fn new(capacity: usize) -> Self {
+        Self {
+            by_name: HashMap::new(),
+            capacity,
+            rest: F::default(),
+            overflowed: false,
+        }
+    }
+
+    pub fn add(&mut self, name: &[u8], figures: &F) {
+        if let Some(group) = self.by_name.get_mut(name) {
+            return group.add(figures);
+        }
+        if self.by_name.len() >= self.capacity {
+            let kept = self.take_heaviest(self.capacity / 2);
+            self.by_name.extend(kept);
+            self.overflowed = true;
+        }
+        self.by_name.insert(name.into(), *figures);
+    }
+
+    /// Empties the table. Returns its `count` heaviest groups in order, and adds the others to the
+    /// remainder.
+    pub fn take_heaviest(&mut self, count: usize) -> Vec<(Box<[u8]>, F)> {
+        let mut all: Vec<_> = self.by_name.drain().collect();
+        all.sort_unstable_by(|a, b| (b.1.weight(), &a.0).cmp(&(a.1.weight(), &b.0)));
+        for (_, figures) in all.drain(count.min(all.len())..) {
+            self.rest.add(&figures);
+        }
+        all
+    }
+}
+
+#[cfg(test)]
+mod tests;
