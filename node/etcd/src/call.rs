@@ -15,6 +15,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use standby_diagnosis::top::Source;
 use standby_interface::budget::{Client, Registration, Reservation, Turn};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -23,6 +24,7 @@ use crate::blocking::run_blocking;
 use crate::error::EtcdError;
 use crate::limits::{CALLS_PER_CONNECTION_MIN, INLINE_READ_BYTES, INLINE_READ_KEYS, TURN_WAIT_MS};
 use crate::memory::{Allowance, Counted, Memory};
+use crate::trace::Trace;
 
 pub(crate) use inbound::read_ahead;
 pub(crate) use outbound::Outbound;
@@ -37,6 +39,8 @@ pub(crate) struct Connection {
     calls: AtomicUsize,
     /// Canceled to close the connection at once.
     aborted: CancellationToken,
+    /// Unset for the node's own calls.
+    pub(crate) source: OnceLock<Arc<Source>>,
     _counted: Counted,
 }
 
@@ -47,6 +51,7 @@ impl Connection {
             client: memory.budget().client(),
             calls: AtomicUsize::new(0),
             aborted: CancellationToken::new(),
+            source: OnceLock::new(),
             _counted: memory.count_connection(),
         })
     }
@@ -65,6 +70,7 @@ impl Connection {
             sending: Mutex::default(),
             release_backlog: OnceLock::new(),
             registration: OnceLock::new(),
+            trace: self.source.get().cloned().map(Trace::new),
             _counted: self.memory.count_call(),
         }))
     }
@@ -111,6 +117,7 @@ struct Shared {
     sending: Mutex<Sending>,
     release_backlog: OnceLock<Box<dyn Fn() + Send + Sync>>,
     registration: OnceLock<Registration>,
+    trace: Option<Trace>,
     _counted: Counted,
 }
 
@@ -150,6 +157,10 @@ impl Call {
     /// The connection's share of the turns.
     pub(crate) fn client(&self) -> &Client {
         &self.0.connection.client
+    }
+
+    pub(crate) fn trace(&self) -> Option<&Trace> {
+        self.0.trace.as_ref()
     }
 
     fn memory(&self) -> &Memory {

@@ -22,4 +22,5 @@ pub mod pb;
 pub mod server;
 pub mod services;
 pub mod state;
+mod trace;
 pub mod watch;

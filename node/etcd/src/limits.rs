@@ -464,3 +464,10 @@ pub const MEMORY_LEASE_BYTES: u64 = 640;
 pub const MEMORY_LEASED_KEY_BYTES: u64 = 192;
 /// Memory charged for a key in a response, in addition to two copies of key and value.
 pub const MEMORY_RESPONSE_KEY_BYTES: u64 = 256;
+
+/// How long a usage scan reads in one turn.
+pub const USAGE_STEP_US: u64 = 2_000;
+/// It then pauses this many times as long.
+pub const USAGE_PAUSE_FACTOR: u32 = 3;
+/// How often a scan starts before it accepts that compactions overtake it.
+pub const USAGE_ATTEMPTS: u32 = 2;

@@ -18,6 +18,8 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 use tower::Service;
 
+use crate::call;
+
 const UNARY: &str = "unary";
 const SERVER_STREAM: &str = "server_stream";
 const BIDI_STREAM: &str = "bidi_stream";
@@ -159,8 +161,9 @@ where
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let path = request.uri().path();
         let method = self.methods.iter().find(|method| method.path == path);
+        let traced = || request.extensions().get().cloned();
         Measuring {
-            call: method.map(Call::start),
+            call: method.map(|method| Call::start(method, traced())),
             inner: self.service.call(request),
         }
     }
@@ -172,15 +175,18 @@ struct Call {
     method: Arc<Method>,
     started: Instant,
     code: Code,
+    /// Has the trace, which ends with this.
+    traced: Option<call::Call>,
 }
 
 impl Call {
-    fn start(method: &Arc<Method>) -> Self {
+    fn start(method: &Arc<Method>, traced: Option<call::Call>) -> Self {
         method.started.inc();
         Self {
             method: Arc::clone(method),
             started: Instant::now(),
             code: Code::Cancelled,
+            traced,
         }
     }
 
@@ -199,10 +205,13 @@ impl Drop for Call {
             let labels = [kind, service, name, &code_label(self.code)];
             method.all_handled.with_label_values(&labels).inc();
         }
-        if method.is_unary() {
+        let duration = method.is_unary().then(|| self.started.elapsed());
+        if let Some(seconds) = duration.map(|it| it.as_secs_f64()) {
             let create = || method.all_durations.with_label_values(&method.labels);
-            let seconds = self.started.elapsed().as_secs_f64();
             method.duration.get_or_init(create).observe(seconds);
+        }
+        if let Some(trace) = self.traced.as_ref().and_then(call::Call::trace) {
+            trace.finish(method.labels[2], self.code, duration);
         }
     }
 }

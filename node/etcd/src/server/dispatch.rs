@@ -14,6 +14,7 @@ use tower::Service;
 
 use super::auth::AuthHandler;
 use super::concurrency::ConcurrencyServices;
+use super::diagnosis::DiagnosisHandler;
 use super::request_size::MessageLimits;
 use super::switchover::SwitchoverProxy;
 use super::watch::WatchHandler;
@@ -41,6 +42,8 @@ pub struct GrpcServices<K, L, M, C> {
     pub auth: AuthHandler,
     /// v3lockpb.Lock and v3electionpb.Election
     pub concurrency: ConcurrencyServices,
+    /// The HTTP endpoints of `usage` and `top`.
+    pub diagnosis: DiagnosisHandler,
     /// The limits on the messages of the KV service.
     pub limits: MessageLimits,
 }
@@ -58,6 +61,7 @@ struct Servers<K, L, M, C, H> {
     cluster: ClusterServer<C>,
     auth: AuthHandler,
     concurrency: ConcurrencyServices,
+    diagnosis: DiagnosisHandler,
     limits: MessageLimits,
     health: HealthServer<H>,
     http: Arc<HttpApi>,
@@ -81,6 +85,7 @@ impl<K: Kv, L: Lease, M: Maintenance, C: Cluster, H: Health> Dispatch<K, L, M, C
             cluster,
             auth,
             concurrency,
+            diagnosis,
             limits,
         } = services;
         let servers = Servers {
@@ -93,6 +98,7 @@ impl<K: Kv, L: Lease, M: Maintenance, C: Cluster, H: Health> Dispatch<K, L, M, C
             cluster: ClusterServer::new(cluster),
             auth,
             concurrency,
+            diagnosis,
             limits,
             health,
             http: Arc::new(http),
@@ -167,6 +173,7 @@ impl<K: Kv, L: Lease, M: Maintenance, C: Cluster, H: Health> Servers<K, L, M, C,
             Some("v3electionpb.Election") => (servers.concurrency.election)(request),
             Some("grpc.health.v1.Health") => servers.health.clone().call(request),
             Some("etcdserverpb.Auth") => (servers.auth.0)(request),
+            Some("standby") => (servers.diagnosis.0)(request),
             _ if is_grpc(&request) => {
                 let message = format!("{path} is not served by this version of Standby");
                 Box::pin(async move { Ok(Status::unimplemented(message).into_http()) })

@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::auth::AuthHandler;
 use super::concurrency::ConcurrencyServices;
 use super::connections::CloseSignals;
+use super::diagnosis::DiagnosisHandler;
 use super::dispatch::{Dispatch, GrpcServices};
 use super::front::{Conversions, Front};
 use super::listen::ClientServer;
@@ -23,6 +24,7 @@ use crate::health::{HealthChecks, HealthSource, grpc_health};
 use crate::http::HttpApi;
 use crate::metrics::{self, Measured};
 use crate::services::cluster::ClusterService;
+use crate::services::diagnosis::DiagnosisService;
 use crate::services::forwarding::{Forwarding, WatchGate};
 use crate::services::kv::KvService;
 use crate::services::lease::LeaseService;
@@ -30,6 +32,7 @@ use crate::services::maintenance::MaintenanceService;
 use crate::services::node::Node;
 use crate::services::watch::{HeaderSource, WatchService};
 use crate::state::Outcome;
+use crate::trace::Traced;
 use crate::watch::WatchHub;
 
 /// Server settings.
@@ -53,6 +56,7 @@ pub struct EtcdServer<R> {
     node: Node<R>,
     hub: WatchHub,
     maintenance: MaintenanceService<R>,
+    diagnosis: DiagnosisHandler,
     options: ServerOptions,
     connections: ClientServer,
     close_signals: CloseSignals,
@@ -68,8 +72,10 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
             node.view().memory().clone(),
             options.max_concurrent_streams,
         );
+        let diagnosis = DiagnosisService::new(node.clone(), connections.top.clone());
         Self {
             maintenance: MaintenanceService::new(node.clone()),
+            diagnosis: DiagnosisHandler::new(diagnosis),
             node,
             hub,
             options,
@@ -198,16 +204,17 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
             lease: LeaseService::new(node.clone()),
             maintenance: self.maintenance.with_node(node.clone()),
             cluster: ClusterService::new(node.clone()),
-            kv: KvService::new(node.clone()),
+            kv: Traced(KvService::new(node.clone())),
             auth: AuthHandler::new(node),
             concurrency: ConcurrencyServices::new(node, &self.hub),
+            diagnosis: self.diagnosis.clone(),
             limits: limits.clone(),
         }
     }
 }
 
 type Services<R> =
-    GrpcServices<KvService<R>, LeaseService<R>, MaintenanceService<R>, ClusterService<R>>;
+    GrpcServices<Traced<KvService<R>>, LeaseService<R>, MaintenanceService<R>, ClusterService<R>>;
 
 fn health_checks<R: Replication<Outcome>>(
     node: &Node<R>,

@@ -18,6 +18,7 @@ use super::{Handler, MessageLimits, gzip};
 use crate::call::Call;
 use crate::gateway::Gateway;
 use crate::http::{HttpApi, not_found};
+use crate::services::diagnosis;
 
 /// What all ports share.
 pub(super) struct Conversions {
@@ -48,7 +49,7 @@ impl<S: Handler> Service<Request<Body>> for Front<S> {
         let is_served = match self.traffic {
             Traffic::All => true,
             Traffic::Grpc => !is_json && is_grpc(&request),
-            Traffic::Http => is_json || HttpApi::serves(path),
+            Traffic::Http => is_json || HttpApi::serves(path) || diagnosis::serves(path),
             Traffic::Metrics => HttpApi::serves(path),
         };
         if !is_served {

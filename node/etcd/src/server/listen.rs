@@ -17,6 +17,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use parking_lot::Mutex;
 use rustls::CertificateError;
+use standby_diagnosis::top::Top;
 use standby_interface::tls::handshake_remedy;
 use standby_interface::{ConnectionLimits, ConnectionSlots, MemberInfo, Stream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
@@ -53,6 +54,7 @@ pub struct ClientServer {
     warned: Arc<Mutex<Option<Instant>>>,
     /// Asks the clients that named none of these members to reconnect.
     pub(super) rebalance: watch::Sender<Vec<MemberInfo>>,
+    pub(super) top: Top,
 }
 
 impl ClientServer {
@@ -71,6 +73,7 @@ impl ClientServer {
             memory,
             streams_max: streams_max.into_iter().chain(calls_max).min(),
             warned: Arc::default(),
+            top: Top::default(),
             rebalance: watch::Sender::default(),
         }
     }
@@ -193,6 +196,9 @@ impl<S: Handler> Connection<S> {
         let first_authority = Arc::clone(&authority);
         let shared = call::Connection::new(&self.server.memory);
         let calls = Arc::clone(&shared);
+        let address = self.address.map_or("unix".to_owned(), |it| it.to_string());
+        let source = || self.server.top.source(address);
+        let io = shared.source.get_or_init(source).meter(io);
         let handler = hyper::service::service_fn(move |request: Request<Incoming>| {
             if let Some(named) = request.uri().authority() {
                 first_authority.get_or_init(|| named.clone());

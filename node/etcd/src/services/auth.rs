@@ -11,6 +11,7 @@ use tonic::{Request, Response, Status};
 use super::guard::Credentials;
 use super::node::Node;
 use crate::auth::{Access, AuthStore, ROOT, new_token_key};
+use crate::call::Call;
 use crate::command::{self, Caller};
 use crate::error::{AuthError, EtcdError};
 use crate::pb::authpb::{Permission, permission::Type};
@@ -19,9 +20,17 @@ use crate::pb::commandpb::{AddUser, Disable, SetPassword};
 use crate::pb::etcdserverpb::auth_server::Auth;
 use crate::pb::etcdserverpb::{self as pb, ResponseHeader};
 use crate::state::Outcome;
+use crate::trace::AuthChange;
 
 type Answer<T> = Result<Response<T>, Status>;
 type Header = Option<ResponseHeader>;
+
+/// Who asks for a change. The default is the node itself.
+#[derive(Default)]
+pub(super) struct Requester {
+    caller: Option<Caller>,
+    call: Option<Call>,
+}
 
 /// etcdserverpb.Auth
 pub struct AuthService<R> {
@@ -42,15 +51,18 @@ impl<R: Replication<Outcome>> Node<R> {
     pub(super) async fn change_auth(
         &self,
         change: Change,
-        caller: Option<Caller>,
+        Requester { caller, call }: Requester,
     ) -> Result<bool, EtcdError> {
         self.barrier().await?;
         if self.view().auth().get().plan(&change)?.is_empty() {
             return Ok(false);
         }
         self.replication().require_level(LEVEL_2).await?;
-        self.write_as(command::auth(change), caller).await?;
-        Ok(true)
+        let line = AuthChange::new(&change, call.as_ref());
+        let written = self.write_as(command::auth(change), caller).await;
+        let revision = written.as_ref().map(|_| self.view().auth().get().revision);
+        line.finish(revision.map_err(EtcdError::code));
+        written.map(|_| true)
     }
 }
 
@@ -69,23 +81,21 @@ impl<R: Replication<Outcome>> AuthService<R> {
         &self,
         request: Request<T>,
         rule: impl Fn(Access<'_>, &T) -> Result<(), AuthError>,
-    ) -> Result<(Option<Caller>, T), EtcdError> {
+    ) -> Result<(Requester, T), EtcdError> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
         self.node.barrier().await?;
         let (who, message) = Credentials::split(request);
         let caller = self.node.authorize(&who, |access| rule(access, &message));
-        Ok((caller.await?, message))
+        let (caller, call) = (caller.await?, who.extensions().get().cloned());
+        Ok((Requester { caller, call }, message))
     }
 
-    async fn admit_admin<T: Sync>(
-        &self,
-        request: Request<T>,
-    ) -> Result<(Option<Caller>, T), EtcdError> {
+    async fn admit_admin<T: Sync>(&self, request: Request<T>) -> Result<(Requester, T), EtcdError> {
         self.admit(request, |access, _| access.admin()).await
     }
 
-    async fn log(&self, change: Change, caller: Option<Caller>) -> Result<Header, EtcdError> {
+    async fn log(&self, change: Change, caller: Requester) -> Result<Header, EtcdError> {
         let undoes_flag = match &change {
             Change::Disable(_) => true,
             Change::SetPassword(set) => set.name == ROOT,

@@ -17,6 +17,7 @@ use crate::error::{AuthError, EtcdError};
 use crate::limits::{AUTH_READY_POLL_MS, AUTH_READY_WAIT_MS};
 use crate::server::Peer;
 use crate::state::{Outcome, ReadView};
+use crate::trace::Trace;
 
 /// A request extension that marks the node's own health checks. A client cannot set extensions.
 #[derive(Clone, Copy, Debug)]
@@ -154,6 +155,9 @@ impl Guard {
             Err(error) => return Err(error),
         };
         let caller = self.identify(&store, who)?;
+        if let Some((trace, caller)) = Trace::of(&who.extensions).zip(caller.as_ref()) {
+            trace.note_user(&caller.user);
+        }
         rule(Access {
             store: &store,
             caller: caller.as_ref(),

@@ -4,6 +4,7 @@
 mod alarms;
 pub mod auth;
 pub mod cluster;
+pub(crate) mod diagnosis;
 pub mod election;
 pub(crate) mod forwarding;
 pub mod guard;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use standby_interface::{Replication, Role};
 
+use super::auth::Requester;
 use super::node::Node;
 use crate::auth::{ROOT, new_token_key, read_password_file};
 use crate::blocking::run_blocking;
@@ -65,7 +66,9 @@ impl<R: Replication<Outcome>> Node<R> {
             return Ok(());
         }
         let change = Change::SetTokenKey(new_token_key());
-        self.change_auth(change, None).await.map(drop)
+        self.change_auth(change, Requester::default())
+            .await
+            .map(drop)
     }
 
     async fn manage_root(&self, password: Bytes, verified: &mut Verified) -> Result<(), EtcdError> {
@@ -85,7 +88,9 @@ impl<R: Replication<Outcome>> Node<R> {
             password_hash: hash,
             token_key: new_token_key(),
         });
-        if !store.plan(&change)?.is_empty() && self.change_auth(change, None).await? {
+        if !store.plan(&change)?.is_empty()
+            && self.change_auth(change, Requester::default()).await?
+        {
             tracing::info!("authentication is enabled with the password of --root-password-file");
         }
         Ok(())

@@ -49,7 +49,8 @@ impl Image {
         Err(EtcdError::Timeout)
     }
 
-    fn open(shared: &Arc<Shared>) -> Result<Self, EtcdError> {
+    /// Like [`Image::take`], but [`Image::records`] includes those that a compaction deletes.
+    pub(super) fn open(shared: &Arc<Shared>) -> Result<Self, EtcdError> {
         let restores = {
             let core = shared.core.read();
             if core.restoring {
@@ -84,16 +85,20 @@ impl Image {
         let mut dead = Vec::new();
         for record in self.stored(from, compacted) {
             let Record { rev, kv, .. } = record?;
-            let is_kept = if records::is_tombstone(&kv) {
-                rev.main == compacted
-            } else {
-                self.version_at(&kv.key, compacted) == Some(rev)
-            };
-            if !is_kept {
+            if !self.survives_compaction(rev, &kv) {
                 dead.push(rev);
             }
         }
         Ok(dead)
+    }
+
+    /// Whether the image's compaction keeps the record `kv` of `rev`.
+    pub(super) fn survives_compaction(&self, rev: Rev, kv: &KeyValue) -> bool {
+        let compacted = self.head.compacted;
+        if records::is_tombstone(kv) {
+            return rev.main >= compacted;
+        }
+        rev.main > compacted || self.version_at(&kv.key, compacted) == Some(rev)
     }
 
     /// Looks up the version of `key` at `revision` in the live index. The result counts only if
@@ -145,11 +150,18 @@ impl Image {
 
     fn stored(&self, from: i64, to: i64) -> impl Iterator<Item = Result<Record, EtcdError>> {
         // A negative revision would sort last.
-        let key = |main: i64| {
-            let main = main.max(0);
-            records::record_key(Rev { main, sub: 0 })
-        };
-        let (from, to) = (key(from), key(to.saturating_add(1)));
+        let main = from.max(0);
+        self.stored_from(Rev { main, sub: 0 }, to)
+    }
+
+    /// All stored records from `from` up to the revision `to`.
+    pub(super) fn stored_from(
+        &self,
+        from: Rev,
+        to: i64,
+    ) -> impl Iterator<Item = Result<Record, EtcdError>> {
+        let main = to.saturating_add(1).max(0);
+        let [from, to] = [from, Rev { main, sub: 0 }].map(records::record_key);
         let pairs = self
             .pairs
             .range(Bound::Included(&from[..]), Bound::Excluded(&to[..]));

@@ -29,6 +29,7 @@ mod salvage;
 mod snapshot;
 mod space;
 mod txn;
+mod usage;
 mod view;
 mod write;
 
@@ -50,6 +51,7 @@ use self::core::{Core, Shared};
 use self::image::Image;
 use self::responses::Responses;
 use self::space::Space;
+pub(crate) use self::usage::UsageScan;
 use self::write::{Group, Head};
 use crate::auth::{AuthStore, Published};
 use crate::error::EtcdError;

@@ -188,12 +188,17 @@ impl ReadView {
         self.shared.core.read().alarms.list()
     }
 
-    /// Takes an image of the state. A node that has applied nothing would falsely look empty.
+    /// Takes an image of the state.
     pub(crate) fn image(&self) -> Result<Image, EtcdError> {
+        Image::take(self.applied_state()?)
+    }
+
+    /// Fails on a node that has applied nothing, which would falsely look empty.
+    pub(super) fn applied_state(&self) -> Result<&Arc<Shared>, EtcdError> {
         if self.applied() == Position::START {
             return Err(EtcdError::NotApplied);
         }
-        Image::take(&self.shared)
+        Ok(&self.shared)
     }
 
     /// Returns the first revision after `after` that changed a key of the range, or the current one

@@ -1,0 +1,232 @@
+//! The HTTP endpoints behind `kubectl standby usage` and `top`. Any node answers for itself. They
+//! write nothing, so they work at the quota, and they stop when their client disconnects.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use futures::stream;
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
+use http_body_util::{Full, StreamBody};
+use hyper::body::Frame;
+use serde::Serialize;
+use standby_diagnosis::endpoint::{Message, Progress, Query, TOP, USAGE};
+use standby_diagnosis::limits::PROGRESS_INTERVAL;
+use standby_diagnosis::top::Top;
+use standby_diagnosis::usage::Usage;
+use standby_interface::Replication;
+use standby_interface::budget::Client;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+use tonic::Code;
+use tonic::body::Body;
+
+use super::guard::{Credentials, root_role};
+use super::node::Node;
+use crate::auth::Access;
+use crate::blocking::run_blocking;
+use crate::call::Call;
+use crate::command::Caller;
+use crate::error::{AuthError, EtcdError};
+use crate::http::not_found;
+use crate::limits::{TURN_WAIT_MS, USAGE_ATTEMPTS, USAGE_PAUSE_FACTOR, USAGE_STEP_US};
+use crate::state::{Outcome, UsageScan};
+
+type Refusal = (StatusCode, String);
+
+/// Serves the endpoints. Cheap to clone.
+pub(crate) struct DiagnosisService<R> {
+    node: Node<R>,
+    top: Top,
+    /// One permit: scans do not overlap.
+    scanning: Arc<Semaphore>,
+}
+
+impl<R> Clone for DiagnosisService<R> {
+    fn clone(&self) -> Self {
+        Self {
+            node: self.node.clone(),
+            top: self.top.clone(),
+            scanning: Arc::clone(&self.scanning),
+        }
+    }
+}
+
+/// Whether `path` is one of the endpoints.
+pub(crate) fn serves(path: &str) -> bool {
+    path == USAGE || path == TOP
+}
+
+impl<R: Replication<Outcome>> DiagnosisService<R> {
+    pub(crate) fn new(node: Node<R>, top: Top) -> Self {
+        Self {
+            node,
+            top,
+            scanning: Arc::new(Semaphore::new(1)),
+        }
+    }
+
+    pub(crate) async fn handle(self, request: Request<()>) -> Response<Body> {
+        if !serves(request.uri().path()) {
+            return not_found();
+        }
+        let (status, body) = match self.start(request).await {
+            Ok(body) => (StatusCode::OK, body),
+            Err((status, text)) => {
+                let line = line(&Message::<()>::Error(text));
+                (status, Body::new(Full::new(line)))
+            }
+        };
+        let mut response = Response::new(body);
+        *response.status_mut() = status;
+        let lines = HeaderValue::from_static("application/x-ndjson");
+        response.headers_mut().insert(header::CONTENT_TYPE, lines);
+        response
+    }
+
+    async fn start(self, request: Request<()>) -> Result<Body, Refusal> {
+        if request.method() != Method::GET {
+            return Err((StatusCode::METHOD_NOT_ALLOWED, "use GET".to_owned()));
+        }
+        let is_top = request.uri().path() == TOP;
+        let query = Query::parse(request.uri().query().unwrap_or_default());
+        let query = query.map_err(|error| (StatusCode::BAD_REQUEST, error))?;
+        let call = Call::of(request.extensions(), self.node.view().memory());
+        let caller = self.authorize(request).await.map_err(|it| refusal(&it))?;
+        let busy = |text: String| (StatusCode::TOO_MANY_REQUESTS, text);
+        if is_top {
+            let run = self.top.start(query.grouping);
+            let run = run.map_err(|error| busy(error.to_string()))?;
+            let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+            let (started, total) = (Instant::now(), millis(query.duration));
+            let progress = move || Progress {
+                done: millis(started.elapsed()).min(total),
+                total,
+            };
+            return Ok(report(progress, async move {
+                sleep(query.duration).await;
+                self.recheck(caller).map(|()| run.finish())
+            }));
+        }
+        let permit = Arc::clone(&self.scanning).try_acquire_owned();
+        let running = "another usage scan is running on this node; wait for it to end";
+        let permit = permit.map_err(|_| busy(running.to_owned()))?;
+        let (client, (sender, progress)) = (call.client().clone(), watch::channel(<_>::default()));
+        Ok(report(move || *progress.borrow(), async move {
+            let _permit = permit;
+            let usage = self.scan(&query, &client, &sender).await?;
+            self.recheck(caller).map(|()| usage)
+        }))
+    }
+
+    /// Requires the root role. Besides etcd's credentials it takes a password, so that a client
+    /// needs neither gRPC nor the gateway.
+    async fn authorize(&self, request: Request<()>) -> Result<Option<Caller>, EtcdError> {
+        let guard = self.node.guard();
+        let Some((name, password)) = basic_login(request.headers()) else {
+            let (who, ()) = Credentials::split(tonic::Request::from_http(request));
+            guard.await_enforced().await?;
+            return Ok(guard.check(&who, root_role)?);
+        };
+        let Some(store) = guard.await_enforced().await? else {
+            return Ok(None);
+        };
+        let user = store.users.get(&name).filter(|it| !it.has_no_password());
+        let hash = user.ok_or(AuthError::Failed)?.record.password.clone();
+        let verified = guard.passwords().verify_then(&password, hash, || ());
+        verified.await?.ok_or(AuthError::Failed)?;
+        let caller = Some(Caller::named(&name));
+        self.recheck(caller.clone())?;
+        Ok(caller)
+    }
+
+    /// The work may outlast a token or a role, and a new replica may receive its users meanwhile.
+    fn recheck(&self, mut caller: Option<Caller>) -> Result<(), EtcdError> {
+        if let Some(caller) = &mut caller {
+            caller.token_revision = None;
+        }
+        let Some(store) = self.node.guard().enforced()? else {
+            return Ok(());
+        };
+        let (store, caller) = (&*store, caller.as_ref());
+        Ok(Access { store, caller }.admin()?)
+    }
+
+    /// Takes a turn for each step, and pauses after it.
+    async fn scan(
+        &self,
+        query: &Query,
+        client: &Client,
+        progress: &watch::Sender<Progress>,
+    ) -> Result<Usage, EtcdError> {
+        let view = self.node.view();
+        let start = || run_blocking(|| UsageScan::start(view, query.grouping.clone(), query.rows));
+        let (mut scan, mut attempts) = (start()?, 1);
+        loop {
+            let turn = timeout(Duration::from_millis(TURN_WAIT_MS), client.turn(0)).await;
+            let turn = turn.map_err(|_| EtcdError::Timeout)?;
+            let (started, step) = (Instant::now(), Duration::from_micros(USAGE_STEP_US));
+            let is_done = run_blocking(|| scan.step(|| started.elapsed() < step))?;
+            drop(turn);
+            if !scan.is_exact() && attempts < USAGE_ATTEMPTS {
+                (scan, attempts) = (start()?, attempts + 1);
+            } else if is_done {
+                return Ok(Usage {
+                    database_bytes: view.disk_bytes(),
+                    quota_bytes: self.node.quota_bytes(),
+                    ..run_blocking(|| scan.finish())
+                });
+            }
+            progress.send_replace(scan.progress());
+            sleep(step * USAGE_PAUSE_FACTOR).await;
+        }
+    }
+}
+
+fn basic_login(headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
+    let encoded = headers.get(header::AUTHORIZATION)?.as_bytes();
+    let decoded = STANDARD.decode(encoded.strip_prefix(b"Basic ")?).ok()?;
+    let colon = decoded.iter().position(|byte| *byte == b':')?;
+    let name = String::from_utf8_lossy(&decoded[..colon]).into_owned();
+    Some((name, decoded[colon + 1..].to_vec()))
+}
+
+fn refusal(error: &EtcdError) -> Refusal {
+    let status = match (error, error.code()) {
+        (EtcdError::Auth(AuthError::NotReady), _) => StatusCode::SERVICE_UNAVAILABLE,
+        (_, Code::PermissionDenied) => StatusCode::FORBIDDEN,
+        (EtcdError::Auth(_), _) => StatusCode::UNAUTHORIZED,
+        _ => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    (status, error.to_string())
+}
+
+fn line<T: Serialize>(message: &Message<T>) -> Bytes {
+    let mut line = serde_json::to_vec(message).expect("a report has only strings as keys");
+    line.push(b'\n');
+    line.into()
+}
+
+/// Streams the progress of `work`, and then its result. The work has a task of its own, so that it
+/// ends even if the client stops reading.
+fn report<T: Serialize + Send + 'static>(
+    progress: impl Fn() -> Progress + Send + 'static,
+    work: impl Future<Output = Result<T, EtcdError>> + Send + 'static,
+) -> Body {
+    let task = AbortOnDropHandle::new(tokio::spawn(work));
+    let lines = stream::unfold(Some((task, progress)), |running| async move {
+        let (mut task, progress) = running?;
+        let (message, running) = match timeout(PROGRESS_INTERVAL, &mut task).await {
+            Err(_) => (Message::Progress(progress()), Some((task, progress))),
+            Ok(Ok(Ok(result))) => (Message::Result(result), None),
+            Ok(Ok(Err(error))) => (Message::Error(error.to_string()), None),
+            Ok(Err(error)) => (Message::Error(error.to_string()), None),
+        };
+        Some((Ok::<_, Infallible>(Frame::data(line(&message))), running))
+    });
+    Body::new(StreamBody::new(lines))
+}

@@ -1,0 +1,141 @@
+//! What the request log and `top` learn about a client's call. The services note the user and the
+//! key in its [`Trace`], which is evaluated when the call ends, even if its client has given up.
+
+mod audit;
+mod kv;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use smallvec::SmallVec;
+use standby_diagnosis::text::{escape, shorten};
+use standby_diagnosis::top::{Load, Source};
+use standby_interface::limits::SLOW_REQUEST;
+use standby_interface::request_log::{self, Kind, TARGET};
+use tonic::Code;
+
+pub(crate) use audit::AuthChange;
+pub(crate) use kv::Traced;
+
+use crate::call::Call;
+
+/// The methods that wait for other clients by design.
+const WAITING_METHODS: [&str; 2] = ["Lock", "Campaign"];
+
+/// One call's notes.
+pub(crate) struct Trace {
+    source: Arc<Source>,
+    notes: Mutex<Notes>,
+}
+
+/// Keys are copied, because a slice would keep the whole request in memory.
+#[derive(Default)]
+struct Notes {
+    user: Option<Arc<[u8]>>,
+    key: Option<SmallVec<[u8; 64]>>,
+    range_end: Vec<u8>,
+    answer: Answer,
+    /// The sizes of the messages, while `top` runs.
+    received_bytes: u64,
+    sent_bytes: u64,
+}
+
+/// What a response says.
+#[derive(Clone, Copy, Default)]
+struct Answer {
+    /// The keys that were returned or deleted.
+    count: Option<i64>,
+    revision: Option<i64>,
+}
+
+/// Who made a request, as the log prints it. Both are absent for the node's own.
+#[derive(Clone, Default)]
+struct Author {
+    address: Option<String>,
+    user: Option<String>,
+}
+
+impl Trace {
+    pub(crate) fn new(source: Arc<Source>) -> Self {
+        let notes = Mutex::default();
+        Self { source, notes }
+    }
+
+    /// The trace of a request with `extensions`. The node's own requests have none.
+    pub(crate) fn of(extensions: &http::Extensions) -> Option<&Self> {
+        extensions.get::<Call>()?.trace()
+    }
+
+    pub(crate) fn note_user(&self, name: &str) {
+        self.notes.lock().user = Some(self.source.set_user(name));
+    }
+
+    fn note_range(&self, (key, range_end): (&Bytes, &[u8])) {
+        let mut notes = self.notes.lock();
+        notes.key = Some(SmallVec::from_slice(shorten(key)));
+        notes.range_end = shorten(range_end).to_vec();
+    }
+
+    fn author(&self) -> Author {
+        Author {
+            address: Some(self.source.peer().to_owned()),
+            user: self.notes.lock().user.as_deref().map(escape),
+        }
+    }
+
+    /// Ends the call. `duration` is `None` for a stream, which lasts as long as its client wants.
+    pub(crate) fn finish(&self, method: &'static str, code: Code, duration: Option<Duration>) {
+        let duration = duration.filter(|it| *it >= SLOW_REQUEST || self.source.is_counted());
+        let duration = duration.filter(|_| !WAITING_METHODS.contains(&method));
+        if self.source.is_counted() {
+            // Clients end their streams by canceling them.
+            let has_failed = code != Code::Ok && (code != Code::Cancelled || duration.is_some());
+            let load = Load {
+                calls: 1,
+                failures: has_failed.into(),
+                ..Load::of_time(duration.unwrap_or_default())
+            };
+            self.count(method, load);
+        }
+        if let Some(duration) = duration.filter(|it| *it >= SLOW_REQUEST) {
+            request_log::write(Kind::Slow, || self.slow_line(method, code, duration));
+        }
+    }
+
+    fn count(&self, method: &str, load: Load) {
+        let notes = self.notes.lock();
+        // The client's bytes are counted at its socket.
+        self.source.count_client(notes.user.clone(), &load);
+        let load = Load {
+            received_bytes: notes.received_bytes,
+            sent_bytes: notes.sent_bytes,
+            ..load
+        };
+        self.source.count_method(method.as_bytes(), &load);
+        if let Some(key) = &notes.key {
+            self.source.count_key(key, &load);
+        }
+    }
+
+    fn slow_line(
+        &self,
+        method: &'static str,
+        code: Code,
+        duration: Duration,
+    ) -> impl FnOnce() + use<> {
+        let (Author { address, user }, notes) = (self.author(), self.notes.lock());
+        let (key, range_end) = (notes.key.as_deref().map(escape), if_any(&notes.range_end));
+        let Answer { count, revision } = notes.answer;
+        let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        move || {
+            tracing::warn!(target: TARGET, method, millis, ?code, user, address, key, range_end,
+                count, revision, "slow request");
+        }
+    }
+}
+
+fn if_any(key: &[u8]) -> Option<String> {
+    (!key.is_empty()).then(|| escape(key))
+}

@@ -1,0 +1,207 @@
+//! Logs range deletions and auth changes. A proposed write may commit although its call is canceled
+//! or times out, so it is logged as `unknown` unless its outcome arrives.
+
+use standby_diagnosis::text::escape;
+use standby_interface::request_log::{self, Kind, TARGET};
+use tonic::Code;
+
+use super::{Author, Trace, if_any};
+use crate::call::Call;
+use crate::pb::commandpb::auth_change::Change;
+use crate::pb::etcdserverpb::request_op::Request;
+use crate::pb::etcdserverpb::response_op::Response;
+use crate::pb::etcdserverpb::{DeleteRangeRequest, RequestOp, TxnRequest, TxnResponse};
+
+const APPLIED: &str = "applied";
+const UNKNOWN: &str = "unknown";
+
+/// Whether a write that failed with `code` may have been applied.
+const fn is_in_doubt(code: Code) -> bool {
+    use Code::{Cancelled, DeadlineExceeded, Internal, Unavailable, Unknown};
+    matches!(
+        code,
+        Cancelled | DeadlineExceeded | Internal | Unavailable | Unknown
+    )
+}
+
+struct Deletion {
+    /// In each transaction on the way to it: whether it is in the success branch, and where.
+    path: Vec<(bool, usize)>,
+    key: String,
+    range_end: String,
+}
+
+/// The range deletions of a request in progress.
+pub(super) struct Deletions<'a> {
+    trace: &'a Trace,
+    pending: Vec<Deletion>,
+}
+
+impl<'a> Deletions<'a> {
+    pub(super) const fn new(trace: &'a Trace) -> Self {
+        let pending = Vec::new();
+        Self { trace, pending }
+    }
+
+    pub(super) fn add(&mut self, request: &DeleteRangeRequest, path: Option<&Path<'_>>) {
+        if let Some(range_end) = if_any(&request.range_end) {
+            let steps = std::iter::successors(path, |it| it.parent);
+            let mut path: Vec<_> = steps.map(|it| it.step).collect();
+            path.reverse();
+            self.pending.push(Deletion {
+                path,
+                key: escape(&request.key),
+                range_end,
+            });
+        }
+    }
+
+    pub(super) fn add_txn(&mut self, txn: &TxnRequest, parent: Option<&Path<'_>>) {
+        for (is_success, branch) in [(true, &txn.success), (false, &txn.failure)] {
+            for (at, RequestOp { request }) in branch.iter().enumerate() {
+                let step = (is_success, at);
+                let path = Some(&Path { parent, step });
+                match request {
+                    Some(Request::RequestDeleteRange(delete)) => self.add(delete, path),
+                    Some(Request::RequestTxn(nested)) => self.add_txn(nested, path),
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    /// Logs those that deleted keys. `count` finds their number by a deletion's path.
+    pub(super) fn applied(
+        &mut self,
+        revision: Option<i64>,
+        count: impl Fn(&[(bool, usize)]) -> Option<i64>,
+    ) {
+        for deletion in std::mem::take(&mut self.pending) {
+            if let count @ Some(1..) = count(&deletion.path) {
+                self.log(deletion, APPLIED, (count, revision));
+            }
+        }
+    }
+
+    pub(super) fn failed(&mut self, code: Code) {
+        if !is_in_doubt(code) {
+            self.pending.clear();
+        }
+    }
+
+    fn log(&self, deletion: Deletion, outcome: &'static str, result: (Option<i64>, Option<i64>)) {
+        let (Deletion { key, range_end, .. }, (count, revision)) = (deletion, result);
+        request_log::write(Kind::Deletion, || {
+            let Author { address, user } = self.trace.author();
+            move || {
+                tracing::info!(target: TARGET, outcome, user, address, key, range_end, count,
+                    revision, "range deletion");
+            }
+        });
+    }
+}
+
+impl Drop for Deletions<'_> {
+    fn drop(&mut self) {
+        for deletion in std::mem::take(&mut self.pending) {
+            self.log(deletion, UNKNOWN, (None, None));
+        }
+    }
+}
+
+/// A place in nested transactions, which needs no allocation.
+pub(super) struct Path<'a> {
+    parent: Option<&'a Path<'a>>,
+    step: (bool, usize),
+}
+
+/// The keys that the deletion at `path` removed; `None` if its branch did not run.
+pub(super) fn deleted_at(txn: &TxnResponse, path: &[(bool, usize)]) -> Option<i64> {
+    let ((is_success, at), rest) = path.split_first()?;
+    let op = (txn.responses.get(*at)).filter(|_| txn.succeeded == *is_success)?;
+    match op.response.as_ref()? {
+        Response::ResponseDeleteRange(response) => Some(response.deleted),
+        Response::ResponseTxn(nested) => deleted_at(nested, rest),
+        _ => None,
+    }
+}
+
+/// An auth change in progress. It has neither password hashes nor token keys.
+pub(crate) struct AuthChange(Option<AuthLine>);
+
+#[derive(Default)]
+struct AuthLine {
+    author: Author,
+    change: &'static str,
+    target_user: Option<String>,
+    role: Option<String>,
+    permission: Option<&'static str>,
+    key: Option<String>,
+    range_end: Option<String>,
+}
+
+impl AuthChange {
+    /// `call` is `None` for the node's own changes.
+    pub(crate) fn new(change: &Change, call: Option<&Call>) -> Self {
+        let (name, user, role) = match change {
+            Change::Enable(_) => ("AuthEnable", "", ""),
+            Change::Disable(_) => ("AuthDisable", "", ""),
+            Change::AddUser(it) => ("UserAdd", &*it.name, ""),
+            Change::DeleteUser(name) => ("UserDelete", &**name, ""),
+            Change::SetPassword(it) => ("UserChangePassword", &*it.name, ""),
+            Change::GrantRole(it) => ("UserGrantRole", &*it.user, &*it.role),
+            Change::RevokeRole(it) => ("UserRevokeRole", &*it.name, &*it.role),
+            Change::AddRole(name) => ("RoleAdd", "", &**name),
+            Change::DeleteRole(name) => ("RoleDelete", "", &**name),
+            Change::GrantPermission(it) => ("RoleGrantPermission", "", &*it.name),
+            Change::RevokePermission(it) => ("RoleRevokePermission", "", &*it.role),
+            Change::ManageRoot(_) => ("ManageRoot", crate::auth::ROOT, ""),
+            Change::SetTokenKey(_) => ("SetTokenKey", "", ""),
+        };
+        let author = call.and_then(Call::trace).map(Trace::author);
+        let mut line = AuthLine {
+            author: author.unwrap_or_default(),
+            change: name,
+            target_user: if_any(user.as_bytes()),
+            role: if_any(role.as_bytes()),
+            ..AuthLine::default()
+        };
+        if let Change::GrantPermission(grant) = change
+            && let Some(it) = &grant.perm
+        {
+            line.permission = Some(it.perm_type().as_str_name());
+            (line.key, line.range_end) = (if_any(&it.key), if_any(&it.range_end));
+        } else if let Change::RevokePermission(it) = change {
+            (line.key, line.range_end) = (if_any(&it.key), if_any(&it.range_end));
+        }
+        Self(Some(line))
+    }
+
+    /// Logs the change with the auth revision after it, unless it has certainly failed.
+    pub(crate) fn finish(mut self, result: Result<u64, Code>) {
+        match result {
+            Ok(revision) => self.log(APPLIED, Some(revision)),
+            Err(code) if is_in_doubt(code) => {}
+            Err(_) => self.0 = None,
+        }
+    }
+
+    fn log(&mut self, outcome: &'static str, auth_revision: Option<u64>) {
+        let Some(it) = self.0.take() else {
+            return;
+        };
+        let line = move || {
+            tracing::info!(target: TARGET, outcome, change = it.change, user = it.author.user,
+                address = it.author.address, target_user = it.target_user, role = it.role,
+                permission = it.permission, key = it.key, range_end = it.range_end, auth_revision,
+                "auth change");
+        };
+        request_log::write(Kind::Auth, || line);
+    }
+}
+
+impl Drop for AuthChange {
+    fn drop(&mut self) {
+        self.log(UNKNOWN, None);
+    }
+}

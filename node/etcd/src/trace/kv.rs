@@ -1,0 +1,180 @@
+//! Notes the keys and the results of KV calls in their traces.
+
+use bytes::Bytes;
+use prost::Message;
+use tonic::{Request, Response, Status};
+
+use super::audit::{Deletions, deleted_at};
+use super::{Answer, Trace};
+use crate::call::Call;
+use crate::pb::etcdserverpb::kv_server::Kv;
+use crate::pb::etcdserverpb::{
+    CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
+    PutResponse, RangeRequest, RangeResponse, ResponseHeader, TxnRequest, TxnResponse, request_op,
+};
+
+type Reply<T> = Result<Response<T>, Status>;
+type Range<'a> = (&'a Bytes, &'a [u8]);
+
+/// A KV service whose calls are traced.
+pub(crate) struct Traced<K>(pub K);
+
+/// A request with one response.
+trait Unary: Message {
+    type Response: Message;
+
+    fn range(&self) -> Option<Range<'_>>;
+
+    fn answer(response: &Self::Response) -> Answer;
+
+    fn find_deletions(&self, _found: &mut Deletions<'_>) {}
+
+    /// The keys that the deletion at `path` removed.
+    fn deleted(response: &Self::Response, _path: &[(bool, usize)]) -> Option<i64> {
+        Self::answer(response).count
+    }
+}
+
+fn answer(header: Option<ResponseHeader>, count: Option<i64>) -> Answer {
+    let revision = header.map(|it| it.revision);
+    Answer { count, revision }
+}
+
+impl Unary for RangeRequest {
+    type Response = RangeResponse;
+
+    fn range(&self) -> Option<Range<'_>> {
+        Some((&self.key, &self.range_end))
+    }
+
+    fn answer(response: &RangeResponse) -> Answer {
+        answer(response.header, response.kvs.len().try_into().ok())
+    }
+}
+
+impl Unary for PutRequest {
+    type Response = PutResponse;
+
+    fn range(&self) -> Option<Range<'_>> {
+        Some((&self.key, &[]))
+    }
+
+    fn answer(response: &PutResponse) -> Answer {
+        answer(response.header, None)
+    }
+}
+
+impl Unary for DeleteRangeRequest {
+    type Response = DeleteRangeResponse;
+
+    fn range(&self) -> Option<Range<'_>> {
+        Some((&self.key, &self.range_end))
+    }
+
+    fn answer(response: &DeleteRangeResponse) -> Answer {
+        answer(response.header, Some(response.deleted))
+    }
+
+    fn find_deletions(&self, found: &mut Deletions<'_>) {
+        found.add(self, None);
+    }
+}
+
+impl Unary for TxnRequest {
+    type Response = TxnResponse;
+
+    /// That of its first operation, or else of its first comparison.
+    fn range(&self) -> Option<Range<'_>> {
+        let mut ops = self.success.iter().chain(&self.failure);
+        let first = ops.find_map(|op| match op.request.as_ref()? {
+            request_op::Request::RequestRange(it) => it.range(),
+            request_op::Request::RequestPut(it) => it.range(),
+            request_op::Request::RequestDeleteRange(it) => it.range(),
+            request_op::Request::RequestTxn(it) => it.range(),
+        });
+        first.or_else(|| self.compare.first().map(|it| (&it.key, &it.range_end[..])))
+    }
+
+    fn answer(response: &TxnResponse) -> Answer {
+        answer(response.header, None)
+    }
+
+    fn find_deletions(&self, found: &mut Deletions<'_>) {
+        found.add_txn(self, None);
+    }
+
+    fn deleted(response: &TxnResponse, path: &[(bool, usize)]) -> Option<i64> {
+        deleted_at(response, path)
+    }
+}
+
+async fn traced<Q: Unary, F>(
+    request: Request<Q>,
+    serve: impl FnOnce(Request<Q>) -> F,
+) -> Reply<Q::Response>
+where
+    F: Future<Output = Reply<Q::Response>>,
+{
+    let call = request.extensions().get::<Call>().cloned();
+    let Some(trace) = call.as_ref().and_then(Call::trace) else {
+        return serve(request).await;
+    };
+    let (message, mut deletions) = (request.get_ref(), Deletions::new(trace));
+    if let Some(range) = message.range() {
+        trace.note_range(range);
+    }
+    if trace.source.is_counted() {
+        trace.notes.lock().received_bytes = message.encoded_len() as u64;
+    }
+    message.find_deletions(&mut deletions);
+    let reply = serve(request).await;
+    match reply.as_ref().map(Response::get_ref) {
+        Ok(response) => {
+            let answer = Q::answer(response);
+            deletions.applied(answer.revision, |path| Q::deleted(response, path));
+            let mut notes = trace.notes.lock();
+            notes.answer = answer;
+            if trace.source.is_counted() {
+                notes.sent_bytes = response.encoded_len() as u64;
+            }
+        }
+        Err(status) => deletions.failed(status.code()),
+    }
+    reply
+}
+
+#[tonic::async_trait]
+impl<K: Kv> Kv for Traced<K> {
+    type RangeStreamStream = K::RangeStreamStream;
+
+    async fn range(&self, request: Request<RangeRequest>) -> Reply<RangeResponse> {
+        traced(request, |it| self.0.range(it)).await
+    }
+
+    async fn range_stream(&self, request: Request<RangeRequest>) -> Reply<K::RangeStreamStream> {
+        if let Some((trace, range)) = Trace::of(request.extensions()).zip(request.get_ref().range())
+        {
+            trace.note_range(range);
+        }
+        self.0.range_stream(request).await
+    }
+
+    async fn put(&self, request: Request<PutRequest>) -> Reply<PutResponse> {
+        traced(request, |it| self.0.put(it)).await
+    }
+
+    async fn delete_range(
+        &self,
+        request: Request<DeleteRangeRequest>,
+    ) -> Reply<DeleteRangeResponse> {
+        traced(request, |it| self.0.delete_range(it)).await
+    }
+
+    async fn txn(&self, request: Request<TxnRequest>) -> Reply<TxnResponse> {
+        traced(request, |it| self.0.txn(it)).await
+    }
+
+    async fn compact(&self, request: Request<CompactionRequest>) -> Reply<CompactionResponse> {
+        self.0.compact(request).await
+    }
+}
