@@ -13,6 +13,7 @@ mod link;
 mod listings;
 mod loads;
 mod session;
+mod top;
 mod undo;
 mod vote;
 mod writes;
@@ -24,6 +25,7 @@ use std::sync::Arc;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use standby_diagnosis::top::Source;
 use standby_zeo_protocol::{Call, Dict, Encode, Message, Tid, Value};
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -55,7 +57,7 @@ struct Connection {
     shared: Arc<Shared>,
     id: ClientId,
     link: Link,
-    peer: String,
+    source: Arc<Source>,
     /// The peer's address, preceded by the label that the client has set.
     label: String,
     mailbox: Arc<Mailbox>,
@@ -92,19 +94,21 @@ pub(crate) async fn serve(
         .as_ref()
         .map_or(&shared.stopped, |term| &term.ended)
         .clone();
+    let source = shared.top.source(peer.clone());
+    let stream = Box::new(source.meter(stream));
     let greeted = ended.run_until_cancelled(handshake::greet(&shared, stream, &peer));
     let Some(link) = greeted.await.flatten() else {
         return;
     };
     let (id, mailbox) = (shared.new_client_id(), Arc::new(Mailbox::default()));
     let mut connection = Connection {
-        participant: term.map(|term| term.join(id, &mailbox)),
+        participant: term.map(|term| term.join(id, &mailbox, Some(&source))),
         mailbox: Arc::clone(&mailbox),
-        label: peer.clone(),
+        label: peer,
         shared,
         id,
         link,
-        peer,
+        source,
         subscription: None,
         writable: false,
         seen: Tid::ZERO,
@@ -219,7 +223,7 @@ impl Connection {
             // Without a transaction it closes the connection, so earlier commits are answered first.
             b"tpc_finish" => voting || (self.open.is_none() && !self.finishing.is_empty()),
             b"sendBlob" => self.downloads.len() >= BACKGROUND_CALLS_MAX,
-            b"pack" | b"pack_days" | b"check_blob" | b"undoLog" | b"undoInfo" => {
+            b"pack" | b"pack_days" | b"check_blob" | b"undoLog" | b"undoInfo" | b"top" => {
                 self.background.len() >= BACKGROUND_CALLS_MAX
             }
             _ => false,
@@ -245,6 +249,7 @@ impl Connection {
                 | b"check_blob"
                 | b"undoLog"
                 | b"undoInfo"
+                | b"top"
         );
         if replies_itself && call.one_way {
             return Err(Failure::Protocol(format!(
@@ -259,6 +264,7 @@ impl Connection {
         let args = Arguments::of(call);
         let method = &call.method[..];
         self.check_allowed(call)?;
+        self.count_call(call);
         if method == b"loadBefore" {
             return self.load_before(args);
         }
@@ -292,6 +298,7 @@ impl Connection {
             b"pack_days" => self.pack_days(args),
             b"set_importing" => self.set_importing(args).await,
             b"check_blob" => self.check_blob(args),
+            b"top" => self.top(args),
             b"getInvalidations" => self.missed_invalidations(args).await,
             b"loadSerial" => self.load_serial(args).await,
             b"getTid" => self.current_tid(args).await,

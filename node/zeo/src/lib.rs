@@ -4,6 +4,7 @@ mod budget;
 mod clock;
 pub mod commit;
 mod connection;
+mod diagnosis;
 mod errors;
 mod event_log;
 pub mod interface;

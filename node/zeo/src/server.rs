@@ -9,6 +9,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use prometheus::Registry;
+use standby_diagnosis::top::Top;
 use standby_interface::{OrderedReplication, ReplicationError, Role, RoleInfo, ZeoStatus};
 use standby_zeo_store::Reader;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -102,6 +103,7 @@ impl Server {
             replies: Budget::new(parts.buffer_bytes / 2),
             metrics: Metrics::register(&parts.registry)?,
             log,
+            top: Top::default(),
             term: watch::Sender::new(None),
             packing: Arc::new(Semaphore::new(1)),
             schedule: Mutex::new(schedule),

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
+use standby_diagnosis::top::Top;
 use standby_interface::OrderedReplication;
 use standby_zeo_protocol::Value;
 use standby_zeo_store::Reader;
@@ -36,6 +37,7 @@ pub(crate) struct Shared {
     pub(crate) replies: Budget,
     pub(crate) metrics: Metrics,
     pub(crate) log: EventLog,
+    pub(crate) top: Top,
     pub(crate) term: watch::Sender<Option<Arc<Term>>>,
     /// One permit: packs do not overlap.
     pub(crate) packing: Arc<Semaphore>,

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use parking_lot::{Mutex, MutexGuard};
+use standby_diagnosis::top::Source;
 use standby_interface::{ReplicationError, Writer};
 use standby_zeo_protocol::Tid;
 use standby_zeo_store::{Command, Reader, StageId};
@@ -16,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock::unix_now;
 use crate::commit::{ClientId, Coordinator, Refusal, Step, Transaction, Vote, Voter};
+use crate::diagnosis;
 use crate::errors::{Failure, storage_error, transaction_error};
 use crate::invalidations::Mailbox;
 use crate::limits::{LOCK_POLL, QUIESCE_POLL};
@@ -27,6 +29,8 @@ pub(crate) const TIMED_OUT: &str = "the transaction timed out";
 struct State {
     coordinator: Coordinator,
     mailboxes: BTreeMap<ClientId, Arc<Mailbox>>,
+    /// The participants that are connections.
+    sources: BTreeMap<ClientId, Arc<Source>>,
     /// The store's import mark, once the submitted commands are applied.
     importing: bool,
     /// The connections that copy transactions from another storage, with or without the mark.
@@ -47,6 +51,17 @@ impl State {
             "cannot pack while an import is in progress: {advice}"
         ))
         .into())
+    }
+
+    /// Runs `change`, and reports the hold of the lock that it ends, if any.
+    fn unlock<T>(&mut self, now: Duration, change: impl FnOnce(&mut Coordinator) -> T) -> T {
+        let (before, waiting) = (self.coordinator.holder(), self.coordinator.waiting());
+        let result = change(&mut self.coordinator);
+        if let Some((client, since)) = before.filter(|_| self.coordinator.holder() != before) {
+            let source = self.sources.get(&client).map(Arc::as_ref);
+            diagnosis::lock_held(source, now.saturating_sub(since), waiting);
+        }
+        result
     }
 
     fn wake(&self, granted: Option<ClientId>) {
@@ -93,6 +108,7 @@ impl Term {
             state: Mutex::new(State {
                 coordinator,
                 mailboxes: BTreeMap::new(),
+                sources: BTreeMap::new(),
                 importing: info.importing,
                 copying: BTreeSet::new(),
             }),
@@ -103,8 +119,15 @@ impl Term {
         })
     }
 
-    pub(crate) fn join(self: &Arc<Self>, id: ClientId, mailbox: &Arc<Mailbox>) -> Participant {
-        self.state.lock().mailboxes.insert(id, Arc::clone(mailbox));
+    pub(crate) fn join(
+        self: &Arc<Self>,
+        id: ClientId,
+        mailbox: &Arc<Mailbox>,
+        source: Option<&Arc<Source>>,
+    ) -> Participant {
+        let mut state = self.state.lock();
+        state.mailboxes.insert(id, Arc::clone(mailbox));
+        state.sources.extend(source.map(|it| (id, Arc::clone(it))));
         Participant {
             term: Arc::clone(self),
             id,
@@ -205,7 +228,7 @@ impl Term {
             let now = self.started.elapsed();
             let deadline = {
                 let mut state = self.state.lock();
-                let expired = state.coordinator.expire(now);
+                let expired = state.unlock(now, |coordinator| coordinator.expire(now));
                 if let Some(mailbox) = expired.timed_out.and_then(|id| state.mailboxes.get(&id)) {
                     mailbox.close(TIMED_OUT);
                 }
@@ -265,9 +288,8 @@ impl Participant {
     }
 
     fn release_in(&self, state: &mut State) {
-        let granted = state
-            .coordinator
-            .release(self.id, self.term.started.elapsed());
+        let now = self.term.started.elapsed();
+        let granted = state.unlock(now, |coordinator| coordinator.release(self.id, now));
         state.wake(granted);
     }
 
@@ -354,5 +376,6 @@ impl Drop for Participant {
         state.mailboxes.remove(&self.id);
         state.copying.remove(&self.id);
         self.release_in(&mut state);
+        state.sources.remove(&self.id);
     }
 }

@@ -202,7 +202,12 @@ impl Coordinator {
 
     /// When the holder got the lock; `None` if it is free.
     pub fn locked_since(&self) -> Option<Duration> {
-        self.lock.held_since()
+        self.holder().map(|(_, since)| since)
+    }
+
+    /// The holder, and when it got the lock.
+    pub fn holder(&self) -> Option<(ClientId, Duration)> {
+        self.lock.holder()
     }
 
     /// The number of clients in the lock's queue.

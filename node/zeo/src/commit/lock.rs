@@ -110,8 +110,8 @@ impl CommitLock {
         self.paused = true;
     }
 
-    pub(super) fn held_since(&self) -> Option<Duration> {
-        self.holder.as_ref().map(|held| held.since)
+    pub(super) fn holder(&self) -> Option<(ClientId, Duration)> {
+        self.holder.as_ref().map(|held| (held.client, held.since))
     }
 
     pub(super) fn waiting(&self) -> usize {

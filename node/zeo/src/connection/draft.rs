@@ -12,7 +12,7 @@ use tokio::io::AsyncReadExt as _;
 
 use super::Outcome;
 use super::undo::Undo;
-use crate::commit::{Refusal, Transaction, Vote};
+use crate::commit::{Conflict, Refusal, Transaction, Vote};
 use crate::errors::{Failure, missing_object, transaction_error};
 use crate::limits::BLOB_BYTES_MAX;
 use crate::shared::Shared;
@@ -35,6 +35,8 @@ pub(super) struct Draft {
     pub(super) resolved: Vec<Oid>,
     /// Conflicts handed to the client or resolved here.
     pub(super) conflicts: u64,
+    /// The conflicts that the last vote handed to the client, with their classes.
+    pub(super) merging: Vec<(Conflict, Option<String>)>,
     term: Arc<Term>,
     upload: Option<Upload>,
     /// The staged bytes that are known to be applied, and so readable.
@@ -52,6 +54,7 @@ impl Draft {
             undo: Undo::default(),
             resolved: Vec::new(),
             conflicts: 0,
+            merging: Vec::new(),
             term,
             upload: None,
             flushed: 0,
@@ -93,6 +96,12 @@ impl Draft {
             .read(move |reader| Ok(reader.read_stage(stage, range.start, size)?))
             .await?;
         Ok(Some([&staged[..], buffered].concat().into()))
+    }
+
+    /// The first conflict that the client has not merged. ZEO gives up at that one.
+    pub(super) fn unmerged(&self) -> Option<&(Conflict, Option<String>)> {
+        let is_open = |it: &Conflict| self.transaction.serial(it.oid) == Some(it.read);
+        self.merging.iter().find(|(conflict, _)| is_open(conflict))
     }
 
     pub(super) fn is_uploading(&self) -> bool {

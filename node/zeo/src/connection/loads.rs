@@ -78,6 +78,9 @@ impl Connection {
     }
 
     fn send_load(&mut self, id: &Value, oid: Oid, load: Load) {
+        if let Load::Found { data, .. } = &load {
+            self.count_load(data);
+        }
         match load {
             Load::Found { data, start, end } => self.link.reply(id, (&data, start, end)),
             Load::NoRevision => self.link.reply(id, Value::None),

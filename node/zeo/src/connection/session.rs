@@ -75,6 +75,7 @@ impl Connection {
         let extras = [
             ("packed", info.packed.into()),
             ("importing", self.shared.is_importing().into()),
+            ("top", true.into()),
         ];
         let fields = [
             ("length", info.objects.into()),
@@ -98,7 +99,8 @@ impl Connection {
             .map_or_else(|| given.to_string(), str::to_owned);
         let printable = text.chars().filter(|char| !char.is_control());
         let label: String = printable.take(LABEL_CHARS_MAX).collect();
-        self.label = format!("{label} {}", self.peer);
+        self.label = format!("{label} {}", self.source.peer());
+        self.source.set_user(&label);
     }
 
     /// The term, if this client may write.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use standby_zeo_protocol::{Oid, Tid, Value, record};
+use standby_zeo_store::Load;
 use tokio::time::Instant;
 
 use super::arguments::Arguments;
@@ -13,6 +14,7 @@ use super::loads::revision_data;
 use super::writes::{Open, Phase};
 use super::{Connection, Outcome, Reply};
 use crate::commit::{Conflict, Current, Refusal, Step};
+use crate::diagnosis;
 use crate::errors::{Failure, refusal_error, serials, transaction_error};
 use crate::limits::BATCH_ITEMS;
 use crate::term::Participant;
@@ -153,6 +155,7 @@ impl Connection {
         let shared = Arc::clone(&self.shared);
         let draft = self.draft()?;
         draft.conflicts += conflicts.len() as u64;
+        draft.merging.clear();
         for conflict in conflicts {
             let oid = conflict.oid;
             let new = draft.data(&shared, oid).await?.unwrap_or_default();
@@ -166,6 +169,7 @@ impl Connection {
                 draft.resolved.push(oid);
                 draft.stage_pieces().await?;
             } else {
+                draft.merging.push((conflict, record::class_name(&new)));
                 requests.push(merge_request(&conflict, new));
             }
         }
@@ -185,6 +189,20 @@ impl Connection {
             _ => None,
         };
         let class_name = data.flatten().and_then(|data| record::class_name(&data));
+        match refusal {
+            Refusal::Conflict(it) => {
+                diagnosis::conflict(&self.source, "write", it, class_name.as_deref());
+            }
+            Refusal::ReadConflict(it) => {
+                // Only from the cache, because the commit lock is held.
+                let class = match shared.reader.try_load_before(it.oid, Tid::MAX, Tid::MAX) {
+                    Some(Load::Found { data, .. }) => record::class_name(&data),
+                    _ => None,
+                };
+                diagnosis::conflict(&self.source, "read", it, class.as_deref());
+            }
+            _ => {}
+        }
         refusal_error(refusal, class_name).into()
     }
 

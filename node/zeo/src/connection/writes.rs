@@ -15,6 +15,7 @@ use super::arguments::Arguments;
 use super::draft::Draft;
 use super::undo::PENDING_SERIAL;
 use super::{Connection, NONE, Outcome, Reply};
+use crate::diagnosis;
 use crate::errors::{Failure, transaction_error};
 use crate::event_log::Severity;
 use crate::limits::METADATA_BYTES_MAX;
@@ -176,6 +177,9 @@ impl Connection {
         self.shared.metrics.aborts.inc();
         if open.draft().is_some_and(|draft| draft.conflicts > 0) {
             self.shared.metrics.conflicts.inc();
+        }
+        if let Some((conflict, class)) = open.draft().and_then(|draft| draft.unmerged()) {
+            diagnosis::conflict(&self.source, "write", *conflict, class.as_deref());
         }
         if let Phase::Waiting { id, .. } = &open.phase {
             self.link.error(

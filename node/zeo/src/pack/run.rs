@@ -173,7 +173,7 @@ async fn remove(
     client: Option<ClientId>,
 ) -> Result<u64, Failure> {
     let mailbox = Arc::new(Mailbox::default());
-    let participant = term.join(shared.new_client_id(), &mailbox);
+    let participant = term.join(shared.new_client_id(), &mailbox, None);
     let (mut locked_steps, mut removed, mut unwritten) = (PACK_LOCKED_STEPS, 0, Some(tid));
     while unwritten.is_some() || collector.garbage() > 0 {
         collector = catch_up(shared, collector).await?;

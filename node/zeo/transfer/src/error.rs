@@ -134,6 +134,9 @@ pub enum TransferError {
     /// A pack removed revisions of the state that was being checked.
     #[error("the database was packed during the check; run the command again")]
     PackedDuringCheck,
+    /// A pack removed revisions while they were counted.
+    #[error("the database was packed during the scan; run the command again")]
+    PackedDuringScan,
     /// The server has only ZEO's own calls.
     #[error("the server does not support {0}, which needs Standby 0.2.0 or later")]
     Unsupported(&'static str),

@@ -1,10 +1,11 @@
-//! A ZEO client, and the commands that work through it: import, export, check and pack.
+//! A ZEO client, and the commands that work through it: import, export, check, pack, usage and top.
 
 #![forbid(unsafe_code)]
 
 mod blobs;
 mod check;
 pub mod client;
+mod diagnosis;
 mod error;
 mod export;
 mod fingerprint;
@@ -19,8 +20,10 @@ mod walk;
 
 pub use check::{CheckOptions, CheckReport, check};
 pub use client::{Client, ClientError, ClientOptions};
+pub use diagnosis::{top, usage};
 pub use error::{TransferError, interruptible};
 pub use export::{Export, ExportOptions};
 pub use import::{Import, ImportOptions, end_import};
 pub use pack::{PackOptions, PackReport, pack};
+pub use progress::Progress;
 pub use summary::Summary;

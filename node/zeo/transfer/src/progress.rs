@@ -9,7 +9,8 @@ use crate::limits::PROGRESS_INTERVAL;
 
 const TEMPLATE: &str = "{msg} [{wide_bar}] {bytes}/{total_bytes} {bytes_per_sec}, {eta} left";
 
-pub(crate) struct Progress {
+/// The progress of one activity.
+pub struct Progress {
     activity: &'static str,
     total: u64,
     display: Display,
@@ -41,6 +42,13 @@ impl Progress {
         }
     }
 
+    /// Like [`Progress::set`], with a new estimate of the total.
+    pub fn set_of(&mut self, done: u64, total: u64) {
+        self.total = total;
+        self.set(done);
+    }
+
+    /// Shows that `done` bytes are done.
     pub fn set(&mut self, done: u64) {
         self.total = self.total.max(done);
         match &mut self.display {

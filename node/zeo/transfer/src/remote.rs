@@ -16,6 +16,7 @@ pub(crate) struct Remote {
     /// The time of the last pack; `None` if the server has only ZEO's own calls.
     pub packed: Option<Tid>,
     pub has_blobs: bool,
+    pub has_top: bool,
 }
 
 /// The blob of a revision on the server.
@@ -65,6 +66,7 @@ impl Remote {
             importing: info.get("importing").is_some_and(Value::is_true),
             packed: info.get("packed").and_then(Value::as_tid),
             has_blobs: names.any(|name| name == "IBlobStorage"),
+            has_top: info.get("top").is_some_and(Value::is_true),
         })
     }
 

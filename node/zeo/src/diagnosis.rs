@@ -1,0 +1,48 @@
+//! Reports holds of the commit lock and unresolved conflicts to the request log and to `top`.
+
+use std::time::Duration;
+
+use standby_diagnosis::text::escape;
+use standby_diagnosis::top::{Load, Source};
+use standby_diagnosis::usage::UNKNOWN_CLASS;
+use standby_interface::limits::SLOW_REQUEST;
+use standby_interface::request_log::{self, Kind, TARGET};
+
+use crate::commit::Conflict;
+
+/// The client's address and label.
+fn client(source: &Source) -> (String, Option<String>) {
+    let label = source.user();
+    (source.peer().to_owned(), label.as_deref().map(escape))
+}
+
+/// Reports that `holder`, or else a pack, has held the lock while `waiting` others were queued.
+pub(crate) fn lock_held(holder: Option<&Source>, duration: Duration, waiting: usize) {
+    if let Some(holder) = holder {
+        holder.count_client(None, &Load::of_time(duration));
+    }
+    if duration < SLOW_REQUEST {
+        return;
+    }
+    request_log::write(Kind::Slow, || {
+        let (address, label) = holder.map_or(("pack".to_owned(), None), client);
+        let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        move || {
+            tracing::warn!(target: TARGET, millis, address, label, waiting,
+                "long hold of the commit lock");
+        }
+    });
+}
+
+/// Reports that a transaction has failed. `access` is `read` or `write`.
+pub(crate) fn conflict(source: &Source, access: &'static str, it: Conflict, class: Option<&str>) {
+    let class = class.unwrap_or(UNKNOWN_CLASS).as_bytes();
+    source.count_conflict(class);
+    request_log::write(Kind::Conflict, || {
+        let ((address, label), class) = (client(source), escape(class));
+        move || {
+            tracing::info!(target: TARGET, class, oid = %it.oid, access, address, label,
+                read = %it.read, committed = %it.committed, "unresolved conflict");
+        }
+    });
+}
