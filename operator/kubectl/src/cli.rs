@@ -1,6 +1,7 @@
 //! The command line: verbs, flags and exit codes.
 
 mod backup;
+mod diagnosis;
 mod site;
 
 use std::path::PathBuf;
@@ -11,6 +12,7 @@ use clap_complete::Shell;
 use standby_zeo_transfer::{CheckOptions, ExportOptions, ImportOptions, PackOptions};
 
 pub use self::backup::{Backup, Backups, Restore};
+pub use self::diagnosis::{Diagnosis, Top, Usage};
 pub use self::site::{Demote, PromoteSite, Rejoin, SiteManifest};
 use crate::limits;
 use crate::transfer::TransferArgs;
@@ -19,7 +21,7 @@ use crate::transfer::TransferArgs;
 pub const EXIT_CODES: &str = "\
 Exit codes:
   0  success, or nothing to do
-  1  API server, network or file error, or a failed check or pack
+  1  API server, network or file error, a failed check or pack, or an incomplete top
   2  invalid usage
   3  cluster or node not found, or ambiguous
   4  refused by the plugin or the operator, or the request became void
@@ -87,6 +89,10 @@ pub enum Verb {
     Plan(Selection),
     /// Explain the failover state and whether each node could be promoted.
     Why(Selection),
+    /// Show what fills the database, by key prefix or by class.
+    Usage(Usage),
+    /// Count the load on all nodes for a while, by client and by key prefix or class.
+    Top(Top),
     /// Open a local port that follows the primary, and print the settings for etcdctl or ZEO.
     Connect(Connect),
     /// Move the primary role to another node without data loss.

@@ -77,6 +77,9 @@ pub enum Error {
     /// Authentication failed.
     #[error("the API server rejected the credentials: {0}")]
     Unauthorized(String),
+    /// A node rejected the etcd user.
+    #[error("{0}")]
+    EtcdLogin(String),
     /// The CRDs are not installed.
     #[error("Standby is not installed in this Kubernetes cluster: resource {0} not found")]
     NotInstalled(String),
@@ -124,7 +127,7 @@ pub enum Error {
         /// The cause.
         source: std::io::Error,
     },
-    /// The local port or directory of `connect` is unusable.
+    /// A local port, directory or file that a flag names is unusable.
     #[error("cannot {what}: {source}")]
     Local {
         /// What was attempted.
@@ -187,7 +190,7 @@ impl Error {
                 | TransferError::CannotAppend { .. },
             ) => 4,
             Self::WaitTimeout { .. } => 5,
-            Self::Forbidden { .. } | Self::Unauthorized(_) => 6,
+            Self::Forbidden { .. } | Self::Unauthorized(_) | Self::EtcdLogin(_) => 6,
             Self::NotInstalled(_) => 7,
             Self::Api { .. }
             | Self::Unreachable { .. }
@@ -231,6 +234,9 @@ impl Error {
                 ..
             } => forbidden_hint(verb, resource, namespace.as_deref()),
             Self::Unauthorized(_) => "log in again, or choose another --context".to_owned(),
+            Self::EtcdLogin(_) => {
+                "log in as a user with the root role: --user NAME --password-file FILE".to_owned()
+            }
             Self::NotInstalled(_) => {
                 "install the operator first (helm install, as the README shows), or choose another --context"
                     .to_owned()

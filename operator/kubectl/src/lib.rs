@@ -12,6 +12,7 @@ pub mod client;
 mod cluster;
 mod connect;
 pub mod cutover;
+mod diagnosis;
 pub mod document;
 pub mod error;
 pub mod limits;

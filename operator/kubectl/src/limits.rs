@@ -20,6 +20,8 @@ pub const CONNECT_HOLD_MS: u64 = 30_000;
 pub const CONNECT_LOGIN_MS: u64 = 10_000;
 /// Maximum number of connections through `connect`. Each takes a kubectl process.
 pub const CONNECT_CLIENTS_MAX: usize = 32;
+/// The clients of `top` whose pods are looked up. Each takes an API call.
+pub const CLIENTS_NAMED_MAX: usize = 20;
 /// Polling interval of `--wait`.
 pub const WAIT_POLL_MS: u64 = 250;
 /// How long `--wait` ignores an identical outcome that predates the request. After that, the

@@ -128,7 +128,7 @@ pub(crate) async fn export(
 }
 
 /// A cluster's node, and how to connect to it.
-struct Target {
+pub(crate) struct Target {
     cluster: StandbyCluster,
     pod: String,
     port: u16,
@@ -146,7 +146,16 @@ impl Target {
                 suggestion: None,
             });
         }
-        let (pod, port) = endpoint(&cluster, read_only).ok_or_else(|| no_primary(&cluster))?;
+        let endpoint = endpoint(&cluster, read_only).ok_or_else(|| no_primary(&cluster))?;
+        Self::at(api, cluster, endpoint, read_only).await
+    }
+
+    pub(crate) async fn at(
+        api: &ApiClient,
+        cluster: StandbyCluster,
+        (pod, port): (String, u16),
+        read_only: bool,
+    ) -> Result<Self> {
         let options = ClientOptions {
             storage: cluster.spec.zeo.clone().unwrap_or_default().storage_name,
             tls: tls(api, &cluster, &pod).await?,
@@ -161,7 +170,7 @@ impl Target {
         })
     }
 
-    async fn session<T>(
+    pub(crate) async fn session<T>(
         &self,
         api: &ApiClient,
         work: impl AsyncFnOnce(&mut Client) -> std::result::Result<T, TransferError>,
@@ -204,7 +213,11 @@ fn endpoint(cluster: &StandbyCluster, read_only: bool) -> Option<(String, u16)> 
 }
 
 /// Reads the client Secret. Its key stays in memory.
-async fn tls(api: &ApiClient, cluster: &StandbyCluster, pod: &str) -> Result<Option<Tls>> {
+pub(crate) async fn tls(
+    api: &ApiClient,
+    cluster: &StandbyCluster,
+    pod: &str,
+) -> Result<Option<Tls>> {
     if cluster.spec.tls.client == ClientTls::Disabled {
         return Ok(None);
     }

@@ -19,7 +19,7 @@ use crate::output::{Output, ProgressLine};
 use crate::render::Render;
 use crate::request::{self, Approval, Change, DataLossApproval, Request};
 use crate::transfer::maintenance;
-use crate::{connect, cutover, restore, site_manifest, transfer};
+use crate::{connect, cutover, diagnosis, restore, site_manifest, transfer};
 
 /// Exit code for a request that the operator refused or that became void.
 const REFUSED: u8 = 4;
@@ -52,6 +52,14 @@ async fn dispatch<W: Write>(client: &ApiClient, verb: Verb, output: &mut Output<
         }
         Verb::Plan(selection) => print(client, &selection, "Plan", PlanDocument::new, output).await,
         Verb::Why(selection) => print(client, &selection, "Why", WhyDocument::new, output).await,
+        Verb::Usage(args) => output
+            .document(&diagnosis::usage(client, &args).await?)
+            .map(|()| 0),
+        Verb::Top(args) => {
+            let document = diagnosis::top(client, &args).await?;
+            output.document(&document)?;
+            Ok(u8::from(!document.missing.is_empty()))
+        }
         Verb::Connect(args) => connect::run(client, &args, output).await.map(|()| 0),
         Verb::Report(args) => write_report(client, &args, output).await,
         Verb::Backups(args) => {
@@ -67,7 +75,7 @@ async fn dispatch<W: Write>(client: &ApiClient, verb: Verb, output: &mut Output<
             .document(&cutover::run(client, &args, output.format()).await?)
             .map(|()| 0),
         Verb::Import(args) => output
-            .document(&transfer::import(client, &args).await?)
+            .document(&Box::pin(transfer::import(client, &args)).await?)
             .map(|()| 0),
         Verb::Export(args) => output
             .document(&transfer::export(client, &args).await?)
@@ -188,6 +196,8 @@ async fn parse_request(
         | Verb::Connect(_)
         | Verb::Plan(_)
         | Verb::Why(_)
+        | Verb::Usage(_)
+        | Verb::Top(_)
         | Verb::Report(_)
         | Verb::Import(_)
         | Verb::Export(_)

@@ -55,14 +55,9 @@ impl Credentials {
             ));
         }
         match (cluster.spec.etcd.auth.as_ref(), as_root) {
-            (Some(auth), true) => {
-                let source = &auth.root_password_secret;
-                let secret = api.secret(cluster, &source.name).await?;
-                // The nodes ignore a byte order mark and line ends.
-                let text = String::from_utf8_lossy(secret.get(&source.key)?);
-                let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
-                let password = text.trim_end_matches(['\r', '\n']);
-                all.files.insert(PASSWORD, password.into());
+            (Some(_), true) => {
+                let password = root_password(api, cluster).await?;
+                all.files.extend(password.map(|it| (PASSWORD, it.into())));
             }
             (Some(_), false) => {
                 let note = "authentication is enabled: set ETCDCTL_USER, or connect with --root";
@@ -94,6 +89,26 @@ impl Credentials {
         self.files.insert(CA, authority.to_vec());
         Ok(())
     }
+}
+
+/// The password of `spec.etcd.auth`, if that is set.
+pub(crate) async fn root_password(
+    api: &ApiClient,
+    cluster: &StandbyCluster,
+) -> Result<Option<String>> {
+    let Some(auth) = &cluster.spec.etcd.auth else {
+        return Ok(None);
+    };
+    let source = &auth.root_password_secret;
+    let secret = api.secret(cluster, &source.name).await?;
+    Ok(Some(password_in(secret.get(&source.key)?)))
+}
+
+/// The nodes ignore a byte order mark and line ends.
+pub(crate) fn password_in(file: &[u8]) -> String {
+    let text = String::from_utf8_lossy(file);
+    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+    text.trim_end_matches(['\r', '\n']).to_owned()
 }
 
 fn is_loopback(name: &str) -> bool {

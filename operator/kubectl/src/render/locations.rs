@@ -101,7 +101,7 @@ fn seconds(ms: Option<i64>) -> String {
     })
 }
 
-fn bytes(bytes: Option<i64>) -> String {
+pub(super) fn bytes(bytes: Option<i64>) -> String {
     let Some(bytes) = bytes else {
         return NONE.to_owned();
     };

@@ -4,6 +4,7 @@
 mod backups;
 mod change;
 mod cluster;
+mod diagnosis;
 mod locations;
 mod plan;
 mod report;

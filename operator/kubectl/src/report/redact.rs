@@ -1,6 +1,7 @@
 //! Removes possible secrets from objects and text. Errs toward redacting, because reports are
 //! shared with third parties.
 
+use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use regex_lite::Regex;
@@ -40,6 +41,12 @@ static ASSIGNED: LazyLock<Regex> = LazyLock::new(|| {
     pattern(&format!(r#"(?i)\b({words}"?\s*[=:]\s*"?)[^\s",}}]+"#))
 });
 
+/// Marks the lines of a node's request log.
+const REQUEST_LOG: &str = "standby::requests";
+/// A key in such a line, in JSON or text. The end of a log may be cut off.
+static KEY: LazyLock<Regex> =
+    LazyLock::new(|| pattern(r#"\b((?:key|range_end)"?[=:]")(?:[^"\\]|\\.)*"#));
+
 fn pattern(text: &str) -> Regex {
     Regex::new(text).expect("the pattern is valid")
 }
@@ -60,13 +67,21 @@ pub fn object(mut object: Value) -> Option<Value> {
 /// Redacts text, such as a log.
 #[must_use]
 pub fn text(text: &str) -> String {
-    let text = PRIVATE_KEY.replace_all(text, REDACTED);
+    let text: String = text.split_inclusive('\n').map(without_keys).collect();
+    let text = PRIVATE_KEY.replace_all(&text, REDACTED);
     let text = WEB_TOKEN.replace_all(&text, REDACTED);
     let text = BEARER.replace_all(&text, format!("$1 {REDACTED}"));
     let text = USER_INFO.replace_all(&text, format!("://{REDACTED}@"));
     ASSIGNED
         .replace_all(&text, format!("${{1}}{REDACTED}"))
         .into_owned()
+}
+
+fn without_keys(line: &str) -> Cow<'_, str> {
+    if !line.contains(REQUEST_LOG) {
+        return line.into();
+    }
+    KEY.replace_all(line, format!("${{1}}{REDACTED}"))
 }
 
 fn walk(value: &mut Value) {

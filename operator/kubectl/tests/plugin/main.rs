@@ -3,6 +3,7 @@
 mod backups;
 mod connect;
 mod cutover;
+mod diagnosis;
 mod docs;
 mod fixtures;
 mod kubeconfig;

@@ -97,3 +97,17 @@ fn ordinary_log_lines_are_unchanged() {
     let line = r#"{"level":"info","epoch":7,"why":"the container terminated (exit code 1)"}"#;
     assert_eq!(text(line), line);
 }
+
+#[test]
+fn keys_are_removed_from_the_request_log() {
+    let line = |key, target| json!({"key": key, "range_end": key, "count": 2, "target": target});
+    let (hidden, other) = (line(REDACTED, REQUEST_LOG), line("kept", "other"));
+    for key in ["/users/ada", r#"a","b\\"#, "key=\"token=1"] {
+        let log = format!("{}\n{other}\n", line(key, REQUEST_LOG));
+        assert_eq!(text(&log), format!("{hidden}\n{other}\n"));
+    }
+    assert_eq!(
+        text(r#"INFO standby::requests: key="a\"b" count=2 range_end="cut o"#),
+        r#"INFO standby::requests: key="(redacted)" count=2 range_end="(redacted)"#
+    );
+}

@@ -1,0 +1,175 @@
+//! `usage` and `top`: ask the nodes what fills the database, and who loads it.
+
+mod nodes;
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use futures::future::join_all;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::ListParams;
+use kube::{Api, ResourceExt};
+use serde::Serialize;
+use standby_api::v1alpha1::{Interface, NodeRole, StandbyCluster};
+use standby_diagnosis::top::Report;
+use standby_diagnosis::usage::Usage;
+
+use self::nodes::Nodes;
+use crate::cli;
+use crate::client::{ApiCall, ApiClient, with_timeout};
+use crate::cluster::{full_name, members};
+use crate::document::Header;
+use crate::error::{Error, Result};
+use crate::limits::{API_CALL_MS, CLIENTS_NAMED_MAX};
+use crate::output::ProgressLine;
+
+/// Output of `usage`.
+#[derive(Serialize)]
+pub(crate) struct UsageDocument {
+    #[serde(flatten)]
+    pub header: Header,
+    pub interface: Interface,
+    pub node: String,
+    #[serde(flatten)]
+    pub usage: Usage,
+}
+
+/// Output of `top`.
+#[derive(Serialize)]
+pub(crate) struct TopDocument {
+    #[serde(flatten)]
+    pub header: Header,
+    pub interface: Interface,
+    /// The nodes whose load is included.
+    pub nodes: Vec<String>,
+    /// The error of each other node.
+    pub missing: BTreeMap<String, String>,
+    #[serde(flatten)]
+    pub report: Report,
+    /// The pod that has a client's address, as `NAMESPACE/NAME`.
+    pub pods: BTreeMap<String, String>,
+}
+
+/// All nodes, in the order in which they are best scanned: the healthy ones, and among those first
+/// the ones that writes do not wait for. The nodes of replica groups may be far away and behind.
+fn nodes_of(cluster: &StandbyCluster) -> Result<Vec<String>> {
+    let mut nodes = Vec::new();
+    if let Some(status) = cluster.status.as_ref().filter(|_| !cluster.spec.hibernated) {
+        nodes.extend(status.nodes.iter().map(|node| {
+            let rank = match node.role {
+                NodeRole::Primary => 2,
+                NodeRole::Synchronous => 1,
+                NodeRole::Replica => 0,
+            };
+            (!node.healthy, rank, node.lag, &node.name)
+        }));
+        nodes.extend(members(status).map(|node| (!node.serving, 3, None, &node.name)));
+    }
+    if nodes.is_empty() {
+        return Err(Error::Refused {
+            why: format!("{} has no running node", full_name(cluster)),
+            suggestion: Some("`kubectl standby status` shows why".into()),
+        });
+    }
+    nodes.sort_unstable();
+    let mut names: Vec<String> = Vec::new();
+    for (.., name) in nodes {
+        if !names.contains(name) {
+            names.push(name.clone());
+        }
+    }
+    Ok(names)
+}
+
+pub(crate) async fn usage(api: &ApiClient, args: &cli::Usage) -> Result<UsageDocument> {
+    let cluster = api.find(args.common.cluster.as_deref()).await?;
+    let found = nodes_of(&cluster)?;
+    let node = args.node.as_ref().unwrap_or(&found[0]).clone();
+    if !found.contains(&node) {
+        return Err(Error::Node {
+            cluster: full_name(&cluster),
+            given: node,
+            found,
+        });
+    }
+    let nodes = Nodes::new(api, &cluster, &args.common).await?;
+    Ok(UsageDocument {
+        header: Header::of("Usage", &cluster),
+        interface: cluster.spec.interface,
+        usage: Box::pin(nodes.usage(&node)).await?,
+        node,
+    })
+}
+
+/// Asks every node, because followers answer clients too. Fails only if none answers.
+pub(crate) async fn top(api: &ApiClient, args: &cli::Top) -> Result<TopDocument> {
+    let cluster = api.find(args.common.cluster.as_deref()).await?;
+    let mut names = nodes_of(&cluster)?;
+    names.sort_unstable();
+    let mut nodes = Nodes::new(api, &cluster, &args.common).await?;
+    nodes.query.duration = args.duration;
+    let note = format!("counting for {:?} on {}", args.duration, names.join(", "));
+    ProgressLine::new(!args.common.quiet).show(&note);
+    let results = join_all(names.iter().map(|name| nodes.top(name))).await;
+    let (mut counted, mut reports, mut failures) = (Vec::new(), Vec::new(), Vec::new());
+    for (name, result) in names.into_iter().zip(results) {
+        match result {
+            Ok(report) => {
+                counted.push(name);
+                reports.push(report);
+            }
+            Err(error) => failures.push((name, error)),
+        }
+    }
+    if counted.is_empty() {
+        return Err(failures.swap_remove(0).1);
+    }
+    let report = Report::merge(&reports, args.common.limit);
+    let failures = failures.into_iter();
+    Ok(TopDocument {
+        header: Header::of("Top", &cluster),
+        interface: cluster.spec.interface,
+        nodes: counted,
+        missing: failures.map(|(name, it)| (name, it.to_string())).collect(),
+        pods: pods_of(api, &cluster, &report).await,
+        report,
+    })
+}
+
+/// Names the first clients, as far as the user may list pods.
+async fn pods_of(
+    api: &ApiClient,
+    cluster: &StandbyCluster,
+    report: &Report,
+) -> BTreeMap<String, String> {
+    let namespace = cluster.namespace().unwrap_or_default();
+    let find = async |address: &String| {
+        let selector = format!("status.podIP={}", address.parse::<IpAddr>().ok()?);
+        let parameters = ListParams::default().fields(&selector).match_any();
+        let list = async |pods: Api<Pod>| {
+            let call = ApiCall::new("list", "pods", None);
+            with_timeout(API_CALL_MS, call, pods.list(&parameters)).await
+        };
+        let pods = match list(Api::all(api.kube.clone())).await {
+            Err(Error::Forbidden { .. }) => {
+                list(Api::namespaced(api.kube.clone(), &namespace)).await
+            }
+            listed => listed,
+        };
+        let pod = pods.ok()?.into_iter().find(|pod| owns(pod, address))?;
+        let name = format!("{}/{}", pod.namespace()?, pod.name_any());
+        Some((address.clone(), name))
+    };
+    let clients = report.clients.rows.iter().take(CLIENTS_NAMED_MAX);
+    let found = join_all(clients.map(|row| find(&row.name))).await;
+    found.into_iter().flatten().collect()
+}
+
+/// A finished pod keeps an address that another may have now, and many share that of their host.
+fn owns(pod: &Pod, address: &str) -> bool {
+    let is_on_host = (pod.spec.as_ref()).is_some_and(|spec| spec.host_network == Some(true));
+    pod.status.as_ref().is_some_and(|status| {
+        let is_running = status.phase.as_deref() == Some("Running");
+        is_running && !is_on_host && status.pod_ip.as_deref() == Some(address)
+    })
+}

@@ -1,0 +1,142 @@
+//! Reaches a cluster's nodes through port forwards, on a port that they serve in any role.
+
+use kube::ResourceExt;
+use serde::de::DeserializeOwned;
+use standby_api::v1alpha1::{Interface, StandbyCluster};
+use standby_diagnosis::Grouping;
+use standby_diagnosis::client::{self, Login, fetch};
+use standby_diagnosis::endpoint::{Progress, Query, TOP, USAGE};
+use standby_diagnosis::limits::DEPTH_DEFAULT;
+use standby_diagnosis::top::Report;
+use standby_diagnosis::usage::Usage;
+use standby_zeo_transfer as zeo;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+use crate::cli::Diagnosis;
+use crate::client::ApiClient;
+use crate::connect::{password_in, root_password};
+use crate::error::{Error, Result};
+use crate::limits::{PORT_FORWARD_MS, ms};
+use crate::render::one_line;
+use crate::transfer::{Target, tls};
+
+pub(super) struct Nodes<'a> {
+    api: &'a ApiClient,
+    cluster: &'a StandbyCluster,
+    pub query: Query,
+    login: Option<Login>,
+    is_quiet: bool,
+}
+
+impl<'a> Nodes<'a> {
+    pub async fn new(
+        api: &'a ApiClient,
+        cluster: &'a StandbyCluster,
+        args: &Diagnosis,
+    ) -> Result<Self> {
+        let is_zeo = cluster.spec.interface == Interface::Zeo;
+        if is_zeo && (args.depth.is_some() || args.password_file.is_some()) {
+            let problem = "--depth, --user and --password-file apply only to interface: Etcd";
+            return Err(Error::Usage(problem.to_owned()));
+        }
+        let password = match &args.password_file {
+            Some(path) => Some(password_in(&std::fs::read(path).map_err(|source| {
+                Error::Local {
+                    what: format!("read {}", path.display()),
+                    flag: "--password-file",
+                    source,
+                }
+            })?)),
+            None => root_password(api, cluster).await?,
+        };
+        let user = args.user.clone().unwrap_or_else(|| "root".to_owned());
+        let grouping = Grouping {
+            prefix: args.prefix.clone().unwrap_or_default().into(),
+            depth: args.depth.unwrap_or(DEPTH_DEFAULT),
+        };
+        Ok(Self {
+            api,
+            cluster,
+            query: Query {
+                grouping,
+                rows: args.limit,
+                ..Query::default()
+            },
+            login: password.map(|password| Login { user, password }),
+            is_quiet: args.quiet,
+        })
+    }
+
+    pub async fn usage(&self, node: &str) -> Result<Usage> {
+        if let Some(target) = self.zeo(node).await? {
+            let scan = async |client: &mut _| zeo::usage(client, &self.query, self.is_quiet).await;
+            return target.session(self.api, scan).await;
+        }
+        let mut bar = zeo::Progress::start("scanning", 0, self.is_quiet);
+        let show = |it: Progress| bar.set_of(it.done, it.total);
+        self.fetch(node, USAGE, show).await
+    }
+
+    pub async fn top(&self, node: &str) -> Result<Report> {
+        let Some(target) = self.zeo(node).await? else {
+            return self.fetch(node, TOP, drop).await;
+        };
+        let count = async |client: &mut _| zeo::top(client, &self.query).await;
+        let report = target.session(self.api, count).await?;
+        report.ok_or_else(|| explain(node, &client::Error::Unsupported))
+    }
+
+    /// The node's read-only port, if the cluster serves ZEO.
+    async fn zeo(&self, node: &str) -> Result<Option<Target>> {
+        let Some(port) = self.cluster.spec.interface.profile().read_only_port else {
+            return Ok(None);
+        };
+        let target = Target::at(
+            self.api,
+            self.cluster.clone(),
+            (node.to_owned(), port),
+            true,
+        );
+        target.await.map(Some)
+    }
+
+    async fn fetch<T: DeserializeOwned>(
+        &self,
+        node: &str,
+        path: &str,
+        show: impl FnMut(Progress),
+    ) -> Result<T> {
+        let tls = tls(self.api, self.cluster, node).await?;
+        let namespace = self.cluster.namespace().unwrap_or_default();
+        let port = self.cluster.spec.interface.profile().read_write_port;
+        let forward = self.api.kubectl.forward(&namespace, node, port).await?;
+        let (request, login) = ((path, &self.query), self.login.as_ref());
+        let fetched = async {
+            let socket = connected(TcpStream::connect(forward.address)).await?;
+            let Some(tls) = tls else {
+                return fetch(socket, request, login, show).await;
+            };
+            let handshake = TlsConnector::from(tls.config).connect(tls.server_name, socket);
+            fetch(connected(handshake).await?, request, login, show).await
+        };
+        Box::pin(fetched).await.map_err(|it| explain(node, &it))
+    }
+}
+
+async fn connected<T>(
+    step: impl Future<Output = std::io::Result<T>>,
+) -> std::result::Result<T, client::Error> {
+    let result = timeout(ms(PORT_FORWARD_MS), step).await;
+    let result = result.unwrap_or_else(|elapsed| Err(elapsed.into()));
+    result.map_err(|error| client::Error::Broken(format!("cannot connect: {error}")))
+}
+
+fn explain(node: &str, error: &client::Error) -> Error {
+    let (what, message) = (node.to_owned(), one_line(&error.to_string()));
+    match error {
+        client::Error::Denied(_) => Error::EtcdLogin(format!("{what}: {message}")),
+        _ => Error::Api { what, message },
+    }
+}

@@ -1,0 +1,189 @@
+//! The tables of `usage` and `top`.
+
+use jiff::Timestamp;
+use standby_api::v1alpha1::Interface;
+use standby_diagnosis::top::{Load, Row, Table};
+use standby_diagnosis::usage::{Size, Usage};
+
+use super::table::{NONE, or_none, pairs, table};
+use super::{Render, locations, one_line};
+use crate::diagnosis::{TopDocument, UsageDocument};
+
+/// The width of a bar that stands for the whole.
+const BAR_CELLS: u64 = 24;
+/// The name of the row that sums up all that are not listed.
+const REST: &str = "(others)";
+
+fn bytes(bytes: u64) -> String {
+    locations::bytes(i64::try_from(bytes).ok())
+}
+
+/// `part` of `whole` in steps of `1 / scale`, rounded.
+fn scaled(part: u64, whole: u64, scale: u64) -> usize {
+    let (part, whole) = (u128::from(part.min(whole)), u128::from(whole.max(1)));
+    usize::try_from((part * u128::from(scale) + whole / 2) / whole).unwrap_or(0)
+}
+
+/// The share of `part`, with a bar that is solid for the amount `solid`.
+fn bar(solid: u64, part: u64, whole: u64) -> String {
+    let [solid, cells] = [solid, part].map(|it| scaled(it, whole, BAR_CELLS));
+    let (percent, light) = (scaled(part, whole, 100), cells.saturating_sub(solid));
+    format!("{percent:3}% {}{}", "█".repeat(solid), "░".repeat(light))
+}
+
+/// Joins the sections that have any text.
+fn sections(sections: impl IntoIterator<Item = String>) -> String {
+    let sections: Vec<_> = sections.into_iter().filter(|it| !it.is_empty()).collect();
+    sections.join("\n")
+}
+
+fn table_if_any(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+    let rows: Vec<_> = rows.collect();
+    if rows.is_empty() {
+        return String::new();
+    }
+    table(header, rows)
+}
+
+fn warnings(texts: impl Iterator<Item = String>) -> String {
+    let lines = texts.flat_map(|text| ["warning: ".to_owned(), one_line(&text), "\n".to_owned()]);
+    lines.collect()
+}
+
+impl UsageDocument {
+    fn summary(&self, keys: &str) -> String {
+        let Usage { total, .. } = &self.usage;
+        let position = match (self.usage.revision, &self.usage.last_transaction) {
+            (Some(revision), _) => format!("revision {revision}"),
+            (None, tid) => format!("transaction {}", or_none(tid.as_deref())),
+        };
+        let used = self.usage.database_bytes;
+        let quota = self.usage.quota_bytes.map(|quota| {
+            let percent = u128::from(used) * 100 / u128::from(quota.max(1));
+            format!(", {percent}% of the quota of {}", bytes(quota))
+        });
+        let (name, node) = (self.header.full_name(), &self.node);
+        let (live, history) = (bytes(total.live_bytes), bytes(total.history_bytes));
+        let versions = total.history_versions;
+        pairs([
+            ("Cluster", format!("{name}, read on {node} at {position}")),
+            ("Database", bytes(used) + &quota.unwrap_or_default()),
+            ("Live █", format!("{live} in {} {keys}", total.keys)),
+            ("History ░", format!("{history} in {versions} versions")),
+        ])
+    }
+}
+
+impl Render for UsageDocument {
+    fn render(&self, _: Timestamp) -> String {
+        let (group, keys) = match self.interface {
+            Interface::Zeo => ("CLASS", "OBJECTS"),
+            Interface::Etcd => ("PREFIX", "KEYS"),
+        };
+        let usage = &self.usage;
+        let groups = usage.groups.iter().map(|it| (&*it.name, it.size));
+        let rest = (usage.rest != Size::default()).then_some((REST, usage.rest));
+        let groups = groups.chain(rest).map(|(name, size)| {
+            vec![
+                name.to_owned(),
+                size.keys.to_string(),
+                bytes(size.live_bytes),
+                bytes(size.history_bytes),
+                bar(size.live_bytes, size.bytes(), usage.total.bytes()),
+            ]
+        });
+        let largest = (usage.largest.iter()).map(|it| vec![it.name.clone(), bytes(it.bytes)]);
+        let rewritten = (usage.most_rewritten.iter())
+            .map(|it| vec![it.name.clone(), it.versions.to_string(), bytes(it.bytes)]);
+        sections([
+            self.summary(&keys.to_lowercase()),
+            table_if_any(&[group, keys, "LIVE", "HISTORY", "SHARE"], groups),
+            table_if_any(&["LARGEST", "LIVE"], largest),
+            table_if_any(&["MOST REWRITTEN", "VERSIONS", "HISTORY"], rewritten),
+            warnings(usage.warnings.iter().cloned()),
+        ])
+    }
+}
+
+/// A column of figures.
+type Column = (&'static str, fn(&Load) -> String);
+
+const CALLS: Column = ("CALLS", |load| load.calls.to_string());
+const IN: Column = ("IN", |load| bytes(load.received_bytes));
+const OUT: Column = ("OUT", |load| bytes(load.sent_bytes));
+const TIME: Column = ("TIME", |load| format!("{} ms", load.micros / 1_000));
+const FAILED: Column = ("FAILED", |load| load.failures.to_string());
+const LOCKED: Column = ("LOCK HELD", TIME.1);
+const CONFLICTS: Column = ("CONFLICTS", FAILED.1);
+
+/// Renders a table whose rows start with the cells of `names`, for which `titles` are the headers.
+fn loads(
+    rows: &Table,
+    titles: &[&'static str],
+    names: impl Fn(&Row) -> Vec<String>,
+    columns: &[Column],
+) -> String {
+    let (total, mut header) = (rows.total(), titles.to_vec());
+    header.extend(columns.iter().map(|column| column.0).chain(["SHARE"]));
+    let mut rest = vec![NONE.to_owned(); titles.len()];
+    REST.clone_into(&mut rest[0]);
+    let rest = (rows.rest != Load::default()).then_some((rest, rows.rest));
+    let listed = rows.rows.iter().map(|row| (names(row), row.load));
+    let rows = listed.chain(rest).map(|(mut cells, load)| {
+        cells.extend(columns.iter().map(|column| column.1(&load)));
+        let (part, whole) = match load.share(&total) {
+            0 if total.calls == 0 => (load.failures, total.failures),
+            share => (share, 1_000),
+        };
+        cells.push(bar(part, part, whole));
+        cells
+    });
+    table_if_any(&header, rows)
+}
+
+impl Render for TopDocument {
+    fn render(&self, _: Timestamp) -> String {
+        let (report, cluster, nodes) =
+            (&self.report, self.header.full_name(), self.nodes.join(", "));
+        let seconds = format!("{}.{}", report.millis / 1_000, report.millis % 1_000 / 100);
+        let name = |row: &Row| vec![row.name.clone()];
+        let client = |row: &Row| {
+            let pod = self.pods.get(&row.name).map(String::as_str);
+            vec![row.name.clone(), or_none(pod), or_none(row.user.as_deref())]
+        };
+        let tables = if self.interface == Interface::Zeo {
+            let columns = [CALLS, IN, OUT, LOCKED, CONFLICTS];
+            vec![
+                loads(
+                    &report.clients,
+                    &["CLIENT", "POD", "LABEL"],
+                    client,
+                    &columns,
+                ),
+                loads(&report.groups, &["CLASS"], name, &[CALLS, IN, OUT]),
+                loads(&report.conflicts, &["CLASS"], name, &[CONFLICTS]),
+                loads(&report.methods, &["METHOD"], name, &[CALLS]),
+            ]
+        } else {
+            let columns = [CALLS, IN, OUT, TIME, FAILED];
+            vec![
+                loads(
+                    &report.clients,
+                    &["CLIENT", "POD", "USER"],
+                    client,
+                    &columns,
+                ),
+                loads(&report.groups, &["PREFIX"], name, &columns),
+                loads(&report.methods, &["METHOD"], name, &columns),
+            ]
+        };
+        let missing = (self.missing.iter()).map(|(node, why)| format!("{node} is left out: {why}"));
+        let summary = one_line(&format!("{cluster}: {seconds} s on {nodes}")) + "\n";
+        sections(
+            [summary]
+                .into_iter()
+                .chain(tables)
+                .chain([warnings(missing)]),
+        )
+    }
+}
