@@ -22,6 +22,7 @@ mod authentication;
 mod backup;
 mod damage;
 mod data_loss;
+mod diagnosis;
 mod etcd_limits;
 mod failover;
 mod feed;
