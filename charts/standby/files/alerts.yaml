@@ -119,6 +119,7 @@ groups:
             {{- with printf "standby_operator_cluster_slow_node_latency_seconds{of='peer',cluster_namespace=%q,cluster_node=%q}"
             $labels.cluster_namespace $labels.cluster_node | query }}, and its fastest peer
             {{ . | first | value | humanizeDuration }}{{ end }}.
+            `kubectl standby top` shows who loads the cluster.
       # It outlasts the repair, because the disk may be failing.
       - alert: StandbyNodeDamaged
         expr: |
@@ -243,7 +244,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster_node }} of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} is full."
-          description: The disk is full or the quota is reached. As primary, the node refuses writes.
+          description: >-
+            The disk is full or the quota is reached. As primary, the node refuses writes.
+            `kubectl standby usage` shows what fills the database.
       - alert: StandbyNodeDiskFillingUp
         expr: |
           min by (cluster_namespace, cluster_name, cluster_node) (
@@ -254,7 +257,9 @@ groups:
           summary: >-
             {{ $labels.cluster_node }} of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} is low on disk
             space.
-          description: Less than 15 % of the volume is free.
+          description: >-
+            Less than 15 % of the volume is free.
+            `kubectl standby usage` shows what fills the database.
       - alert: StandbyNodeInodesRunningOut
         expr: |
           min by (cluster_namespace, cluster_name, cluster_node) (
@@ -274,7 +279,9 @@ groups:
         annotations:
           summary: >-
             {{ $labels.cluster_node }} of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} has a slow disk.
-          description: The 99th percentile of log syncs is above 250 ms. Writes wait for the primary and the standby.
+          description: >-
+            The 99th percentile of log syncs is above 250 ms. Writes wait for the primary and the standby.
+            `kubectl standby top` shows who loads the cluster.
       - alert: StandbyQuotaFillingUp
         expr: |
           max by (cluster_namespace, cluster_name) (
@@ -283,7 +290,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} is near its quota."
-          description: The database has reached 80 % of the size at which writes are refused.
+          description: >-
+            The database has reached 80 % of the size at which writes are refused.
+            `kubectl standby usage` shows what fills the database.
       - alert: StandbyRequestsFailing
         expr: |
           sum by (cluster_namespace, cluster_name) (rate(grpc_server_handled_total{
@@ -296,7 +305,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Requests to {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} fail.
-          description: More than 5 % of the etcd requests end with a server error.
+          description: >-
+            More than 5 % of the etcd requests end with a server error.
+            `kubectl standby top` shows who loads the cluster.
       - alert: StandbyImportUnfinished
         expr: max by (cluster_namespace, cluster_name) (standby_zeo_import_in_progress) == 1
         for: 24h

@@ -474,7 +474,9 @@ tests:
           - exp_labels: {cluster_namespace: shop, cluster_name: bad, cluster_node: bad-2, severity: warning}
             exp_annotations:
               summary: bad-2 of shop/bad is slow.
-              description: It takes 66ms to store a write, and its fastest peer 4ms.
+              description: >-
+                It takes 66ms to store a write, and its fastest peer 4ms.
+                `kubectl standby top` shows who loads the cluster.
               runbook_url: docs/runbook.md#standbynodeslow
 
   - name: damage, repairs and volumes
