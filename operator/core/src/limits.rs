@@ -80,6 +80,9 @@ pub const BEST_STANDBYS_WAIT_MS: u64 = 200;
 pub const SLOW_AFTER_MS: u64 = 5_000;
 /// How long the primary must have been slow before it switches over, which disconnects clients.
 pub const SLOW_PRIMARY_AFTER_MS: u64 = 15_000;
+/// How long a standby must have been slow before a node in another copy's zone replaces it. The
+/// way back takes 20 minutes or more, so a stall never suffices.
+pub const SLOW_ZONE_AFTER_MS: u64 = 15_000;
 /// A node that has been slow for longer than this replaces no other slow node.
 pub const SLOW_SUSPECTED_MS: u64 = 2_000;
 /// Requeue interval while a slow node holds a role.

@@ -105,6 +105,7 @@ pub fn verdict(cluster: &StandbyCluster) -> Verdict {
     // With these reasons a failover is possible, but not safe.
     let risks = [
         ConditionReason::SingleHost.as_str(),
+        HealthReason::SingleZone.as_str(),
         HealthReason::DataDamaged.as_str(),
     ];
     match condition(status, names::CONDITION_SAFE) {

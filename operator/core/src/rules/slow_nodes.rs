@@ -73,7 +73,12 @@ pub(crate) fn move_from(
             wait.as_millis() / 1_000
         ));
     }
-    if role == Role::Primary && own.slow_for.as_millis() < limits::SLOW_PRIMARY_AFTER_MS {
+    let lasts_ms = match role {
+        Role::Primary => limits::SLOW_PRIMARY_AFTER_MS,
+        Role::Standby if costs_a_zone(observation, view, old, &new) => limits::SLOW_ZONE_AFTER_MS,
+        Role::Standby => 0,
+    };
+    if own.slow_for.as_millis() < lasts_ms {
         return Err(format!("{} takes over if this lasts", new.name));
     }
     let fault = if own.stalled {
@@ -137,8 +142,16 @@ fn faster_standby(
             is_faster(observation, node, slow) && is_faster(observation, &view.primary, slow)
         }
     };
-    let mut nodes = lasting_replacements(observation, view, old).into_iter();
-    nodes.find(|node| keeps_hosts_apart(node) && helps(node))
+    lasting_replacements(observation, view, old)
+        .into_iter()
+        .filter(|node| keeps_hosts_apart(node) && helps(node))
+        .min_by_key(|node| costs_a_zone(observation, view, old, node))
+}
+
+/// Whether more complete copies would share a zone with `new` in place of the standby `old`.
+fn costs_a_zone(observation: &Observation, view: &View, old: &NodeId, new: &NodeId) -> bool {
+    let zones = |node| Overlap::in_place_of(observation, view, old, node).zones;
+    zones(new) > zones(old)
 }
 
 /// A stall may be over in a moment, so it is no reason to settle for a distant node.

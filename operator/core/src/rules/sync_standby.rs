@@ -40,7 +40,7 @@ struct Rank {
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Overlap {
     pub hosts: usize,
-    zones: usize,
+    pub zones: usize,
 }
 
 impl Overlap {

@@ -8,6 +8,7 @@ use standby_api::reasons::{ConditionReason as Reason, Phase};
 use standby_api::site::{CONDITION_REPLICATING, CONDITION_SITES_CONNECTED};
 use standby_api::v1alpha1::reasons::{BackupReason, HealthReason};
 use standby_core::Micros;
+use standby_core::View;
 
 use super::fields::truncate_text;
 use super::inputs::Inputs;
@@ -324,7 +325,27 @@ fn safe(observation: &Observation, plan: &Plan) -> State {
     let shortfall = standby_shortfall(observation).map(|it| format!("; {it}"));
     let shortfall = shortfall.unwrap_or_default();
     let message = format!("{names} {have} every acknowledged write{shortfall}");
-    Status::True.because(Reason::CanFailOver, message)
+    match single_zone(observation, view) {
+        Some(risk) => Status::True.because(HealthReason::SingleZone, format!("{message}; {risk}")),
+        None => Status::True.because(Reason::CanFailOver, message),
+    }
+}
+
+/// Describes a complete set that lies in one zone, although a node of the spec runs in another.
+fn single_zone(observation: &Observation, view: &View) -> Option<String> {
+    let zone_of = |name: &str| observation.pod(name)?.zone.as_ref();
+    let zone = zone_of(&view.primary.name)?;
+    let mut copies = view.complete.iter();
+    if !copies.all(|copy| zone_of(&copy.name) == Some(zone)) {
+        return None;
+    }
+    observation.cluster.wanted.iter().find_map(|name| {
+        let other = zone_of(name).filter(|other| *other != zone)?;
+        observation.node(name)?.live()?;
+        Some(format!(
+            "zone {zone} holds every complete copy, although {name} runs in zone {other}"
+        ))
+    })
 }
 
 /// Describes a view that has a standby, but fewer than `spec.synchronousStandbys`.

@@ -8,5 +8,6 @@ mod lanes;
 mod level;
 mod refused;
 mod slices;
+mod slow_moves;
 mod spec;
 mod takeover;

@@ -150,3 +150,30 @@ fn a_new_cluster_drops_its_pending_pvcs_when_their_class_is_corrected() {
     let deletions: Vec<_> = next.filter(|it| it.starts_with("delete")).collect();
     assert_eq!(deletions, ["delete PVC db-3"]);
 }
+
+#[test]
+fn safe_names_a_shared_zone_only_while_a_node_runs_in_another() {
+    let mut observation = observed(Some(healthy_view()));
+    observation.pod_of(2).zone = Some("zone-1".into());
+    let status = after(&observation, 0);
+    assert_eq!(conditions(&status)[0], "Ready=True ClusterIsReady");
+    assert_eq!(conditions(&status)[2], "Safe=True SingleZone");
+    assert_eq!(
+        status.conditions[2].message,
+        "db-2 has every acknowledged write; zone zone-1 holds every complete copy, although db-3 \
+         runs in zone zone-3"
+    );
+
+    let changes: [fn(&mut Observation); 4] = [
+        |it| it.pod_of(3).zone = Some("zone-1".into()),
+        |it| it.pod_of(3).zone = None,
+        |it| it.pod_of(2).zone = None,
+        |it| it.lose(3),
+    ];
+    for change in changes {
+        let mut observation = observation.clone();
+        change(&mut observation);
+        let status = after(&observation, 0);
+        assert_eq!(conditions(&status)[2], "Safe=True CanFailOver");
+    }
+}

@@ -19,5 +19,8 @@ string_enum! {
         TooFewStandbys = "TooFewStandbys",
         /// `Reconciling`: the volumes are moving to another storage class.
         ReplacingVolumes = "ReplacingVolumes",
+        /// `Safe`, which stays true: one zone holds every complete copy, although a node runs in
+        /// another.
+        SingleZone = "SingleZone",
     }
 }
