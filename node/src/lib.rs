@@ -14,6 +14,7 @@ pub mod limits;
 pub mod logging;
 pub mod metrics;
 pub mod peers;
+pub mod pressure;
 pub mod probe;
 mod repair;
 pub mod replication;

@@ -160,6 +160,14 @@ pub const REDIAL_MIN_MS: u64 = 10;
 pub const REDIAL_MAX_MS: u64 = 200;
 /// A connection must last this long to reset the redial backoff.
 pub const CONNECTION_STABLE_MS: u64 = 1_000;
+/// Interval between readings of the kernel's CPU and TCP counters.
+pub const PRESSURE_EVERY_MS: u64 = 1_000;
+/// The number of readings over which packet loss, traffic and idle CPU time are taken.
+pub const PRESSURE_WINDOW: usize = 10;
+/// Upper bound of the time for which a shortage has lasted, and so of its effect after it has ended.
+pub const PRESSURE_LASTED_MAX_MS: u64 = 20_000;
+/// Interval between the packets that test a link between two followers.
+pub const LOSS_PROBE_EVERY_MS: u64 = 10;
 /// Maximum number of inbound peer connections.
 pub const PEER_CONNECTIONS_MAX: usize = 64;
 /// Maximum number of concurrent probe and metrics connections. Further ones wait in the kernel's

@@ -29,7 +29,7 @@ use crate::feed::FeedContext;
 use crate::interfaces::{Etcd, Zeo};
 use crate::limits::{DRAIN_MS, MEMORY_PER_WORKER_BYTES, QUIESCE_MS, SHUTDOWN_SWITCHOVER_MS};
 use crate::peers::network::Tcp;
-use crate::peers::{PeerContext, dialer, listener, views};
+use crate::peers::{PeerContext, dialer, listener, loss_probe, views};
 use crate::replication::{ApplyJob, Command, LogJob, NodeReplication, Notification};
 use crate::tls::{ClientPortTls, Tls};
 use crate::{probe, repair};
@@ -237,6 +237,9 @@ impl<I: Interface> Engine<I> {
         let role = self.handles.role.clone();
         let view_task = views::run(Arc::clone(&context), Tcp, querier, role, addresses.clone());
         tokio::spawn(view_task);
+        crate::pressure::start(Arc::clone(&self.shared), shutdown.clone());
+        let (name, known) = (self.node.name.clone(), (follow.clone(), addresses.clone()));
+        tokio::spawn(loss_probe::run(Arc::clone(&context), name, known));
         let driver_thread = &self.handles.driver_thread;
         driver_thread.spawn(dialer::run(Arc::clone(&context), Tcp, follow, addresses));
         tasks.spawn_on(

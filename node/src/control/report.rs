@@ -31,7 +31,7 @@ impl Session {
         let memory = &self.shared.memory;
         let memory_full = memory.full.load(Ordering::Relaxed);
         let inodes = *self.shared.inodes.lock();
-        let refusal = status.refusal.as_ref();
+        let (refusal, peers) = (status.refusal.as_ref(), status.peers.iter());
         v1::Report {
             answers,
             node: Some((&self.node).into()),
@@ -48,11 +48,7 @@ impl Session {
             serving: status.serving,
             drained: status.drained,
             wants_handover: self.shared.terminating.load(Ordering::Relaxed),
-            peers: status
-                .peers
-                .iter()
-                .map(|peer| peer_report(peer, &self.log))
-                .collect(),
+            peers: peers.map(|peer| peer_report(peer, &self.log)).collect(),
             primary_link: status.primary_link.as_ref().map(primary_link),
             write_stall: status.write_stall.as_ref().map(|stall| v1::WriteStall {
                 waiting_ms: stall.waiting.as_millis(),
@@ -60,6 +56,7 @@ impl Session {
                 nodes: stall.nodes.iter().map(Into::into).collect(),
             }),
             sync_latency: status.sync_latency.map(Into::into),
+            pressure: self.shared.pressure.report(),
             doubt: refusal.map(ToString::to_string).unwrap_or_default(),
             disk_total_bytes: number(&self.shared.disk_total),
             disk_free_bytes: number(&self.shared.disk_free),

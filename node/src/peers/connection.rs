@@ -18,6 +18,7 @@ pub(crate) use self::snapshot::{Progress, Snapshot};
 use self::writer::Writer;
 use super::PeerContext;
 use crate::limits::{PEER_MESSAGE_BYTES, PEER_WARNING_EVERY_MS, PRIMARY_SILENT_MS};
+use crate::pressure::Endpoints;
 use crate::replication::{Command, Shared};
 
 /// Why a connection closed. Only logged.
@@ -33,12 +34,14 @@ pub(super) fn codec() -> LengthDelimitedCodec {
 }
 
 /// Runs the connection until it closes, and notifies the driver when it opens and closes.
-/// `certified` holds the names in the peer's certificate, if it presented one.
+/// `certified` holds the names in the peer's certificate, if it presented one. With `endpoints`, the
+/// connection's packet loss is measured once the peer has named itself.
 pub async fn run<O, S>(
     context: Arc<PeerContext<O>>,
     stream: S,
     dialed: bool,
     certified: Option<Vec<String>>,
+    endpoints: Option<Endpoints>,
 ) where
     O: Send + 'static,
     S: AsyncRead + AsyncWrite + Send + 'static,
@@ -61,7 +64,9 @@ pub async fn run<O, S>(
         end: Some(Command::Input(Input::Closed(session))),
     };
     let timeout = dialed.then(|| Duration::from_millis(PRIMARY_SILENT_MS));
-    let reader = Reader::new(&context, session, link, certified).timed_by(&heartbeats);
+    let reader = Reader::new(&context, session, link, certified)
+        .timed_by(&heartbeats)
+        .measured_at(endpoints);
     let writer = Writer::new(&context, write, &heartbeats).run(commands);
     let end = tokio::select! {
         end = reader.run(read, timeout) => end,

@@ -145,16 +145,18 @@ async fn dial_and_run<O: Send + 'static, D: Dial>(
         }
     };
     let started = Instant::now();
+    let pressure = &context.shared.pressure;
+    let _measured = D::endpoints(&stream).map(|it| pressure.measure(&target.name, it));
     let Some(tls) = &context.tls else {
         *last_error = LastError::default();
-        connection::run(Arc::clone(context), stream, true, None).await;
+        connection::run(Arc::clone(context), stream, true, None, None).await;
         return Ok(started.elapsed());
     };
     let limit = Duration::from_millis(HANDSHAKE_MS);
     match tls.connect(stream, &target.name, limit).await {
         Ok(stream) => {
             *last_error = LastError::default();
-            connection::run(Arc::clone(context), stream, true, None).await;
+            connection::run(Arc::clone(context), stream, true, None, None).await;
             Ok(started.elapsed())
         }
         Err(error) => {

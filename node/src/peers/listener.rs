@@ -11,12 +11,13 @@ use tokio_util::sync::CancellationToken;
 use super::network::Accept;
 use super::{PeerContext, connection};
 use crate::limits::{ACCEPT_RETRY_MS, HANDSHAKE_MS, PEER_CONNECTIONS_MAX};
+use crate::pressure::Endpoints;
 use crate::tls::{NODE_IDENTITY, Tls};
 
 /// Accepts connections until `shutdown`.
-pub async fn run<O: Send + 'static>(
+pub async fn run<O: Send + 'static, A: Accept>(
     context: Arc<PeerContext<O>>,
-    listener: impl Accept,
+    listener: A,
     shutdown: CancellationToken,
 ) {
     let slots = Arc::new(Semaphore::new(PEER_CONNECTIONS_MAX));
@@ -39,26 +40,29 @@ pub async fn run<O: Send + 'static>(
         };
         let context = Arc::clone(&context);
         let shutdown = shutdown.clone();
+        let endpoints = A::endpoints(&stream);
         tokio::spawn(async move {
             tokio::select! {
                 () = shutdown.cancelled() => {}
-                () = serve(context, stream) => {}
+                () = serve(context, stream, endpoints) => {}
             }
             drop(slot);
         });
     }
 }
 
-async fn serve<O, S>(context: Arc<PeerContext<O>>, stream: S)
+async fn serve<O, S>(context: Arc<PeerContext<O>>, stream: S, endpoints: Option<Endpoints>)
 where
     O: Send + 'static,
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
     let Some(tls) = &context.tls else {
-        return connection::run(context, stream, false, None).await;
+        return connection::run(context, stream, false, None, endpoints).await;
     };
     match handshake(tls, stream).await {
-        Ok((stream, names)) => connection::run(context, stream, false, Some(names)).await,
+        Ok((stream, names)) => {
+            connection::run(context, stream, false, Some(names), endpoints).await;
+        }
         Err(error) => tracing::warn!(%error, "rejected a peer connection"),
     }
 }

@@ -3,11 +3,13 @@
 //!
 //! A follower dials the primary ([`dialer`]), which accepts it ([`listener`]); both sides then run
 //! the same [`connection`]. A node whose primary is unreachable asks the others for a later view
-//! ([`views`]). [`network`] abstracts the sockets.
+//! ([`views`]), and one whose link to the primary loses packets tests its other links
+//! ([`loss_probe`]). [`network`] abstracts the sockets.
 
 pub mod connection;
 pub mod dialer;
 pub mod listener;
+pub mod loss_probe;
 pub mod network;
 pub mod views;
 pub mod wire;

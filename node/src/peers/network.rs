@@ -10,6 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::limits::{PEER_DEAD_AFTER_MS, PEER_KEEPALIVE_MS, PEER_KEEPALIVES_MAX};
+use crate::pressure::Endpoints;
 
 /// Opens connections to peers.
 pub trait Dial: Send + Sync + 'static {
@@ -21,6 +22,11 @@ pub trait Dial: Send + Sync + 'static {
     /// # Errors
     /// [`io::ErrorKind::ConnectionRefused`] only if the host reports that nothing is listening.
     fn dial(&self, address: &str) -> impl Future<Output = io::Result<Self::Stream>> + Send;
+
+    /// What identifies the connection in the kernel, if it is a real one.
+    fn endpoints(_stream: &Self::Stream) -> Option<Endpoints> {
+        None
+    }
 }
 
 /// Accepts connections from peers.
@@ -30,6 +36,11 @@ pub trait Accept: Send + Sync + 'static {
 
     /// The next connection.
     fn accept(&self) -> impl Future<Output = io::Result<Self::Stream>> + Send;
+
+    /// What identifies the connection in the kernel, if it is a real one.
+    fn endpoints(_stream: &Self::Stream) -> Option<Endpoints> {
+        None
+    }
 }
 
 /// The real TCP network.
@@ -44,6 +55,10 @@ impl Dial for Tcp {
         prepare(&stream);
         Ok(stream)
     }
+
+    fn endpoints(stream: &TcpStream) -> Option<Endpoints> {
+        Endpoints::of(stream)
+    }
 }
 
 impl Accept for TcpListener {
@@ -53,6 +68,10 @@ impl Accept for TcpListener {
         let (stream, _) = Self::accept(self).await?;
         prepare(&stream);
         Ok(stream)
+    }
+
+    fn endpoints(stream: &TcpStream) -> Option<Endpoints> {
+        Endpoints::of(stream)
     }
 }
 

@@ -16,6 +16,7 @@ use tokio::sync::{Notify, watch};
 use super::ordered::OrderedQueue;
 use super::{Capabilities, FeedShared, ScrubShared};
 use crate::metrics::meters::Meters;
+use crate::pressure::Pressure;
 
 /// Lets the state reclaim the disk space of the log retained for returning nodes, which can resync
 /// from a snapshot instead.
@@ -142,6 +143,8 @@ pub struct Shared {
     pub applying: Stopwatch,
     /// Times the log thread's current job.
     pub syncing: Stopwatch,
+    /// What the kernel counts about the CPU and the peer connections.
+    pub pressure: Pressure,
     /// Prometheus counters and histograms.
     pub meters: Meters,
     /// Ordered commands on their way to the log.
@@ -214,6 +217,7 @@ impl Shared {
             restore_backlog: LogBacklog::default(),
             applying: Stopwatch::default(),
             syncing: Stopwatch::default(),
+            pressure: Pressure::default(),
             meters: Meters::default(),
             ordered: OrderedQueue::default(),
             capabilities: Capabilities::own(),

@@ -5,9 +5,9 @@
 //! an idle CPU would take half of such a write's latency, so spinning is cheaper. The driver spins
 //! only when responses are usually that fast, and never under load, when the CPUs have other work.
 
-mod quota;
-
 use standby_core::Micros;
+
+use crate::pressure::cpu_limit_millicores;
 
 /// Tracks how long one kind of event usually takes to arrive.
 #[derive(Clone, Copy, Debug)]
@@ -33,11 +33,8 @@ impl SpinWait {
     /// Like [`SpinWait::new`], but never spins under a quota of less than one CPU. Spinning would
     /// use the quota up, and the kernel would then stop the whole process for the rest of the period.
     pub fn within_quota(limit_us: u64) -> Self {
-        Self::new(if quota::is_below_one_cpu() {
-            0
-        } else {
-            limit_us
-        })
+        let is_low = cpu_limit_millicores().is_some_and(|limit| limit < 1_000);
+        Self::new(if is_low { 0 } else { limit_us })
     }
 
     /// Records whether the event is being waited for at `now`.

@@ -32,6 +32,7 @@ mod kill_loop;
 mod lifecycle;
 mod metrics;
 mod mirror;
+mod pressure;
 mod relay;
 mod repair;
 mod resources;

@@ -1,6 +1,7 @@
 //! The receiving half of a peer connection. It passes messages to the driver and snapshot chunks to
 //! the apply thread, and stops reading while either is backlogged.
 
+use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use super::{CloseReason, NotifyOnDrop, SHUTTING_DOWN, codec, warn};
 use crate::metrics::meters::HeartbeatTimer;
 use crate::peers::PeerContext;
 use crate::peers::wire::{self, Extension, Packet, WireError};
+use crate::pressure::{Endpoints, Measured};
 use crate::replication::{ApplyJob, Capabilities, Command, Notification, PeerLink};
 
 pub(crate) struct Reader<'a, O> {
@@ -27,6 +29,8 @@ pub(crate) struct Reader<'a, O> {
     /// The names in the peer's certificate, if it presented one.
     certified: Option<Vec<String>>,
     heartbeats: Option<&'a HeartbeatTimer>,
+    endpoints: Option<Endpoints>,
+    measured: OnceLock<Measured>,
     /// Reports an interruption if it is dropped before the snapshot is complete.
     snapshot: Option<NotifyOnDrop<'a, O>>,
 }
@@ -44,6 +48,8 @@ impl<'a, O: Send + 'static> Reader<'a, O> {
             link,
             certified,
             heartbeats: None,
+            endpoints: None,
+            measured: OnceLock::new(),
             snapshot: None,
         }
     }
@@ -51,6 +57,12 @@ impl<'a, O: Send + 'static> Reader<'a, O> {
     /// Passes every message to `heartbeats` as well.
     pub(super) fn timed_by(mut self, heartbeats: &'a HeartbeatTimer) -> Self {
         self.heartbeats = Some(heartbeats);
+        self
+    }
+
+    /// Measures the packet loss of this socket after the peer's `Hello`.
+    pub(super) fn measured_at(mut self, endpoints: Option<Endpoints>) -> Self {
+        self.endpoints = endpoints;
         self
     }
 
@@ -127,7 +139,12 @@ impl<'a, O: Send + 'static> Reader<'a, O> {
             heartbeats.received(&message);
         }
         match (&message, extension) {
-            (Message::Hello(_), extension) => {
+            (Message::Hello(hello), extension) => {
+                if let Some(endpoints) = self.endpoints {
+                    let pressure = &self.context.shared.pressure;
+                    self.measured
+                        .get_or_init(|| pressure.measure(&hello.node.name, endpoints));
+                }
                 let peer = match extension {
                     Some(Extension::Supports(capabilities)) => capabilities,
                     _ => Capabilities::default(),

@@ -1,0 +1,161 @@
+//! Reads the kernel's counters of CPU shortage and packet loss once a second, for the reports.
+//!
+//! A node only says what it lacks and for how long. The operator compares the nodes and decides.
+//! A counter that cannot be read is left out, which the operator takes as no evidence.
+
+mod counters;
+mod cpu;
+mod links;
+mod tcp_info;
+
+use std::collections::VecDeque;
+use std::path::Path;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use standby_control::v1;
+use tokio_util::sync::CancellationToken;
+
+use self::counters::{CpuCounters, Quota};
+use self::cpu::CpuMeter;
+use self::links::Links;
+pub use self::tcp_info::Endpoints;
+use self::tcp_info::Segments;
+use crate::limits::{PRESSURE_EVERY_MS, PRESSURE_LASTED_MAX_MS, PRESSURE_WINDOW};
+use crate::replication::Shared;
+
+/// The connections to measure, and the latest results.
+#[derive(Debug, Default)]
+pub struct Pressure {
+    connections: Mutex<Vec<Weak<Connection>>>,
+    links: Mutex<Links>,
+    report: Mutex<Option<v1::Pressure>>,
+}
+
+#[derive(Debug)]
+struct Connection {
+    peer: String,
+    endpoints: Endpoints,
+    last: Mutex<Segments>,
+}
+
+/// A connection is measured until this is dropped.
+#[derive(Debug)]
+pub struct Measured {
+    _connection: Arc<Connection>,
+}
+
+impl Pressure {
+    /// Counts a connection toward the link to the node `peer`.
+    #[must_use]
+    pub fn measure(&self, peer: &str, endpoints: Endpoints) -> Measured {
+        let connection = Arc::new(Connection {
+            peer: peer.to_owned(),
+            endpoints,
+            last: Mutex::default(),
+        });
+        let mut connections = self.connections.lock();
+        connections.retain(|it| it.strong_count() > 0);
+        connections.push(Arc::downgrade(&connection));
+        Measured {
+            _connection: connection,
+        }
+    }
+
+    /// Whether the link to `peer` shows signs of loss in either direction.
+    #[must_use]
+    pub fn suspects(&self, peer: &str) -> bool {
+        self.links.lock().suspects(peer)
+    }
+
+    /// The latest results.
+    #[must_use]
+    pub fn report(&self) -> Option<v1::Pressure> {
+        self.report.lock().clone()
+    }
+
+    fn read_links(&self, elapsed: Duration) -> Vec<v1::LinkLoss> {
+        let connections = self.connections.lock().clone();
+        let read = |connection: &Weak<Connection>| {
+            let connection = connection.upgrade()?;
+            let now = tcp_info::read(connection.endpoints)
+                .inspect_err(|error| tracing::debug!(%error, "cannot read a connection's counters"))
+                .ok()?;
+            let before = std::mem::replace(&mut *connection.last.lock(), now);
+            Some((connection.peer.clone(), now.since(before)))
+        };
+        let readings = connections.iter().filter_map(read).collect();
+        self.links.lock().record(readings, elapsed)
+    }
+}
+
+/// The CPU limit of this process's cgroup, if it has one.
+#[must_use]
+pub fn cpu_limit_millicores() -> Option<u64> {
+    Quota::read(Path::new("/")).map(|quota| quota.millicores)
+}
+
+/// Measures until `shutdown`, on a thread of its own, so that a busy runtime delays no reading.
+pub fn start(shared: Arc<Shared>, shutdown: CancellationToken) {
+    let thread = std::thread::Builder::new().name("pressure".into());
+    if let Err(error) = thread.spawn(move || run(&shared.pressure, &shutdown)) {
+        tracing::warn!(%error, "cannot measure CPU shortage and packet loss");
+    }
+}
+
+fn run(pressure: &Pressure, shutdown: &CancellationToken) {
+    let root = Path::new("/");
+    let (mut cpu, mut traffic) = (CpuMeter::default(), VecDeque::new());
+    let mut last = Instant::now();
+    while !shutdown.is_cancelled() {
+        std::thread::sleep(Duration::from_millis(PRESSURE_EVERY_MS));
+        let now = Instant::now();
+        let elapsed = now - std::mem::replace(&mut last, now);
+        push(&mut traffic, (now, counters::traffic_bytes(root)));
+        let (since, before) = traffic[0];
+        let after = traffic[traffic.len() - 1].1;
+        let bytes = [0, 1].map(|direction| after[direction].saturating_sub(before[direction]));
+        let report = v1::Pressure {
+            cpu: CpuCounters::read(root).and_then(|counters| cpu.record(counters, elapsed)),
+            links: pressure.read_links(elapsed),
+            traffic_bytes_per_second: bytes[0].max(bytes[1]) / (now - since).as_secs().max(1),
+        };
+        *pressure.report.lock() = Some(report);
+    }
+}
+
+/// Adds a reading to a window of the latest ones.
+fn push<T>(window: &mut VecDeque<T>, reading: T) {
+    if window.len() == PRESSURE_WINDOW {
+        window.pop_front();
+    }
+    window.push_back(reading);
+}
+
+/// Grows while a shortage holds, and shrinks while it does not.
+#[derive(Clone, Copy, Debug, Default)]
+struct Lasted(Duration);
+
+impl Lasted {
+    /// One reading counts for two intervals at most, so that a pause of the process is no shortage.
+    fn record(&mut self, holds: bool, elapsed: Duration) {
+        self.0 = if holds {
+            let step = elapsed.min(Duration::from_millis(2 * PRESSURE_EVERY_MS));
+            (self.0 + step).min(Duration::from_millis(PRESSURE_LASTED_MAX_MS))
+        } else {
+            self.0.saturating_sub(elapsed)
+        };
+    }
+
+    fn micros(self) -> u64 {
+        micros(self.0)
+    }
+}
+
+fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests;

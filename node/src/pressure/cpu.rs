@@ -1,0 +1,60 @@
+//! Finds out from successive readings whether the process lacks CPU.
+//!
+//! It is *throttled* while its cgroup's quota runs out. It is *starved* while it gets little CPU and
+//! waits for more, behind other processes or a limit that it cannot see. A process that is merely
+//! busy also waits, but for its own threads, and so it gets much.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use standby_control::v1;
+
+use super::counters::CpuCounters;
+use super::{Lasted, micros, push};
+
+/// The share of the time, in thousandths, from which throttling or waiting counts.
+const DELAYED_MIN: u64 = 500;
+/// A starved process waits at least this many times as long as it runs.
+const STARVED_FACTOR: u64 = 4;
+/// A process that gets this many millicores is not starved.
+const STARVED_BELOW: u64 = 500;
+
+#[derive(Debug, Default)]
+pub(super) struct CpuMeter {
+    last: Option<CpuCounters>,
+    host_idle: VecDeque<u64>,
+    used: VecDeque<u64>,
+    throttled: Lasted,
+    starved: Lasted,
+}
+
+impl CpuMeter {
+    /// Takes a reading that was made `elapsed` after the last. The first gives no result.
+    pub fn record(&mut self, now: CpuCounters, elapsed: Duration) -> Option<v1::CpuPressure> {
+        let before = self.last.replace(now)?;
+        let now = self.last.as_ref()?;
+        let rate = |us: u64| us.saturating_mul(1_000) / micros(elapsed).max(1);
+        let [used, waiting] = [0, 1].map(|at| {
+            let threads = now.threads.iter().map(|(id, times)| {
+                times[at].saturating_sub(before.threads.get(id).map_or(0, |times| times[at]))
+            });
+            rate(threads.sum())
+        });
+        let exhausted = now.quota.zip(before.quota).map_or(0, |(now, before)| {
+            rate(now.exhausted_us.saturating_sub(before.exhausted_us))
+        });
+        self.throttled.record(exhausted >= DELAYED_MIN, elapsed);
+        let is_starved = used < STARVED_BELOW && waiting >= DELAYED_MIN.max(STARVED_FACTOR * used);
+        self.starved.record(is_starved, elapsed);
+        push(&mut self.used, used);
+        let idle_us = now.host_idle_us.saturating_sub(before.host_idle_us);
+        push(&mut self.host_idle, rate(idle_us));
+        Some(v1::CpuPressure {
+            limit: now.quota.map_or(0, |quota| quota.millicores),
+            used: self.used.iter().sum::<u64>() / self.used.len() as u64,
+            host_idle: self.host_idle.iter().copied().min().unwrap_or(0),
+            throttled_for_us: self.throttled.micros(),
+            starved_for_us: self.starved.micros(),
+        })
+    }
+}

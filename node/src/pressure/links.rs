@@ -1,0 +1,98 @@
+//! Sums the TCP counters of the last seconds for each peer, over all connections to it.
+//!
+//! A peer that is slow to acknowledge also causes retransmissions. Its kernel reports those as
+//! duplicates (DSACK), so they are subtracted, and what remains was lost on the way to it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use standby_control::v1;
+
+use super::tcp_info::Segments;
+use super::{Lasted, push};
+
+/// A link is lossy if it loses one in this many segments.
+const LOSSY_ONE_IN: u64 = 50;
+/// It is suspect if one in this many is lost, or arrives out of order.
+const SUSPECT_ONE_IN: u64 = 200;
+/// A lossy link stays so only while it has lost a segment in this many of the last readings. One
+/// burst would otherwise count for the whole window.
+const RECENT_READINGS: usize = 3;
+
+#[derive(Debug, Default)]
+struct Link {
+    /// `None` for a reading without a connection.
+    window: VecDeque<Option<Segments>>,
+    lossy: Lasted,
+}
+
+impl Link {
+    fn sum(&self, readings: usize, count: fn(&Segments) -> u32) -> u64 {
+        let latest = self.window.iter().rev().take(readings).flatten();
+        latest.map(|it| u64::from(count(it))).sum()
+    }
+
+    fn total(&self, count: fn(&Segments) -> u32) -> u64 {
+        self.sum(usize::MAX, count)
+    }
+
+    fn lost(&self, readings: usize) -> u64 {
+        let retransmitted = self.sum(readings, |it| it.retransmitted);
+        retransmitted.saturating_sub(self.sum(readings, |it| it.duplicates))
+    }
+}
+
+/// A single loss says nothing, however few segments there were.
+fn reaches(count: u64, total: u64, one_in: u64) -> bool {
+    count > 1 && count * one_in >= total
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Links(BTreeMap<String, Link>);
+
+impl Links {
+    /// Takes what each connection has counted in the last `elapsed`, with the name of its peer.
+    pub fn record(
+        &mut self,
+        readings: Vec<(String, Segments)>,
+        elapsed: Duration,
+    ) -> Vec<v1::LinkLoss> {
+        let mut sums = BTreeMap::<_, Segments>::new();
+        for (peer, segments) in readings {
+            self.0.entry(peer.clone()).or_default();
+            let sum = sums.entry(peer).or_default();
+            *sum = sum.plus(segments);
+        }
+        self.0.retain(|peer, link| {
+            push(&mut link.window, sums.get(peer).copied());
+            link.window.iter().any(Option::is_some)
+        });
+        let report = |(peer, link): (&String, &mut Link)| {
+            let (sent, lost) = (link.total(|it| it.sent), link.lost(usize::MAX));
+            let is_lossy = reaches(lost, sent, LOSSY_ONE_IN);
+            if !is_lossy || link.lost(RECENT_READINGS) > 0 {
+                link.lossy.record(is_lossy, elapsed);
+            }
+            v1::LinkLoss {
+                peer: peer.clone(),
+                sent,
+                lost,
+                lossy_for_us: link.lossy.micros(),
+            }
+        };
+        self.0.iter_mut().map(report).collect()
+    }
+
+    /// A segment that is lost on the way here shows only in that later ones arrive before it.
+    pub fn suspects(&self, peer: &str) -> bool {
+        self.0.get(peer).is_some_and(|link| {
+            let outgoing = (link.lost(usize::MAX), link.total(|it| it.sent));
+            let incoming = (
+                link.total(|it| it.out_of_order),
+                link.total(|it| it.received),
+            );
+            let mut directions = [outgoing, incoming].into_iter();
+            directions.any(|(count, total)| reaches(count, total, SUSPECT_ONE_IN))
+        })
+    }
+}

@@ -1,0 +1,167 @@
+//! What nodes report about packet loss and CPU limits. These tests need root and `nft`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitStatus};
+use std::time::{Duration, Instant};
+
+use etcd_client::Client;
+use standby_control::v1;
+use standby_testkit::LoopbackCluster;
+
+use crate::support::{client, start};
+
+const TIMEOUT: Duration = Duration::from_mins(2);
+/// Set in the copy of this program that runs in a network namespace of its own.
+const ISOLATED: &str = "STANDBY_TEST_ISOLATED";
+
+fn run(command: &mut Command) {
+    let status = command.status();
+    assert!(
+        status.as_ref().is_ok_and(ExitStatus::success),
+        "{command:?}: {status:?}"
+    );
+}
+
+/// Writes until the three nodes' reports satisfy `holds`.
+async fn write_until(
+    cluster: &LoopbackCluster,
+    holds: impl Fn(&[v1::Pressure]) -> bool,
+) -> Vec<v1::Pressure> {
+    let (mut client, started) = (client::<Client>(cluster, 0).await, Instant::now());
+    loop {
+        for _ in 0..20 {
+            client.put("key", "value", None).await.expect("put");
+        }
+        let mut reports = Vec::new();
+        for at in 0..3 {
+            let report = cluster.fresh_report(at).await.expect("a report");
+            reports.push(report.pressure.unwrap_or_default());
+        }
+        if holds(&reports) {
+            eprintln!("after {:?}: {reports:?}", started.elapsed());
+            return reports;
+        }
+        assert!(started.elapsed() < TIMEOUT, "{reports:?}");
+    }
+}
+
+fn link(reports: &[v1::Pressure], from: usize, to: usize) -> v1::LinkLoss {
+    let mut links = reports[from].links.iter();
+    let link = links.find(|link| link.peer == format!("node-{to}"));
+    link.cloned().unwrap_or_default()
+}
+
+/// Drops 5 % of the packets to (`dport`) or from (`sport`) the primary's peer port.
+async fn loss_is_located(test: &str, direction: &str) {
+    if std::env::var_os(ISOLATED).is_none() {
+        let mut copy = Command::new("unshare");
+        copy.arg("--net")
+            .arg(std::env::current_exe().expect("this program"));
+        copy.args(["--exact", test, "--include-ignored", "--nocapture"]);
+        let output = copy.env(ISOLATED, "1").output().expect("run unshare");
+        let [stdout, stderr] = [output.stdout, output.stderr].map(String::from_utf8);
+        eprintln!("{}", stderr.expect("text"));
+        assert!(
+            stdout.as_ref().is_ok_and(|it| it.contains("1 passed")),
+            "{stdout:?}"
+        );
+        return;
+    }
+    run(Command::new("ip").args(["link", "set", "lo", "up"]));
+    let cluster = start::<Client>(3).await;
+    let reports = write_until(&cluster, |it| {
+        link(it, 0, 2).sent.min(link(it, 2, 0).sent) > 0
+    })
+    .await;
+    assert_eq!(
+        link(&reports, 1, 2).sent,
+        0,
+        "followers probe only on suspicion"
+    );
+
+    let address = cluster.node(0).peer_address();
+    let (_, port) = address.rsplit_once(':').expect("a port");
+    run(Command::new("nft").arg(format!(
+        "table inet loss {{\nchain input {{\ntype filter hook input priority 0;\n\
+         tcp {direction} {port} numgen random mod 20 0 drop\n}}\n}}\n"
+    )));
+    let lossy = |follower| {
+        if direction == "dport" {
+            (follower, 0)
+        } else {
+            (0, follower)
+        }
+    };
+    let reports = write_until(&cluster, |it| {
+        [(1, 2), (2, 1)].into_iter().all(|(follower, other)| {
+            let (from, to) = lossy(follower);
+            link(it, from, to).lossy_for_us >= 3_000_000 && link(it, follower, other).sent >= 200
+        })
+    })
+    .await;
+    for (from, to) in [(1, 2), (2, 1)] {
+        assert_eq!(link(&reports, from, to).lossy_for_us, 0, "{reports:?}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "waits for ten seconds of packet loss"]
+async fn loss_on_the_way_to_the_primary_is_located() {
+    loss_is_located(
+        "pressure::loss_on_the_way_to_the_primary_is_located",
+        "dport",
+    )
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "waits for ten seconds of packet loss"]
+async fn loss_on_the_way_from_the_primary_is_located() {
+    loss_is_located(
+        "pressure::loss_on_the_way_from_the_primary_is_located",
+        "sport",
+    )
+    .await;
+}
+
+/// A cgroup with 4 % of a CPU, which is removed on drop. Its processes must have exited by then.
+struct Limited(PathBuf);
+
+impl Limited {
+    fn new() -> Self {
+        let root = Path::new("/sys/fs/cgroup");
+        let (parent, file) = if root.join("cgroup.controllers").exists() {
+            (root.to_owned(), "cpu.max")
+        } else {
+            (root.join("cpu"), "cpu.cfs_quota_us")
+        };
+        let group = Self(parent.join(format!("standby-pressure-{}", std::process::id())));
+        fs::create_dir(&group.0).expect("create a cgroup");
+        fs::write(group.0.join(file), "4000").expect("set the quota");
+        group
+    }
+}
+
+impl Drop for Limited {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir(&self.0);
+    }
+}
+
+#[tokio::test]
+#[ignore = "waits for seconds of throttling"]
+async fn a_primary_with_4_percent_of_a_cpu_reports_it() {
+    let group = Limited::new();
+    let cluster = start::<Client>(3).await;
+    let pid = cluster.node(0).pid().expect("the primary runs");
+    fs::write(group.0.join("cgroup.procs"), pid.to_string()).expect("move the primary");
+    let cpu = |reports: &[v1::Pressure], at: usize| reports[at].cpu.unwrap_or_default();
+    // The waiting alone would reveal a limit that the node cannot see.
+    let reports = write_until(&cluster, |it| {
+        cpu(it, 0).throttled_for_us.min(cpu(it, 0).starved_for_us) >= 5_000_000
+    })
+    .await;
+    assert_eq!(cpu(&reports, 0).limit, 40);
+    assert_eq!(cpu(&reports, 1).throttled_for_us, 0);
+}
