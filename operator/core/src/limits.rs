@@ -85,6 +85,19 @@ pub const SLOW_PRIMARY_AFTER_MS: u64 = 15_000;
 pub const SLOW_ZONE_AFTER_MS: u64 = 15_000;
 /// A node that has been slow for longer than this replaces no other slow node.
 pub const SLOW_SUSPECTED_MS: u64 = 2_000;
+/// A node replaces a throttled primary only with this many times its CPU limit.
+pub const CPU_LIMIT_FACTOR: u64 = 2;
+/// A node replaces a starved primary only if it could get more than this many times as much CPU.
+pub const CPU_AVAILABLE_FACTOR: u64 = 4;
+/// A link is clean if it loses at most one in this many of the packets that the primary's would.
+pub const CLEAN_LINK_FACTOR: u64 = 8;
+/// It must have carried so many packets that the primary's link would have lost this number.
+pub const CLEAN_LINK_EXPECTED_LOSSES_MIN: u64 = 10;
+/// From this traffic on, a primary's packet loss may be congestion that its clients cause.
+pub const CONGESTION_BYTES_PER_SECOND: u64 = 8 << 20;
+/// Under a primary with a shortage, a follower counts as slow only at this many times the latency of
+/// another.
+pub const SLOW_AMONG_FOLLOWERS_FACTOR: u64 = 4;
 /// Requeue interval while a slow node holds a role.
 pub const SLOW_POLL_MS: u64 = 1_000;
 /// The wait after a role has left a slow node before it may move again for that reason.

@@ -4,9 +4,9 @@ use jiff::Timestamp;
 use standby_control::{ConvertError, v1};
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 use standby_operator_core::model::{
-    Capabilities, FeedFailure, FeedReport, FeedState, KvHash, LinkState, NodeReport, NodeRole,
-    Peer, PrimaryLink, ScrubFinding, ScrubPass, ScrubReport, SiteSubscriber, StorageReport,
-    Subscription, Superseded, WriteStall,
+    Capabilities, CpuPressure, FeedFailure, FeedReport, FeedState, KvHash, LinkLoss, LinkState,
+    NodeReport, NodeRole, Peer, Pressure, PrimaryLink, ScrubFinding, ScrubPass, ScrubReport,
+    SiteSubscriber, StorageReport, Subscription, Superseded, WriteStall,
 };
 
 /// A malformed report.
@@ -61,6 +61,7 @@ pub fn report(
         link: report.primary_link.as_ref().map(link),
         stall: report.write_stall.map(stall).transpose()?,
         sync_latency: report.sync_latency.map(Into::into),
+        pressure: report.pressure.map(pressure).unwrap_or_default(),
         refusal: report.doubt,
         refuses_view: report.doubts_view,
         log_unconfirmed: report.log_unconfirmed,
@@ -85,6 +86,26 @@ pub fn report(
         refused_command: Some(report.refused).filter(|why| !why.is_empty()),
         feed: feed(report.feed.unwrap_or_default(), report.committed_bytes),
     })
+}
+
+fn pressure(pressure: v1::Pressure) -> Pressure {
+    let link = |link: v1::LinkLoss| LinkLoss {
+        peer: link.peer,
+        sent: link.sent,
+        lost: link.lost,
+        lossy_for: Micros(link.lossy_for_us),
+    };
+    Pressure {
+        cpu: pressure.cpu.map(|cpu| CpuPressure {
+            limit: Some(cpu.limit).filter(|limit| *limit > 0),
+            used: cpu.used,
+            host_idle: cpu.host_idle,
+            throttled_for: Micros(cpu.throttled_for_us),
+            starved_for: Micros(cpu.starved_for_us),
+        }),
+        links: pressure.links.into_iter().map(link).collect(),
+        traffic_bytes_per_second: pressure.traffic_bytes_per_second,
+    }
 }
 
 fn take_storage(report: &mut v1::Report) -> StorageReport {

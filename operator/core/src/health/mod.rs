@@ -8,6 +8,7 @@ pub(crate) mod disk;
 pub(crate) mod eligibility;
 pub(crate) mod primary;
 mod readers;
+pub(crate) mod shortage;
 pub(crate) mod standby;
 
 pub use connectivity::primary_lost_all_followers;

@@ -12,6 +12,7 @@ mod moment;
 mod observation;
 mod phase;
 mod precondition;
+mod pressure;
 mod relay;
 mod report;
 mod scrub_report;
@@ -32,9 +33,10 @@ pub use moment::Moment;
 pub use observation::{Colocation, NodeFacts, Observation, Recorded, Stream, role_in};
 pub use phase::{PhaseExt, phase_exits};
 pub use precondition::{Precondition, Recovery, SitePromotion, check_record};
+pub use pressure::{CpuPressure, LinkLoss, Pressure};
 pub use relay::{RelayFacts, RelayHosts};
 pub use report::{
     Capabilities, LinkState, NodeReport, NodeRole, Peer, PrimaryLink, StorageReport, WriteStall,
 };
 pub use scrub_report::{KvHash, ScrubFinding, ScrubPass, ScrubReport};
-pub use slow_node::SlowNode;
+pub use slow_node::{Shortage, SlowNode};

@@ -3,6 +3,7 @@
 use standby_core::{ClusterId, Epoch, Index, Latency, Micros, NodeId, Position, View};
 
 use super::feed::FeedReport;
+use super::pressure::Pressure;
 use super::scrub_report::ScrubReport;
 use crate::limits;
 
@@ -144,6 +145,8 @@ pub struct NodeReport {
     pub stall: Option<WriteStall>,
     /// How fast the node syncs its own log, if it is primary and has measured that.
     pub sync_latency: Option<Latency>,
+    /// What the node's kernel counts about its CPU and its network.
+    pub pressure: Pressure,
     /// How long the state machine has been applying the same entries. Zero unless that is unusually
     /// long.
     pub applying: Micros,
@@ -301,6 +304,7 @@ impl NodeReport {
             (pass.verified_bytes, pass.total_bytes) = (0, 0);
         }
         report.feed.clear_progress();
+        report.pressure.clear_progress();
         report.link = report.link.map(|link| PrimaryLink {
             state: link.state,
             ..Default::default()

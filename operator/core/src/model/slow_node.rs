@@ -4,11 +4,55 @@ use std::fmt;
 
 use standby_core::Micros;
 
+/// What a primary lacks, according to the kernels' counters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shortage {
+    /// It uses up its CPU limit, in millicores.
+    CpuLimit(u64),
+    /// It waits for a CPU, and gets only this many millicores.
+    CpuContention(u64),
+    /// Its link to every follower loses at least this many packets in a thousand.
+    PacketLoss(u64),
+}
+
+impl Shortage {
+    /// The shortage in two words.
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Self::CpuLimit(_) => "CPU limit",
+            Self::CpuContention(_) => "CPU contention",
+            Self::PacketLoss(_) => "packet loss",
+        }
+    }
+}
+
+/// The predicate of a sentence about the node.
+impl fmt::Display for Shortage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::CpuLimit(limit) => {
+                write!(f, "is throttled at its CPU limit of {limit} millicores")
+            }
+            Self::CpuContention(used) => {
+                write!(f, "waits for a CPU, and gets only {used} millicores")
+            }
+            Self::PacketLoss(permille) => write!(
+                f,
+                "loses {}.{} % of the packets to or from its followers",
+                permille / 10,
+                permille % 10
+            ),
+        }
+    }
+}
+
 /// A slow node in any role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlowNode {
     /// The pod name.
     pub name: String,
+    /// Why it is slow, if that is known. `latency` then includes its standbys, and `peers` is empty.
+    pub shortage: Option<Shortage>,
     /// Its mean time to make a write durable.
     pub latency: Micros,
     /// The same latency of the other nodes.
@@ -20,6 +64,9 @@ pub struct SlowNode {
 /// Each number is a word of its own, so that a new figure does not count as a new message.
 impl fmt::Display for SlowNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(shortage) = self.shortage {
+            return write!(f, "{} {shortage}: {}", self.name, self.outlook);
+        }
         let ms = |time: Micros| format!("{}.{} ms", time.0 / 1_000, time.0 % 1_000 / 100);
         write!(
             f,

@@ -3,7 +3,6 @@
 use standby_core::Micros;
 
 use super::planner::Planner;
-use crate::health::degraded::is_slow;
 use crate::limits;
 use crate::model::SlowNode;
 use crate::rules::slow_nodes;
@@ -15,18 +14,16 @@ impl Planner<'_> {
         let Some((view, primary)) = observation.view().zip(observation.live_primary()) else {
             return;
         };
-        for (node, own) in slow_nodes::slow_nodes(primary) {
+        for finding in slow_nodes::findings(observation, primary) {
+            let (node, own, shortage) = (finding.node, finding.latency, finding.shortage);
             let running = self
                 .situation
                 .slow_move
                 .as_ref()
                 .filter(|it| it.old == *node);
-            let outlook = match (
-                running,
-                slow_nodes::move_from(ctx, view, primary, node, own),
-            ) {
+            let outlook = match (running, slow_nodes::move_from(ctx, view, primary, finding)) {
                 (Some(running), _) => format!("{} replaces it", running.new.name),
-                _ if !is_slow(observation, node) => continue,
+                _ if own.slow_for.as_millis() < limits::SLOW_AFTER_MS => continue,
                 (None, Ok(_)) if ctx.tracker.slow_moves.api_responds(ctx.now) == Some(false) => {
                     "it keeps its role while the API server is slow".to_owned()
                 }
@@ -34,9 +31,12 @@ impl Planner<'_> {
                 (None, Err(obstacle)) => obstacle,
             };
             let stall = primary.stall.as_ref().filter(|_| own.stalled);
-            let peers = primary.latencies().filter(|(peer, _)| *peer != node);
+            let peers = primary
+                .latencies()
+                .filter(|(peer, _)| *peer != node && shortage.is_none());
             self.plan.slow_nodes.push(SlowNode {
                 name: node.name.clone(),
+                shortage,
                 latency: stall.map_or(own.mean, |stall| stall.waiting),
                 peers: peers
                     .map(|(peer, it)| (peer.name.clone(), it.mean))

@@ -7,8 +7,9 @@ use super::candidates;
 use super::context::Context;
 use super::sync_standby::{Overlap, can_relieve, lasting_replacements};
 use crate::health::degraded::{is_slow, latency};
+use crate::health::shortage;
 use crate::limits;
-use crate::model::{NodeReport, Observation};
+use crate::model::{NodeReport, Observation, Shortage};
 use crate::tracker::{Role, SlowMove};
 
 /// The move of `role` to carry out now, if any.
@@ -28,27 +29,70 @@ pub(crate) fn current_move(ctx: Context<'_>, view: &View, role: Role) -> Option<
 /// The move to begin as soon as the API server is known to respond.
 pub(crate) fn due_move(ctx: Context<'_>, view: &View) -> Option<SlowMove> {
     let primary = ctx.observation.live(&view.primary)?;
-    slow_nodes(primary).find_map(|(node, own)| move_from(ctx, view, primary, node, own).ok())
+    let mut findings = findings(ctx.observation, primary).into_iter();
+    findings.find_map(|finding| move_from(ctx, view, primary, finding).ok())
+}
+
+/// A node that is slow or has stalled.
+#[derive(Clone, Copy)]
+pub(crate) struct Finding<'a> {
+    pub node: &'a NodeId,
+    pub latency: Latency,
+    pub shortage: Option<Shortage>,
 }
 
 /// The nodes that are slow or have stalled.
-pub(crate) fn slow_nodes(primary: &NodeReport) -> impl Iterator<Item = (&NodeId, Latency)> {
-    let is_slow = |it: &Latency| it.stalled || it.slow_for.as_millis() >= limits::SLOW_AFTER_MS;
-    primary.latencies().filter(move |(_, it)| is_slow(it))
+pub(crate) fn findings<'a>(observation: &Observation, primary: &'a NodeReport) -> Vec<Finding<'a>> {
+    let measured = primary.latencies().map(|(node, latency)| Finding {
+        node,
+        latency,
+        shortage: None,
+    });
+    let mut findings: Vec<_> = measured.collect();
+    if let Some((shortage, slow_for)) = shortage::of(observation, primary) {
+        let awaited = primary.peers.iter().filter(|peer| peer.awaited);
+        let waits = awaited.filter_map(|peer| peer.latency);
+        let mean = waits.chain(primary.sync_latency).map(|it| it.mean).max();
+        // The shortage inflates every latency that the primary measures.
+        findings.retain(|it| it.latency.stalled || lags_other_followers(primary, it.node));
+        findings.push(Finding {
+            node: &primary.node,
+            latency: Latency {
+                mean: mean.unwrap_or_default(),
+                slow_for,
+                stalled: false,
+            },
+            shortage: Some(shortage),
+        });
+    }
+    findings.retain(|Finding { latency, .. }| {
+        latency.stalled || latency.slow_for.as_millis() >= limits::SLOW_AFTER_MS
+    });
+    findings
 }
 
-/// The move that takes the role of the slow node `old`, or why there is none.
+/// Whether `node` is a follower that is slow even in comparison with the other followers.
+fn lags_other_followers(primary: &NodeReport, node: &NodeId) -> bool {
+    let mut others = primary.peers.iter().filter_map(|peer| peer.latency);
+    let own = primary.peer(node).and_then(|peer| peer.latency);
+    own.is_some_and(|own| {
+        own.slow_for.as_millis() > limits::SLOW_SUSPECTED_MS
+            && others.any(|other| other.mean.0 < own.mean.0 / limits::SLOW_AMONG_FOLLOWERS_FACTOR)
+    })
+}
+
+/// The move that takes the role of a slow node, or why there is none.
 pub(crate) fn move_from(
     ctx: Context<'_>,
     view: &View,
     primary: &NodeReport,
-    old: &NodeId,
-    own: Latency,
+    finding: Finding<'_>,
 ) -> Result<SlowMove, String> {
+    let (old, own) = (finding.node, finding.latency);
     let observation = ctx.observation;
     let cluster = &observation.cluster;
     let (role, new) = if *old == view.primary {
-        (Role::Primary, faster_primary(ctx, view, own))
+        (Role::Primary, faster_primary(ctx, view, primary, finding))
     } else if view.synchronous.contains(old) {
         (
             Role::Standby,
@@ -66,7 +110,11 @@ pub(crate) fn move_from(
     if role == Role::Primary && !cluster.automatic {
         return Err("failover.mode is Manual".into());
     }
-    let new = new.ok_or("no faster node can take its role")?;
+    let new = new.ok_or_else(|| {
+        let obstacle = |it| shortage::obstacle(observation, primary, it);
+        let obstacle = finding.shortage.and_then(obstacle);
+        obstacle.unwrap_or("no faster node can take its role")
+    })?;
     if let Some(wait) = ctx.tracker.slow_moves.pending_wait(role, observation.wall) {
         return Err(format!(
             "its role has already moved in the last {} s",
@@ -81,10 +129,10 @@ pub(crate) fn move_from(
     if own.slow_for.as_millis() < lasts_ms {
         return Err(format!("{} takes over if this lasts", new.name));
     }
-    let fault = if own.stalled {
-        "has stalled"
-    } else {
-        "is slow"
+    let fault = match finding.shortage {
+        Some(shortage) => shortage.to_string(),
+        None if own.stalled => "has stalled".to_owned(),
+        None => "is slow".to_owned(),
     };
     Ok(SlowMove {
         epoch: view.epoch,
@@ -105,17 +153,29 @@ fn is_faster(observation: &Observation, node: &NodeId, slow: Latency) -> bool {
 
 /// The standby to promote. Without a fast replica, the old primary would become a standby and delay
 /// writes as before.
-fn faster_primary(ctx: Context<'_>, view: &View, slow: Latency) -> Option<NodeId> {
+fn faster_primary(
+    ctx: Context<'_>,
+    view: &View,
+    primary: &NodeReport,
+    slow: Finding<'_>,
+) -> Option<NodeId> {
     let observation = ctx.observation;
-    let is_faster = |node: &NodeId| is_faster(observation, node, slow);
+    let are_faster = |pair: [&NodeId; 2]| match slow.shortage {
+        Some(shortage) => {
+            shortage::spares(observation, shortage, pair)
+                && !pair.iter().any(|it| lags_other_followers(primary, it))
+        }
+        None => pair
+            .iter()
+            .all(|it| is_faster(observation, it, slow.latency)),
+    };
     let replicas = lasting_replacements(observation, view, &view.primary);
     let mut standbys = candidates::promotable(ctx, view).into_iter();
     standbys.find(|node| {
         let hosts = |other| Overlap::of(observation, other, &view.synchronous).hosts;
-        let can_follow = |replica| is_faster(replica) && hosts(replica) <= hosts(&view.primary);
-        is_faster(node)
-            && can_relieve(observation, node, &view.primary)
-            && replicas.iter().any(can_follow)
+        let can_follow =
+            |replica| are_faster([node, replica]) && hosts(replica) <= hosts(&view.primary);
+        can_relieve(observation, node, &view.primary) && replicas.iter().any(can_follow)
     })
 }
 

@@ -84,7 +84,10 @@ fn settled(inputs: Inputs<'_>) -> String {
     }
     let slow = inputs.plan.slow_nodes.iter();
     let slow: Vec<String> = slow
-        .map(|it| format!("{} is slow ({} ms)", it.name, it.latency.as_millis()))
+        .map(|it| match it.shortage {
+            Some(shortage) => format!("{} is slow ({})", it.name, shortage.label()),
+            None => format!("{} is slow ({} ms)", it.name, it.latency.as_millis()),
+        })
         .collect();
     if !slow.is_empty() {
         return slow.join(", ");

@@ -18,6 +18,7 @@ mod restored;
 mod rolled_back;
 mod safety;
 mod scale_down;
+pub mod shortages;
 mod slow_nodes;
 mod standby;
 mod switchover;

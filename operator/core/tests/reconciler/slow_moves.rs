@@ -1,10 +1,12 @@
 //! Moves away from slow nodes, which begin only after a quick read of the view.
 
+use standby_api::reasons::Phase;
 use standby_core::{Latency, Micros};
 use standby_operator_core::model::{Observation, WriteStall};
 use standby_operator_core::reconciler::Effect;
 
 use super::driver::Driver;
+use crate::planner::shortages::{cpu, link, lossy, starved, throttled};
 use crate::support::{ObservationExt, healthy_view, id};
 
 /// The leader after it has seen `change` and made every read that it wanted.
@@ -64,5 +66,26 @@ fn only_lasting_slowness_moves_the_standby_into_the_zone_of_the_primary() {
             });
         });
         assert_eq!(swaps_standby(&driver), swaps, "{zone} {stalled} {seconds}");
+    }
+}
+
+fn steps_down(driver: &Driver) -> bool {
+    driver.count(
+        |it| matches!(it, Effect::Planned(round) if round.plan.phase == Phase::SwitchingOver),
+    ) > 0
+}
+
+#[test]
+fn a_primary_with_a_shortage_steps_down_unless_all_nodes_share_it() {
+    for fault in [throttled, starved, lossy] {
+        assert!(steps_down(&after(fault)));
+        let shared = after(|it| {
+            fault(it);
+            for (from, to) in [(2, 3), (3, 2)] {
+                cpu(it, from).limit = Some(40);
+                link(it, (from, to), 50, 1_000);
+            }
+        });
+        assert!(!steps_down(&shared) && !swaps_standby(&shared));
     }
 }

@@ -23,6 +23,7 @@ fn a_slow_node_is_named_with_its_latency_and_its_peers() {
         let mut plan = observation.first_plan(Micros(0));
         plan.slow_nodes.push(SlowNode {
             name: "db-2".into(),
+            shortage: None,
             latency: Micros(micros),
             peers: vec![("db-1".into(), Micros(450))],
             outlook: "it stays".into(),

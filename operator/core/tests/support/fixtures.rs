@@ -8,8 +8,8 @@ use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 use standby_core::detect::{Loss, Thresholds};
 use standby_operator_core::model::{
     Action, Capabilities, ClusterFacts, Container, DesiredResources, FeedReport, HostFacts,
-    LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts, PrimaryLink, PvcFacts,
-    Recorded, ScrubFinding, ScrubReport, StorageReport, Stream,
+    LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts, Pressure, PrimaryLink,
+    PvcFacts, Recorded, ScrubFinding, ScrubReport, StorageReport, Stream,
 };
 use standby_operator_core::plan::{Plan, plan};
 use standby_operator_core::spec::policy::Policy;
@@ -107,6 +107,7 @@ pub fn report(serial: u32, view: Option<&View>) -> NodeReport {
         stall: None,
         applying: Micros(0),
         sync_latency: None,
+        pressure: Pressure::default(),
         syncing: Micros(0),
         refusal: String::new(),
         refuses_view: false,

@@ -10,8 +10,8 @@ use standby_core::detect::Loss;
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 use standby_operator_core::model::{
     Capabilities, Container, FeedReport, HostFacts, LinkState, Moment, NodeFacts, NodeReport,
-    NodeRole, Observation, Peer, PodFacts, PrimaryLink, PvcFacts, Recorded, StorageReport, Stream,
-    cluster_facts, role_in,
+    NodeRole, Observation, Peer, PodFacts, Pressure, PrimaryLink, PvcFacts, Recorded,
+    StorageReport, Stream, cluster_facts, role_in,
 };
 use standby_operator_core::plan::plan;
 use standby_operator_core::spec::validate::{Settings, validate};
@@ -230,6 +230,7 @@ impl Operator {
             stall: None,
             applying: Micros(0),
             sync_latency: None,
+            pressure: Pressure::default(),
             syncing: Micros(0),
             refusal: String::new(),
             refuses_view: false,

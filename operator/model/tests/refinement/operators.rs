@@ -13,7 +13,7 @@ use standby_model::views::cluster_id;
 use standby_operator_core::model::{
     Action, Capabilities, ClusterFacts, Container, DesiredResources, FeedReport, HostFacts,
     LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts, Precondition,
-    PrimaryLink, PvcFacts, Recorded, StorageReport, Stream, WriteStall, check_record,
+    Pressure, PrimaryLink, PvcFacts, Recorded, StorageReport, Stream, WriteStall, check_record,
 };
 use standby_operator_core::plan::{Plan, plan};
 use standby_operator_core::spec::policy::Policy;
@@ -139,6 +139,7 @@ fn report(world: &World, at: usize, status: Status) -> NodeReport {
         feed: FeedReport::default(),
         applying: Micros(0),
         sync_latency: None,
+        pressure: Pressure::default(),
         syncing: Micros(0),
         version: String::new(),
     }

@@ -10,8 +10,8 @@ use standby_core::replica::{
 use standby_core::{ClusterId, Micros, View};
 use standby_interface::StateMachine;
 use standby_operator_core::model::{
-    Capabilities, FEATURE_FEED, FeedReport, LinkState, NodeReport, NodeRole, Peer, PrimaryLink,
-    StorageReport, Subscription, WriteStall,
+    Capabilities, FEATURE_FEED, FeedReport, LinkState, NodeReport, NodeRole, Peer, Pressure,
+    PrimaryLink, StorageReport, Subscription, WriteStall,
 };
 
 use super::{Command, Event, NodeEvent, Packet, ProcRef, Push, World};
@@ -213,6 +213,7 @@ impl<W: Workload> World<W> {
                 ..FeedReport::default()
             },
             sync_latency: status.sync_latency,
+            pressure: Pressure::default(),
             applying: Micros(0),
             syncing: Micros(0),
             version: String::new(),
