@@ -1,5 +1,5 @@
-//! `bench degraded`: the put rate of one writer before and after a node becomes slow, for Standby and
-//! for three members of etcd. Both run as pods with the same volumes, and with TLS.
+//! `bench degraded`: the put rate before and after a node becomes slow, for Standby and for
+//! three members of etcd. Both run as pods with the same volumes, and with TLS.
 
 mod etcd_pods;
 mod figure;
@@ -45,33 +45,67 @@ struct Fault {
     names: [&'static str; 2],
     title: &'static str,
     degradation: Degradation,
-    on_primary: bool,
+    victims: Victims,
+    writers: usize,
 }
 
-const FAULTS: [Fault; 4] = [
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Victims {
+    Follower,
+    Primary,
+    /// No node would do better, so the primary must stay.
+    All,
+}
+
+const FAULTS: [Fault; 7] = [
     Fault {
         names: ["standby-slow-disk", "etcd-follower-slow-disk"],
         title: "Slow disk on the standby, or on a follower",
         degradation: Degradation::SlowDisk,
-        on_primary: false,
+        victims: Victims::Follower,
+        writers: 1,
     },
     Fault {
         names: ["primary-slow-disk", "etcd-leader-slow-disk"],
         title: "Slow disk on the primary, or on the leader",
         degradation: Degradation::SlowDisk,
-        on_primary: true,
+        victims: Victims::Primary,
+        writers: 1,
     },
     Fault {
         names: ["standby-packet-loss", "etcd-follower-packet-loss"],
         title: "5% packet loss at the standby, or at a follower",
         degradation: Degradation::PacketLoss,
-        on_primary: false,
+        victims: Victims::Follower,
+        writers: 1,
     },
     Fault {
         names: ["primary-packet-loss", "etcd-leader-packet-loss"],
         title: "5% packet loss at the primary, or at the leader",
         degradation: Degradation::PacketLoss,
-        on_primary: true,
+        victims: Victims::Primary,
+        writers: 1,
+    },
+    Fault {
+        names: ["primary-cpu-limit", "etcd-leader-cpu-limit"],
+        title: "4% of a CPU for the primary or leader, 16 writers",
+        degradation: Degradation::CpuLimit,
+        victims: Victims::Primary,
+        writers: 16,
+    },
+    Fault {
+        names: ["shared-cpu-limit", "etcd-shared-cpu-limit"],
+        title: "4% of a CPU for every node, 16 writers",
+        degradation: Degradation::CpuLimit,
+        victims: Victims::All,
+        writers: 16,
+    },
+    Fault {
+        names: ["shared-packet-loss", "etcd-shared-packet-loss"],
+        title: "5% packet loss at every host",
+        degradation: Degradation::PacketLoss,
+        victims: Victims::All,
+        writers: 1,
     },
 ];
 
@@ -85,7 +119,8 @@ struct Subject {
     /// Leads to the primary or leader.
     target: Target,
     primary: Pod,
-    follower: Pod,
+    /// The standby comes first.
+    followers: Vec<Pod>,
 }
 
 /// Runs the benchmark. Each case gets a new cluster, so that no earlier move limits the next.
@@ -100,16 +135,19 @@ pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<(
         for (name, is_etcd) in fault.names.into_iter().zip([false, true]) {
             let namespace = cluster.api.namespace(&format!("bench-{name}")).await?;
             let outcome = async {
-                let subject = if is_etcd {
-                    etcd_pods::start(&cluster, &namespace.name).await?
-                } else {
-                    start_standby(&cluster, &namespace.name).await?
-                };
-                Box::pin(measure(&cluster, subject, fault, options.seconds)).await
+                if !is_etcd {
+                    let run = measure_standby(&cluster, &namespace.name, fault, options.seconds);
+                    return Box::pin(run).await;
+                }
+                let subject = etcd_pods::start(&cluster, &namespace.name).await?;
+                let rates = Box::pin(measure(&cluster, subject, fault, options.seconds)).await?;
+                Ok((rates, None))
             }
             .await;
             namespace.remove().await?;
-            let case = Recovery::of(name, outcome?);
+            let (rates, primary_changes) = outcome?;
+            let mut case = Recovery::of(name, rates);
+            case.primary_changes = primary_changes;
             progress.println(&case.to_string());
             results.cases.push(case);
             save(&results, json)?;
@@ -118,8 +156,9 @@ pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<(
     if let Some(file) = &options.figure {
         let panels = faults
             .iter()
-            .map(|it| it.title)
-            .zip(results.cases.chunks(2));
+            .zip(results.cases.chunks(2))
+            .filter(|(fault, _)| fault.victims != Victims::All)
+            .map(|(fault, cases)| (fault.title, cases));
         std::fs::write(
             file,
             figure::draw(&panels.collect::<Vec<_>>(), options.seconds),
@@ -129,13 +168,24 @@ pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<(
     Ok(())
 }
 
-async fn start_standby(cluster: &Cluster, namespace: &str) -> Result<Subject> {
+/// Returns the rates, and how often the primary has changed.
+async fn measure_standby(
+    cluster: &Cluster,
+    namespace: &str,
+    fault: &Fault,
+    seconds: u32,
+) -> Result<(Vec<u32>, Option<usize>)> {
     let db = Database::create(cluster, namespace, "db").await?;
-    Ok(Subject {
+    let subject = Subject {
         target: db.target().await?,
         primary: db.primary().await?,
-        follower: db.standby().await?,
-    })
+        followers: vec![db.standby().await?, db.replica().await?],
+    };
+    let before = db.status().await?.epoch;
+    let rates = Box::pin(measure(cluster, subject, fault, seconds)).await?;
+    let failovers = db.status().await?.failovers;
+    let changes = failovers.iter().filter(|it| Some(it.epoch) > before);
+    Ok((rates, Some(changes.count())))
 }
 
 /// Returns the number of acknowledged puts in each second, starting with the baseline.
@@ -146,7 +196,7 @@ async fn measure(
     seconds: u32,
 ) -> Result<Vec<u32>> {
     let load = Workload::start(Plan {
-        writers: 1,
+        writers: fault.writers,
         pause_ms: 0,
         long_timeouts: true,
         ..Plan::new(subject.target, "load")
@@ -155,14 +205,18 @@ async fn measure(
     load.wait_for_acks(WRITES_AROUND).await?;
     sleep(Duration::from_secs(BASELINE_SECONDS.into())).await;
     let start_us = now_us() - i64::from(BASELINE_SECONDS) * 1_000_000;
-    let victim = if fault.on_primary {
-        &subject.primary
-    } else {
-        &subject.follower
-    };
-    let guard = fault.degradation.inject(cluster, victim).await?;
+    let mut victims = subject.followers;
+    match fault.victims {
+        Victims::Follower => victims.truncate(1),
+        Victims::Primary => victims = vec![subject.primary],
+        Victims::All => victims.push(subject.primary),
+    }
+    let mut guards = Vec::new();
+    for victim in &victims {
+        guards.push(fault.degradation.inject(cluster, victim).await?);
+    }
     sleep(Duration::from_secs(seconds.into())).await;
-    guard.undo();
+    drop(guards);
     let (history, verdict) = load.finish().await?;
     ensure(verdict.is_clean(), || format!("{:?}", verdict.examples))?;
     let mut rates = vec![0; (BASELINE_SECONDS + seconds) as usize];

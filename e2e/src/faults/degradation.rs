@@ -8,6 +8,7 @@ use super::disk::{Throttle, throttle};
 use super::guard::FaultGuard;
 use super::locate::host_of;
 use super::packets::lose_packets;
+use super::process::starve;
 use crate::cluster::Cluster;
 use crate::database::NODE_CONTAINER;
 use crate::error::Result;
@@ -19,6 +20,8 @@ pub enum Degradation {
     SlowDisk,
     /// Its host loses 5% of the incoming packets.
     PacketLoss,
+    /// Its container is held to 4% of a CPU.
+    CpuLimit,
 }
 
 impl Degradation {
@@ -36,6 +39,7 @@ impl Degradation {
                 )
             }
             Self::PacketLoss => lose_packets(cluster, host_of(cluster, pod)?.name, 20).await,
+            Self::CpuLimit => starve(cluster, pod, NODE_CONTAINER, 40),
         }
     }
 }

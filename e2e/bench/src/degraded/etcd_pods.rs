@@ -49,7 +49,7 @@ pub(super) async fn start(cluster: &Cluster, namespace: &str) -> Result<Subject>
         .apply_text(&json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string())
         .await?;
     let find = async || {
-        let (mut leader, mut follower) = (None, None);
+        let (mut leader, mut followers) = (None, Vec::new());
         for name in &names {
             let pod = cluster.api.objects(namespace).get(name).await?;
             let target = Target {
@@ -65,16 +65,14 @@ pub(super) async fn start(cluster: &Cluster, namespace: &str) -> Result<Subject>
             {
                 leader = Some((target, pod));
             } else {
-                follower = Some(pod);
+                followers.push(pod);
             }
         }
-        let found = leader
-            .zip(follower)
-            .map(|((target, primary), follower)| Subject {
-                target,
-                primary,
-                follower,
-            });
+        let found = leader.map(|(target, primary)| Subject {
+            target,
+            primary,
+            followers,
+        });
         found.ok_or_else(|| Error::Unexpected("there is no leader".to_owned()))
     };
     poll_until(

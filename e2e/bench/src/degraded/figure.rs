@@ -8,17 +8,14 @@ const HEIGHT: u32 = 150;
 const MARGIN: u32 = 70;
 const COLORS: [&str; 2] = ["#1f6feb", "#d1570b"];
 
-/// Each panel has a title, and the cases of Standby and etcd. All share one scale.
+/// Each panel has a title, and the cases of Standby and etcd.
 pub fn draw(panels: &[(&str, &[Recovery])], seconds: u32) -> String {
-    let rates = panels
-        .iter()
-        .flat_map(|(_, cases)| *cases)
-        .flat_map(|it| &it.puts_per_second);
-    let top = rates.copied().fold(1, u32::max).next_multiple_of(100);
     let x = |second: u32| second * WIDTH / (BASELINE_SECONDS + seconds);
-    let y = |rate: u32| HEIGHT - rate * HEIGHT / top;
     let (mut parts, mut height) = (Vec::new(), 0);
     for (number, (title, cases)) in (0..).zip(panels) {
+        let rates = cases.iter().flat_map(|it| &it.puts_per_second);
+        let top = rates.copied().fold(1, u32::max).next_multiple_of(100);
+        let y = |rate: u32| HEIGHT - rate * HEIGHT / top;
         let [left, above] = [(number % 2, WIDTH), (number / 2, HEIGHT)]
             .map(|(at, size)| MARGIN + at * (size + MARGIN));
         height = above + HEIGHT + MARGIN / 2;
@@ -53,7 +50,7 @@ pub fn draw(panels: &[(&str, &[Recovery])], seconds: u32) -> String {
     format!(
         r#"<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" font-family="sans-serif" font-size="13">
 <rect width="100%" height="100%" fill="white"/>
-<text x="20" y="28" font-size="16">Puts per second of one writer, with a fault from 0 s on:
+<text x="20" y="28" font-size="16">Puts per second (one writer unless noted), with a fault from 0 s on:
  <tspan fill="{ours}">Standby</tspan> and <tspan fill="{theirs}">three-member etcd</tspan></text>
 {parts}
 </svg>

@@ -20,6 +20,8 @@ pub struct Recovery {
     /// The final rate over the baseline.
     ratio: f64,
     baseline: f64,
+    /// Switchovers and failovers; not counted for etcd.
+    pub primary_changes: Option<usize>,
     pub puts_per_second: Vec<u32>,
 }
 
@@ -38,6 +40,7 @@ impl Recovery {
             recovered_ms: first.map(|second| second * 1_000),
             ratio: mean(&after[after.len() - before.len()..]) / baseline,
             baseline,
+            primary_changes: None,
             puts_per_second: rates,
         }
     }
@@ -59,6 +62,9 @@ impl fmt::Display for Recovery {
             f,
             "{name:<28} {baseline:>5.0} puts/s, finally {ratio:.2} of that; "
         )?;
+        if let Some(changes) = self.primary_changes {
+            write!(f, "changes of primary: {changes}; ")?;
+        }
         match self.recovered_ms {
             Some(millis) => write!(f, "recovered after {millis} ms"),
             None => f.write_str("not recovered"),

@@ -1,5 +1,7 @@
 //! Failures of nodes, hosts, links and the control plane, and switchovers.
 
+pub mod all_hosts_lossy;
+pub mod all_nodes_throttled;
 pub mod api_server_down;
 pub mod api_server_slow;
 pub mod api_store_restored;
@@ -15,6 +17,7 @@ pub mod kubelets_stopped;
 pub mod leader_and_primary_gone;
 pub mod leader_partitioned;
 pub mod lease_deleted;
+pub mod lossy_primary;
 pub mod lossy_standby;
 pub mod manual_mode;
 pub mod one_way_partition;
@@ -44,6 +47,7 @@ pub mod standby_partitioned_from_primary;
 pub mod switchover;
 pub mod switchover_target_dies;
 pub mod switchover_without_api;
+pub mod throttled_primary;
 pub mod two_faults;
 pub mod two_nodes;
 pub mod two_standbys;

@@ -1,0 +1,16 @@
+//! Every node has the same low CPU limit, which is reported and does not move the primary.
+
+use standby_e2e::error::Result;
+use standby_e2e::faults::Degradation;
+
+use crate::runner::TestEnv;
+use crate::support::slow_nodes::expect_report_only;
+
+pub async fn run(env: &TestEnv) -> Result<()> {
+    expect_report_only(
+        env,
+        Degradation::CpuLimit,
+        "raise spec.resources.limits.cpu",
+    )
+    .await
+}

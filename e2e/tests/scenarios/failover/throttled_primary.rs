@@ -1,0 +1,11 @@
+//! The primary is held to 4% of a CPU. It is switched over, and does not become the standby.
+
+use standby_e2e::error::Result;
+use standby_e2e::faults::Degradation;
+
+use crate::runner::TestEnv;
+use crate::support::slow_nodes::expect_switchover;
+
+pub async fn run(env: &TestEnv) -> Result<()> {
+    expect_switchover(env, Degradation::CpuLimit, "CPU limit of 40 millicores").await
+}
