@@ -13,6 +13,7 @@ pub use coordinator::{Coordinator, NEW_HISTORY_DESCRIPTION};
 pub use lock::{ClientId, Expired};
 pub use oids::Allocation;
 use standby_zeo_protocol::{Oid, Tid};
+pub(crate) use transaction::split_piece;
 pub use transaction::{Current, Transaction};
 #[cfg(feature = "mutants")]
 pub use vote::Mutant;

@@ -12,6 +12,7 @@ mod iterators;
 mod link;
 mod listings;
 mod loads;
+mod output;
 mod session;
 mod top;
 mod undo;
@@ -23,11 +24,11 @@ use std::future::pending;
 use std::sync::Arc;
 
 use futures::StreamExt as _;
-use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use standby_diagnosis::top::Source;
 use standby_zeo_protocol::{Call, Dict, Encode, Message, Tid, Value};
 use tokio::time::{Instant, sleep_until, timeout};
+use tokio_util::task::AbortOnDropHandle;
 
 use self::arguments::Arguments;
 use self::downloads::Download;
@@ -50,6 +51,9 @@ type Outcome<T = ()> = Result<T, Failure>;
 
 /// A call's result; `None` if the handler replies by itself, now or later.
 type Reply = Option<Value>;
+
+/// Replies to a call that ran in the background.
+type Answer = Box<dyn FnOnce(&mut Connection) -> Outcome + Send>;
 
 const NONE: Reply = Some(Value::None);
 
@@ -80,7 +84,7 @@ struct Connection {
     finishing: VecDeque<(Tid, Value)>,
     iterators: Iterators,
     downloads: VecDeque<Download>,
-    background: FuturesUnordered<BoxFuture<'static, (Value, Outcome<Value>)>>,
+    background: FuturesUnordered<AbortOnDropHandle<Answer>>,
 }
 
 /// Serves a client until it disconnects, the server stops, or `term` ends.
@@ -166,11 +170,11 @@ impl Connection {
             };
             tokio::select! {
                 biased;
-                Some((id, result)) = self.background.next() => {
+                Some(answer) = self.background.next() => {
                     self.deliver()?;
-                    self.answer(&id, result.map(Some))?;
+                    answer.map_err(|error| Failure::Closed(error.to_string()))?(self)?;
                 }
-                read = self.link.read(&self.shared.requests), if may_read => read?,
+                read = self.link.read(), if may_read => read?,
                 () = self.mailbox.wake.notified() => {}
                 () = runnable => {}
             }
@@ -204,6 +208,7 @@ impl Connection {
                 result if call.one_way => drop(result?),
                 result => self.answer(&call.id, result)?,
             }
+            self.link.release_input();
         }
         Ok(true)
     }
@@ -241,6 +246,11 @@ impl Connection {
         let replies_itself = matches!(
             method,
             b"loadBefore"
+                | b"loadSerial"
+                | b"getInvalidations"
+                | b"history"
+                | b"record_iternext"
+                | b"iterator_record_next"
                 | b"vote"
                 | b"tpc_finish"
                 | b"sendBlob"
@@ -299,16 +309,16 @@ impl Connection {
             b"set_importing" => self.set_importing(args).await,
             b"check_blob" => self.check_blob(args),
             b"top" => self.top(args),
-            b"getInvalidations" => self.missed_invalidations(args).await,
+            b"getInvalidations" => self.missed_invalidations(args),
             b"loadSerial" => self.load_serial(args).await,
             b"getTid" => self.current_tid(args).await,
-            b"record_iternext" => self.next_current_record(args).await,
-            b"history" => self.history(args).await,
+            b"record_iternext" => self.next_current_record(args),
+            b"history" => self.history(args),
             b"undoLog" | b"undoInfo" => self.undo_log(args),
             b"sendBlob" => self.send_blob(args).await,
-            b"iterator_start" => self.iterators.start(args, self.seen),
+            b"iterator_start" => self.iterators.start(args, self.seen, &self.shared),
             b"iterator_next" => self.next_transaction(args).await,
-            b"iterator_record_start" => self.iterators.start_records(args, &self.shared.reader),
+            b"iterator_record_start" => self.iterators.start_records(args, &self.shared),
             b"iterator_record_next" => self.next_record(args).await,
             b"iterator_gc" => self.iterators.close(args),
             _ => Err(Failure::Protocol(format!(
@@ -335,8 +345,15 @@ impl Connection {
         result: impl Future<Output = Outcome<Value>> + Send + 'static,
     ) {
         let id = args.id().clone();
-        self.background
-            .push(Box::pin(async move { (id, result.await) }));
+        self.in_background(async move {
+            let result = result.await.map(Some);
+            Box::new(move |connection: &mut Self| connection.answer(&id, result)) as Answer
+        });
+    }
+
+    /// It is a task, so that it holds nothing up while the connection waits for its client.
+    fn in_background(&mut self, answer: impl Future<Output = Answer> + Send + 'static) {
+        (self.background).push(AbortOnDropHandle::new(tokio::spawn(answer)));
     }
 
     /// Sends the published commits: the reply for one of this client's, an invalidation for others.
@@ -372,7 +389,7 @@ impl Connection {
                     self.shared.metrics.commits.inc();
                 }
                 Some((tid, _)) => return Err(Failure::Closed(format!("commit {tid} was skipped"))),
-                None => self.link.invalidate(commit.tid, &commit.oids),
+                None => self.link.invalidate(commit),
             }
         }
         if self.mailbox.resized.take() {

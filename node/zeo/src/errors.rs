@@ -73,6 +73,13 @@ pub(crate) fn transaction_error(message: impl Display) -> Exception {
     with_message("ZODB.POSException.StorageTransactionError", message)
 }
 
+/// Applications retry a conflict, and clients rebuild no other transient error.
+pub(crate) fn transient_error(message: &'static str) -> Exception {
+    let unknown = ["oid", "class_name", "serials"].map(|name| (name, Value::None));
+    let data = Value::dict([("message", message.into())].into_iter().chain(unknown));
+    Exception::new("ZODB.POSException.ConflictError", data)
+}
+
 pub(crate) fn read_only_error() -> Exception {
     Exception::new("ZODB.POSException.ReadOnlyError", Value::Tuple(Vec::new()))
 }

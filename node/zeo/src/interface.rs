@@ -55,7 +55,7 @@ impl Interface for Zeo {
         let directory = Directory::open(dir.path(), options.blob_dir.as_deref());
         let directory = Arc::new(directory.map_err(storage_error)?);
         let mut state = open_store(options, budget, dir, Arc::clone(&directory))?;
-        let invalidations = Arc::new(Invalidations::default());
+        let invalidations = Arc::new(Invalidations::within(budget.invalidations));
         state.set_observer(invalidations.clone());
         let spawned = state.maintenance().spawn(dir.failure_handler());
         spawned.map_err(storage_error)?;
@@ -101,6 +101,7 @@ impl Interface for Zeo {
             state_dir: self.state_dir.clone(),
             blob_dir: self.blob_dir.clone(),
             buffer_bytes: self.budget.buffers,
+            has_memory_limit: self.options.memory_limit.is_some(),
             registry: parts.registry,
         })?;
         let server = self.server.get_or_init(|| server).clone();

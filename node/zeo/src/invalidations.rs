@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
+use standby_zeo_protocol::Oid;
 use standby_zeo_store::{Committed, Observer};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -67,9 +68,37 @@ struct Queue {
 #[derive(Default)]
 pub struct Invalidations {
     queues: Mutex<BTreeMap<ClientId, Queue>>,
+    /// The memory for the queues' entries, and again for the oids that they share.
+    bytes_max: Option<usize>,
 }
 
 impl Invalidations {
+    /// Queues that disconnect the clients furthest behind, so as to stay within `bytes`.
+    #[must_use]
+    pub fn within(bytes: Option<u64>) -> Self {
+        Self {
+            queues: Mutex::default(),
+            bytes_max: bytes.and_then(|bytes| usize::try_from(bytes / 2).ok()),
+        }
+    }
+
+    /// The most commits and oids that a queue may have before it gets more.
+    fn bounds(&self, queues: &BTreeMap<ClientId, Queue>) -> (usize, usize) {
+        let bytes_max = self.bytes_max.unwrap_or(usize::MAX);
+        let total_max = bytes_max / size_of::<Committed>();
+        let total: usize = queues.values().map(|it| it.commits.capacity()).sum();
+        let commits = if total > total_max {
+            total_max / queues.len()
+        } else {
+            INVALIDATIONS_MAX
+        };
+        let oids = bytes_max / size_of::<Oid>();
+        (
+            commits.min(INVALIDATIONS_MAX),
+            oids.min(INVALIDATED_OIDS_MAX),
+        )
+    }
+
     pub(crate) fn subscribe(
         self: &Arc<Self>,
         id: ClientId,
@@ -105,12 +134,15 @@ impl Observer for Invalidations {
     fn committed(&self, commits: &[Committed]) {
         let oids: usize = commits.iter().map(|commit| commit.oids.len()).sum();
         let mut woken = Vec::new();
-        for queue in self.queues.lock().values_mut() {
-            if queue.commits.len() > INVALIDATIONS_MAX || queue.oids > INVALIDATED_OIDS_MAX {
-                // The queue stays full, so the connection never takes a list with a gap.
-                queue
-                    .mailbox
-                    .close("the client is too far behind with invalidations");
+        let mut queues = self.queues.lock();
+        let (commits_max, oids_max) = self.bounds(&queues);
+        for queue in queues.values_mut() {
+            let mailbox = &queue.mailbox;
+            if queue.commits.len() > commits_max || queue.oids > oids_max {
+                // Closed first, so the connection never takes a list with a gap.
+                mailbox.close("the client is too far behind with invalidations");
+                mailbox.commits.raise();
+                (queue.commits, queue.oids) = (Vec::new(), usize::MAX);
                 continue;
             }
             queue.commits.extend_from_slice(commits);
@@ -118,7 +150,8 @@ impl Observer for Invalidations {
             queue.mailbox.commits.raise();
             woken.push(Arc::clone(&queue.mailbox));
         }
-        // Outside the lock, which each woken connection takes first.
+        // Each woken connection takes the lock first.
+        drop(queues);
         for mailbox in woken {
             mailbox.wake.notify_one();
         }

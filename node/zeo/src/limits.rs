@@ -46,30 +46,42 @@ pub const INVALIDATIONS_MAX: usize = 100_000;
 pub const INVALIDATED_OIDS_MAX: usize = 2 * TRANSACTION_OBJECTS_MAX;
 /// The oids returned to a reconnecting client. Beyond this it drops its cache.
 pub const MISSED_OIDS_MAX: usize = 1_000_000;
+/// The memory of each of them while they are collected.
+pub const MISSED_OID_BYTES: usize = 16;
+/// The memory of an iterator, without what it has read ahead.
+pub const ITERATOR_BYTES: usize = KIB;
 /// Open iterators of one connection. Beyond this, the oldest record iterator is closed.
 pub const ITERATORS_MAX: usize = 1024;
 /// Record bytes that an iterator reads ahead.
 pub const ITERATOR_READ_AHEAD_BYTES: usize = 64 * KIB;
 /// Slow calls (pack, undo log) or blob downloads that one connection runs at once.
 pub const BACKGROUND_CALLS_MAX: usize = 16;
+/// Undo log searches and blob checks that run at once.
+pub const SCANS_MAX: usize = 8;
 /// The approximate size of a history or undo log reply.
 pub const LISTING_BYTES_MAX: usize = 64 * MIB;
 
-/// The minimum free space in a connection's input buffer for a read.
-pub const READ_BYTES: usize = 32 * KIB;
+/// A connection's input, output and unstaged changes need no reservation up to this size.
+pub const UNRESERVED_BYTES: usize = 16 * KIB;
+/// The size of a message beside its record or its oids.
+pub const MESSAGE_OVERHEAD_BYTES: usize = 128;
+/// The memory of an object in an open transaction's index.
+pub const TRANSACTION_OBJECT_BYTES: usize = 120;
 /// Output that is collected before it is written.
 pub const BATCH_BYTES: usize = 256 * KIB;
 /// Loads, index lookups or undo records handled in one call on a blocking thread.
 pub const BATCH_ITEMS: usize = 1024;
-/// A larger request or load reply waits for memory, and its buffer is freed afterward.
+/// Larger requests share other memory than smaller ones.
 pub const LARGE_MESSAGE_BYTES: usize = MIB;
 
 /// How long a client may take to answer the greeting.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Silence after an M5 greeting that suggests a client without msgpack.
 pub const HANDSHAKE_SILENCE: Duration = Duration::from_secs(5);
-/// How long a client may pause in the middle of a large message, for which others may be waiting.
-pub const LARGE_MESSAGE_PAUSE: Duration = Duration::from_secs(30);
+/// How long a client may pause in the middle of a request for which memory is reserved.
+pub const MESSAGE_PAUSE: Duration = Duration::from_secs(30);
+/// The same while others wait for that memory.
+pub const CONTENDED_PAUSE: Duration = Duration::from_secs(2);
 /// How long the last replies may take before a connection is closed for a protocol error.
 pub const LAST_REPLIES_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a client may accept no output.

@@ -17,12 +17,12 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::budget::Budget;
+use crate::budget::Memory;
 use crate::clock::{Reading, time_ahead};
 use crate::event_log::EventLog;
 use crate::invalidations::Invalidations;
 use crate::limits::{
-    BLOCKED_POLL, CLOCK_POLL, CONNECTIONS_MAX, QUIESCE_TIMEOUT, TERM_RETRY, TERM_WAIT,
+    BLOCKED_POLL, CLOCK_POLL, CONNECTIONS_MAX, QUIESCE_TIMEOUT, SCANS_MAX, TERM_RETRY, TERM_WAIT,
     UNCONFIRMED_BLOCKED, UNCONFIRMED_PRIMARY,
 };
 use crate::metrics::{Metrics, register_gauges};
@@ -55,8 +55,10 @@ pub struct ServerParts {
     pub state_dir: PathBuf,
     /// The store's blob directory, in which clients with a shared directory leave their uploads.
     pub blob_dir: PathBuf,
-    /// The memory for large requests and load replies, on all connections together.
+    /// The memory for replies, on all connections together. The other buffers are sized by it.
     pub buffer_bytes: u64,
+    /// Whether the process has a memory limit, for which a client may be refused or disconnected.
+    pub has_memory_limit: bool,
     /// The registry for the server's metrics.
     pub registry: Registry,
 }
@@ -99,8 +101,8 @@ impl Server {
             replication: parts.replication,
             state_dir: parts.state_dir,
             blob_dir: parts.blob_dir,
-            requests: Budget::new(parts.buffer_bytes / 2),
-            replies: Budget::new(parts.buffer_bytes / 2),
+            memory: Arc::new(Memory::new(parts.buffer_bytes, parts.has_memory_limit)),
+            scans: Arc::new(Semaphore::new(SCANS_MAX)),
             metrics: Metrics::register(&parts.registry)?,
             log,
             top: Top::default(),
@@ -114,6 +116,7 @@ impl Server {
             client_ids: AtomicU64::new(0),
         });
         register_gauges(&parts.registry, &shared)?;
+        shared.memory.replies.register_metrics(&parts.registry)?;
         Ok(Self { shared })
     }
 

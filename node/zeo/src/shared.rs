@@ -13,7 +13,7 @@ use standby_zeo_store::Reader;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::budget::Budget;
+use crate::budget::Memory;
 use crate::clock::{Reading, unix_now};
 use crate::commit::ClientId;
 use crate::errors::Failure;
@@ -31,10 +31,9 @@ pub(crate) struct Shared {
     pub(crate) replication: Arc<dyn OrderedReplication<()>>,
     pub(crate) state_dir: PathBuf,
     pub(crate) blob_dir: PathBuf,
-    /// Requests and replies have separate budgets, because a connection may hold one while it waits
-    /// for the other.
-    pub(crate) requests: Budget,
-    pub(crate) replies: Budget,
+    pub(crate) memory: Arc<Memory>,
+    /// Permits for [`Shared::scan`].
+    pub(crate) scans: Arc<Semaphore>,
     pub(crate) metrics: Metrics,
     pub(crate) log: EventLog,
     pub(crate) top: Top,
@@ -79,6 +78,19 @@ impl Shared {
         let reader = self.reader.clone();
         let done = tokio::task::spawn_blocking(move || read(&reader)).await;
         done.map_err(|error| Failure::Closed(error.to_string()))?
+    }
+
+    /// Like [`Shared::read`], for a read that is too long for a turn. Only a few run at once.
+    pub(crate) async fn scan<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Reader) -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let permit = Arc::clone(&self.scans).acquire_owned().await;
+        let scan = move |reader: &Reader| {
+            let _permit = permit;
+            read(reader)
+        };
+        self.read(scan).await
     }
 
     /// The fields of `server_status` and `ruok`.

@@ -184,13 +184,20 @@ impl Transaction {
 
     /// The next full piece to submit.
     pub fn take_piece(&mut self) -> Option<Command> {
-        (self.buffer.len() >= PIECE_BYTES).then(|| {
-            self.staged += PIECE_BYTES as u64;
-            Command::Piece {
-                stage: self.stage,
-                bytes: self.buffer.split_to(PIECE_BYTES).freeze(),
-            }
-        })
+        self.take_piece_from(PIECE_BYTES)
+    }
+
+    /// The next piece to submit, if at least `min_bytes` are buffered.
+    pub fn take_piece_from(&mut self, min_bytes: usize) -> Option<Command> {
+        let bytes = split_piece(&mut self.buffer, min_bytes)?;
+        self.staged += bytes.len() as u64;
+        let stage = self.stage;
+        Some(Command::Piece { stage, bytes })
+    }
+
+    /// The number of objects that it writes or checks.
+    pub fn objects(&self) -> usize {
+        self.writes.len() + self.reads.len()
     }
 
     /// The commands that drop what the transaction has staged.
@@ -398,13 +405,24 @@ impl Transaction {
     }
 
     fn check_count(&self) -> Result<(), Refusal> {
-        if self.writes.len() + self.reads.len() <= TRANSACTION_OBJECTS_MAX {
+        if self.objects() <= TRANSACTION_OBJECTS_MAX {
             return Ok(());
         }
         Err(Refusal::Invalid(format!(
             "a transaction may write and check at most {TRANSACTION_OBJECTS_MAX} objects"
         )))
     }
+}
+
+/// Takes a piece from a buffer that has at least `min_bytes`.
+pub(crate) fn split_piece(buffer: &mut BytesMut, min_bytes: usize) -> Option<Bytes> {
+    let size = Some(buffer.len().min(PIECE_BYTES)).filter(|size| *size >= min_bytes)?;
+    let piece = buffer.split_to(size).freeze();
+    if buffer.len() < PIECE_BYTES {
+        // The rest must not keep a large record's allocation alive.
+        *buffer = BytesMut::from(&buffer[..]);
+    }
+    Some(piece)
 }
 
 fn record_size(oid: Oid, data: &[u8]) -> Result<u32, Refusal> {

@@ -87,7 +87,7 @@ impl Connection {
         let (shared, abandoned) = (Arc::clone(&self.shared), CancellationToken::new());
         self.answer_later(args, async move {
             let _guard = abandoned.clone().drop_guard();
-            let checked = shared.read(move |reader| match reader.inspect_blob(oid, tid)? {
+            let checked = shared.scan(move |reader| match reader.inspect_blob(oid, tid)? {
                 Some(mut blob) => {
                     while read
                         && !abandoned.is_cancelled()

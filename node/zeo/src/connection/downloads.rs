@@ -8,7 +8,7 @@ use standby_zeo_store::{Blob, Reader};
 use super::arguments::Arguments;
 use super::{Connection, Outcome, Reply};
 use crate::errors::missing_object;
-use crate::limits::BATCH_BYTES;
+use crate::limits::{MESSAGE_OVERHEAD_BYTES, UNRESERVED_BYTES};
 
 pub(super) struct Download {
     id: Value,
@@ -19,8 +19,8 @@ pub(super) struct Download {
 }
 
 impl Download {
-    fn next_chunk(mut self) -> Outcome<(Self, Option<Bytes>)> {
-        let chunk = self.blob.next_chunk(BATCH_BYTES)?;
+    fn next_chunk(mut self, bytes: usize) -> Outcome<(Self, Option<Bytes>)> {
+        let chunk = self.blob.next_chunk(bytes)?;
         let size = chunk
             .as_ref()
             .map_or(self.remaining, |chunk| chunk.len() as u64);
@@ -38,6 +38,7 @@ impl Connection {
         } else {
             Reader::open_blob
         };
+        let bytes = self.chunk_bytes().await?;
         let opened = self.shared.read(move |reader| {
             let blob = open(reader, oid, tid)?.ok_or_else(|| missing_object(oid))?;
             let remaining = blob.size();
@@ -48,7 +49,7 @@ impl Connection {
                 blob,
                 remaining,
             }
-            .next_chunk()
+            .next_chunk(bytes)
         });
         let (download, chunk) = opened.await?;
         self.link.notify("receiveBlobStart", (oid, tid));
@@ -60,13 +61,21 @@ impl Connection {
         let Some(download) = self.downloads.pop_front() else {
             return Ok(());
         };
-        let id = download.id.clone();
-        match self.shared.read(move |_| download.next_chunk()).await {
+        let (id, bytes) = (download.id.clone(), self.chunk_bytes().await?);
+        match self.shared.read(move |_| download.next_chunk(bytes)).await {
             Ok((download, chunk)) => self.send_chunk(download, chunk),
             // Without `receiveBlobStop` the client never uses the partial file.
             Err(failure) => self.answer(&id, Err(failure))?,
         }
         Ok(())
+    }
+
+    /// Reserves the memory for a chunk, which is small while memory is short.
+    async fn chunk_bytes(&mut self) -> Outcome<usize> {
+        if self.link.output.room() < UNRESERVED_BYTES / 2 || self.link.is_full() {
+            self.flush().await?;
+        }
+        Ok(self.link.output.room() - MESSAGE_OVERHEAD_BYTES)
     }
 
     fn send_chunk(&mut self, download: Download, chunk: Option<Bytes>) {

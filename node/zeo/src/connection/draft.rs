@@ -12,9 +12,10 @@ use tokio::io::AsyncReadExt as _;
 
 use super::Outcome;
 use super::undo::Undo;
-use crate::commit::{Conflict, Refusal, Transaction, Vote};
-use crate::errors::{Failure, missing_object, transaction_error};
-use crate::limits::BLOB_BYTES_MAX;
+use crate::budget::{Memory, Share};
+use crate::commit::{Conflict, Refusal, Transaction, Vote, split_piece};
+use crate::errors::{Failure, missing_object, transaction_error, transient_error};
+use crate::limits::{BLOB_BYTES_MAX, TRANSACTION_OBJECT_BYTES, UNRESERVED_BYTES};
 use crate::shared::Shared;
 use crate::space::{Claim, Need};
 use crate::term::Term;
@@ -44,10 +45,19 @@ pub(super) struct Draft {
     /// The size of the uploaded blobs.
     blob_bytes: u64,
     claim: Option<Claim>,
+    memory: Arc<Memory>,
+    /// The memory for full pieces, and for the index of the objects.
+    buffers: Share,
+    index: Share,
 }
 
 impl Draft {
-    pub(super) fn new(term: Arc<Term>, metadata: Metadata, tid: Option<Tid>) -> Self {
+    pub(super) fn new(
+        term: Arc<Term>,
+        memory: Arc<Memory>,
+        metadata: Metadata,
+        tid: Option<Tid>,
+    ) -> Self {
         Self {
             transaction: Transaction::new(metadata, tid, term.new_stage()),
             vote: Vote::default(),
@@ -60,12 +70,44 @@ impl Draft {
             flushed: 0,
             blob_bytes: 0,
             claim: None,
+            memory,
+            buffers: Share::default(),
+            index: Share::default(),
         }
+    }
+
+    /// The size from which `buffered` bytes are staged. Pieces are small while memory is short.
+    fn piece_bytes(&mut self, buffered: u64) -> usize {
+        let is_covered = buffered < UNRESERVED_BYTES as u64
+            || (self.memory.drafts).try_grow(&mut self.buffers, 2 * PIECE_BYTES);
+        if is_covered {
+            PIECE_BYTES
+        } else {
+            UNRESERVED_BYTES
+        }
+    }
+
+    /// Reserves the memory of the transaction's objects. Waiting could deadlock with another one.
+    pub(super) fn reserve_index(&mut self) -> Outcome {
+        let (objects, pool) = (self.transaction.objects(), &self.memory.objects);
+        let bytes = objects * TRANSACTION_OBJECT_BYTES;
+        if pool.try_grow(&mut self.index, bytes) {
+            return Ok(());
+        }
+        Err(Failure::Raise(if pool.can_hold(bytes) {
+            transient_error("other open transactions take the server's memory")
+        } else {
+            transaction_error(format!(
+                "the server's memory limit allows no transaction with {objects} objects"
+            ))
+        }))
     }
 
     /// Submits the full pieces. While this waits, the client's socket is not read.
     pub(super) async fn stage_pieces(&mut self) -> Outcome {
-        while let Some(piece) = self.transaction.take_piece() {
+        self.reserve_index()?;
+        let min_bytes = self.piece_bytes(self.transaction.size() - self.transaction.staged());
+        while let Some(piece) = self.transaction.take_piece_from(min_bytes) {
             self.term.stage(&piece, false).await?;
         }
         Ok(())
@@ -121,6 +163,8 @@ impl Draft {
     }
 
     pub(super) async fn append_blob(&mut self, chunk: &[u8]) -> Outcome {
+        let size = self.upload.as_ref().map_or(0, |it| it.size) + chunk.len() as u64;
+        let min_bytes = self.piece_bytes(size);
         let upload = self.upload.as_mut().ok_or_else(interleaved_blobs)?;
         upload.size += chunk.len() as u64;
         if upload.size > BLOB_BYTES_MAX {
@@ -130,8 +174,8 @@ impl Draft {
             .into());
         }
         upload.buffer.extend_from_slice(chunk);
-        while upload.buffer.len() >= PIECE_BYTES {
-            let (stage, bytes) = (upload.stage, upload.buffer.split_to(PIECE_BYTES).freeze());
+        while let Some(bytes) = split_piece(&mut upload.buffer, min_bytes) {
+            let stage = upload.stage;
             self.term
                 .stage(&Command::Piece { stage, bytes }, true)
                 .await?;

@@ -18,16 +18,16 @@ pub(super) async fn greet(shared: &Shared, stream: Box<dyn Stream>, peer: &str) 
         WireEncoding::Pickle => Encoding::Pickle,
         WireEncoding::Msgpack => Encoding::Msgpack,
     };
-    let mut link = Link::new(stream, encoding);
+    let mut link = Link::new(stream, encoding, &shared.memory);
     link.send_frame(encoding.handshake());
-    let mut answer = timeout(HANDSHAKE_SILENCE, first_frame(shared, &mut link)).await;
+    let mut answer = timeout(HANDSHAKE_SILENCE, first_frame(&mut link)).await;
     if answer.is_err() {
         if encoding == Encoding::Msgpack {
             let cure = "no answer to the M5 greeting: install the msgpack package on the client, \
                         or use the pickle encoding";
             shared.log.write(Severity::Warning, peer, cure);
         }
-        answer = timeout(HANDSHAKE_TIMEOUT, first_frame(shared, &mut link)).await;
+        answer = timeout(HANDSHAKE_TIMEOUT, first_frame(&mut link)).await;
     }
     // Probes and clients that try several addresses end here, too often to be logged.
     let Ok(Ok(answer)) = answer else {
@@ -50,13 +50,13 @@ pub(super) async fn greet(shared: &Shared, stream: Box<dyn Stream>, peer: &str) 
     Some(link)
 }
 
-async fn first_frame(shared: &Shared, link: &mut Link) -> Outcome<Bytes> {
+async fn first_frame(link: &mut Link) -> Outcome<Bytes> {
     link.flush().await?;
     loop {
         if let Some(frame) = link.next_frame(HANDSHAKE_BYTES_MAX)? {
             return Ok(frame);
         }
-        link.read(&shared.requests).await?;
+        link.read().await?;
     }
 }
 

@@ -5,26 +5,41 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use standby_zeo_protocol::{Tid, Value, extension};
-use standby_zeo_store::{Part, Reader, Record, Records, StoreError, Transaction};
+use bytes::Bytes;
+use standby_zeo_protocol::{Oid, Tid, Value, extension};
+use standby_zeo_store::{Part, Record, Records, StoreError};
 
 use super::arguments::Arguments;
+use super::loads::size;
 use super::{Connection, NONE, Outcome, Reply};
+use crate::budget::Share;
 use crate::errors::{key_error, storage_error, value_error};
-use crate::limits::{BATCH_ITEMS, ITERATOR_READ_AHEAD_BYTES, ITERATORS_MAX};
+use crate::limits::{
+    ITERATOR_BYTES, ITERATOR_READ_AHEAD_BYTES, ITERATORS_MAX, MESSAGE_OVERHEAD_BYTES,
+    UNRESERVED_BYTES,
+};
+use crate::shared::Shared;
 
 struct TransactionCursor {
     next: Tid,
     stop: Tid,
     /// The transaction returned last, whose records the client may ask for.
-    current: Option<Transaction>,
+    current: Option<Tid>,
 }
 
 struct RecordCursor {
     /// `None` once every record has been read.
     unread: Option<Records>,
-    ahead: VecDeque<Value>,
+    ahead: VecDeque<Item>,
+    /// Covers `ahead`.
+    memory: Share,
     names_damage: bool,
+}
+
+enum Item {
+    Ready(Value),
+    /// A record that is read again when it is sent.
+    Large(Oid, Tid),
 }
 
 /// A connection's open iterators. Both kinds share one sequence of IDs.
@@ -33,11 +48,17 @@ pub(super) struct Iterators {
     transactions: BTreeMap<i64, TransactionCursor>,
     records: BTreeMap<i64, RecordCursor>,
     next_id: i64,
+    memory: Share,
 }
 
 impl Iterators {
     /// The iterator does not see commits after `seen`.
-    pub(super) fn start(&mut self, args: Arguments<'_>, seen: Tid) -> Outcome<Reply> {
+    pub(super) fn start(
+        &mut self,
+        args: Arguments<'_>,
+        seen: Tid,
+        shared: &Shared,
+    ) -> Outcome<Reply> {
         let cursor = TransactionCursor {
             next: args.optional(0, Arguments::tid)?.unwrap_or(Tid::ZERO),
             stop: args
@@ -46,26 +67,27 @@ impl Iterators {
                 .min(seen),
             current: None,
         };
-        let id = self.new_id()?;
+        let id = self.new_id(shared)?;
         self.transactions.insert(id, cursor);
         Ok(Some(id.into()))
     }
 
-    pub(super) fn start_records(&mut self, args: Arguments<'_>, reader: &Reader) -> Outcome<Reply> {
+    pub(super) fn start_records(&mut self, args: Arguments<'_>, shared: &Shared) -> Outcome<Reply> {
         let (parent, tid) = (iterator_id(args)?, args.tid(1)?);
         let cursor = self
             .transactions
             .get(&parent)
             .ok_or_else(|| key_error(parent))?;
-        let transaction = cursor.current.as_ref().filter(|current| current.tid == tid);
-        let transaction = transaction
-            .ok_or_else(|| value_error(format!("the iterator is not at transaction {tid}")))?;
+        if cursor.current != Some(tid) {
+            return Err(value_error(format!("the iterator is not at transaction {tid}")).into());
+        }
         let cursor = RecordCursor {
-            unread: Some(reader.records(transaction)),
+            unread: Some(shared.reader.records_of(tid)),
             ahead: VecDeque::new(),
+            memory: Share::default(),
             names_damage: args.value(2).is_true(),
         };
-        let id = self.new_id()?;
+        let id = self.new_id(shared)?;
         self.records.insert(id, cursor);
         Ok(Some(id.into()))
     }
@@ -84,10 +106,12 @@ impl Iterators {
 
     /// Clients close abandoned iterators only when they commit, so a long scan that skips records
     /// accumulates them. The oldest one makes way.
-    fn new_id(&mut self) -> Outcome<i64> {
-        let full = self.transactions.len() + self.records.len() >= ITERATORS_MAX;
+    fn new_id(&mut self, shared: &Shared) -> Outcome<i64> {
+        let open = self.transactions.len() + self.records.len();
+        let full = open >= ITERATORS_MAX
+            || !(shared.memory.cursors).try_grow(&mut self.memory, open * ITERATOR_BYTES);
         if full && self.records.pop_first().is_none() {
-            let problem = format!("a connection may have at most {ITERATORS_MAX} open iterators");
+            let problem = format!("this connection may have at most {open} open iterators");
             return Err(storage_error(problem).into());
         }
         self.next_id += 1;
@@ -103,11 +127,12 @@ impl Connection {
             .transactions
             .remove(&id)
             .ok_or_else(|| key_error(id))?;
-        let from = cursor.next;
-        let found = self
-            .shared
-            .read(move |reader| Ok(reader.transaction_from(from)?))
-            .await?;
+        let (from, turn) = (cursor.next, self.link.turn().await?);
+        let found = self.shared.read(move |reader| {
+            let _turn = turn;
+            Ok(reader.transaction_from(from)?)
+        });
+        let found = found.await?;
         let Some(transaction) = found.filter(|found| found.tid <= cursor.stop) else {
             return Ok(NONE);
         };
@@ -132,7 +157,7 @@ impl Connection {
         ];
         item.extend(transaction.damage.clone().map(Value::from));
         cursor.next = transaction.tid.next();
-        cursor.current = Some(transaction);
+        cursor.current = Some(transaction.tid);
         self.iterators.transactions.insert(id, cursor);
         Ok(Some(Value::Tuple(item)))
     }
@@ -145,21 +170,54 @@ impl Connection {
             .remove(&id)
             .ok_or_else(|| key_error(id))?;
         if cursor.ahead.is_empty() && cursor.unread.is_some() {
-            cursor = self.shared.read(move |_| cursor.read_ahead()).await?;
+            let turn = self.link.turn().await?;
+            let pool = &self.shared.memory.cursors;
+            let may_read_ahead = pool.try_grow(&mut cursor.memory, ITERATOR_READ_AHEAD_BYTES);
+            let read = self.shared.read(move |_| {
+                let _turn = turn;
+                cursor.read(if may_read_ahead {
+                    ITERATOR_READ_AHEAD_BYTES
+                } else {
+                    1
+                })
+            });
+            cursor = read.await?;
         }
         let Some(item) = cursor.ahead.pop_front() else {
             return Ok(NONE);
         };
+        if cursor.ahead.is_empty() {
+            (cursor.ahead, cursor.memory) = Default::default();
+        }
         self.iterators.records.insert(id, cursor);
-        Ok(Some(item))
+        let (oid, tid) = match item {
+            Item::Ready(item) => return Ok(Some(item)),
+            Item::Large(oid, tid) => (oid, tid),
+        };
+        let reader = self.shared.reader.clone();
+        self.link.reply_with(args.id(), move |meter| {
+            meter.add(size(&reader, oid, tid)?)?;
+            let packed = || storage_error(format!("{tid} was packed during the iteration"));
+            let record = reader.record(oid, tid)?.ok_or_else(packed)?;
+            Ok((oid, tid, record.data, record.data_txn))
+        });
+        Ok(None)
     }
 }
 
 impl RecordCursor {
-    fn read_ahead(mut self) -> Outcome<Self> {
+    /// Reads records until they take `wanted` bytes.
+    fn read(mut self, wanted: usize) -> Outcome<Self> {
         let mut bytes = 0;
-        while bytes < ITERATOR_READ_AHEAD_BYTES && self.ahead.len() < BATCH_ITEMS {
+        while bytes < wanted {
+            bytes += 2 * MESSAGE_OVERHEAD_BYTES;
             let item = match self.unread.as_mut().and_then(Iterator::next) {
+                Some(Ok(record))
+                    if record.data.as_ref().map_or(0, Bytes::len) > UNRESERVED_BYTES =>
+                {
+                    self.ahead.push_back(Item::Large(record.oid, record.tid));
+                    break;
+                }
                 Some(Ok(Record {
                     oid,
                     tid,
@@ -167,7 +225,9 @@ impl RecordCursor {
                     data_txn,
                     ..
                 })) => {
-                    bytes += data.as_ref().map_or(0, bytes::Bytes::len);
+                    bytes += data.as_ref().map_or(0, Bytes::len);
+                    // A copy does not keep the read buffer alive.
+                    let data = data.as_deref().map(Bytes::copy_from_slice);
                     vec![oid.into(), tid.into(), data.into(), data_txn.into()]
                 }
                 Some(Err(
@@ -185,8 +245,9 @@ impl RecordCursor {
                     break;
                 }
             };
-            self.ahead.push_back(Value::Tuple(item));
+            self.ahead.push_back(Item::Ready(Value::Tuple(item)));
         }
+        self.unread.iter_mut().for_each(Records::release_buffer);
         Ok(self)
     }
 }

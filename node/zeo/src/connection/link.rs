@@ -1,19 +1,21 @@
 //! A connection's socket, with its buffers and its encoding.
 
 use std::io;
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use futures::future::BoxFuture;
-use standby_zeo_protocol::{Decoder, Encode, Encoding, Exception, Message, Oid, Tid, Value, frame};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::time::{Instant, timeout, timeout_at};
+use futures::future::{BoxFuture, OptionFuture};
+use standby_interface::budget::Turn;
+use standby_zeo_protocol::{Decoder, Encode, Encoding, Exception, Message, Value, frame};
+use standby_zeo_store::Committed;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
+use tokio::time::Instant;
 
 use super::Outcome;
-use crate::budget::{Budget, Reservation};
+use super::output::{Meter, Output, Sink};
+use crate::budget::{Memory, Share};
 use crate::errors::Failure;
-use crate::limits::{
-    BATCH_BYTES, LARGE_MESSAGE_BYTES, LARGE_MESSAGE_PAUSE, READ_BYTES, WRITE_TIMEOUT,
-};
+use crate::limits::{MESSAGE_OVERHEAD_BYTES, UNRESERVED_BYTES};
 
 /// A socket, with or without TLS.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -26,40 +28,38 @@ pub(super) struct Link {
     decoder: Decoder,
     awaits_first_message: bool,
     input: BytesMut,
-    large_input: LargeInput,
-    output: BytesMut,
-    /// The part of the output that is invalidations.
+    memory: Arc<Memory>,
+    /// The size and the progress of a request that needs a reservation.
+    large_input: Option<(usize, LargeInput)>,
+    pub(super) output: Output,
+    /// The part of the output's buffer that is invalidations.
     invalidation_bytes: usize,
-    /// Held until the output is written.
-    large_output: Option<Reservation>,
 }
 
-/// The progress of a large request.
 enum LargeInput {
-    None,
     /// The future is kept, so that a canceled read keeps its place in the queue.
-    Waiting(BoxFuture<'static, Option<Reservation>>),
+    Waiting(BoxFuture<'static, Share>),
     Reading {
-        memory: Option<Reservation>,
-        deadline: Instant,
+        share: Share,
+        progress: Instant,
     },
     Complete {
-        _memory: Option<Reservation>,
+        _share: Share,
     },
 }
 
 impl Link {
-    pub(super) fn new(stream: Box<dyn Stream>, encoding: Encoding) -> Self {
+    pub(super) fn new(stream: Box<dyn Stream>, encoding: Encoding, memory: &Arc<Memory>) -> Self {
         Self {
             stream,
             encoding,
             decoder: Decoder::new(encoding),
             awaits_first_message: true,
             input: BytesMut::new(),
-            large_input: LargeInput::None,
-            output: BytesMut::new(),
+            memory: Arc::clone(memory),
+            large_input: None,
+            output: Output::new(memory),
             invalidation_bytes: 0,
-            large_output: None,
         }
     }
 
@@ -69,15 +69,23 @@ impl Link {
     }
 
     /// Waits for more input, after [`Link::next_frame`] has found no complete frame. Cancel safe.
-    pub(super) async fn read(&mut self, budget: &Budget) -> Outcome {
-        self.reserve_input(budget).await;
-        self.input.reserve(READ_BYTES);
+    pub(super) async fn read(&mut self) -> Outcome {
+        self.reserve_input().await;
+        let unfilled = UNRESERVED_BYTES.saturating_sub(self.input.len());
+        self.input.reserve(unfilled.max(UNRESERVED_BYTES / 2));
         let read = self.stream.read_buf(&mut self.input);
         let read = match &mut self.large_input {
-            LargeInput::Reading { deadline, .. } => {
-                let read = timeout_at(*deadline, read).await;
-                *deadline = Instant::now() + LARGE_MESSAGE_PAUSE;
-                read.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+            Some((size, LargeInput::Reading { progress, .. })) => {
+                let pool = self.memory.for_request(*size);
+                let read = tokio::select! {
+                    biased;
+                    read = read => read,
+                    Some(()) = OptionFuture::from(pool.map(|it| it.expire(*progress))) => {
+                        Err(io::ErrorKind::TimedOut.into())
+                    }
+                };
+                *progress = Instant::now();
+                read
             }
             _ => read.await,
         };
@@ -88,44 +96,39 @@ impl Link {
         }
     }
 
-    /// Frees the memory of a large request that has been handled, and waits for that of the next.
-    async fn reserve_input(&mut self, budget: &Budget) {
-        if matches!(self.large_input, LargeInput::Complete { .. }) {
-            (self.input, self.large_input) = (BytesMut::from(&self.input[..]), LargeInput::None);
-        }
-        let size = self
-            .input
-            .first_chunk()
-            .map_or(0, |prefix| u32::from_be_bytes(*prefix) as usize);
-        if size > LARGE_MESSAGE_BYTES && matches!(self.large_input, LargeInput::None) {
-            self.large_input = LargeInput::Waiting(Box::pin(budget.clone().reserve(size)));
-        }
-        if let LargeInput::Waiting(reservation) = &mut self.large_input {
-            let memory = reservation.await;
-            let deadline = Instant::now() + LARGE_MESSAGE_PAUSE;
-            self.large_input = LargeInput::Reading { memory, deadline };
+    /// Frees the memory of a large request that has been handled.
+    pub(super) fn release_input(&mut self) {
+        if matches!(self.large_input, Some((_, LargeInput::Complete { .. }))) {
+            (self.input, self.large_input) = (BytesMut::from(&self.input[..]), None);
         }
     }
 
-    /// Returns whether `bytes` may be added to the output without waiting for memory.
-    pub(super) fn try_reserve_output(&mut self, budget: &Budget, bytes: usize) -> bool {
-        if bytes > LARGE_MESSAGE_BYTES && self.large_output.is_none() {
-            self.large_output = budget.try_reserve(bytes);
-            return self.large_output.is_some();
+    /// Waits for the memory of the next request.
+    async fn reserve_input(&mut self) {
+        self.release_input();
+        let prefix = self.input.first_chunk();
+        let size = prefix.map_or(0, |prefix| u32::from_be_bytes(*prefix) as usize);
+        if let (None, Some(pool)) = (&self.large_input, self.memory.for_request(size)) {
+            // A request is in memory twice: encoded, and as a record.
+            let share = Box::pin(pool.take(2 * size));
+            self.large_input = Some((size, LargeInput::Waiting(share)));
         }
-        true
-    }
-
-    pub(super) async fn reserve_output(&mut self, budget: &Budget, bytes: usize) {
-        self.large_output = budget.clone().reserve(bytes).await;
+        if let Some((_, state)) = &mut self.large_input
+            && let LargeInput::Waiting(share) = state
+        {
+            let (share, progress) = (share.await, Instant::now());
+            *state = LargeInput::Reading { share, progress };
+        }
     }
 
     /// The next buffered frame, if it is complete.
     pub(super) fn next_frame(&mut self, max_bytes: usize) -> Outcome<Option<Bytes>> {
         let frame = frame::split(&mut self.input, max_bytes).map_err(invalid)?;
-        if let (Some(_), LargeInput::Reading { memory, .. }) = (&frame, &mut self.large_input) {
-            self.large_input = LargeInput::Complete {
-                _memory: memory.take(),
+        if let (Some(_), Some((_, state))) = (&frame, &mut self.large_input)
+            && let LargeInput::Reading { share, .. } = state
+        {
+            *state = LargeInput::Complete {
+                _share: std::mem::take(share),
             };
         }
         Ok(frame)
@@ -144,63 +147,73 @@ impl Link {
     }
 
     pub(super) fn send_frame(&mut self, payload: &[u8]) {
-        frame::write(&mut self.output, payload);
+        frame::write(&mut self.output.buffer, payload);
     }
 
     pub(super) fn reply(&mut self, id: &Value, result: impl Encode) {
-        self.encoding.reply(&mut self.output, id, result);
+        self.encoding.reply(&mut self.output.buffer, id, result);
     }
 
     pub(super) fn error(&mut self, id: &Value, exception: &Exception) {
-        self.encoding.error(&mut self.output, id, exception);
+        self.encoding.error(&mut self.output.buffer, id, exception);
     }
 
     /// Sends a one-way call.
     pub(super) fn notify(&mut self, method: &str, args: impl Encode) {
-        self.encoding.one_way(&mut self.output, method, args);
+        self.encoding.one_way(&mut self.output.buffer, method, args);
     }
 
-    pub(super) fn invalidate(&mut self, tid: Tid, oids: &[Oid]) {
-        let before = self.output.len();
-        self.notify("invalidateTransaction", (tid, oids));
-        self.invalidation_bytes += self.output.len() - before;
+    /// Replies with the result of `read`, which runs on a blocking thread once the earlier output is
+    /// written. It may run several times, and must return the same each time.
+    pub(super) fn reply_with<T: Encode>(
+        &mut self,
+        id: &Value,
+        read: impl Fn(&mut Meter) -> Outcome<T> + Send + Sync + 'static,
+    ) {
+        let (id, encoding) = (id.clone(), self.encoding);
+        self.output.defer(Arc::new(move |meter, out| {
+            match read(meter) {
+                Ok(result) => {
+                    out.reserve(meter.encoded_bytes());
+                    encoding.reply(out, &id, result);
+                }
+                Err(Failure::Raise(exception)) => encoding.error(out, &id, &exception),
+                Err(failure) => return Err(failure),
+            }
+            Ok(())
+        }));
+    }
+
+    pub(super) fn invalidate(&mut self, commit: Committed) {
+        self.invalidation_bytes += self.output.invalidate(self.encoding, commit);
     }
 
     /// Whether the output is a few invalidations and nothing else.
-    pub(super) fn has_only_invalidations(&self) -> bool {
-        self.invalidation_bytes > 0
-            && self.invalidation_bytes == self.output.len()
+    pub(super) fn has_only_invalidations(&mut self) -> bool {
+        (1..UNRESERVED_BYTES).contains(&self.invalidation_bytes)
+            && self.invalidation_bytes == self.output.buffer.len()
             && !self.is_full()
     }
 
     /// Whether the output should be written before more is added.
-    pub(super) fn is_full(&self) -> bool {
-        self.output.len() >= BATCH_BYTES
+    pub(super) fn is_full(&mut self) -> bool {
+        !self.output.has_room(MESSAGE_OVERHEAD_BYTES)
+    }
+
+    /// Writes the output, and waits for a turn at reading many records.
+    pub(super) async fn turn(&mut self) -> Outcome<Turn> {
+        self.flush().await?;
+        Ok(self.output.turn(0).await?.0)
     }
 
     pub(super) async fn flush(&mut self) -> Outcome {
-        if self.output.is_empty() {
-            return Ok(());
-        }
-        // In parts, so that the timeout measures progress.
-        for part in self.output.chunks(LARGE_MESSAGE_BYTES) {
-            let stream = &mut self.stream;
-            let written = timeout(WRITE_TIMEOUT, async {
-                stream.write_all(part).await?;
-                stream.flush().await
-            });
-            let written = written
-                .await
-                .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-            written.map_err(|error| Failure::Closed(format!("cannot write: {error}")))?;
-        }
-        self.output.clear();
         self.invalidation_bytes = 0;
-        self.large_output = None;
-        if self.output.capacity() > LARGE_MESSAGE_BYTES {
-            self.output = BytesMut::new();
-        }
-        Ok(())
+        let held = self.large_input.as_ref();
+        let mut sink = Sink {
+            stream: &mut self.stream,
+            held: held.and_then(|(size, _)| self.memory.for_request(*size)),
+        };
+        self.output.flush(&mut sink, self.encoding).await
     }
 }
 

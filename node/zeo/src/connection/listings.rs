@@ -7,56 +7,69 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use standby_zeo_protocol::{Tid, Value, extension};
-use standby_zeo_store::{Metadata, Reader, Transaction};
+use standby_zeo_store::{Metadata, Transaction};
 use tokio_util::sync::CancellationToken;
 
 use super::arguments::Arguments;
-use super::{Connection, Outcome, Reply};
-use crate::errors::{missing_object, value_error};
-use crate::limits::LISTING_BYTES_MAX;
+use super::output::Meter;
+use super::{Answer, Connection, Outcome, Reply};
+use crate::budget::Share;
+use crate::errors::{Failure, missing_object, value_error};
+use crate::shared::Shared;
 
 /// The approximate size of an entry without its metadata.
 const ENTRY_BYTES: usize = 256;
 
 /// A reply of bounded size.
-#[derive(Default)]
 struct Listing {
     entries: Vec<Value>,
-    bytes: usize,
+    bytes_left: usize,
 }
 
 impl Listing {
-    fn push(&mut self, entry: Value, metadata: &Metadata) -> Outcome {
-        self.bytes += ENTRY_BYTES
+    fn new(shared: &Shared) -> Self {
+        Self {
+            entries: Vec::new(),
+            bytes_left: shared.memory.listing_bytes_max(),
+        }
+    }
+
+    fn push(&mut self, entry: Value, metadata: &Metadata, meter: &mut Meter) -> Outcome {
+        let bytes = ENTRY_BYTES
             + metadata.user.len()
             + metadata.description.len()
             + metadata.extension.len();
-        if self.bytes > LISTING_BYTES_MAX {
-            let fits = self.entries.len();
-            return Err(value_error(format!(
-                "the reply is too large: ask for at most {fits} entries"
-            ))
-            .into());
-        }
+        let left = self.bytes_left.checked_sub(bytes);
+        self.bytes_left = left.ok_or_else(|| too_large(self.entries.len()))?;
+        // As a value, an entry is larger than its encoding.
+        meter.add(bytes + ENTRY_BYTES)?;
         self.entries.push(entry);
         Ok(())
     }
 }
 
+fn too_large(fits: usize) -> Failure {
+    value_error(format!(
+        "the reply is too large: ask for at most {fits} entries"
+    ))
+    .into()
+}
+
 impl Connection {
-    pub(super) async fn history(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
+    pub(super) fn history(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
         let oid = args
             .oid(0)
             .map_err(|_| missing_object(args.value(0).clone()))?;
-        let (size, seen) = (args.number(1, 1), self.seen);
-        let read = self.shared.read(move |reader| {
+        let (size, seen, shared) = (args.number(1, 1), self.seen, Arc::clone(&self.shared));
+        self.link.reply_with(args.id(), move |meter| {
+            meter.add_scan()?;
+            let (reader, mut listing) = (&shared.reader, Listing::new(&shared));
             reader
                 .revision(oid, seen)?
                 .ok_or_else(|| missing_object(oid))?;
-            let size = usize::try_from(size?)
+            let size = usize::try_from(size.clone()?)
                 .unwrap_or(0)
-                .min(LISTING_BYTES_MAX / ENTRY_BYTES + 1);
-            let mut listing = Listing::default();
+                .min(listing.bytes_left / ENTRY_BYTES + 1);
             for revision in reader.history(oid, seen, size)?.into_iter().take(size) {
                 // A pack may remove it meanwhile.
                 let Some(transaction) = reader.transaction(revision.tid)? else {
@@ -66,14 +79,14 @@ impl Connection {
                 let metadata = &transaction.metadata;
                 let entry =
                     extension::history_entry(fields(&transaction, own), &metadata.extension);
-                listing.push(entry, metadata)?;
+                listing.push(entry, metadata, meter)?;
             }
-            Ok(Some(Value::List(listing.entries)))
+            Ok(Value::List(listing.entries))
         });
-        read.await
+        Ok(None)
     }
 
-    /// Runs in the background, because a filter may have to read the whole history.
+    /// Searches in the background, because a filter may have to read the whole history.
     pub(super) fn undo_log(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
         let (first, last) = (args.number(0, 0)?, args.number(1, -20)?);
         // A negative `last` is a count.
@@ -82,13 +95,21 @@ impl Connection {
         } else {
             last
         };
-        let (filter, seen) = (args.value(2).clone(), self.seen);
+        let (id, filter, seen) = (args.id().clone(), args.value(2).clone(), self.seen);
         let (shared, abandoned) = (Arc::clone(&self.shared), CancellationToken::new());
-        self.answer_later(args, async move {
+        self.in_background(async move {
             let _guard = abandoned.clone().drop_guard();
-            shared
-                .read(move |reader| undo_entries(reader, seen, &range, &filter, &abandoned))
-                .await
+            let owned = Arc::clone(&shared);
+            let found = shared.scan(move |_| search(&owned, seen, &range, &filter, &abandoned));
+            let found = found.await;
+            Box::new(move |connection: &mut Self| match found {
+                Ok(found) => {
+                    let entries = move |meter: &mut Meter| undo_entries(&shared, &found, meter);
+                    connection.link.reply_with(&id, entries);
+                    Ok(())
+                }
+                Err(failure) => connection.answer(&id, Err(failure)),
+            }) as Answer
         });
         Ok(None)
     }
@@ -99,35 +120,62 @@ pub(super) fn undo_id_to_tid(id: &[u8]) -> Option<Tid> {
     Tid::from_slice(&STANDARD.decode(id.trim_ascii()).ok()?)
 }
 
-fn undo_entries(
-    reader: &Reader,
+/// The transactions of an undo log, and their memory.
+#[derive(Default)]
+struct Found(Vec<Tid>, Share);
+
+fn search(
+    shared: &Shared,
     mut until: Tid,
     range: &Range<i64>,
     filter: &Value,
     abandoned: &CancellationToken,
-) -> Outcome<Value> {
-    let (mut listing, mut matched) = (Listing::default(), 0);
+) -> Outcome<Found> {
+    let (Found(mut tids, mut memory), mut matched) = (Found::default(), 0);
+    let entries_max = shared.memory.listing_bytes_max() / ENTRY_BYTES;
     while matched < range.end && until > Tid::ZERO && !abandoned.is_cancelled() {
-        let found = reader.transaction_until(until)?;
+        let found = shared.reader.transaction_until(until)?;
         let Some(transaction) = found.filter(|found| found.metadata.status != b'p') else {
             break;
         };
         until = transaction.tid.previous();
-        if !transaction.undoable || transaction.metadata.status != b' ' {
+        if !transaction.undoable
+            || transaction.metadata.status != b' '
+            || !extension::matches(filter, &undo_entry(&transaction))
+        {
             continue;
         }
-        let id = Bytes::from(STANDARD.encode(transaction.tid.to_bytes()));
-        let own = [("id", id.into()), ("size", transaction.size.into())];
-        let entry =
-            extension::undo_entry(fields(&transaction, own), &transaction.metadata.extension);
-        if extension::matches(filter, &entry) {
-            if matched >= range.start {
-                listing.push(entry, &transaction.metadata)?;
+        if matched >= range.start {
+            if !(shared.memory.cursors).try_grow(&mut memory, 2 * size_of_val(&tids[..])) {
+                return Err(too_large(tids.len()));
             }
-            matched += 1;
+            tids.push(transaction.tid);
+        }
+        matched += 1;
+        // The listing then fails, and says how many entries fit.
+        if tids.len() > entries_max {
+            break;
+        }
+    }
+    Ok(Found(tids, memory))
+}
+
+fn undo_entries(shared: &Shared, Found(tids, _): &Found, meter: &mut Meter) -> Outcome<Value> {
+    meter.add_scan()?;
+    let mut listing = Listing::new(shared);
+    for &tid in tids {
+        // A pack may remove it meanwhile.
+        if let Some(transaction) = shared.reader.transaction(tid)? {
+            listing.push(undo_entry(&transaction), &transaction.metadata, meter)?;
         }
     }
     Ok(Value::List(listing.entries))
+}
+
+fn undo_entry(transaction: &Transaction) -> Value {
+    let id = Bytes::from(STANDARD.encode(transaction.tid.to_bytes()));
+    let own = [("id", id.into()), ("size", transaction.size.into())];
+    extension::undo_entry(fields(transaction, own), &transaction.metadata.extension)
 }
 
 fn fields(transaction: &Transaction, own: [(&'static str, Value); 2]) -> Vec<(Value, Value)> {

@@ -7,10 +7,11 @@ use standby_zeo_protocol::{Oid, Tid, Value};
 use standby_zeo_store::{Load, Reader, Revision, StoreError};
 
 use super::arguments::Arguments;
+use super::top::count_load;
 use super::undo::PENDING_SERIAL;
 use super::{Connection, Outcome, Reply};
 use crate::errors::{missing_object, value_error};
-use crate::limits::{BATCH_BYTES, LARGE_MESSAGE_BYTES};
+use crate::limits::MESSAGE_OVERHEAD_BYTES;
 use crate::shared::Shared;
 
 /// A load that waits for a blocking thread, together with those that follow it.
@@ -24,13 +25,13 @@ impl Connection {
     pub(super) fn load_before(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
         let (oid, before) = (args.oid(0)?, args.tid(1)?);
         self.shared.metrics.loads.inc();
+        let reader = &self.shared.reader;
+        let fits = |head: Revision| self.link.output.has_room(head.size as usize);
         // Behind a queued load, so that the replies keep their order.
-        let cached = (self.loads.is_empty())
-            .then(|| self.shared.reader.try_load_before(oid, before, self.seen));
-        match cached
-            .flatten()
-            .filter(|load| size(load) <= LARGE_MESSAGE_BYTES)
-        {
+        let is_next = self.loads.is_empty();
+        let is_ready = is_next && reader.cached_revision(oid).flatten().is_some_and(fits);
+        let cached = is_ready.then(|| reader.try_load_before(oid, before, self.seen));
+        match cached.flatten() {
             Some(load) => self.send_load(args.id(), oid, load),
             None => self.loads.push_back(QueuedLoad {
                 id: args.id().clone(),
@@ -43,25 +44,20 @@ impl Connection {
 
     pub(super) async fn answer_loads(&mut self) -> Outcome {
         while !self.loads.is_empty() {
-            let wanted: Vec<_> = self
-                .loads
-                .iter()
-                .map(|load| (load.oid, load.before))
-                .collect();
-            let seen = self.seen;
-            let loaded = self
-                .shared
-                .read(move |reader| Ok(load_batch(reader, &wanted, seen)))
-                .await?;
+            if self.link.is_full() {
+                self.flush().await?;
+            }
+            let wanted = self.loads.iter().map(|load| (load.oid, load.before));
+            let (wanted, seen) = (wanted.collect::<Vec<_>>(), self.seen);
+            let room = self.link.output.room();
+            let batch = move |reader: &Reader| Ok(load_batch(reader, &wanted, seen, room));
+            let loaded = self.shared.read(batch).await?;
+            if loaded.is_empty()
+                && let Some(large) = self.loads.pop_front()
+            {
+                self.send_large_load(large);
+            }
             for result in loaded {
-                let bytes = result.as_ref().map_or(0, size);
-                if !self.link.try_reserve_output(&self.shared.replies, bytes) {
-                    // The record is read again once there is memory for it.
-                    drop(result);
-                    self.flush().await?;
-                    self.link.reserve_output(&self.shared.replies, bytes).await;
-                    break;
-                }
                 let Some(QueuedLoad { id, oid, .. }) = self.loads.pop_front() else {
                     break;
                 };
@@ -70,16 +66,29 @@ impl Connection {
                     Err(error) => self.answer(&id, Err(error.into()))?,
                 }
             }
-            if self.link.is_full() {
-                self.flush().await?;
-            }
         }
         Ok(())
     }
 
+    fn send_large_load(&mut self, QueuedLoad { id, oid, before }: QueuedLoad) {
+        let (reader, seen) = (self.shared.reader.clone(), self.seen);
+        let source = Arc::clone(&self.source);
+        self.link.reply_with(&id, move |meter| {
+            meter.add(size(&reader, oid, before.previous().min(seen))?)?;
+            match reader.load_before(oid, before, seen)? {
+                Load::Found { data, start, end } => {
+                    count_load(&source, &data);
+                    Ok(Some((data, start, end)))
+                }
+                Load::NoRevision => Ok(None),
+                Load::NoObject => Err(missing_object(oid).into()),
+            }
+        });
+    }
+
     fn send_load(&mut self, id: &Value, oid: Oid, load: Load) {
         if let Load::Found { data, .. } = &load {
-            self.count_load(data);
+            count_load(&self.source, data);
         }
         match load {
             Load::Found { data, start, end } => self.link.reply(id, (&data, start, end)),
@@ -90,13 +99,18 @@ impl Connection {
 
     pub(super) async fn load_serial(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
         let (oid, tid) = (args.oid(0)?, args.tid(1)?);
-        let data = if tid == PENDING_SERIAL {
+        if tid == PENDING_SERIAL {
             let shared = Arc::clone(&self.shared);
-            self.draft()?.data(&shared, oid).await?
-        } else {
-            revision_data(&self.shared, oid, tid).await?
-        };
-        Ok(Some(data.ok_or_else(|| missing_object(oid))?.into()))
+            let data = self.draft()?.data(&shared, oid).await?;
+            return Ok(Some(data.ok_or_else(|| missing_object(oid))?.into()));
+        }
+        let reader = self.shared.reader.clone();
+        self.link.reply_with(args.id(), move |meter| {
+            meter.add(size(&reader, oid, tid)?)?;
+            let data = reader.record(oid, tid)?.and_then(|record| record.data);
+            Ok(data.ok_or_else(|| missing_object(oid))?)
+        });
+        Ok(None)
     }
 
     pub(super) async fn current_tid(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
@@ -111,24 +125,20 @@ impl Connection {
         ))
     }
 
-    pub(super) async fn next_current_record(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
+    pub(super) fn next_current_record(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
         let from = args.optional(0, Arguments::oid)?.unwrap_or(Oid::ROOT);
-        let seen = self.seen;
-        let read = self.shared.read(move |reader| {
-            let found = next_live_object(reader, from, seen)?;
-            let (oid, Revision { tid, .. }) =
+        let (reader, seen) = (self.shared.reader.clone(), self.seen);
+        self.link.reply_with(args.id(), move |meter| {
+            let found = next_live_object(&reader, from, seen)?;
+            let (oid, Revision { tid, size, .. }) =
                 found.ok_or_else(|| value_error(format!("there is no object from {from} on")))?;
+            meter.add(size as usize)?;
             let data = reader.record(oid, tid)?.and_then(|record| record.data);
             let data = data.ok_or_else(|| missing_object(oid))?;
-            let next = next_live_object(reader, oid.next(), seen)?.map(|(next, _)| next);
-            Ok(Some(Value::Tuple(vec![
-                oid.into(),
-                tid.into(),
-                data.into(),
-                next.into(),
-            ])))
+            let next = next_live_object(&reader, oid.next(), seen)?.map(|(next, _)| next);
+            Ok((oid, tid, data, next))
         });
-        read.await
+        Ok(None)
     }
 }
 
@@ -144,25 +154,26 @@ pub(super) async fn revision_data(shared: &Shared, oid: Oid, tid: Tid) -> Outcom
     shared.read(read).await
 }
 
-fn size(load: &Load) -> usize {
-    match load {
-        Load::Found { data, .. } => data.len(),
-        Load::NoRevision | Load::NoObject => 0,
-    }
+/// The size of the data that `oid` has at `tid`.
+pub(super) fn size(reader: &Reader, oid: Oid, tid: Tid) -> Result<usize, StoreError> {
+    Ok(reader.revision(oid, tid)?.map_or(0, |it| it.size as usize))
 }
 
-/// Loads a prefix of `wanted`, until a batch of output is full.
-fn load_batch(reader: &Reader, wanted: &[(Oid, Tid)], seen: Tid) -> Vec<Result<Load, StoreError>> {
-    let (mut loaded, mut bytes) = (Vec::new(), 0);
-    for &(oid, before) in wanted {
-        let load = reader.load_before(oid, before, seen);
-        bytes += load.as_ref().map_or(0, size);
-        loaded.push(load);
-        if bytes >= BATCH_BYTES {
-            break;
-        }
-    }
-    loaded
+/// Loads the prefix of `wanted` whose replies fit in `room`.
+fn load_batch(
+    reader: &Reader,
+    wanted: &[(Oid, Tid)],
+    seen: Tid,
+    room: usize,
+) -> Vec<Result<Load, StoreError>> {
+    let mut bytes = 0;
+    let load = |&(oid, before): &(Oid, Tid)| {
+        // The load reports an error.
+        let size = size(reader, oid, before.previous().min(seen)).unwrap_or(0);
+        bytes += size + MESSAGE_OVERHEAD_BYTES;
+        (bytes <= room).then(|| reader.load_before(oid, before, seen))
+    };
+    wanted.iter().map_while(load).collect()
 }
 
 fn next_live_object(

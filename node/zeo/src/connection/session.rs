@@ -7,12 +7,12 @@ use standby_zeo_protocol::{Oid, Tid, Value};
 use standby_zeo_store::{Reader, StoreError};
 
 use super::arguments::Arguments;
-use super::{Connection, NONE, Outcome, Reply};
+use super::{Connection, Outcome, Reply};
 use crate::clock::unix_now;
 use crate::commit::NEW_HISTORY_DESCRIPTION;
 use crate::errors::{read_only_error, value_error};
 use crate::event_log::Severity;
-use crate::limits::{LABEL_CHARS_MAX, MISSED_OIDS_MAX, OIDS_PER_CALL_MAX};
+use crate::limits::{LABEL_CHARS_MAX, MISSED_OID_BYTES, MISSED_OIDS_MAX, OIDS_PER_CALL_MAX};
 use crate::term::Term;
 
 const BLOB_INTERFACES: [&str; 2] = ["IBlobStorageRestoreable", "IBlobStorage"];
@@ -126,7 +126,7 @@ impl Connection {
     }
 
     /// The objects changed since a reconnecting client's last tid. `None` makes it drop its cache.
-    pub(super) async fn missed_invalidations(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
+    pub(super) fn missed_invalidations(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
         let (tid, seen, options) = (args.tid(0)?, self.seen, &self.shared.options);
         let recent = |age: std::time::Duration| unix_now() - tid.to_unix() < age.as_secs_f64();
         let limit = if options.invalidation_age.is_some_and(recent) {
@@ -134,18 +134,29 @@ impl Connection {
         } else {
             options.invalidation_queue_size
         };
-        let changed = self.shared.read(move |reader| {
+        let (shared, label) = (Arc::clone(&self.shared), self.label.clone());
+        self.link.reply_with(args.id(), move |meter| {
+            let (reader, mut is_short) = (&shared.reader, Ok(()));
+            if tid != seen {
+                meter.add_scan()?;
+            }
             let since = position_in_history(reader, tid)?;
-            Ok(reader.changed_since(since, seen, limit, MISSED_OIDS_MAX)?)
+            let admit = |records: usize| {
+                if records <= MISSED_OIDS_MAX {
+                    is_short = meter.add(records * MISSED_OID_BYTES);
+                }
+                records <= MISSED_OIDS_MAX && is_short.is_ok()
+            };
+            let changed = reader.changed_since(since, seen, limit, admit)?;
+            is_short?;
+            if changed.is_none() {
+                let message =
+                    format!("cannot list the changes since {tid}; the client drops its cache");
+                shared.log.write(Severity::Info, &label, message);
+            }
+            Ok(changed.map(|oids| (seen, oids)))
         });
-        let Some(oids) = changed.await? else {
-            let message =
-                format!("cannot list the changes since {tid}; the client drops its cache");
-            self.shared.log.write(Severity::Info, &self.label, message);
-            return Ok(NONE);
-        };
-        let oids = Value::List(oids.into_iter().map(Value::from).collect());
-        Ok(Some(Value::Tuple(vec![seen.into(), oids])))
+        Ok(None)
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use standby_diagnosis::Grouping;
 use standby_diagnosis::limits::TOP_MAX;
-use standby_diagnosis::top::Load;
+use standby_diagnosis::top::{Load, Source};
 use standby_diagnosis::usage::UNKNOWN_CLASS;
 use standby_zeo_protocol::{Call, Value, record};
 
@@ -51,24 +51,24 @@ impl Connection {
             && let Some(data) = call.args.get(2).and_then(Value::as_bytes)
         {
             load.received_bytes = data.len() as u64;
-            self.count_record(data, &load);
+            count_record(&self.source, data, &load);
         }
     }
+}
 
-    pub(super) fn count_load(&self, data: &[u8]) {
-        if self.source.is_counted() {
-            let load = Load {
-                calls: 1,
-                sent_bytes: data.len() as u64,
-                ..Load::default()
-            };
-            self.count_record(data, &load);
-        }
+pub(super) fn count_load(source: &Source, data: &[u8]) {
+    if source.is_counted() {
+        let load = Load {
+            calls: 1,
+            sent_bytes: data.len() as u64,
+            ..Load::default()
+        };
+        count_record(source, data, &load);
     }
+}
 
-    fn count_record(&self, data: &[u8], load: &Load) {
-        let class = record::class_name(data);
-        let class = class.as_deref().unwrap_or(UNKNOWN_CLASS);
-        self.source.count_key(class.as_bytes(), load);
-    }
+fn count_record(source: &Source, data: &[u8], load: &Load) {
+    let class = record::class_name(data);
+    let class = class.as_deref().unwrap_or(UNKNOWN_CLASS);
+    source.count_key(class.as_bytes(), load);
 }

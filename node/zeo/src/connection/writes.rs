@@ -65,10 +65,11 @@ impl Connection {
         if matches!(given, Ok((_, None))) {
             self.set_copying(false);
         }
+        let memory = Arc::clone(&self.shared.memory);
         self.open = Some(Open {
             id: id.clone(),
             phase: Phase::Collecting,
-            draft: given.map(|(metadata, tid)| Draft::new(term, metadata, tid)),
+            draft: given.map(|(metadata, tid)| Draft::new(term, memory, metadata, tid)),
         });
         self.shared.metrics.transactions.inc();
         Ok(NONE)
@@ -207,7 +208,8 @@ async fn apply_change(shared: &Shared, draft: &mut Draft, args: Arguments<'_>) -
     match args.name() {
         b"undoa" => return draft.undo.request(&args.bytes(0)?),
         b"checkCurrentSerialInTransaction" => {
-            return Ok(transaction.check_current(args.oid(0)?, args.serial(1)?)?);
+            transaction.check_current(args.oid(0)?, args.serial(1)?)?;
+            return draft.reserve_index();
         }
         b"deleteObject" => transaction.delete(args.oid(0)?, args.serial(1)?)?,
         b"restorea" => {

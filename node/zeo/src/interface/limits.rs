@@ -8,8 +8,10 @@ pub(super) const STORE_CACHE_DIVISOR: u64 = 5;
 pub(super) const INDEX_CACHE_DIVISOR: u64 = 10;
 /// An index memtable gets at most the memory limit divided by this. Several exist during a flush.
 pub(super) const MEMTABLE_DIVISOR: u64 = 64;
-/// Requests and replies in flight get the memory limit divided by this.
+/// Replies in flight get the memory limit divided by this.
 pub(super) const BUFFERS_DIVISOR: u64 = 8;
+/// Queued invalidations get the memory limit divided by this.
+pub(super) const INVALIDATIONS_DIVISOR: u64 = 16;
 
 /// Maximum number of connections per port that are accepted but not yet served. Others wait in the
 /// kernel's accept queue.

@@ -8,8 +8,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use rustls::ServerConnection;
 use socket2::TcpKeepalive;
-use standby_interface::{ConnectionSlots, Listener, Port, Role, RoleInfo, Stream, TlsSource};
+use standby_interface::limits::TLS_BUFFER_BYTES;
+use standby_interface::{
+    ConnectionSlots, Listener, Port, Role, RoleInfo, Stream, TlsSource, limit_unsent,
+};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -155,7 +159,9 @@ impl Accepted {
         let Some(tls) = self.tls else {
             return Some(self.stream);
         };
-        let (handshake, peer) = (TlsAcceptor::from(tls()).accept(self.stream), self.peer);
+        let limit = |tls: &mut ServerConnection| tls.set_buffer_limit(Some(TLS_BUFFER_BYTES));
+        let handshake = TlsAcceptor::from(tls()).accept_with(self.stream, limit);
+        let peer = self.peer;
         match timeout(Duration::from_millis(TLS_HANDSHAKE_MS), handshake).await {
             Ok(Ok(stream)) => return Some(Box::new(stream)),
             Ok(Err(error)) if is_refused_certificate(&error) => {
@@ -182,8 +188,8 @@ async fn accept_stream(listener: &Listener) -> io::Result<(Box<dyn Stream>, Stri
     match listener {
         Listener::Tcp(listener) => {
             let (stream, peer) = listener.accept().await?;
-            if let Err(error) = detect_dead_client(&stream).and_then(|()| stream.set_nodelay(true))
-            {
+            let set = detect_dead_client(&stream).and_then(|()| limit_unsent(&stream));
+            if let Err(error) = set.and_then(|()| stream.set_nodelay(true)) {
                 // A socket that rejects options is about to close anyway.
                 tracing::debug!(%error, "cannot set options on a client socket");
             }

@@ -77,6 +77,11 @@ impl Scanner {
         true
     }
 
+    /// Frees what was read ahead. Only for a file without a suffix or a checksum.
+    pub fn release_buffer(&mut self) {
+        (self.unread.start, self.buffer) = (self.offset(), Bytes::new());
+    }
+
     /// The next frame of a record file, not yet verified.
     pub fn next_frame(&mut self) -> Result<Option<Bytes>> {
         self.next_item(PREFIX_BYTES, frame_len)

@@ -123,6 +123,12 @@ impl Walk {
         }
     }
 
+    pub fn release_buffer(&mut self) {
+        if let Some(scanner) = self.current.as_mut().and_then(|it| it.scanner.as_mut()) {
+            scanner.release_buffer();
+        }
+    }
+
     fn read_transaction(&mut self) -> Result<Option<(Framed<Header>, Extent)>> {
         for _ in 0..READ_ATTEMPTS {
             if self.queue.is_empty() {

@@ -209,6 +209,7 @@ impl Node {
             state_dir: dir.path().to_owned(),
             blob_dir: dir.path().join("blobs"),
             buffer_bytes: 8 << 20,
+            has_memory_limit: true,
             registry: registry.clone(),
         })
         .unwrap();

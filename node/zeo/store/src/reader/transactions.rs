@@ -34,6 +34,13 @@ pub struct Records {
     started: bool,
 }
 
+impl Records {
+    /// Frees what was read ahead. The next record reads it again.
+    pub fn release_buffer(&mut self) {
+        self.walk.release_buffer();
+    }
+}
+
 impl Iterator for Records {
     type Item = Result<Record>;
 
@@ -111,20 +118,26 @@ impl Reader {
 
     /// Streams a transaction's records.
     pub fn records(&self, transaction: &Transaction) -> Records {
+        self.records_of(transaction.tid)
+    }
+
+    /// Streams the records of the transaction `tid`.
+    pub fn records_of(&self, tid: Tid) -> Records {
         Records {
-            walk: Walk::new(self.shared(), transaction.tid..=transaction.tid),
+            walk: Walk::new(self.shared(), tid..=tid),
             started: false,
         }
     }
 
-    /// The objects that changed after transaction `tid`. `None` if there are too many, if `tid` is
-    /// not in this history, or if a pack may have removed some of the changes.
+    /// The objects that changed after transaction `tid`. `None` if there are too many transactions,
+    /// if `admit` refuses the number of their records, if `tid` is not in this history, or if a pack
+    /// may have removed some of the changes.
     pub fn changed_since(
         &self,
         tid: Tid,
         as_of: Tid,
         max_transactions: usize,
-        max_oids: usize,
+        admit: impl FnOnce(usize) -> bool,
     ) -> Result<Option<Vec<Oid>>> {
         let as_of = as_of.min(self.last_tid());
         if tid == as_of {
@@ -137,7 +150,7 @@ impl Reader {
         let records: u64 = later.clone().map(|(_, extent)| extent.records).sum();
         if !found.contains_key(&tid)
             || later.count() > max_transactions
-            || records > max_oids as u64
+            || !usize::try_from(records).is_ok_and(admit)
         {
             return Ok(None);
         }

@@ -71,7 +71,7 @@ fn fast_recovery_answers_correctly_around_its_hole() {
     assert!(!reader.transaction(current).unwrap().unwrap().undoable);
     assert!(reader.transaction(after).unwrap().unwrap().undoable);
     assert_eq!(
-        reader.changed_since(before, Tid::MAX, 9, 9).unwrap(),
+        reader.changed_since(before, Tid::MAX, 9, |_| true).unwrap(),
         Some(vec![Oid(0)])
     );
 

@@ -110,7 +110,11 @@ fn changes_are_listed_only_since_a_transaction_of_this_history() {
     let mut model = Model::default();
     let tids = [0, 1, 2].map(|oid| model.commit(&[put(oid, "x")]));
     let reader = Node::with(&model).reader();
-    let since = |tid, most| reader.changed_since(tid, Tid::MAX, most, 100).unwrap();
+    let since = |tid, most| {
+        reader
+            .changed_since(tid, Tid::MAX, most, |it| it <= 100)
+            .unwrap()
+    };
     assert_eq!(since(tids[0], 2), Some(vec![Oid(1), Oid(2)]));
     assert_eq!(since(tids[2], 0), Some(vec![]));
     assert_eq!(since(tids[0], 1), None);

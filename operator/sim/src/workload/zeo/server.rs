@@ -181,7 +181,7 @@ impl World<Zeo> {
         let changed = if cached == last {
             Ok(Some(Vec::new()))
         } else {
-            reader.changed_since(cached, last, INVALIDATION_QUEUE_SIZE, usize::MAX)
+            reader.changed_since(cached, last, INVALIDATION_QUEUE_SIZE, |_| true)
         };
         let mut changed = self.succeed(proc, changed);
         if cached != Tid::ZERO && cached < last && !self.workload.model.has_transaction(cached) {

@@ -1,0 +1,386 @@
+//! A connection's unwritten replies, within the node's memory budget.
+//!
+//! Small messages are encoded at once. A large one is only queued as a [`Build`], which runs when the
+//! connection has written everything before it and has reserved the memory. If its client then falls
+//! behind while others wait, the bytes are dropped, and built again when the client continues.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Poll, ready};
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use parking_lot::Mutex;
+use standby_interface::budget::{
+    Client, Eviction, Holder, Pace, Priority, Registration, Reservation, Turn,
+};
+use standby_zeo_protocol::{Encoding, Oid};
+use standby_zeo_store::Committed;
+use tokio::io::{AsyncWrite as _, AsyncWriteExt as _};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::Outcome;
+use super::link::Stream;
+use crate::budget::{Memory, Pool};
+use crate::errors::Failure;
+use crate::limits::{BATCH_BYTES, MESSAGE_OVERHEAD_BYTES, UNRESERVED_BYTES, WRITE_TIMEOUT};
+
+/// Appends messages to a buffer, and gives the same bytes each time. It may block.
+pub(super) type Build = Arc<dyn Fn(&mut Meter, &mut BytesMut) -> Outcome + Send + Sync>;
+
+/// Counts the memory of a [`Build`] before it is allocated.
+pub(super) struct Meter {
+    memory: Reservation,
+    turn: Option<Turn>,
+    bytes: usize,
+    is_short: bool,
+}
+
+impl Meter {
+    /// Counts data of `bytes` and its encoding. After an error the build must return it, and runs
+    /// again in a turn with more memory.
+    pub(super) fn add(&mut self, bytes: usize) -> Outcome {
+        self.bytes += 2 * bytes;
+        let reserved = self.bytes as u64;
+        self.is_short = match self.turn {
+            _ if self.bytes <= 2 * UNRESERVED_BYTES => false,
+            None if self.bytes > 2 * BATCH_BYTES => true,
+            None => !self.memory.try_grow_to(reserved, Priority::High),
+            Some(_) => !self.memory.try_grow_to(reserved, Priority::Low),
+        };
+        if self.is_short {
+            return Err(Failure::Closed("the reply needs more memory".to_owned()));
+        }
+        Ok(())
+    }
+
+    /// The capacity in which the encoding fits without being moved.
+    pub(super) const fn encoded_bytes(&self) -> usize {
+        self.bytes / 2 + MESSAGE_OVERHEAD_BYTES
+    }
+
+    /// Like [`Meter::add`], for a read that visits many records and so needs a turn.
+    pub(super) fn add_scan(&mut self) -> Outcome {
+        self.add(BATCH_BYTES + 1)
+    }
+}
+
+enum Part {
+    Encoded(Bytes),
+    Built(Build),
+    /// Commits, whose oids all connections share, and the size of their invalidations.
+    Invalidations(Vec<Committed>, usize),
+}
+
+pub(super) struct Output {
+    /// The messages after `parts`.
+    pub(super) buffer: BytesMut,
+    parts: VecDeque<Part>,
+    /// Covers the buffer while there are no parts.
+    memory: Reservation,
+    client: Client,
+    writing: Arc<Writing>,
+    _registration: Registration,
+}
+
+/// The large part that is being written.
+struct Writing {
+    unsent: Mutex<Unsent>,
+    /// `None` without a memory limit. An evicted part then only stops counting.
+    aborted: Option<CancellationToken>,
+}
+
+#[derive(Default)]
+struct Unsent {
+    bytes: Bytes,
+    memory: Option<Reservation>,
+    can_rebuild: bool,
+    pace: Pace,
+}
+
+impl Holder for Writing {
+    fn evictable(&self, eviction: Eviction, now: Instant) -> u64 {
+        let unsent = self.unsent.lock();
+        let applies = unsent.can_rebuild == (eviction == Eviction::Release)
+            && unsent.pace.allows(eviction, now);
+        (unsent.memory.as_ref().filter(|_| applies)).map_or(0, Reservation::bytes)
+    }
+
+    fn evict(&self, eviction: Eviction) {
+        let mut unsent = self.unsent.lock();
+        // The connection may have moved on to another part.
+        if unsent.can_rebuild != (eviction == Eviction::Release) || unsent.memory.is_none() {
+            return;
+        }
+        if unsent.can_rebuild {
+            // Writing these shows when the client continues.
+            let kept = unsent.bytes.len().min(UNRESERVED_BYTES);
+            unsent.bytes = Bytes::copy_from_slice(&unsent.bytes[..kept]);
+        } else if let Some(aborted) = &self.aborted {
+            aborted.cancel();
+        }
+        unsent.memory = None;
+    }
+}
+
+/// The socket, and the pool from which the connection's current request has its memory.
+pub(super) struct Sink<'a> {
+    pub(super) stream: &'a mut Box<dyn Stream>,
+    pub(super) held: Option<&'a Pool>,
+}
+
+impl Output {
+    pub(super) fn new(memory: &Memory) -> Self {
+        let writing = Arc::new(Writing {
+            unsent: Mutex::default(),
+            aborted: memory.is_limited.then(CancellationToken::new),
+        });
+        let holder = Arc::downgrade(&writing);
+        Self {
+            buffer: BytesMut::new(),
+            parts: VecDeque::new(),
+            memory: memory.replies.reservation(),
+            client: memory.replies.client(),
+            _registration: memory.replies.register(holder),
+            writing,
+        }
+    }
+
+    /// Reserves memory for adding `bytes` to the buffer, and returns whether they fit.
+    pub(super) fn has_room(&mut self, bytes: usize) -> bool {
+        let total = self.buffer.len() + bytes;
+        let reserved = 2 * total.next_multiple_of(UNRESERVED_BYTES) as u64;
+        self.parts.is_empty()
+            && (total <= UNRESERVED_BYTES
+                || (total <= BATCH_BYTES && self.memory.try_grow_to(reserved, Priority::Low)))
+    }
+
+    /// Reserves memory for a full batch if there is any, and returns how much may be added.
+    pub(super) fn room(&mut self) -> usize {
+        let rest = |total: usize| total.saturating_sub(self.buffer.len());
+        let (batch, unreserved) = (rest(BATCH_BYTES), rest(UNRESERVED_BYTES));
+        if self.has_room(batch) {
+            batch
+        } else {
+            unreserved
+        }
+    }
+
+    fn push(&mut self, part: Part) {
+        if !self.buffer.is_empty() {
+            let encoded = std::mem::take(&mut self.buffer).freeze();
+            self.parts.push_back(Part::Encoded(encoded));
+        }
+        self.parts.push_back(part);
+    }
+
+    pub(super) fn defer(&mut self, build: Build) {
+        self.push(Part::Built(build));
+    }
+
+    /// Adds a commit's invalidation, and returns by how much the buffer grew.
+    pub(super) fn invalidate(&mut self, encoding: Encoding, commit: Committed) -> usize {
+        let bytes = MESSAGE_OVERHEAD_BYTES + commit.oids.len() * (size_of::<Oid>() + 2);
+        if self.has_room(bytes) {
+            let before = self.buffer.len();
+            encode_invalidation(encoding, &mut self.buffer, &commit);
+            return self.buffer.len() - before;
+        }
+        match self.parts.back_mut() {
+            Some(Part::Invalidations(commits, total))
+                if self.buffer.is_empty() && *total + bytes <= BATCH_BYTES =>
+            {
+                commits.push(commit);
+                *total += bytes;
+            }
+            _ => self.push(Part::Invalidations(vec![commit], bytes)),
+        }
+        0
+    }
+
+    /// Waits for a turn. The output must be empty, because its memory cannot be evicted meanwhile.
+    pub(super) async fn turn(&self, bytes: usize) -> Outcome<(Turn, Reservation)> {
+        let granted = timeout(WRITE_TIMEOUT, self.client.turn(bytes as u64)).await;
+        granted.map_err(|_| Failure::Closed("the node had no memory for a reply".to_owned()))
+    }
+
+    pub(super) async fn flush(&mut self, sink: &mut Sink<'_>, encoding: Encoding) -> Outcome {
+        while let Some(part) = self.parts.pop_front() {
+            let build: Build = match part {
+                Part::Encoded(bytes) => {
+                    self.write_encoded(sink, bytes).await?;
+                    continue;
+                }
+                Part::Built(build) => build,
+                Part::Invalidations(commits, bytes) => Arc::new(move |meter, out| {
+                    meter.add(bytes)?;
+                    for commit in &commits {
+                        encode_invalidation(encoding, out, commit);
+                    }
+                    Ok(())
+                }),
+            };
+            self.memory.resize(0);
+            self.write_built(sink, build).await?;
+        }
+        if self.buffer.capacity() > UNRESERVED_BYTES {
+            let bytes = std::mem::take(&mut self.buffer).freeze();
+            return self.write_encoded(sink, bytes).await;
+        }
+        self.memory.resize(0);
+        if !self.buffer.is_empty() {
+            let Sink { stream, held } = sink;
+            let written = async {
+                stream.write_all(&self.buffer).await?;
+                stream.flush().await
+            };
+            self.writing.within_timeout(*held, written).await?;
+            self.buffer.clear();
+        }
+        Ok(())
+    }
+
+    async fn write_encoded(&mut self, sink: &mut Sink<'_>, bytes: Bytes) -> Outcome {
+        let memory = std::mem::replace(&mut self.memory, self.client.budget().reservation());
+        self.writing.write(sink, bytes, memory, false).await?;
+        Ok(())
+    }
+
+    async fn write_built(&self, sink: &mut Sink<'_>, build: Build) -> Outcome {
+        let (mut sent, mut window, mut checksum) = (0, usize::MAX, None);
+        loop {
+            let (whole, memory, result) = self.build(&build).await?;
+            // A pack may have removed the record. The client reconnects and asks again.
+            if *checksum.get_or_insert(result) != result {
+                let why = "a reply changed while the client was too slow to read it";
+                return Err(Failure::Closed(why.to_owned()));
+            }
+            let size = whole.len();
+            let bytes = match sent {
+                0 => whole,
+                _ => copy_window(whole, sent, window),
+            };
+            let written = self.writing.write(sink, bytes, memory, true).await?;
+            sent += written;
+            if sent == size {
+                return Ok(());
+            }
+            // A slow client holds little, and a fast one needs few builds.
+            window = BATCH_BYTES.max(2 * written);
+        }
+    }
+
+    /// Returns the bytes, their memory, and their size and checksum.
+    async fn build(&self, build: &Build) -> Outcome<(Bytes, Reservation, (usize, u32))> {
+        let (mut turn, mut memory) = (None, self.client.budget().reservation());
+        loop {
+            let (build, had_turn) = (Arc::clone(build), turn.is_some());
+            let attempt = tokio::task::spawn_blocking(move || {
+                let mut meter = Meter {
+                    memory,
+                    turn,
+                    bytes: 0,
+                    is_short: false,
+                };
+                let mut out = BytesMut::new();
+                let result = build(&mut meter, &mut out);
+                if meter.is_short {
+                    return Err(meter.bytes);
+                }
+                let checksum = (out.len(), crc32c::crc32c(&out));
+                Ok(result.map(|()| (out.freeze(), meter.memory, checksum)))
+            });
+            let attempt = attempt.await;
+            match attempt.map_err(|error| Failure::Closed(error.to_string()))? {
+                Ok(result) => return result,
+                Err(bytes) => {
+                    let granted = self.turn(if had_turn { 2 * bytes } else { bytes }).await?;
+                    (turn, memory) = (Some(granted.0), granted.1);
+                }
+            }
+        }
+    }
+}
+
+/// Copies up to `window` bytes from `from` on, and frees the rest.
+#[expect(clippy::needless_pass_by_value, reason = "it frees the bytes")]
+fn copy_window(whole: Bytes, from: usize, window: usize) -> Bytes {
+    let rest = &whole[from..];
+    Bytes::copy_from_slice(&rest[..rest.len().min(window)])
+}
+
+fn encode_invalidation(encoding: Encoding, out: &mut BytesMut, commit: &Committed) {
+    encoding.one_way(out, "invalidateTransaction", (commit.tid, &commit.oids[..]));
+}
+
+impl Writing {
+    /// Returns how much it wrote, which is less than `bytes` after a release.
+    async fn write(
+        &self,
+        sink: &mut Sink<'_>,
+        bytes: Bytes,
+        mut memory: Reservation,
+        can_rebuild: bool,
+    ) -> Outcome<usize> {
+        memory.resize(bytes.len() as u64);
+        let mut pace = Pace::default();
+        pace.advance(0, Instant::now());
+        *self.unsent.lock() = Unsent {
+            bytes,
+            memory: Some(memory),
+            can_rebuild,
+            pace,
+        };
+        let (Sink { stream, held }, mut written) = (sink, 0);
+        loop {
+            let step = poll_fn(|context| {
+                let mut unsent = self.unsent.lock();
+                if unsent.bytes.is_empty() {
+                    *unsent = Unsent::default();
+                    return Pin::new(&mut **stream).poll_flush(context).map_ok(|()| 0);
+                }
+                let count = ready!(Pin::new(&mut **stream).poll_write(context, &unsent.bytes))?;
+                if count == 0 {
+                    return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+                }
+                unsent.bytes.advance(count);
+                unsent.pace.advance(count, Instant::now());
+                Poll::Ready(Ok(count))
+            });
+            match self.within_timeout(*held, step).await? {
+                0 => return Ok(written),
+                count => written += count,
+            }
+        }
+    }
+
+    async fn within_timeout<T>(
+        &self,
+        held: Option<&Pool>,
+        write: impl Future<Output = io::Result<T>>,
+    ) -> Outcome<T> {
+        let expired = async {
+            match held {
+                Some(pool) => pool.expire(Instant::now()).await,
+                None => sleep(WRITE_TIMEOUT).await,
+            }
+        };
+        let aborted = async {
+            match &self.aborted {
+                Some(aborted) => aborted.cancelled().await,
+                None => std::future::pending().await,
+            }
+        };
+        let is_aborted = || (self.aborted.as_ref()).is_some_and(CancellationToken::is_cancelled);
+        let result = tokio::select! {
+            biased;
+            result = write, if !is_aborted() => result,
+            () = expired => Err(io::ErrorKind::TimedOut.into()),
+            () = aborted => Err(io::Error::other("the client reads too slowly, and memory is short")),
+        };
+        result.map_err(|error| Failure::Closed(format!("cannot write: {error}")))
+    }
+}
