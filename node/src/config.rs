@@ -243,7 +243,7 @@ pub enum Reads {
     Confirmed,
 }
 
-fn size_from(text: &str, min_bytes: u64) -> Result<u64, String> {
+pub(crate) fn size_from(text: &str, min_bytes: u64) -> Result<u64, String> {
     let given = Some(parse_size(text)?).filter(|bytes| *bytes >= min_bytes);
     given.ok_or_else(|| format!("must be at least {}Mi", min_bytes >> 20))
 }

@@ -14,7 +14,7 @@ use crate::limits::{
     CONNECT_TIMEOUT,
 };
 use crate::metrics::Reason;
-use crate::pipe;
+use crate::pipe::{self, End};
 use crate::state::{Link, State};
 
 /// A connection to the primary, and the token that resets it.
@@ -29,12 +29,15 @@ pub async fn serve(state: &State, client: TcpStream, hold_timeout: Duration) {
     let Some((server, lost)) = upstream else {
         return pipe::reset(&client);
     };
-    let closed_normally = tokio::select! {
+    let end = tokio::select! {
         biased;
-        () = lost.cancelled() => false,
-        closed_normally = pipe::run(&client, &server) => closed_normally,
+        () = lost.cancelled() => End::Broken,
+        end = pipe::run(&client, &server, &state.backlogs) => end,
     };
-    if !closed_normally {
+    if end == End::Evicted && state.count_rejection(Reason::Memory) {
+        tracing::warn!("resetting a stalled connection: unread data fills the memory limit");
+    }
+    if end != End::Closed {
         pipe::reset(&client);
         pipe::reset(&server);
     }

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod address;
+mod backlog;
 mod cluster;
 mod connection;
 mod discovery;

@@ -8,6 +8,8 @@ pub const CONNECTIONS_DEFAULT: u32 = 1_024;
 pub const HOLD_DEFAULT_MS: u32 = 30_000;
 /// Default of `--shutdown-timeout-ms`.
 pub const SHUTDOWN_DEFAULT_MS: u32 = 5_000;
+/// Minimum of `--memory-limit`.
+pub const MEMORY_MIN_BYTES: u64 = 4 << 20;
 /// The nodes' probe port, unless `--nodes` names another.
 pub const PROBE_PORT_DEFAULT: u16 = 2382;
 
@@ -23,6 +25,8 @@ pub const FILES_RESERVED: u64 = 256;
 pub const COPY_BYTES: usize = 64 << 10;
 /// Size requested for each send and receive buffer of a relayed socket. Linux doubles it.
 pub const SOCKET_BUFFER_BYTES: usize = 128 << 10;
+/// The kernel's memory for one direction whose reader takes nothing: a receive and a send buffer.
+pub const BACKLOG_BYTES: u64 = 4 * SOCKET_BUFFER_BYTES as u64;
 
 /// Interval between pings to a node.
 pub const PING_INTERVAL: Duration = Duration::from_millis(200);

@@ -10,10 +10,18 @@ pub enum Reason {
     Removed,
     HoldTimeout,
     Limit,
+    Memory,
 }
 
 /// The label value of each [`Reason`], in order.
-const REASONS: [&str; 5] = ["silent", "replaced", "removed", "hold_timeout", "limit"];
+const REASONS: [&str; 6] = [
+    "silent",
+    "replaced",
+    "removed",
+    "hold_timeout",
+    "limit",
+    "memory",
+];
 
 impl Reason {
     pub fn label(self) -> &'static str {

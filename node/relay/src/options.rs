@@ -50,4 +50,8 @@ pub struct Options {
     #[arg(long, env = "STANDBY_RELAY_SHUTDOWN_TIMEOUT_MS", value_name = "MS",
           default_value_t = SHUTDOWN_DEFAULT_MS)]
     pub shutdown_timeout_ms: u32,
+
+    /// The process's memory limit in bytes.
+    #[arg(skip)]
+    pub memory_limit: Option<u64>,
 }

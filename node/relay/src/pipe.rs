@@ -13,8 +13,10 @@ use futures::future::select;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::ReadBuf;
 use tokio::net::TcpStream;
+use tokio::task::coop::has_budget_remaining;
 use tokio::time::timeout;
 
+use crate::backlog::{Backlog, Backlogs};
 use crate::limits::{COPY_BYTES, FLUSH_TIMEOUT, KEEPALIVE, SOCKET_BUFFER_BYTES};
 
 thread_local! {
@@ -25,6 +27,16 @@ thread_local! {
 enum Broken {
     Source,
     Destination,
+    /// The destination has taken nothing for longest, and memory is short.
+    Backlog,
+}
+
+/// How a relayed connection ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum End {
+    Closed,
+    Broken,
+    Evicted,
 }
 
 /// Sets the options of a relayed socket.
@@ -43,23 +55,35 @@ pub fn reset(stream: &TcpStream) {
     let _ = SockRef::from(stream).set_linger(Some(Duration::ZERO));
 }
 
-/// Copies in both directions. Returns whether both ended with a regular close.
-pub async fn run(client: &TcpStream, server: &TcpStream) -> bool {
-    let (up, down) = (pin!(copy(client, server)), pin!(copy(server, client)));
-    match select(up, down).await.factor_first() {
-        (Ok(()), other) => other.await.is_ok(),
-        (Err(Broken::Source), _) => false,
+/// Copies in both directions, until both have ended or one has failed.
+pub async fn run(client: &TcpStream, server: &TcpStream, backlogs: &Backlogs) -> End {
+    let up = pin!(copy(client, server, backlogs.add()));
+    let down = pin!(copy(server, client, backlogs.add()));
+    let result = match select(up, down).await.factor_first() {
+        (Ok(()), other) => other.await,
         (Err(Broken::Destination), other) => {
             // What it sent last may say why it closed, as a TLS alert does.
             let _ = Box::pin(timeout(FLUSH_TIMEOUT, other)).await;
-            false
+            Err(Broken::Destination)
         }
+        (failed, _) => failed,
+    };
+    match result {
+        Ok(()) => End::Closed,
+        Err(Broken::Source | Broken::Destination) => End::Broken,
+        Err(Broken::Backlog) => End::Evicted,
     }
 }
 
 /// Copies until the end of `from`, and passes that on as a half-close.
-fn copy(from: &TcpStream, to: &TcpStream) -> impl Future<Output = Result<(), Broken>> {
-    poll_fn(|cx| BUFFER.with_borrow_mut(|buffer| poll_copy(cx, from, to, buffer)))
+fn copy(
+    from: &TcpStream,
+    to: &TcpStream,
+    mut backlog: Backlog<'_>,
+) -> impl Future<Output = Result<(), Broken>> {
+    poll_fn(move |cx| {
+        BUFFER.with_borrow_mut(|buffer| poll_copy(cx, from, to, buffer, &mut backlog))
+    })
 }
 
 /// The loop cannot starve other connections, because each poll spends Tokio's task budget.
@@ -68,9 +92,15 @@ fn poll_copy(
     from: &TcpStream,
     to: &TcpStream,
     buffer: &mut [u8],
+    backlog: &mut Backlog<'_>,
 ) -> Poll<Result<(), Broken>> {
     loop {
-        ready!(to.poll_write_ready(cx)).map_err(|_| Broken::Destination)?;
+        let writable = to.poll_write_ready(cx);
+        if writable.is_pending() && has_budget_remaining() && !backlog.block(cx.waker()) {
+            return Poll::Ready(Err(Broken::Backlog));
+        }
+        ready!(writable).map_err(|_| Broken::Destination)?;
+        backlog.unblock();
         let peeked = ready!(from.poll_peek(cx, &mut ReadBuf::new(buffer)));
         let peeked = peeked.map_err(|_| Broken::Source)?;
         if peeked == 0 {

@@ -24,7 +24,7 @@ pub async fn serve(
     probes: Option<TcpListener>,
     terminate: impl Future<Output = ()>,
 ) {
-    let state = Arc::new(State::new(options.cluster_id.clone()));
+    let state = Arc::new(State::new(options.cluster_id.clone(), options.memory_limit));
     let terminating = CancellationToken::new();
     let mut tasks = JoinSet::new();
     tasks.spawn(watcher::run(Arc::clone(&state)));

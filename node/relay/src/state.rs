@@ -11,6 +11,7 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::address::NodeAddress;
+use crate::backlog::Backlogs;
 use crate::cluster::{Cluster, Event, Reset};
 use crate::limits::WARNING_INTERVAL;
 use crate::metrics::{Metrics, Reason};
@@ -87,14 +88,16 @@ struct Inner {
 /// The relay's state.
 #[derive(Debug)]
 pub struct State {
+    pub backlogs: Backlogs,
     inner: Mutex<Inner>,
     primary: watch::Sender<Option<Arc<Link>>>,
     links_added: Notify,
 }
 
 impl State {
-    pub fn new(cluster_id: Option<String>) -> Self {
+    pub fn new(cluster_id: Option<String>, memory_limit: Option<u64>) -> Self {
         Self {
+            backlogs: Backlogs::within(memory_limit),
             inner: Mutex::new(Inner {
                 cluster: Cluster::new(cluster_id),
                 links: BTreeMap::new(),
@@ -142,7 +145,7 @@ impl State {
         change(&mut self.inner.lock().metrics);
     }
 
-    /// Counts a connection that was not relayed. Returns whether a warning is due.
+    /// Counts a connection that the relay gave up. Returns whether a warning is due.
     pub fn count_rejection(&self, reason: Reason) -> bool {
         let mut inner = self.inner.lock();
         inner.metrics.count_resets(reason, 1);

@@ -6,11 +6,13 @@ use std::process::ExitCode;
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use rustix::process::{Resource, getrlimit};
+use standby_interface::cgroup_memory_limit;
 use standby_relay::Options;
-use standby_relay::limits::{FILES_RESERVED, LOOKUP_THREADS_MAX};
+use standby_relay::limits::{FILES_RESERVED, LOOKUP_THREADS_MAX, MEMORY_MIN_BYTES};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::config::size_from;
 use crate::logging::Logging;
 
 /// The command's flags.
@@ -18,6 +20,12 @@ use crate::logging::Logging;
 pub struct Flags {
     #[command(flatten)]
     options: Options,
+
+    /// The memory that the relay and its sockets must stay within, such as 128Mi. Near it, the
+    /// connections that have been stalled for longest are reset. Default: the cgroup's limit.
+    #[arg(long, env = "STANDBY_RELAY_MEMORY_LIMIT", value_name = "SIZE",
+          value_parser = |text: &str| size_from(text, MEMORY_MIN_BYTES))]
+    memory_limit: Option<u64>,
 
     #[command(flatten)]
     logging: Logging,
@@ -44,7 +52,9 @@ impl Flags {
             .enable_all()
             .build()
             .context("cannot start the runtime")?;
-        let result = runtime.block_on(serve(within_file_limit(&self.options)?));
+        let mut options = within_file_limit(&self.options)?;
+        options.memory_limit = self.memory_limit.or_else(cgroup_memory_limit);
+        let result = runtime.block_on(serve(options));
         // A DNS lookup may be blocked.
         runtime.shutdown_background();
         result

@@ -70,6 +70,27 @@ async fn slow_readers_lose_nothing_and_cost_no_memory() {
 }
 
 #[tokio::test]
+async fn the_longest_stalled_connection_is_reset_near_the_memory_limit() {
+    // It allows six stalled directions.
+    let (node, relay) = MockNode::with_relay(&["--memory-limit=4Mi"]).await;
+    let (mut client, mut server) = node.connect(&relay).await;
+    let (mut stalled, data) = (Vec::new(), vec![0; 1 << 20]);
+    for _ in 0..7 {
+        let (reader, mut writer) = node.connect(&relay).await;
+        while timeout(Duration::from_millis(300), writer.write(&data))
+            .await
+            .is_ok()
+        {}
+        stalled.push((reader, writer));
+    }
+    let resets = r#"resets_total{reason="memory"}"#;
+    relay.wait_for(resets, 1).await.expect("one is reset");
+    assert_reset(&mut stalled[0].1).await;
+    relay.wait_for("connections", 7).await.expect("others stay");
+    assert_relays(&mut client, &mut server).await;
+}
+
+#[tokio::test]
 async fn a_half_close_passes_in_either_direction() {
     let (node, relay) = MockNode::with_relay(&[]).await;
     for client_first in [true, false] {
