@@ -24,7 +24,8 @@ pub use item::{Item, Surface};
 use source::Source;
 
 /// The sources of the node process. Each interface declares its own flags and metrics.
-const NODE: [&str; 7] = [
+const NODE: [&str; 8] = [
+    "node/interface/src",
     "node/src",
     "node/archive/src",
     "node/etcd/src",

@@ -179,6 +179,8 @@ pub const WATCH_RESPONSE_BYTES: usize = 256 << 10;
 pub const WATCH_FRAGMENT_BYTES: usize = (1536 + 512) << 10;
 /// Maximum number of watchers on a node, across all streams.
 pub const WATCHERS_MAX: usize = 1_000_000;
+/// Under a memory limit, the watchers' keys may take this much for each watcher that it allows.
+pub const WATCHER_KEY_BYTES: usize = 256;
 /// Default interval of progress notifications. Clients resume a watch from the last revision they
 /// received, which may be compacted if it is old. kubeadm configures etcd with the same value.
 pub const WATCH_PROGRESS_INTERVAL_MS: u64 = 5_000;

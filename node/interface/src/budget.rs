@@ -12,6 +12,7 @@
 //! response that is larger than the budget is still served, and others are served beside it.
 
 mod eviction;
+mod metrics;
 mod turns;
 
 use std::sync::Arc;
@@ -36,7 +37,7 @@ struct Shared {
     is_blocked: AtomicBool,
     turns: Mutex<turns::Queue>,
     holders: Mutex<eviction::Holders>,
-    evictions: [AtomicU64; 2],
+    evictions: prometheus::IntCounterVec,
 }
 
 /// How much of the budget a reservation may fill.
@@ -64,7 +65,7 @@ impl Budget {
             is_blocked: AtomicBool::new(false),
             turns: Mutex::new(turns::Queue::new(turns)),
             holders: Mutex::default(),
-            evictions: Default::default(),
+            evictions: metrics::eviction_counters(),
         }))
     }
 

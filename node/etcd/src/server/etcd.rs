@@ -116,7 +116,9 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
         let (node, options) = (&self.node, &self.options);
         crate::watch::register_metrics(&self.hub, &options.registry)?;
         metrics::register(node, &options.registry)?;
-        let limits = MessageLimits::new(node.limits(), node.view().memory().clone());
+        let memory = node.view().memory();
+        memory.budget().register_metrics(&options.registry)?;
+        let limits = MessageLimits::new(node.limits(), memory.clone());
         let gateway = || Gateway::new(limits.clone(), options.max_concurrent_streams);
         let conversions = Arc::new(Conversions {
             gateway: (!options.without_gateway).then(gateway),

@@ -22,7 +22,7 @@ use super::plan::{Deliveries, ReadPlan};
 use super::queue::{EventOptions, Item, ItemKind, NO_WATCH, Queue, delivery_bytes};
 use super::range::{KeyRange, RangeIndex};
 use super::stream::{Serial, Stream, StreamId, Watcher, WatcherState, reason};
-use crate::limits::{WATCH_QUEUE_LOW_BYTES, WATCHERS_MAX};
+use crate::limits::{WATCH_QUEUE_LOW_BYTES, WATCHER_KEY_BYTES, WATCHERS_MAX};
 use crate::pb::etcdserverpb::WatchCreateRequest;
 use crate::pb::etcdserverpb::watch_create_request::FilterType;
 
@@ -48,7 +48,7 @@ pub struct WatchCore {
     next_serial: Serial,
     /// Number of watchers that have not ended.
     watchers: usize,
-    /// A limit below [`WATCHERS_MAX`].
+    /// The limit that the memory sets.
     watchers_max: Option<usize>,
     /// Number of times the state was replaced.
     restores: u64,
@@ -68,7 +68,7 @@ impl WatchCore {
     /// Keeps the queued events within `budget`, and lowers the maximum number of watchers.
     pub fn limit(&mut self, budget: Budget, watchers_max: usize) {
         self.budget = Some(budget);
-        self.watchers_max = Some(watchers_max.min(WATCHERS_MAX));
+        self.watchers_max = Some(watchers_max);
     }
 
     /// Returns what to collect of a change to `key` for the next call of [`WatchCore::applied`].
@@ -142,10 +142,16 @@ impl WatchCore {
         let Some(stream) = self.streams.get_mut(&id) else {
             return;
         };
+        let watchers_max = self.watchers_max.unwrap_or(usize::MAX);
+        let key_bytes = request.key.len() + request.range_end.len();
+        // Long keys must not keep out short ones, whose number is limited.
+        let has_room_for_key = key_bytes <= WATCHER_KEY_BYTES
+            || self.interests.key_bytes + key_bytes
+                <= watchers_max.saturating_mul(WATCHER_KEY_BYTES);
         let checked = if request.start_revision < 0 {
             Err(reason::COMPACTED)
-        } else if self.watchers.max(stream.watchers.len())
-            >= self.watchers_max.unwrap_or(WATCHERS_MAX)
+        } else if !has_room_for_key
+            || self.watchers.max(stream.watchers.len()) >= watchers_max.min(WATCHERS_MAX)
         {
             // Compacted watchers still count against their own stream until they are canceled.
             Err(reason::TOO_MANY)

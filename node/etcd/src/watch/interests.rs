@@ -15,10 +15,13 @@ pub(super) struct Interests {
     has_omitted: bool,
     /// The streams and watch IDs of the watchers created since then.
     late: Vec<(StreamId, i64)>,
+    /// The total size of the watchers' keys and range ends.
+    pub key_bytes: usize,
 }
 
 impl Interests {
     pub fn insert(&mut self, id: (StreamId, i64), watcher: &Watcher) {
+        self.key_bytes += watcher.range.bytes();
         self.index_of(watcher)
             .insert(&watcher.range, watcher.serial);
         if self.has_omitted {
@@ -27,6 +30,7 @@ impl Interests {
     }
 
     pub fn remove(&mut self, watcher: &Watcher) {
+        self.key_bytes -= watcher.range.bytes();
         self.index_of(watcher)
             .remove(&watcher.range, watcher.serial);
     }

@@ -29,15 +29,16 @@ impl KeyRange {
     /// Interprets a watch request's `key` and `range_end`. An empty end selects one key, and one
     /// zero byte all keys from `key` on. An empty key means the smallest key.
     pub fn of_request(key: &Bytes, range_end: &Bytes) -> Result<Self, EmptyRange> {
+        // Copies, so that a watcher does not keep its request's buffer alive.
         let key = if key.is_empty() {
             Bytes::from_static(b"\0")
         } else {
-            key.clone()
+            Bytes::copy_from_slice(key)
         };
         match range_end.as_ref() {
             b"" => Ok(Self::Key(key)),
             b"\0" => Ok(Self::From(key)),
-            end if key.as_ref() < end => Ok(Self::Span(key, range_end.clone())),
+            end if key.as_ref() < end => Ok(Self::Span(key, Bytes::copy_from_slice(end))),
             _ => Err(EmptyRange),
         }
     }
@@ -50,6 +51,11 @@ impl KeyRange {
             Self::Span(from, to) => (from, to),
             Self::From(from) => (from, b"\0"),
         }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        let (key, end) = self.ends();
+        key.len() + end.len()
     }
 
     /// Whether `key` lies in the range.

@@ -94,7 +94,7 @@ impl Budget {
     /// The number of evictions of this kind so far.
     #[must_use]
     pub fn evictions(&self, eviction: Eviction) -> u64 {
-        self.0.evictions[eviction as usize].load(SeqCst)
+        (self.0.evictions.with_label_values(&[eviction.label()])).get()
     }
 
     /// Evicts the largest holders until no turn lacks memory.
@@ -121,7 +121,7 @@ impl Budget {
                     return;
                 }
                 holder.evict(eviction);
-                self.0.evictions[eviction as usize].fetch_add(1, SeqCst);
+                (self.0.evictions.with_label_values(&[eviction.label()])).inc();
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Example-based tests of the responses to given events and requests.
 
 use super::harness::{Harness, put, revisions};
-use crate::limits::{WATCH_QUEUE_BYTES, WATCH_QUEUE_LOW_BYTES};
+use crate::limits::{WATCH_QUEUE_BYTES, WATCH_QUEUE_LOW_BYTES, WATCHER_KEY_BYTES};
 use crate::pb::etcdserverpb::watch_create_request::FilterType;
 use crate::pb::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchResponse};
 use crate::pb::mvccpb::Event;
@@ -11,6 +11,7 @@ use crate::watch::history::KeyFilter as _;
 use crate::watch::queue::{EventOptions, Item, ItemKind};
 use bytes::Buf as _;
 use prost::Message as _;
+use standby_interface::budget::Budget;
 
 fn request(key: &'static str, end: &'static str) -> WatchCreateRequest {
     WatchCreateRequest {
@@ -29,6 +30,24 @@ fn watch_from_now_gets_later_events() {
     harness.apply("b");
     harness.apply("-a");
     assert_eq!(harness.drain(), ["0 created @2", "0 a:3 -a:5 @5"]);
+}
+
+#[test]
+fn long_keys_are_limited_in_total_and_leave_room_for_short_ones() {
+    let mut harness = Harness::new();
+    harness.core.limit(Budget::new(|| u64::MAX), 4);
+    let long = WatchCreateRequest {
+        key: vec![b'k'; 4 * WATCHER_KEY_BYTES].into(),
+        ..WatchCreateRequest::default()
+    };
+    harness.create_as(&long);
+    harness.create_as(&long);
+    harness.create("a", "", 0);
+    assert_eq!(harness.core.counts().watchers, 2);
+    harness.core.cancel(harness.stream, 0);
+    harness.core.cancel(harness.stream, 1);
+    harness.create_as(&long);
+    assert_eq!(harness.core.counts().watchers, 1);
 }
 
 #[test]
