@@ -18,6 +18,7 @@ pub mod headline;
 pub mod large;
 pub mod log;
 pub mod operator;
+pub mod overload;
 pub mod processes;
 mod rounds;
 pub mod scrub;

@@ -112,6 +112,9 @@ enum Bench {
     Backup(bench::backup::Options),
     /// Measure how writes recover from a slow disk and from packet loss, and compare with etcd.
     Degraded(bench::degraded::Options),
+    /// Measure memory and latency under watchers, pages and scans, and compare with etcd under the
+    /// same memory limit.
+    Overload(bench::overload::Options),
     /// Measure what a scrub adds to the latency of writes.
     Scrub(bench::scrub::Options),
     /// Compare the commit log with plain synced appends.
@@ -217,6 +220,7 @@ async fn measure(number: u8, what: Bench, json: Option<&Path>) -> Result<()> {
         Bench::Backup(options) => bench::backup::run(&options, json).await?,
         Bench::Groups(options) => bench::groups::run(&options, json).await?,
         Bench::Degraded(options) => bench::degraded::run(&options, number, json).await?,
+        Bench::Overload(options) => bench::overload::run(&options, json).await?,
         Bench::Scrub(options) => bench::scrub::run(&options, json).await?,
         Bench::Log => bench::log::run(json).await?,
         Bench::Detection {

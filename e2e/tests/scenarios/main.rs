@@ -154,6 +154,7 @@ scenarios! {
     lifecycle::pod_options: AllFailures.etcd_only(),
     clients::user_certificates: AllFailures.etcd_only(),
     clients::ha_service: AllFailures.etcd_only(),
+    clients::watchers_resume: AllFailures.etcd_only(),
     clients::host_relay: AllFailures,
     lifecycle::quotas_and_one_host: AllFailures.etcd_only(),
     storage::memory_limit: AllFailures.etcd_only().timeout(storage::memory_limit::TIMEOUT),

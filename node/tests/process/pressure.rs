@@ -1,13 +1,11 @@
 //! What nodes report about packet loss and CPU limits. These tests need root and `nft`.
 
-use std::fs;
-use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use etcd_client::Client;
 use standby_control::v1;
-use standby_testkit::LoopbackCluster;
+use standby_testkit::{Cgroup, LoopbackCluster};
 
 use crate::support::{client, start};
 
@@ -125,37 +123,13 @@ async fn loss_on_the_way_from_the_primary_is_located() {
     .await;
 }
 
-/// A cgroup with 4 % of a CPU, which is removed on drop. Its processes must have exited by then.
-struct Limited(PathBuf);
-
-impl Limited {
-    fn new() -> Self {
-        let root = Path::new("/sys/fs/cgroup");
-        let (parent, file) = if root.join("cgroup.controllers").exists() {
-            (root.to_owned(), "cpu.max")
-        } else {
-            (root.join("cpu"), "cpu.cfs_quota_us")
-        };
-        let group = Self(parent.join(format!("standby-pressure-{}", std::process::id())));
-        fs::create_dir(&group.0).expect("create a cgroup");
-        fs::write(group.0.join(file), "4000").expect("set the quota");
-        group
-    }
-}
-
-impl Drop for Limited {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir(&self.0);
-    }
-}
-
 #[tokio::test]
 #[ignore = "waits for seconds of throttling"]
 async fn a_primary_with_4_percent_of_a_cpu_reports_it() {
-    let group = Limited::new();
+    let group = Cgroup::with_cpu(4_000).expect("create a cgroup");
     let cluster = start::<Client>(3).await;
     let pid = cluster.node(0).pid().expect("the primary runs");
-    fs::write(group.0.join("cgroup.procs"), pid.to_string()).expect("move the primary");
+    group.add(pid).expect("move the primary");
     let cpu = |reports: &[v1::Pressure], at: usize| reports[at].cpu.unwrap_or_default();
     // The waiting alone would reveal a limit that the node cannot see.
     let reports = write_until(&cluster, |it| {

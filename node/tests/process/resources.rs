@@ -57,16 +57,8 @@ impl Standalone {
         }
     }
 
-    /// The most resident memory that the process has had, without mapped files.
     fn peak_mib(&self) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id()));
-        let status = status.expect("the node is running");
-        let kib = |name: &str| -> u64 {
-            let field = status.lines().find_map(|line| line.strip_prefix(name));
-            let number = field.and_then(|it| it.split_whitespace().next()?.parse().ok());
-            number.expect("a size in KiB")
-        };
-        (kib("VmHWM:") - kib("RssFile:")) >> 10
+        standby_testkit::peak_mib(self.process.id()).expect("the node is running")
     }
 }
 

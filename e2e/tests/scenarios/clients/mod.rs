@@ -12,4 +12,5 @@ pub mod hosted_api_server;
 pub mod patroni;
 pub mod relay_sidecar;
 pub mod user_certificates;
+pub mod watchers_resume;
 pub mod writes_from_everywhere;

@@ -7,5 +7,10 @@ use crate::runner::TestEnv;
 use crate::support::slow_nodes::expect_report_only;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    expect_report_only(env, Degradation::PacketLoss, "no link between other nodes").await
+    Box::pin(expect_report_only(
+        env,
+        Degradation::PacketLoss,
+        "no link between other nodes",
+    ))
+    .await
 }

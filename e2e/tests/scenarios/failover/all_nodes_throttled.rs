@@ -7,10 +7,10 @@ use crate::runner::TestEnv;
 use crate::support::slow_nodes::expect_report_only;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    expect_report_only(
+    Box::pin(expect_report_only(
         env,
         Degradation::CpuLimit,
         "raise spec.resources.limits.cpu",
-    )
+    ))
     .await
 }

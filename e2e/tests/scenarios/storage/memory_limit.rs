@@ -99,7 +99,7 @@ async fn fill(client: &mut Client) -> Result<i64> {
 }
 
 /// Checks how often the containers have restarted in all, which includes any OOM kill.
-async fn expect_restarts(db: &Database<'_>, expected: i32) -> Result<()> {
+pub async fn expect_restarts(db: &Database<'_>, expected: i32) -> Result<()> {
     let mut containers = Vec::new();
     for node in db.status().await?.nodes {
         let status = db.pod(&node.name).await?.status.unwrap_or_default();

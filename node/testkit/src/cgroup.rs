@@ -1,0 +1,79 @@
+//! A cgroup (v1 or v2) that limits test processes. Creating one needs root.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use anyhow::{Context as _, Result};
+
+const ROOT: &str = "/sys/fs/cgroup";
+
+/// A cgroup with one limit. It is removed on drop, so its processes must have exited by then.
+#[derive(Debug)]
+pub struct Cgroup(PathBuf);
+
+impl Cgroup {
+    /// A cgroup with `quota_us` of CPU time in every 100 ms.
+    pub fn with_cpu(quota_us: u64) -> Result<Self> {
+        Self::create("cpu", ["cpu.cfs_quota_us", "cpu.max"], quota_us)
+    }
+
+    /// A cgroup whose processes are killed beyond `bytes` of memory.
+    pub fn with_memory(bytes: u64) -> Result<Self> {
+        Self::create("memory", ["memory.limit_in_bytes", "memory.max"], bytes)
+    }
+
+    fn create(controller: &str, [v1, v2]: [&str; 2], limit: u64) -> Result<Self> {
+        static NEXT: AtomicU32 = AtomicU32::new(0);
+        let root = Path::new(ROOT);
+        let (parent, file) = if root.join("cgroup.controllers").exists() {
+            (root.to_owned(), v2)
+        } else {
+            (root.join(controller), v1)
+        };
+        let number = NEXT.fetch_add(1, Ordering::Relaxed);
+        let group = Self(parent.join(format!("standby-test-{}-{number}", std::process::id())));
+        let created = fs::create_dir(&group.0);
+        created
+            .with_context(|| format!("cannot create {}, which needs root", group.0.display()))?;
+        group.write(file, limit)?;
+        Ok(group)
+    }
+
+    fn write(&self, file: &str, value: u64) -> Result<()> {
+        let file = self.0.join(file);
+        let written = fs::write(&file, value.to_string());
+        written.with_context(|| format!("cannot write {}", file.display()))
+    }
+
+    /// Moves a process into it.
+    pub fn add(&self, pid: u32) -> Result<()> {
+        self.write("cgroup.procs", pid.into())
+    }
+
+    /// The number of its processes that the kernel has killed for lack of memory.
+    pub fn oom_kills(&self) -> Result<u64> {
+        let read = |file| fs::read_to_string(self.0.join(file));
+        let events = read("memory.events").or_else(|_| read("memory.oom_control"))?;
+        let count = events.lines().find_map(|it| it.strip_prefix("oom_kill "));
+        Ok(count.context("the kernel does not count kills")?.parse()?)
+    }
+}
+
+impl Drop for Cgroup {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir(&self.0);
+    }
+}
+
+/// The most resident memory that a running process has had, without mapped files.
+pub fn peak_mib(pid: u32) -> Result<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let kib = |name: &str| -> Option<u64> {
+        let field = status.lines().find_map(|line| line.strip_prefix(name))?;
+        field.split_whitespace().next()?.parse().ok()
+    };
+    let sizes = kib("VmHWM:").zip(kib("RssFile:"));
+    let (peak, mapped) = sizes.context("the process has exited")?;
+    Ok(peak.saturating_sub(mapped) >> 10)
+}

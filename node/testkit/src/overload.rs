@@ -1,0 +1,266 @@
+//! Clients that load a server and cost little themselves. Each sends prepared bytes on a connection
+//! of its own, and discards the responses at a given pace.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use prost::encoding::{bytes, int64};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+const SLOW_READ_BYTES: usize = 16 << 10;
+const SLOW_PAUSE: Duration = Duration::from_millis(250);
+const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
+
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+const HTTP2_WINDOW: u32 = 65_535;
+const HTTP2_FRAME_BYTES: usize = 16 << 10;
+const DATA: u8 = 0;
+const HEADERS: u8 = 1;
+const RST_STREAM: u8 = 3;
+const SETTINGS: u8 = 4;
+const WINDOW_UPDATE: u8 = 8;
+/// On settings, this flag acknowledges them.
+const END_STREAM: u8 = 1;
+const END_HEADERS: u8 = 4;
+
+/// How fast a client reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pace {
+    /// As fast as it can.
+    Greedy,
+    /// 64 KiB per second.
+    Slow,
+    /// Not at all.
+    Stalled,
+}
+
+/// What a client sends. Once the responses have ended, it connects and sends it again.
+#[derive(Clone, Debug)]
+pub struct Script {
+    bytes: Arc<[u8]>,
+    end: End,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum End {
+    /// After this many HTTP/2 streams have ended.
+    Streams(usize),
+    /// When the server closes the connection.
+    Close,
+    /// When the server does so after the client has closed its side.
+    HalfClose,
+}
+
+/// A request for the keys under `prefix`, whose last byte is not 255.
+fn prefix_request(prefix: &str) -> Vec<u8> {
+    let (key, mut end, mut out) = (prefix.as_bytes().to_vec(), Vec::from(prefix), Vec::new());
+    end.last_mut().into_iter().for_each(|last| *last += 1);
+    bytes::encode(1, &key, &mut out);
+    bytes::encode(2, &end, &mut out);
+    out
+}
+
+fn frame(out: &mut Vec<u8>, (kind, flags): (u8, u8), stream: u32, payload: &[u8]) {
+    out.extend(&payload.len().to_be_bytes()[size_of::<usize>() - 3..]);
+    out.extend([kind, flags]);
+    out.extend(stream.to_be_bytes());
+    out.extend(payload);
+}
+
+impl Script {
+    /// Sends `bytes`, and with `closes` then closes its side.
+    #[must_use]
+    pub fn raw(bytes: &[u8], closes: bool) -> Self {
+        Self {
+            bytes: bytes.into(),
+            end: if closes { End::HalfClose } else { End::Close },
+        }
+    }
+
+    /// A request to etcd's JSON gateway.
+    #[must_use]
+    pub fn json(path: &str, body: &str) -> Self {
+        let request = format!(
+            "POST {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
+             Content-Length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        Self::raw(request.as_bytes(), false)
+    }
+
+    /// `calls` concurrent ranges over `prefix`, each for `limit` keys, or for all with 0.
+    #[must_use]
+    pub fn range(prefix: &str, limit: i64, calls: usize) -> Self {
+        let mut request = prefix_request(prefix);
+        int64::encode(3, &limit, &mut request);
+        Self::grpc("KV/Range", &[request], calls)
+    }
+
+    /// A stream with `watchers` watchers of `prefix`, from `revision` or with 0 from now on.
+    #[must_use]
+    pub fn watch(prefix: &str, revision: i64, watchers: usize) -> Self {
+        let (mut create, mut request) = (prefix_request(prefix), Vec::new());
+        int64::encode(3, &revision, &mut create);
+        bytes::encode(1, &create, &mut request);
+        Self::grpc("Watch/Watch", &vec![request; watchers], 1)
+    }
+
+    /// A put. Without its last `unsent` bytes, it never completes.
+    #[must_use]
+    pub fn put(key: &str, value_bytes: usize, unsent: usize) -> Self {
+        let mut request = Vec::new();
+        bytes::encode(1, &key.as_bytes().to_vec(), &mut request);
+        bytes::encode(2, &vec![7_u8; value_bytes], &mut request);
+        let Self { bytes, end } = Self::grpc("KV/Put", &[request], 1);
+        let bytes = bytes[..bytes.len() - unsent].into();
+        Self { bytes, end }
+    }
+
+    /// `calls` concurrent calls, each with `messages`. The windows are as large as possible, so that
+    /// only the socket slows the server down.
+    fn grpc(method: &str, messages: &[Vec<u8>], calls: usize) -> Self {
+        let (mut out, window) = (HTTP2_PREFACE.to_vec(), u32::MAX >> 1);
+        let initial_window = [&[0, 4][..], &window.to_be_bytes()].concat();
+        frame(&mut out, (SETTINGS, 0), 0, &initial_window);
+        frame(&mut out, (SETTINGS, END_STREAM), 0, &[]);
+        let increment = (window - HTTP2_WINDOW).to_be_bytes();
+        frame(&mut out, (WINDOW_UPDATE, 0), 0, &increment);
+        let (path, mut headers, mut body) = (format!("/etcdserverpb.{method}"), vec![], vec![]);
+        for (name, value) in [
+            (":method", "POST"),
+            (":scheme", "http"),
+            (":authority", "localhost"),
+            (":path", &path),
+            ("content-type", "application/grpc"),
+            ("te", "trailers"),
+        ] {
+            // A literal field of HPACK. Both texts are shorter than 127 bytes.
+            headers.push(0);
+            for text in [name, value] {
+                headers.push(text.len().to_le_bytes()[0]);
+                headers.extend(text.as_bytes());
+            }
+        }
+        for message in messages {
+            body.extend(&message.len().to_be_bytes()[size_of::<usize>() - 5..]);
+            body.extend(message);
+        }
+        for stream in (1..).step_by(2).take(calls) {
+            frame(&mut out, (HEADERS, END_HEADERS), stream, &headers);
+            for chunk in body.chunks(HTTP2_FRAME_BYTES) {
+                frame(&mut out, (DATA, 0), stream, chunk);
+            }
+            if !method.starts_with("Watch") {
+                frame(&mut out, (DATA, END_STREAM), stream, &[]);
+            }
+        }
+        Self {
+            bytes: out.into(),
+            end: End::Streams(calls),
+        }
+    }
+}
+
+/// Running clients. Dropping this closes their connections.
+#[derive(Debug, Default)]
+pub struct Crowd {
+    clients: JoinSet<()>,
+    received: Arc<AtomicU64>,
+}
+
+impl Crowd {
+    /// Starts `count` clients of `address`.
+    pub fn add(&mut self, address: &str, script: &Script, pace: Pace, count: usize) {
+        for _ in 0..count {
+            let (address, script) = (address.to_owned(), script.clone());
+            let received = Arc::clone(&self.received);
+            self.clients.spawn(async move {
+                // A server may refuse or disconnect such a client.
+                loop {
+                    if session(&address, &script, pace, &received).await.is_err() {
+                        sleep(RECONNECT_PAUSE).await;
+                    }
+                }
+            });
+        }
+    }
+
+    /// The bytes that they have read.
+    #[must_use]
+    pub fn received(&self) -> u64 {
+        self.received.load(Ordering::Relaxed)
+    }
+}
+
+async fn session(
+    address: &str,
+    script: &Script,
+    pace: Pace,
+    received: &AtomicU64,
+) -> std::io::Result<()> {
+    let mut stream = TcpStream::connect(address).await?;
+    // Thousands of closed connections would otherwise keep their ports.
+    stream.set_zero_linger()?;
+    let (mut reader, mut writer) = stream.split();
+    let send = async {
+        writer.write_all(&script.bytes).await?;
+        if matches!(script.end, End::HalfClose) {
+            writer.shutdown().await?;
+        }
+        std::future::pending().await
+    };
+    let receive = async {
+        match (pace, script.end) {
+            (Pace::Stalled, _) => std::future::pending().await,
+            (_, End::Streams(open)) => read_streams(reader, open, pace, received).await,
+            (_, End::Close | End::HalfClose) => skip(&mut reader, u64::MAX, pace, received).await,
+        }
+    };
+    tokio::select! {
+        result = send => result,
+        result = receive => result,
+    }
+}
+
+async fn read_streams(
+    reader: impl AsyncRead + Unpin,
+    mut open: usize,
+    pace: Pace,
+    received: &AtomicU64,
+) -> std::io::Result<()> {
+    let (mut reader, mut head) = (
+        BufReader::with_capacity(4 * SLOW_READ_BYTES, reader),
+        [0; 9],
+    );
+    while open > 0 {
+        reader.read_exact(&mut head).await?;
+        let [a, b, c, kind, flags, ..] = head;
+        let length = u32::from_be_bytes([0, a, b, c]);
+        skip(&mut reader, length.into(), pace, received).await?;
+        open -= usize::from(kind == RST_STREAM || (kind == HEADERS && flags & END_STREAM != 0));
+    }
+    Ok(())
+}
+
+/// Discards `count` bytes, or all that are left.
+async fn skip(
+    reader: &mut (impl AsyncRead + Unpin),
+    count: u64,
+    pace: Pace,
+    received: &AtomicU64,
+) -> std::io::Result<()> {
+    let (mut reader, mut buffer) = (reader.take(count), Vec::with_capacity(SLOW_READ_BYTES));
+    while let read @ 1.. = reader.read_buf(&mut buffer).await? {
+        buffer.clear();
+        received.fetch_add(read as u64, Ordering::Relaxed);
+        if pace == Pace::Slow {
+            let share = u32::try_from(read >> 10).unwrap_or(u32::MAX);
+            sleep(SLOW_PAUSE * share / 16).await;
+        }
+    }
+    Ok(())
+}

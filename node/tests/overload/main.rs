@@ -1,0 +1,247 @@
+//! Runs three nodes, each in a cgroup of 256 MiB, under random mixes of stalled, slow and greedy
+//! clients, up to the documented numbers of connections and watchers. No node may be killed, and a
+//! well-behaved client and a slow one must get the right results. It needs root.
+//!
+//! | Variable | Meaning |
+//! |---|---|
+//! | `OVERLOAD_SEED` | Fixes the mixes, but not the timing |
+//! | `OVERLOAD_SECONDS` | The duration for each interface |
+//! | `OVERLOAD_NODE` | Another `standby-node` binary |
+
+mod etcd;
+mod zeo;
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom as _;
+use rand::{Rng as _, SeedableRng as _};
+use rustix::process::{Resource, getrlimit, setrlimit};
+use standby_testkit::overload::{Crowd, Pace, Script};
+use standby_testkit::{Cgroup, ClusterSpec, Interface, LoopbackCluster, peak_mib};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpSocket};
+use tokio::time::{sleep, timeout};
+
+const LIMIT_MIB: u64 = 256;
+/// The limit allows 2,048. The rest is for the checked clients.
+const CONNECTIONS: usize = 2_030;
+const DEFAULT_SECONDS: u64 = 25;
+const ROUND: Duration = Duration::from_secs(5);
+/// Timeout for a step of a checked client.
+const TIMEOUT: Duration = Duration::from_mins(2);
+
+/// A kind of client, and how many of it may run at once.
+struct Kind {
+    name: &'static str,
+    script: Script,
+    count_max: usize,
+    /// Whether only the primary serves it.
+    writes: bool,
+}
+
+impl Kind {
+    const fn reader(name: &'static str, script: Script) -> Self {
+        Self {
+            name,
+            script,
+            count_max: CONNECTIONS,
+            writes: false,
+        }
+    }
+
+    fn writer(name: &'static str, script: Script, count_max: usize) -> Self {
+        Self {
+            count_max,
+            writes: true,
+            ..Self::reader(name, script)
+        }
+    }
+}
+
+/// An interface's data and checked clients.
+trait Database: Sized {
+    const INTERFACE: Interface;
+
+    /// Writes the data that the kinds read. The first kind overloads a node that has no budget.
+    async fn prepare(cluster: &LoopbackCluster) -> Result<(Self, Vec<Kind>)>;
+
+    /// The address at which a follower serves clients.
+    fn follower_address(cluster: &LoopbackCluster) -> String;
+
+    /// One write of the well-behaved client, which also checks its read and its notification.
+    async fn step(&mut self) -> Result<()>;
+
+    /// Reads something large at `address`. It may be disconnected, but must get nothing wrong.
+    /// Returns whether it was served.
+    async fn read_large(address: &str) -> Result<bool>;
+
+    /// Checks that a node has every write of the well-behaved client.
+    async fn check_copy(&self, cluster: &LoopbackCluster, at: usize) -> Result<()>;
+}
+
+/// Bytes that differ by `key` and by position.
+fn value(key: u64, size: usize) -> Vec<u8> {
+    let mut bytes = vec![0; size];
+    StdRng::seed_from_u64(key).fill(&mut bytes[..]);
+    bytes
+}
+
+fn setting(name: &str, default: u64) -> Result<u64> {
+    let given = std::env::var(name).map_or(Ok(default), |it| it.parse());
+    given.with_context(|| format!("{name} must be a whole number"))
+}
+
+/// One test, because each needs all of a small machine.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_client_takes_a_node_down() -> Result<()> {
+    let mut files = getrlimit(Resource::Nofile);
+    files.current = files.maximum;
+    setrlimit(Resource::Nofile, files)?;
+    let etcd = Box::pin(run::<etcd::Etcd>()).await;
+    let zeo = Box::pin(run::<zeo::Zeo>()).await;
+    ensure!(etcd.is_ok() && zeo.is_ok(), "etcd: {etcd:?}\nZEO: {zeo:?}");
+    Ok(())
+}
+
+async fn run<D: Database>() -> Result<()> {
+    let seconds = Duration::from_secs(setting("OVERLOAD_SECONDS", DEFAULT_SECONDS)?);
+    let mut rng = StdRng::seed_from_u64(setting("OVERLOAD_SEED", 1)?);
+    let binary = std::env::var_os("OVERLOAD_NODE");
+    let binary = PathBuf::from(binary.unwrap_or(env!("CARGO_BIN_EXE_standby-node").into()));
+    let groups = (0..3).map(|_| Cgroup::with_memory(LIMIT_MIB << 20));
+    let groups = groups.collect::<Result<Vec<_>>>()?;
+    let spec = ClusterSpec {
+        interface: D::INTERFACE,
+        nodes: 3,
+        flags: &[&format!("--memory-limit={LIMIT_MIB}Mi")],
+        ..ClusterSpec::default()
+    };
+    let cluster = LoopbackCluster::start_with(&binary, spec).await?;
+    let pids = (0..3).map(|at| cluster.node(at).pid().context("a node has exited"));
+    let pids = pids.collect::<Result<Vec<_>>>()?;
+    for (group, pid) in groups.iter().zip(&pids) {
+        group.add(*pid)?;
+    }
+    let (mut database, kinds) = D::prepare(&cluster).await?;
+    let (primary, started) = (cluster.node(0).client_address(), Instant::now());
+    for lead in kinds.iter().cycle() {
+        let on_follower = !lead.writes && rng.random_bool(0.3);
+        let address = on_follower.then(|| D::follower_address(&cluster));
+        let address = address.unwrap_or_else(|| primary.clone());
+        let (crowd, mix) = draw(&address, (lead, &kinds), on_follower, &mut rng);
+        eprint!("{:?} at {address}: {mix}", D::INTERFACE);
+        let outcome = round(&mut database, &address, crowd).await;
+        for (at, group) in groups.iter().enumerate() {
+            ensure!(group.oom_kills()? == 0, "node-{at} was killed by {mix}");
+        }
+        let peaks = pids.iter().map(|pid| peak_mib(*pid));
+        let (outcome, peaks) = (outcome.context(mix)?, peaks.collect::<Result<Vec<_>>>()?);
+        eprintln!("\n  {outcome}; peaks of {peaks:?} MiB");
+        ensure!(peaks.iter().all(|it| *it < LIMIT_MIB), "{peaks:?} MiB");
+        if started.elapsed() >= seconds {
+            break;
+        }
+    }
+    let commit = cluster.fresh_report(0).await?.commit_index;
+    for at in 0..3 {
+        let applied = cluster.wait(at, "all entries", |it| it.applied_index >= commit);
+        applied.await?;
+        timeout(TIMEOUT, database.check_copy(&cluster, at)).await??;
+    }
+    Ok(())
+}
+
+/// Starts hundreds of stalled or slow clients of one kind, and some of three others.
+fn draw(
+    address: &str,
+    (lead, kinds): (&Kind, &[Kind]),
+    on_follower: bool,
+    rng: &mut StdRng,
+) -> (Crowd, String) {
+    let (mut crowd, mut mix, mut left) = (Crowd::default(), Vec::new(), CONNECTIONS);
+    let others: Vec<_> = (kinds.iter())
+        .filter(|it| it.name != lead.name && !(on_follower && it.writes))
+        .collect();
+    let others: Vec<_> = others.choose_multiple(rng, 3).copied().collect();
+    for (at, kind) in [lead].into_iter().chain(others).enumerate() {
+        let paces = [Pace::Stalled, Pace::Slow, Pace::Greedy];
+        let pace = paces[rng.random_range(0..if at == 0 { 2 } else { 3 })];
+        let counts = match pace {
+            _ if at == 0 => &[500, 1_000, 1_800][..],
+            Pace::Greedy => &[1, 10, 100],
+            Pace::Stalled | Pace::Slow => &[10, 100, CONNECTIONS],
+        };
+        let count = counts[rng.random_range(0..3)].min(kind.count_max).min(left);
+        left -= count;
+        crowd.add(address, &kind.script, pace, count);
+        mix.push(format!("{count} {pace:?} {}", kind.name));
+    }
+    (crowd, mix.join(", "))
+}
+
+/// Runs the checked clients beside `crowd`, and describes how they did.
+async fn round<D: Database>(database: &mut D, address: &str, crowd: Crowd) -> Result<String> {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let (link, started) = (listener.local_addr()?.to_string(), Instant::now());
+    let well_behaved = async {
+        let mut times = Vec::new();
+        while started.elapsed() < ROUND {
+            let began = Instant::now();
+            timeout(TIMEOUT, database.step()).await??;
+            times.push(began.elapsed());
+            sleep(Duration::from_millis(20)).await;
+        }
+        let longest = times.iter().max().copied().unwrap_or_default();
+        let received = crowd.received() >> 20;
+        drop(crowd);
+        anyhow::Ok(format!(
+            "they read {received} MiB; {} steps took up to {longest:.0?}",
+            times.len()
+        ))
+    };
+    let slow = async {
+        let mut attempts = 1;
+        while !D::read_large(&link).await? {
+            attempts += 1;
+            sleep(Duration::from_millis(100)).await;
+        }
+        anyhow::Ok(attempts)
+    };
+    let slow = async { timeout(TIMEOUT, slow).await?.context("the slow client") };
+    let (steps, attempts) = tokio::select! {
+        both = async { tokio::try_join!(well_behaved, slow) } => both?,
+        Err(error) = halting_link(listener, address, started + ROUND) => return Err(error),
+    };
+    Ok(format!(
+        "{steps}; the slow client connected {attempts} times"
+    ))
+}
+
+/// Forwards connections to `address`, and halts after each 256 KiB of responses before `until`.
+async fn halting_link(listener: TcpListener, address: &str, until: Instant) -> Result<()> {
+    let mut links = tokio::task::JoinSet::new();
+    loop {
+        let (client, socket) = (listener.accept().await?.0, TcpSocket::new_v4()?);
+        socket.set_recv_buffer_size(64 << 10)?;
+        let address = address.parse()?;
+        links.spawn(async move {
+            let (mut replies, mut on) = socket.connect(address).await?.into_split();
+            let (mut requests, mut back) = client.into_split();
+            let halting = async {
+                while tokio::io::copy(&mut (&mut replies).take(256 << 10), &mut back).await? > 0 {
+                    if Instant::now() < until {
+                        sleep(Duration::from_millis(500)).await;
+                    }
+                }
+                back.shutdown().await
+            };
+            tokio::select! {
+                result = halting => result,
+                result = tokio::io::copy(&mut requests, &mut on) => result.map(drop),
+            }
+        });
+    }
+}
