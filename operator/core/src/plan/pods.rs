@@ -67,7 +67,10 @@ impl Planner<'_> {
             let Some(pod) = &facts.pod else { continue };
             if pod.deleting_since.is_some() {
                 self.await_termination(name, facts);
-            } else if facts.is_losing_volume() && self.volume_may_be_needed(name) {
+            } else if facts.holds_deleted_pvc()
+                || (facts.is_losing_volume() && self.volume_may_be_needed(name))
+            {
+                // Stopped nodes report no damage, so any volume may be the last intact copy.
                 let message = format!(
                     "{name} is not hibernated: its PVC is being deleted, and only its pod \
                      preserves a volume that may be needed"

@@ -57,11 +57,6 @@ impl Sim {
         let Some(volume) = volume.filter(|it| it.entries > 0) else {
             return Ok(());
         };
-        // Stopped nodes report nothing, so hibernation has only the view to go by.
-        let is_complete = self.recorded.iter().any(|view| view.needs(name));
-        if pvc.deleting && self.cluster.hibernated && !is_complete {
-            return Ok(());
-        }
         let mut copies = remaining.iter().filter(|it| it.entries >= volume.entries);
         if copies.clone().next().is_none() {
             return Err("no other volume has its writes");
