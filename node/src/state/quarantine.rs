@@ -22,6 +22,8 @@ use crate::replication::Shared;
 const EXTENT_FILE: &str = "extent";
 /// What precedes the index in that file: its kind and version.
 const EXTENT_PREFIX: &str = "standby-extent 1 ";
+/// An empty file in the quarantined state, once a replacement with losses is complete.
+const REPLACED_FILE: &str = "replaced";
 /// The extent of a state that only a snapshot is sure to replace.
 const UNKNOWN_EXTENT: Index = Index(u64::MAX);
 
@@ -57,12 +59,16 @@ impl Replacement {
         }
     }
 
+    fn is_complete(self, extent: Index) -> bool {
+        self.snapshot_installed || self.durable >= extent
+    }
+
     /// Why a quarantined state that reaches `extent` may be removed.
     fn reason_to_remove(self, extent: Index) -> Option<&'static str> {
         if self.has_losses {
             return None;
         }
-        if self.snapshot_installed || self.durable >= extent {
+        if self.is_complete(extent) {
             return Some("its replacement is complete");
         }
         self.needs_space
@@ -78,14 +84,26 @@ impl Quarantine {
         }
     }
 
-    /// Moves the state here, and returns whether it did. If a state is here already, the current one
-    /// is its unfinished replacement, and is removed instead.
+    /// Moves the state here, and returns whether it did. If the current one is the unfinished
+    /// replacement of a state that is here already, it is removed instead.
     pub fn take_state(&self) -> Result<bool, EngineError> {
+        if self.state_dir.exists() && self.dir.join(REPLACED_FILE).exists() {
+            // Each of the two may have what the other lacks.
+            let mut number = 1;
+            let numbered = |number: u32| self.dir.with_added_extension(number.to_string());
+            while numbered(number).exists() {
+                number += 1;
+            }
+            FjallEngine::rename(&self.dir, &numbered(number))?;
+            tracing::warn!(dir = %numbered(number).display(), "keeping an earlier quarantined state");
+        }
         if self.dir.exists() || !self.state_dir.exists() {
             return FjallEngine::destroy(&self.state_dir).map(|()| false);
         }
-        // The file exists only if the administrator moved this state out of quarantine.
-        let _ = fs::remove_file(self.state_dir.join(EXTENT_FILE));
+        // The files exist only if this state was moved out of quarantine.
+        for file in [EXTENT_FILE, REPLACED_FILE] {
+            let _ = fs::remove_file(self.state_dir.join(file));
+        }
         FjallEngine::rename(&self.state_dir, &self.dir).map(|()| true)
     }
 
@@ -133,11 +151,14 @@ impl Quarantine {
         }
         let (extent, recovered) = (self.extent(), shared.applied());
         let watch = move || {
-            let mut has_warned = false;
+            let (mut has_warned, mut is_marked) = (false, false);
             while self.dir.exists() {
                 let replacement = Replacement::of(&shared, &log, recovered);
                 if let Some(reason) = replacement.reason_to_remove(extent) {
                     return self.remove(reason);
+                }
+                if replacement.is_complete(extent) && !is_marked {
+                    is_marked = self.mark_replaced().is_ok();
                 }
                 if replacement.has_losses && !std::mem::replace(&mut has_warned, true) {
                     tracing::warn!(
@@ -150,6 +171,11 @@ impl Quarantine {
         };
         let thread = std::thread::Builder::new().name("quarantine".into());
         thread.spawn(watch).map(drop)
+    }
+
+    fn mark_replaced(&self) -> io::Result<()> {
+        File::create(self.dir.join(REPLACED_FILE))?;
+        sync_directory(&self.dir)
     }
 
     fn remove(&self, reason: &str) {

@@ -23,6 +23,21 @@ fn a_partial_replacement_does_not_lower_the_extent() {
 }
 
 #[test]
+fn a_complete_replacement_is_quarantined_beside_the_earlier_state() {
+    let dir = tempfile::tempdir().unwrap();
+    let quarantine = quarantined(&dir);
+    for file in ["second", "third"] {
+        quarantine.mark_replaced().unwrap();
+        fs::create_dir(&quarantine.state_dir).unwrap();
+        fs::write(quarantine.state_dir.join(file), "").unwrap();
+        assert!(quarantine.take_state().unwrap());
+    }
+    for file in ["damaged.1/replaced", "damaged.2/second", "damaged/third"] {
+        assert!(dir.path().join(format!("engine.{file}")).exists(), "{file}");
+    }
+}
+
+#[test]
 fn an_extent_of_version_1_is_read_unless_it_is_torn() {
     let dir = tempfile::tempdir().unwrap();
     let quarantine = quarantined(&dir);
