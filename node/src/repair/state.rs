@@ -70,7 +70,7 @@ pub(super) struct Stopped<'a> {
 impl Stopped<'_> {
     /// Chooses between the state and the quarantined one that it was to replace.
     pub fn state(&self) -> anyhow::Result<State> {
-        let state = self.examine(&self.volume.engine_dir())?;
+        let mut state = self.examine(&self.volume.engine_dir())?;
         let is_continued = continues(self.log, state.applied);
         let reach = if is_continued {
             self.log.last
@@ -91,7 +91,12 @@ impl Stopped<'_> {
                 Ok(older)
             }
             Err(error) if reach == Position::START => Err(error.context("the quarantined state")),
-            _ => Ok(state),
+            Err(error) => {
+                let loss = format!("the quarantined state may have later writes, but: {error:#}");
+                state.losses.push(loss);
+                Ok(state)
+            }
+            Ok(_) => Ok(state),
         }
     }
 

@@ -211,7 +211,9 @@ impl Salvage {
             ));
         }
         if self.hot.remove(records::META_MIRROR).is_some() {
-            (self.losses).push("the cluster stops following its source".to_owned());
+            let loss = "the cluster stops following its source, and accepts writes; while the \
+                        source has the data, copy it again into a new cluster instead";
+            self.losses.push(loss.to_owned());
         }
         // Compacted records may be back.
         for key in [

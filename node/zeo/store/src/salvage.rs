@@ -95,9 +95,10 @@ impl Salvage {
             Tid::MAX
         };
         let records = Records::examine(&self.files, through, listed)?;
-        // Only a pack removes files and transactions, and never the last one.
-        let is_short = meta.summary.pack.sequence == 0
-            && (listed.values()).any(|it| it.last <= through && !records.covers(it.last));
+        // Only a pack removes files and transactions: none after its tid, and never the last one.
+        let pack = meta.summary.pack;
+        let must_exist = |tid: Tid| tid <= through && (pack.sequence == 0 || tid > pack.tid);
+        let is_short = (listed.values()).any(|it| must_exist(it.last) && !records.covers(it.last));
         if is_short || records.last < meta.summary.last {
             return Err(StoreError::damaged("a record file is short or missing too"));
         }

@@ -118,6 +118,31 @@ fn an_index_that_is_rebuilt_after_a_pack_has_the_same_revisions() {
 }
 
 #[test]
+fn no_index_is_rebuilt_without_a_file_that_is_later_than_the_pack() {
+    let (root, mut model) = (tempfile::tempdir().unwrap(), Model::default());
+    let mut state = open(root.path());
+    for round in 0..8 {
+        let tid = model.commit(&[put(round, vec![7; 110_000])]);
+        if round == 0 {
+            model.pack(tid, &[]);
+        }
+    }
+    replay(&mut state, &model).unwrap();
+    wait_until(|| !state.reader().info().compacting);
+    let applied = state.checkpoint().unwrap();
+    drop(state);
+    std::fs::remove_file(root.path().join("index/1/keyspaces/2/current")).unwrap();
+    let files = root.path().join("records").read_dir().unwrap();
+    let mut files: Vec<_> = files.map(|it| it.unwrap().path()).collect();
+    files.sort();
+    std::fs::remove_file(&files[files.len() / 2]).unwrap();
+
+    let salvage = Salvage::plan((root.path(), None), applied, &|_, _| Ok(()));
+    let error = salvage.err().expect("a file is missing");
+    assert!(error.to_string().contains("short or missing"), "{error}");
+}
+
+#[test]
 fn blob_paths_follow_the_bushy_layout() {
     assert_eq!(
         blob_path(Oid(0x1b7f), Tid(0x03f0_0000_0000_00aa)),
