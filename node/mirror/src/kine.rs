@@ -23,7 +23,7 @@ use standby_control::mirror::SOURCE_UNSUPPORTED;
 use standby_etcd::pb::etcdserverpb::{RangeRequest, RangeResponse};
 use standby_etcd::pb::mvccpb::KeyValue;
 use standby_etcd::state::write_snapshot;
-use tonic::Status;
+use tonic::{Code, Status};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::bootstrap::volume_error;
@@ -102,6 +102,12 @@ async fn page(kine: &impl Kine, request: &mut RangeRequest) -> Result<RangeRespo
         }
     };
     within(SCAN_TIMEOUT, "list kine's keys", reading).await
+}
+
+/// Whether a call failed without an answer from kine.
+fn is_outage(status: &Status) -> bool {
+    let codes = [Code::Unavailable, Code::DeadlineExceeded, Code::Cancelled];
+    codes.contains(&status.code()) || std::error::Error::source(status).is_some()
 }
 
 fn unreliable(what: &str) -> Error {
@@ -216,8 +222,15 @@ impl Listing {
     async fn check_total(&self, kine: &impl Kine) -> Result<&'static str> {
         let mut all = request(("\0", "\0"), 0, self.revision);
         all.count_only = true;
-        // Older versions answer this with 0 or an error.
-        let counted = page(kine, &mut all).await.map_or(0, |it| it.count);
+        let counting = async {
+            match kine.range(all).await {
+                Ok(response) => Ok(response.count),
+                Err(status) if is_outage(&status) => Err(status),
+                // Older versions answer this with 0 or an error.
+                Err(_) => Ok(0),
+            }
+        };
+        let counted = within(SCAN_TIMEOUT, "count kine's keys", counting).await?;
         let listed = self.keys.len();
         match usize::try_from(counted).unwrap_or(0) {
             0 => Ok(

@@ -144,3 +144,20 @@ async fn a_listing_that_loses_or_changes_keys_is_refused() {
     old.fault = |_, page| page.more = true;
     assert_refused(&old, "repeats a page").await;
 }
+
+#[tokio::test]
+async fn an_outage_during_the_last_count_fails_the_copy() {
+    struct Interrupted(Model);
+    impl Kine for Interrupted {
+        async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Status> {
+            if request.count_only && request.range_end == "\0" {
+                return Err(Status::unavailable("connection reset"));
+            }
+            self.0.range(request).await
+        }
+    }
+    let kine = Interrupted(Model::new(17, &[]));
+    let read = Listing::read(&kine, tempfile::tempfile().unwrap()).await;
+    let error = read.err().expect("the count failed").to_string();
+    assert!(error.contains("cannot count kine's keys"), "{error}");
+}
