@@ -37,6 +37,9 @@ pub(crate) struct Connection {
     memory: Memory,
     client: Client,
     calls: AtomicUsize,
+    peak_calls: AtomicUsize,
+    /// The HTTP/2 library never frees its tables of calls, and queues refusals without a bound.
+    slots: Mutex<Counted>,
     /// Canceled to close the connection at once.
     aborted: CancellationToken,
     /// Unset for the node's own calls.
@@ -50,6 +53,8 @@ impl Connection {
             memory: memory.clone(),
             client: memory.budget().client(),
             calls: AtomicUsize::new(0),
+            peak_calls: AtomicUsize::new(0),
+            slots: Mutex::new(memory.count_slots()),
             aborted: CancellationToken::new(),
             source: OnceLock::new(),
             _counted: memory.count_connection(),
@@ -61,9 +66,19 @@ impl Connection {
         self.aborted.cancelled().await;
     }
 
+    /// Closes the connection if it has too many.
+    fn add_slot(&self) {
+        if !self.memory.add_slots(&mut self.slots.lock(), 1) {
+            self.aborted.cancel();
+        }
+    }
+
     /// Starts a call, whose body the client receives through an [`Outbound`].
     pub(crate) fn call(self: &Arc<Self>) -> Call {
-        self.calls.fetch_add(1, Ordering::Relaxed);
+        let calls = self.calls.fetch_add(1, Ordering::Relaxed) + 1;
+        if self.peak_calls.fetch_max(calls, Ordering::Relaxed) < calls {
+            self.add_slot();
+        }
         Call(Arc::new(Shared {
             connection: Arc::clone(self),
             is_direct: AtomicBool::new(true),
@@ -137,11 +152,15 @@ impl Call {
         })
     }
 
-    /// Whether the node has too many calls for this one. Every connection may have a few.
-    pub(crate) fn is_excess(&self) -> bool {
+    /// Returns false if the node has too many calls for this one. Every connection may have a few.
+    pub(crate) fn admit(&self) -> bool {
         let connection = &self.0.connection;
-        connection.memory.has_too_many_calls()
-            && connection.calls.load(Ordering::Relaxed) > CALLS_PER_CONNECTION_MIN
+        let is_excess = connection.memory.has_too_many_calls()
+            && connection.calls.load(Ordering::Relaxed) > CALLS_PER_CONNECTION_MIN;
+        if is_excess {
+            connection.add_slot();
+        }
+        !is_excess
     }
 
     /// Notes that the service's messages are converted, as to JSON, before the client gets them.

@@ -154,6 +154,8 @@ pub const QUEUE_RECHECK_MS: u64 = 10_000;
 /// Capacity of a watch stream's queue. Beyond it the stream's watchers become unsynced and read
 /// history.
 pub const WATCH_QUEUE_BYTES: usize = 4 << 20;
+/// A stream handles no request while this many responses without events are queued.
+pub const WATCH_REPLIES_MAX: usize = 8;
 /// An unsynced stream reads more history once its queue has drained to this size.
 pub const WATCH_QUEUE_LOW_BYTES: usize = 32 << 10;
 /// Target size of the events returned by one history read.
@@ -394,6 +396,8 @@ pub const SMALL_RESPONSE_BYTES: u64 = 64 << 10;
 pub const INLINE_READ_BYTES: u64 = 256 << 10;
 /// So does one that visits more keys.
 pub const INLINE_READ_KEYS: usize = 2_048;
+/// A transaction that returns more single keys counts as a range.
+pub const POINT_READS_MAX: usize = 2;
 /// How long a request waits for its turn.
 pub const TURN_WAIT_MS: u64 = 120_000;
 /// The size of a response's frames while unwritten frames take under half of their share, under all
@@ -435,6 +439,9 @@ pub const MEMORY_OVERDRAFT_DIVISOR: u64 = 32;
 pub const MEMORY_PER_WATCHER_BYTES: u64 = 4 << 10;
 /// One concurrent call is allowed for each this much of the limit.
 pub const MEMORY_PER_CALL_BYTES: u64 = 32 << 10;
+/// A connection keeps memory for the most calls that it has had at once. One such slot is allowed for
+/// each this much of the limit.
+pub const MEMORY_PER_SLOT_BYTES: u64 = 16 << 10;
 /// Memory charged for a connection's buffers.
 pub const MEMORY_CONNECTION_BYTES: u64 = 32 << 10;
 /// Memory charged for a call in progress.

@@ -18,7 +18,7 @@ use crate::limits::{
     MEMORY_BLOCK_CACHE_MAX_BYTES, MEMORY_CACHE_DIVISOR, MEMORY_CALL_BYTES, MEMORY_CONNECTION_BYTES,
     MEMORY_FRAMES_DIVISOR, MEMORY_GENERATION_BYTES, MEMORY_KEY_BYTES,
     MEMORY_KEY_ROUNDING_BYTES_MAX, MEMORY_MEMTABLE_DIVISOR, MEMORY_OVERDRAFT_DIVISOR,
-    MEMORY_PER_CALL_BYTES, MEMORY_PER_WATCHER_BYTES, MEMORY_PER_WRITE_BYTES,
+    MEMORY_PER_CALL_BYTES, MEMORY_PER_SLOT_BYTES, MEMORY_PER_WATCHER_BYTES, MEMORY_PER_WRITE_BYTES,
     MEMORY_REQUESTS_DIVISOR, MEMORY_RESERVE_BYTES, MEMORY_RESERVE_DIVISOR,
     MEMORY_RESPONSES_RESERVE_DIVISOR, MEMORY_TINY_REQUEST_BYTES, MEMORY_UNRESERVED_BYTES,
     MEMORY_VERSION_BYTES, RECORD_CACHE_BYTES,
@@ -133,6 +133,7 @@ struct Used {
     requests: Arc<AtomicU64>,
     connections: Arc<AtomicU64>,
     calls: Arc<AtomicU64>,
+    slots: Arc<AtomicU64>,
     /// The size of the frames that connections have taken but not written.
     frames: Arc<AtomicU64>,
 }
@@ -304,6 +305,17 @@ impl Memory {
         Counted::new(&self.used.calls, 1)
     }
 
+    pub(crate) fn count_slots(&self) -> Counted {
+        Counted::new(&self.used.slots, 0)
+    }
+
+    /// Adds to a connection's slots. Returns false if all connections have too many, and this one
+    /// more than its share.
+    pub(crate) fn add_slots(&self, slots: &mut Counted, more: u64) -> bool {
+        let max = self.share(MEMORY_PER_SLOT_BYTES);
+        slots.add(more) <= max || slots.amount <= max / load(&self.used.connections).max(1)
+    }
+
     pub(crate) fn count_frame(&self, bytes: usize) -> Counted {
         Counted::new(&self.used.frames, bytes as u64)
     }
@@ -341,6 +353,12 @@ impl Counted {
         let total = Arc::clone(total);
         Self { total, amount }
     }
+
+    /// Returns the new total.
+    fn add(&mut self, amount: u64) -> u64 {
+        self.amount += amount;
+        self.total.fetch_add(amount, Ordering::Relaxed) + amount
+    }
 }
 
 impl Drop for Counted {
@@ -360,8 +378,7 @@ impl Reservation {
     /// Takes `bytes` more, and returns whether they fit. Small requests may exceed the share, so
     /// that large ones cannot lock them out. One that is alone fits, because its size is limited.
     pub fn grow(&mut self, bytes: u64) -> bool {
-        self.counted.amount += bytes;
-        let total = self.counted.total.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        let total = self.counted.add(bytes);
         let max = match self.bytes() {
             ..=MEMORY_TINY_REQUEST_BYTES => u64::MAX,
             own if own <= MEMORY_UNRESERVED_BYTES => self.max + self.max / 4,

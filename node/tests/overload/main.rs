@@ -172,7 +172,7 @@ fn draw(
         let counts = match pace {
             _ if at == 0 => &[500, 1_000, 1_800][..],
             Pace::Greedy => &[1, 10, 100],
-            Pace::Stalled | Pace::Slow => &[10, 100, CONNECTIONS],
+            Pace::Stalled | Pace::Slow => &[10, 100, 1_000],
         };
         let count = counts[rng.random_range(0..3)].min(kind.count_max).min(left);
         left -= count;

@@ -47,7 +47,10 @@ impl Outbound {
             reload: None,
         };
         if outbound.call.0.sending.lock().turn.is_some() {
-            poll_fn(|context| outbound.poll_body(context)).await;
+            // An error has only headers, which must end the stream.
+            if !outbound.body.is_end_stream() {
+                poll_fn(|context| outbound.poll_body(context)).await;
+            }
             outbound.call.end_turn();
         }
         outbound
@@ -77,6 +80,9 @@ impl Outbound {
         } else {
             sending.finish_building(0);
             if is_large {
+                if sending.large_frames.is_none() {
+                    sending.pace = Pace::default();
+                }
                 let memory = sending
                     .large_frames
                     .get_or_insert_with(|| budget.reservation());

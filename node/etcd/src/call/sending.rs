@@ -97,6 +97,8 @@ impl Sending {
         let mut message = self.message(chunk.into());
         let memory = message.memory.get_or_insert_with(|| budget.reservation());
         memory.resize(message.bytes as u64);
+        // The client has taken the last message, so a long download may be slow.
+        self.pace = Pace::default();
         self.pace.advance(0, Instant::now());
         self.current.insert(message).reload.is_some()
     }

@@ -27,6 +27,7 @@ use tonic::body::Body;
 
 use super::authority::LenientAuthority;
 use super::connections::{CloseSignals, Generation};
+use super::dispatch::is_grpc;
 use super::ping_acks::DelayedPingAcks;
 use super::preface::PrefaceTimeout;
 use super::{Endpoint, EndpointTls, Handler, Peer, ha, not_primary};
@@ -249,13 +250,15 @@ fn respond<S: Handler>(
     on_reject: Arc<Notify>,
 ) -> impl Future<Output = Result<Response<Outbound>, Infallible>> + use<S> {
     let (call, is_http1) = (connection.call(), request.version() < Version::HTTP_2);
-    let response = if call.is_excess() {
-        Either::Right(ready(Ok(
-            Status::from(EtcdError::TooManyRequests).into_http()
-        )))
-    } else {
+    let response = if call.admit() {
         request.extensions_mut().insert(call.clone());
         Either::Left(service.clone().call(request))
+    } else {
+        let mut refusal = Status::from(EtcdError::TooManyRequests).into_http();
+        if !is_grpc(&request) {
+            *refusal.status_mut() = http::StatusCode::TOO_MANY_REQUESTS;
+        }
+        Either::Right(ready(Ok(refusal)))
     };
     async move {
         let Ok(response) = response.await;

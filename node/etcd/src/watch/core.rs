@@ -438,7 +438,7 @@ impl WatchCore {
     pub fn has_capacity(&self, id: StreamId) -> bool {
         self.streams
             .get(&id)
-            .is_some_and(|stream| stream.queue.has_capacity(0))
+            .is_some_and(|stream| stream.queue.accepts_requests())
     }
 
     /// Plans a history read if the stream has unsynced watchers and its queue is nearly empty. A

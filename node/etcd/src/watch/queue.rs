@@ -10,7 +10,9 @@ use standby_interface::budget::{Priority, Reservation};
 
 use super::event::SharedEvent;
 use super::stream::{Serial, Watcher};
-use crate::limits::{MEMORY_EVENT_BYTES, WATCH_QUEUE_BYTES, WATCH_RESPONSE_BYTES};
+use crate::limits::{
+    MEMORY_EVENT_BYTES, WATCH_QUEUE_BYTES, WATCH_REPLIES_MAX, WATCH_RESPONSE_BYTES,
+};
 use crate::pb::mvccpb::Event;
 
 /// The watch ID of a response that belongs to no watch: a rejected create, or stream-wide progress.
@@ -143,6 +145,8 @@ pub struct Queue {
     items: VecDeque<Item>,
     bytes: usize,
     events: usize,
+    /// The number of items without events, which no eviction frees.
+    replies: usize,
     /// Covers what is the stream's own. The events are shared, and have their own reservation.
     memory: Option<Reservation>,
     /// Whether the stream converts, and so copies, the events that it sends.
@@ -180,6 +184,7 @@ impl Queue {
     /// Appends an item without events.
     pub fn push(&mut self, item: Item) {
         self.bytes += item.bytes;
+        self.replies += 1;
         self.items.push_back(item);
         self.account();
     }
@@ -238,6 +243,7 @@ impl Queue {
         };
         self.bytes -= item.bytes;
         self.events -= item.events().len();
+        self.replies -= usize::from(!matches!(item.kind, ItemKind::Events(..)));
         if self.items.is_empty() {
             self.items.shrink_to(ITEMS_KEPT);
         }
@@ -255,7 +261,8 @@ impl Queue {
         let dropped = self.items.iter().filter_map(first).collect();
         (self.items).retain(|it| !matches!(it.kind, ItemKind::Events(..) | ItemKind::Progress));
         self.items.shrink_to_fit();
-        (self.bytes, self.events) = (self.items.len() * ITEM_BYTES, 0);
+        self.replies = self.items.len();
+        (self.bytes, self.events) = (self.replies * ITEM_BYTES, 0);
         self.account();
         dropped
     }
@@ -264,6 +271,12 @@ impl Queue {
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Whether the reply to another request fits.
+    #[must_use]
+    pub fn accepts_requests(&self) -> bool {
+        self.replies < WATCH_REPLIES_MAX && self.has_capacity(0)
     }
 
     /// Whether `bytes` more fit in the queue. An empty queue accepts any size.

@@ -28,6 +28,10 @@ pub(super) fn stream(
         start,
         |(mut reader, call, mut recheck)| async move {
             while !reader.done {
+                if recheck.is_none() {
+                    // The last chunk must leave first, or the turn could wait for the client.
+                    tokio::task::yield_now().await;
+                }
                 let mut before = reader.clone();
                 let bounds = (Effort::Range, reader.view.memory().response_max());
                 let chunk = call.read(bounds, |memory| reader.next(memory)).await;
@@ -47,9 +51,9 @@ pub(super) fn stream(
                 });
                 // The gRPC encoder would keep a buffer of the chunk's size until the stream ends.
                 call.send(Pieces::of(&chunk), None);
-                drop(chunk);
-                tokio::task::yield_now().await;
             }
+            // The connection takes the last chunk before the stream ends.
+            tokio::task::yield_now().await;
             Ok(None)
         },
     ))

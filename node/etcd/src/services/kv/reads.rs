@@ -2,6 +2,7 @@
 
 use crate::call::{Call, Effort, Pieces};
 use crate::error::EtcdError;
+use crate::limits::POINT_READS_MAX;
 use crate::memory::Allowance;
 use crate::pb::etcdserverpb::request_op::Request;
 use crate::pb::etcdserverpb::{RangeRequest, RangeResponse, TxnRequest, TxnResponse};
@@ -55,6 +56,10 @@ pub(super) async fn reserve_for_write(
     (view, effort): (&ReadView, Effort),
     read: impl Fn(&mut Allowance) -> Result<(), EtcdError>,
 ) -> Result<(), EtcdError> {
+    // Single keys are reserved afterwards, which spares the usual transaction a read.
+    if effort == Effort::Point && view.memory().limit().is_none() {
+        return Ok(());
+    }
     let count = |memory: &mut Allowance| match read(memory) {
         Err(EtcdError::ResponseTooLarge) => Err(EtcdError::ResponseTooLarge),
         _ => Ok(()),
@@ -72,11 +77,17 @@ pub(super) fn effort(request: &TxnRequest) -> Option<Effort> {
         Request::RequestRange(it) => Some(Effort::of_range(&it.range_end)),
         Request::RequestDeleteRange(it) => it.prev_kv.then(|| Effort::of_range(&it.range_end)),
         Request::RequestPut(it) => it.prev_kv.then_some(Effort::Point),
-        Request::RequestTxn(nested) => effort(nested),
+        Request::RequestTxn(nested) => effort(nested).map(|it| it.max(Effort::Range)),
     });
-    efforts
-        .max()
-        .map(|effort| effort.max(compare_effort(request)))
+    let summed = |(count, effort)| {
+        if count < POINT_READS_MAX {
+            effort
+        } else {
+            Effort::Range.max(effort)
+        }
+    };
+    let most = efforts.enumerate().map(summed).max();
+    most.map(|effort| effort.max(compare_effort(request)))
 }
 
 pub(super) fn compare_effort(request: &TxnRequest) -> Effort {

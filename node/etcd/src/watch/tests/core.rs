@@ -1,7 +1,9 @@
 //! Example-based tests of the responses to given events and requests.
 
 use super::harness::{Harness, put, revisions};
-use crate::limits::{WATCH_QUEUE_BYTES, WATCH_QUEUE_LOW_BYTES, WATCHER_KEY_BYTES};
+use crate::limits::{
+    WATCH_QUEUE_BYTES, WATCH_QUEUE_LOW_BYTES, WATCH_REPLIES_MAX, WATCHER_KEY_BYTES,
+};
 use crate::pb::etcdserverpb::watch_create_request::FilterType;
 use crate::pb::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchResponse};
 use crate::pb::mvccpb::Event;
@@ -48,6 +50,19 @@ fn long_keys_are_limited_in_total_and_leave_room_for_short_ones() {
     harness.core.cancel(harness.stream, 1);
     harness.create_as(&long);
     assert_eq!(harness.core.counts().watchers, 1);
+}
+
+#[test]
+fn requests_wait_while_their_replies_are_not_read() {
+    let mut harness = Harness::new();
+    harness.create("a", "", 0);
+    for _ in 1..WATCH_REPLIES_MAX {
+        assert!(harness.core.has_capacity(harness.stream));
+        harness.core.progress(harness.stream);
+    }
+    assert!(!harness.core.has_capacity(harness.stream));
+    harness.drain();
+    assert!(harness.core.has_capacity(harness.stream));
 }
 
 #[test]
