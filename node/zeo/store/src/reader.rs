@@ -172,7 +172,7 @@ impl Reader {
         };
         match Blob::open(self.shared(), FileName::Blob(oid, tid), info) {
             // A running compaction removes a blob before its index entry.
-            Err(error) if error.is_corruption() && self.may_be_dead(oid, tid)? => Ok(None),
+            Err(error) if error.is_corruption() && !self.keeps(oid, tid)? => Ok(None),
             opened => self.shared().checked(opened).map(Some),
         }
     }
@@ -229,13 +229,6 @@ impl Reader {
 
     fn in_hole(&self, tid: Tid) -> bool {
         self.shared().view.read().holes.containing(tid).is_some()
-    }
-
-    /// Whether a compaction may have removed the revision's blob. The flag is read first, because
-    /// the index entry is gone by the time it clears.
-    fn may_be_dead(&self, oid: Oid, tid: Tid) -> Result<bool> {
-        let info = self.info();
-        Ok(tid <= info.packed && (info.compacting || self.record(oid, tid)?.is_none()))
     }
 
     /// Reads a revision's record; `None` if a pack has just removed it.

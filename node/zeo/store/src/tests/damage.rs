@@ -267,3 +267,13 @@ fn later_checkpoints_name_the_cause_of_a_failed_one() {
     node.replay(&model).unwrap();
     assert_eq!(contents(&node, BLOB), [7; 100]);
 }
+
+#[test]
+fn a_missing_blob_that_a_pack_keeps_is_damage_during_the_compaction_too() {
+    let mut model = model();
+    model.pack(model.last, &[]);
+    let node = only_copy(&model);
+    node.disk.remove(BLOB).unwrap();
+    assert!(node.reader().info().compacting);
+    assert!(node.reader().open_blob(Oid(2), Tid(20)).is_err());
+}
