@@ -38,6 +38,8 @@ pub(crate) struct Connection {
     client: Client,
     calls: AtomicUsize,
     peak_calls: AtomicUsize,
+    /// Each read that waits for a turn holds a clone.
+    waiting: Arc<()>,
     /// The HTTP/2 library never frees its tables of calls, and queues refusals without a bound.
     slots: Mutex<Counted>,
     /// Canceled to close the connection at once.
@@ -54,6 +56,7 @@ impl Connection {
             client: memory.budget().client(),
             calls: AtomicUsize::new(0),
             peak_calls: AtomicUsize::new(0),
+            waiting: Arc::default(),
             slots: Mutex::new(memory.count_slots()),
             aborted: CancellationToken::new(),
             source: OnceLock::new(),
@@ -201,6 +204,7 @@ impl Call {
         let mut result = match effort {
             Effort::Point => work(&mut memory),
             Effort::Range => {
+                let _permit = self.memory().inline_reads().acquire().await;
                 memory = inline(max.min(INLINE_READ_BYTES)).visiting(INLINE_READ_KEYS);
                 run_blocking(|| work(&mut memory))
             }
@@ -214,6 +218,10 @@ impl Call {
                     .ok_or(EtcdError::ResponseTooLarge)?,
             };
             drop(memory);
+            let waiting = Arc::clone(&self.0.connection.waiting);
+            if Arc::strong_count(&waiting) > 2 && self.memory().has_too_many_waiting_reads() {
+                return Err(EtcdError::TooManyRequests);
+            }
             let (granted, reservation) = self.turn(needed).await?;
             (memory, turn) = (Allowance::up_to(max).within(reservation, 0), Some(granted));
             result = run_blocking(|| work(&mut memory));

@@ -396,6 +396,8 @@ pub const SMALL_RESPONSE_BYTES: u64 = 64 << 10;
 pub const INLINE_READ_BYTES: u64 = 256 << 10;
 /// So does one that visits more keys.
 pub const INLINE_READ_KEYS: usize = 2_048;
+/// Ranges that are read at once outside a turn. Each takes a thread.
+pub const INLINE_READS_MAX: usize = 16;
 /// A transaction that returns more single keys counts as a range.
 pub const POINT_READS_MAX: usize = 2;
 /// How long a request waits for its turn.
@@ -412,7 +414,7 @@ pub const FRAMES_DEFAULT_BYTES: u64 = 64 << 20;
 /// At least this much of a reloaded response is kept.
 pub const RELOAD_WINDOW_BYTES: usize = 256 << 10;
 /// A connection may have this many calls even when the node has too many.
-pub const CALLS_PER_CONNECTION_MIN: usize = 2;
+pub const CALLS_PER_CONNECTION_MIN: usize = 4;
 /// A stream's waiting requests are decoded in chunks of this size.
 pub const BACKLOG_CHUNK_BYTES: usize = 4 << 10;
 
@@ -438,7 +440,9 @@ pub const MEMORY_OVERDRAFT_DIVISOR: u64 = 32;
 /// One watcher is allowed for each this much of the limit.
 pub const MEMORY_PER_WATCHER_BYTES: u64 = 4 << 10;
 /// One concurrent call is allowed for each this much of the limit.
-pub const MEMORY_PER_CALL_BYTES: u64 = 32 << 10;
+pub const MEMORY_PER_CALL_BYTES: u64 = 64 << 10;
+/// One read may wait for a turn for each this much of the limit, and one on every connection.
+pub const MEMORY_PER_WAITING_READ_BYTES: u64 = 256 << 10;
 /// A connection keeps memory for the most calls that it has had at once. One such slot is allowed for
 /// each this much of the limit.
 pub const MEMORY_PER_SLOT_BYTES: u64 = 16 << 10;

@@ -12,16 +12,17 @@ use std::sync::{Arc, OnceLock};
 use standby_interface::budget::Budget;
 use standby_interface::limits::MEMORY_MIN_BYTES;
 use standby_store::engine::FjallOptions;
+use tokio::sync::Semaphore;
 
 use crate::limits::{
     BUDGET_BYTES, BUDGET_DEFAULT_BYTES, BUDGET_DIVISOR, FRAME_BYTES, FRAMES_DEFAULT_BYTES,
-    MEMORY_BLOCK_CACHE_MAX_BYTES, MEMORY_CACHE_DIVISOR, MEMORY_CALL_BYTES, MEMORY_CONNECTION_BYTES,
-    MEMORY_FRAMES_DIVISOR, MEMORY_GENERATION_BYTES, MEMORY_KEY_BYTES,
+    INLINE_READS_MAX, MEMORY_BLOCK_CACHE_MAX_BYTES, MEMORY_CACHE_DIVISOR, MEMORY_CALL_BYTES,
+    MEMORY_CONNECTION_BYTES, MEMORY_FRAMES_DIVISOR, MEMORY_GENERATION_BYTES, MEMORY_KEY_BYTES,
     MEMORY_KEY_ROUNDING_BYTES_MAX, MEMORY_MEMTABLE_DIVISOR, MEMORY_OVERDRAFT_DIVISOR,
-    MEMORY_PER_CALL_BYTES, MEMORY_PER_SLOT_BYTES, MEMORY_PER_WATCHER_BYTES, MEMORY_PER_WRITE_BYTES,
-    MEMORY_REQUESTS_DIVISOR, MEMORY_RESERVE_BYTES, MEMORY_RESERVE_DIVISOR,
-    MEMORY_RESPONSES_RESERVE_DIVISOR, MEMORY_TINY_REQUEST_BYTES, MEMORY_UNRESERVED_BYTES,
-    MEMORY_VERSION_BYTES, RECORD_CACHE_BYTES,
+    MEMORY_PER_CALL_BYTES, MEMORY_PER_SLOT_BYTES, MEMORY_PER_WAITING_READ_BYTES,
+    MEMORY_PER_WATCHER_BYTES, MEMORY_PER_WRITE_BYTES, MEMORY_REQUESTS_DIVISOR,
+    MEMORY_RESERVE_BYTES, MEMORY_RESERVE_DIVISOR, MEMORY_RESPONSES_RESERVE_DIVISOR,
+    MEMORY_TINY_REQUEST_BYTES, MEMORY_UNRESERVED_BYTES, MEMORY_VERSION_BYTES, RECORD_CACHE_BYTES,
 };
 
 pub use allowance::Allowance;
@@ -118,6 +119,7 @@ pub struct Memory {
     used: Arc<Used>,
     /// Created on first use, because most instances serve no clients.
     budget: Arc<OnceLock<Budget>>,
+    inline_reads: Arc<OnceLock<Semaphore>>,
 }
 
 #[derive(Debug, Default)]
@@ -328,6 +330,15 @@ impl Memory {
     pub(crate) fn has_too_many_calls(&self) -> bool {
         self.calls_max()
             .is_some_and(|max| load(&self.used.calls) > max)
+    }
+
+    pub(crate) fn has_too_many_waiting_reads(&self) -> bool {
+        self.budget().waiting() as u64 >= self.share(MEMORY_PER_WAITING_READ_BYTES)
+    }
+
+    /// The permits for reading a range outside a turn.
+    pub(crate) fn inline_reads(&self) -> &Semaphore {
+        (self.inline_reads).get_or_init(|| Semaphore::new(INLINE_READS_MAX))
     }
 
     /// The size of the next frame of a response. It shrinks as unwritten frames fill their share.
