@@ -6,8 +6,10 @@
 use std::ptr::null_mut;
 use std::time::Duration;
 
-/// Interval between checks of the resident memory.
-const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// The bounds of the interval between checks of the resident memory, in milliseconds.
+const CHECK_EVERY_MS: (u64, u64) = (10, 250);
+/// The next check comes before growth at this rate could reach the limit.
+const GROWTH_BYTES_PER_MS: u64 = 4 << 20;
 /// Free pages are returned while more than this share of the limit is resident.
 const PURGE_ABOVE_PERCENT: u64 = 65;
 
@@ -19,10 +21,13 @@ pub fn purge_near(limit_bytes: u64) -> std::io::Result<()> {
     let threshold_bytes = limit_bytes / 100 * PURGE_ABOVE_PERCENT;
     let watch = move || {
         loop {
-            std::thread::sleep(CHECK_EVERY);
-            if resident_bytes().is_some_and(|bytes| bytes > threshold_bytes) && !purge() {
+            let resident = resident_bytes().unwrap_or(0);
+            if resident > threshold_bytes && !purge() {
                 return tracing::warn!("cannot return free memory to the system");
             }
+            let (min, max) = CHECK_EVERY_MS;
+            let pause_ms = limit_bytes.saturating_sub(resident) / GROWTH_BYTES_PER_MS;
+            std::thread::sleep(Duration::from_millis(pause_ms.clamp(min, max)));
         }
     };
     let thread = std::thread::Builder::new().name("purge".into());

@@ -26,7 +26,7 @@ use crate::limits::{CALLS_PER_CONNECTION_MIN, INLINE_READ_BYTES, INLINE_READ_KEY
 use crate::memory::{Allowance, Counted, Memory};
 use crate::trace::Trace;
 
-pub(crate) use inbound::read_ahead;
+pub(crate) use inbound::{Throttled, read_ahead};
 pub(crate) use outbound::Outbound;
 pub use pieces::Pieces;
 use sending::Sending;
@@ -71,7 +71,7 @@ impl Connection {
 
     /// Closes the connection if it has too many.
     fn add_slot(&self) {
-        if !self.memory.add_slots(&mut self.slots.lock(), 1) {
+        if !self.memory.add_slot(&mut self.slots.lock()) {
             self.aborted.cancel();
         }
     }
@@ -155,15 +155,15 @@ impl Call {
         })
     }
 
-    /// Returns false if the node has too many calls for this one. Every connection may have a few.
-    pub(crate) fn admit(&self) -> bool {
+    /// Counts a refusal if the node has too many calls for this one. Every connection may have a few.
+    pub(crate) fn refusal(&self) -> Option<Counted> {
         let connection = &self.0.connection;
         let is_excess = connection.memory.has_too_many_calls()
             && connection.calls.load(Ordering::Relaxed) > CALLS_PER_CONNECTION_MIN;
-        if is_excess {
+        is_excess.then(|| {
             connection.add_slot();
-        }
-        !is_excess
+            connection.memory.count_refusal()
+        })
     }
 
     /// Notes that the service's messages are converted, as to JSON, before the client gets them.

@@ -415,6 +415,10 @@ pub const FRAMES_DEFAULT_BYTES: u64 = 64 << 20;
 pub const RELOAD_WINDOW_BYTES: usize = 256 << 10;
 /// A connection may have this many calls even when the node has too many.
 pub const CALLS_PER_CONNECTION_MIN: usize = 4;
+/// Connections read no requests while this many refused calls wait to be answered.
+pub const REFUSALS_MAX: u64 = 256;
+/// A connection may have this many slots even when the node has too many.
+pub const SLOTS_PER_CONNECTION_MIN: u64 = 8;
 /// A stream's waiting requests are decoded in chunks of this size.
 pub const BACKLOG_CHUNK_BYTES: usize = 4 << 10;
 

@@ -23,6 +23,7 @@ use crate::limits::{
     MEMORY_PER_WATCHER_BYTES, MEMORY_PER_WRITE_BYTES, MEMORY_REQUESTS_DIVISOR,
     MEMORY_RESERVE_BYTES, MEMORY_RESERVE_DIVISOR, MEMORY_RESPONSES_RESERVE_DIVISOR,
     MEMORY_TINY_REQUEST_BYTES, MEMORY_UNRESERVED_BYTES, MEMORY_VERSION_BYTES, RECORD_CACHE_BYTES,
+    REFUSALS_MAX, SLOTS_PER_CONNECTION_MIN,
 };
 
 pub use allowance::Allowance;
@@ -136,6 +137,7 @@ struct Used {
     connections: Arc<AtomicU64>,
     calls: Arc<AtomicU64>,
     slots: Arc<AtomicU64>,
+    refusals: Arc<AtomicU64>,
     /// The size of the frames that connections have taken but not written.
     frames: Arc<AtomicU64>,
 }
@@ -313,9 +315,19 @@ impl Memory {
 
     /// Adds to a connection's slots. Returns false if all connections have too many, and this one
     /// more than its share.
-    pub(crate) fn add_slots(&self, slots: &mut Counted, more: u64) -> bool {
+    pub(crate) fn add_slot(&self, slots: &mut Counted) -> bool {
         let max = self.share(MEMORY_PER_SLOT_BYTES);
-        slots.add(more) <= max || slots.amount <= max / load(&self.used.connections).max(1)
+        // Earlier connections keep their larger shares, so all shares add up to more than `max`.
+        let share = max / 4 / load(&self.used.connections).max(1);
+        slots.add(1) <= max || slots.amount <= share.max(SLOTS_PER_CONNECTION_MIN)
+    }
+
+    pub(crate) fn count_refusal(&self) -> Counted {
+        Counted::new(&self.used.refusals, 1)
+    }
+
+    pub(crate) fn has_too_many_refusals(&self) -> bool {
+        load(&self.used.refusals) > REFUSALS_MAX
     }
 
     pub(crate) fn count_frame(&self, bytes: usize) -> Counted {

@@ -101,6 +101,7 @@ async fn no_client_takes_a_node_down() -> Result<()> {
     files.current = files.maximum;
     setrlimit(Resource::Nofile, files)?;
     let etcd = Box::pin(run::<etcd::Etcd>()).await;
+    eprintln!("\netcd: {etcd:?}");
     let zeo = Box::pin(run::<zeo::Zeo>()).await;
     ensure!(etcd.is_ok() && zeo.is_ok(), "etcd: {etcd:?}\nZEO: {zeo:?}");
     Ok(())

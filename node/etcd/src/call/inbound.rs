@@ -1,13 +1,16 @@
 //! Counts the requests that a stream has not handled yet. A client that sends without reading would
 //! otherwise leave a whole HTTP/2 window of them in memory, on each of its streams.
 
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use bytes::BytesMut;
 use futures::stream;
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
 use parking_lot::Mutex;
+use tokio::io::{AsyncRead, ReadBuf};
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
@@ -16,6 +19,34 @@ use tonic::body::Body;
 use crate::error::EtcdError;
 use crate::limits::BACKLOG_CHUNK_BYTES;
 use crate::memory::{Memory, Reservation};
+
+/// A socket that yields to refused calls. Otherwise a burst on many connections would be in memory
+/// all at once, because reading comes before answering.
+pub(crate) struct Throttled<R> {
+    socket: R,
+    memory: Memory,
+}
+
+impl<R> Throttled<R> {
+    pub(crate) fn new(socket: R, memory: &Memory) -> Self {
+        let memory = memory.clone();
+        Self { socket, memory }
+    }
+}
+
+impl<R: AsyncRead + Unpin> AsyncRead for Throttled<R> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<std::io::Result<()>> {
+        if self.memory.has_too_many_refusals() {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        Pin::new(&mut self.socket).poll_read(context, buffer)
+    }
+}
 
 struct Backlog {
     bytes: BytesMut,

@@ -211,6 +211,7 @@ impl<S: Handler> Connection<S> {
             respond(&service, &calls, request, Arc::clone(&on_reject))
         });
         let (reader, writer) = tokio::io::split(crate::metrics::count_traffic(io));
+        let reader = call::Throttled::new(reader, &self.server.memory);
         let reader = LenientAuthority::new(PrefaceTimeout::new(reader));
         let io = DelayedPingAcks::new(tokio::io::join(reader, writer));
         let builder = http_settings(self.server.streams_max);
@@ -250,7 +251,8 @@ fn respond<S: Handler>(
     on_reject: Arc<Notify>,
 ) -> impl Future<Output = Result<Response<Outbound>, Infallible>> + use<S> {
     let (call, is_http1) = (connection.call(), request.version() < Version::HTTP_2);
-    let response = if call.admit() {
+    let refused = call.refusal();
+    let response = if refused.is_none() {
         request.extensions_mut().insert(call.clone());
         Either::Left(service.clone().call(request))
     } else {
@@ -262,6 +264,7 @@ fn respond<S: Handler>(
     };
     async move {
         let Ok(response) = response.await;
+        drop(refused);
         if not_primary::is_not_primary(&response) {
             on_reject.notify_one();
         }
