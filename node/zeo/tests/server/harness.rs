@@ -177,11 +177,16 @@ impl Node {
     }
 
     pub fn with(options: ServerOptions) -> Self {
+        Self::within(options, None)
+    }
+
+    pub fn within(options: ServerOptions, invalidation_bytes: Option<u64>) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let files = Arc::new(Directory::open(dir.path(), None).unwrap());
         let engine = Arc::new(MemoryEngine::default());
         let mut state = ZeoState::open(engine, files, StoreOptions::default()).unwrap();
-        let (invalidations, reader) = (Arc::new(Invalidations::default()), state.reader());
+        let invalidations = Arc::new(Invalidations::within(invalidation_bytes));
+        let reader = state.reader();
         state.set_observer(invalidations.clone());
         state
             .maintenance()

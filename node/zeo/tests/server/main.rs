@@ -5,6 +5,7 @@
 mod bad_input;
 mod commits;
 mod harness;
+mod memory;
 mod pack;
 mod roles;
 mod space;

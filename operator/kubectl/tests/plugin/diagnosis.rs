@@ -13,6 +13,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
 use crate::fixtures::healthy;
+use crate::output::assert_snapshot;
 use crate::server::Server;
 
 /// A node's name, a text that it requires in requests, and its status and last line.
@@ -79,9 +80,9 @@ async fn usage_scans_a_replica() {
     let query = "GET /standby/usage?depth=2&limit=20&";
     let replica = [("db-3", query, 200, usage())];
     let (_, text) = run(&cluster(), "usage db", &replica).await.unwrap();
-    insta::assert_snapshot!("usage.txt", text);
+    assert_snapshot("usage.txt", &text);
     let (_, json) = run(&cluster(), "usage -o json", &replica).await.unwrap();
-    insta::assert_snapshot!("usage.json", json);
+    assert_snapshot("usage.json", &json);
 
     let chosen = [(
         "db-1",
@@ -124,12 +125,12 @@ async fn top_merges_the_nodes_and_names_those_that_are_left_out() {
     ];
     let (code, text) = run(&server, "top db", &nodes).await.unwrap();
     assert_eq!(code, 0);
-    insta::assert_snapshot!("top.txt", text);
+    assert_snapshot("top.txt", &text);
 
     server.with_state(|state| state.forbidden.push("/api/v1/pods"));
     let (code, json) = run(&server, "top -o json", &nodes[..2]).await.unwrap();
     assert_eq!(code, 1);
-    insta::assert_snapshot!("top.json", json);
+    assert_snapshot("top.json", &json);
 }
 
 #[tokio::test]
