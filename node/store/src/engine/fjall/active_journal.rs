@@ -154,13 +154,15 @@ impl ActiveJournal {
         let mut unmarked = self.unmarked.lock();
         database.persist(PersistMode::SyncAll)?;
         if let Some(end) = *unmarked {
-            let mut mark = Mark::default();
-            // fjall may have sealed the journal that has the last batch. The new one is then empty.
-            if let Some((journal, path)) = journals::active(&self.dir)?
-                && first_bytes(&path)?.is_some_and(|first| first != [0])
-            {
-                mark = Mark { journal, end };
-            }
+            let mark = match journals::active(&self.dir)? {
+                Some((journal, path)) if first_bytes(&path)?.is_some_and(|it| it != [0]) => {
+                    Mark { journal, end }
+                }
+                // fjall has sealed the journal that has the last batch.
+                Some(_) => Mark::default(),
+                // The journal was deleted, which the next start must notice.
+                None => Mark { journal: 0, end },
+            };
             mark.write(&self.dir)?;
             *unmarked = None;
         }

@@ -203,3 +203,14 @@ fn the_mark_of_version_1_is_read_unless_a_byte_has_changed() {
         assert_eq!((read(&changed), read(&fixture[..at])), (None, None));
     }
 }
+
+#[test]
+fn a_journal_that_is_deleted_in_use_is_missed_after_a_sync() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path()).unwrap();
+    write(&engine, 0..2);
+    fs::remove_file(dir.path().join("1/0.jnl")).unwrap();
+    engine.persist().unwrap();
+    drop(engine);
+    assert!(open(dir.path()).unwrap_err().is_corruption());
+}
