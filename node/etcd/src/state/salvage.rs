@@ -210,7 +210,8 @@ impl Salvage {
                 self.revision
             ));
         }
-        if self.hot.remove(records::META_MIRROR).is_some() {
+        // The jump ends that. Until then, the log's mirror commands must apply.
+        if self.hot.contains_key(records::META_MIRROR) {
             let loss = "the cluster stops following its source, and accepts writes; while the \
                         source has the data, copy it again into a new cluster instead";
             self.losses.push(loss.to_owned());
