@@ -27,7 +27,9 @@ fn relays(role: watch::Receiver<RoleInfo>) -> RoleStreams {
 
 #[test]
 fn docs_list_exactly_the_node_metrics() {
-    let families = registry().0.gather();
+    let (registry, budget) = (registry().0, standby_interface::budget::Budget::new(|| 0));
+    budget.register_metrics(&registry).expect("new names");
+    let families = registry.gather();
     let registered = families.iter().map(|family| family.name().to_owned());
     let ours = registered.filter(|name| name.starts_with("standby_node_"));
     let registered: BTreeSet<String> = ours.collect();
