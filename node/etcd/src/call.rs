@@ -72,6 +72,7 @@ impl Connection {
     /// Closes the connection if it has too many.
     fn add_slot(&self) {
         if !self.memory.add_slot(&mut self.slots.lock()) {
+            drop(self.memory.count_refusal());
             self.aborted.cancel();
         }
     }

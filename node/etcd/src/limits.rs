@@ -210,6 +210,8 @@ pub const CLIENT_KEEPALIVE_INTERVAL_MS: u64 = 10_000;
 pub const CLIENT_KEEPALIVES_MAX: u32 = 3;
 /// Grace period for in-flight requests when connections are closed.
 pub const CLOSE_GRACE_MS: u64 = 1_000;
+/// Interval between accepted connections while calls are being refused.
+pub const ACCEPT_OVERLOAD_MS: u64 = 10;
 /// Delay after `accept` fails, for example for lack of file descriptors.
 pub const ACCEPT_RETRY_MS: u64 = 50;
 /// HTTP/2 stream window, large enough that a large value does not wait for flow control.

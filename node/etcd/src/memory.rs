@@ -138,6 +138,7 @@ struct Used {
     calls: Arc<AtomicU64>,
     slots: Arc<AtomicU64>,
     refusals: Arc<AtomicU64>,
+    has_refused: AtomicBool,
     /// The size of the frames that connections have taken but not written.
     frames: Arc<AtomicU64>,
 }
@@ -323,7 +324,13 @@ impl Memory {
     }
 
     pub(crate) fn count_refusal(&self) -> Counted {
+        self.used.has_refused.store(true, Ordering::Relaxed);
         Counted::new(&self.used.refusals, 1)
+    }
+
+    /// Whether a call was refused since this was last asked.
+    pub(crate) fn take_has_refused(&self) -> bool {
+        self.used.has_refused.swap(false, Ordering::Relaxed)
     }
 
     pub(crate) fn has_too_many_refusals(&self) -> bool {

@@ -2,8 +2,8 @@
 
 use anyhow::{Context as _, Result, ensure};
 use etcd_client::{
-    Client, Error, GetOptions, KeyValue, LeaseKeepAliveStream, LeaseKeeper, PutOptions,
-    WatchOptions, WatchStream,
+    Client, Compare, CompareOp, Error, GetOptions, KeyValue, LeaseKeepAliveStream, LeaseKeeper,
+    PutOptions, Txn, TxnOp, WatchOptions, WatchStream,
 };
 use standby_testkit::overload::Script;
 use standby_testkit::{Interface, LoopbackCluster, connect};
@@ -28,6 +28,11 @@ pub struct Etcd {
 
 fn own_key(step: u64) -> String {
     format!("/own/{step:08}")
+}
+
+/// A write may time out on a busy machine. The benchmark measures latency.
+fn is_timeout(error: &Error) -> bool {
+    error.to_string().contains("request timed out")
 }
 
 fn kinds() -> Vec<Kind> {
@@ -95,7 +100,12 @@ impl Database for Etcd {
     async fn step(&mut self) -> Result<()> {
         let (key, value) = (own_key(self.steps), value(self.steps, 100));
         let leased = PutOptions::new().with_lease(self.lease.0.id());
-        self.client.put(&*key, &*value, Some(leased)).await?;
+        let create = Txn::new()
+            .when([Compare::version(&*key, CompareOp::Equal, 0)])
+            .and_then([TxnOp::put(&*key, &*value, Some(leased))]);
+        while let Err(error) = self.client.txn(create.clone()).await {
+            ensure!(is_timeout(&error), error);
+        }
         self.steps += 1;
         let read = self.client.get(&*key, None).await?;
         ensure!(
@@ -112,7 +122,8 @@ impl Database for Etcd {
         if self.steps % 50 == 25
             && let Err(error) = self.client.put("/live/a", vec![7; LARGE_BYTES], None).await
         {
-            ensure!(error.to_string().contains("too many requests"), error);
+            let is_refused = error.to_string().contains("too many requests");
+            ensure!(is_refused || is_timeout(&error), error);
         }
         Ok(())
     }

@@ -11,6 +11,7 @@
 mod etcd;
 mod zeo;
 
+use std::cell::Cell;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -187,17 +188,23 @@ fn draw(
 async fn round<D: Database>(database: &mut D, address: &str, crowd: Crowd) -> Result<String> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let (link, started) = (listener.local_addr()?.to_string(), Instant::now());
+    let (received, mut crowd, is_served) = (Cell::new(0), Some(crowd), Cell::new(false));
     let well_behaved = async {
         let mut times = Vec::new();
-        while started.elapsed() < ROUND {
+        while crowd.is_some() || !is_served.get() {
             let began = Instant::now();
-            timeout(TIMEOUT, database.step()).await??;
+            let step = timeout(TIMEOUT, database.step()).await?;
+            step.with_context(|| format!("after {:?}, and steps of {times:?}", began.elapsed()))?;
             times.push(began.elapsed());
             sleep(Duration::from_millis(20)).await;
+            if let Some(crowd) = crowd.take_if(|_| started.elapsed() >= ROUND) {
+                received.set(crowd.received() >> 20);
+            }
         }
-        let longest = times.iter().max().copied().unwrap_or_default();
-        let received = crowd.received() >> 20;
-        drop(crowd);
+        let (received, longest) = (
+            received.get(),
+            times.iter().max().copied().unwrap_or_default(),
+        );
         anyhow::Ok(format!(
             "they read {received} MiB; {} steps took up to {longest:.0?}",
             times.len()
@@ -209,6 +216,7 @@ async fn round<D: Database>(database: &mut D, address: &str, crowd: Crowd) -> Re
             attempts += 1;
             sleep(Duration::from_millis(100)).await;
         }
+        is_served.set(true);
         anyhow::Ok(attempts)
     };
     let slow = async { timeout(TIMEOUT, slow).await?.context("the slow client") };

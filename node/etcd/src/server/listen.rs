@@ -34,8 +34,8 @@ use super::{Endpoint, EndpointTls, Handler, Peer, ha, not_primary};
 use crate::call::{self, Outbound};
 use crate::error::EtcdError;
 use crate::limits::{
-    ACCEPT_RETRY_MS, CLIENT_CONNECTIONS_MAX, CLIENT_HANDSHAKE_MS, CLOSE_GRACE_MS,
-    H2_CONNECTION_WINDOW_BYTES, H2_KEEPALIVE_INTERVAL_MS, H2_KEEPALIVE_TIMEOUT_MS,
+    ACCEPT_OVERLOAD_MS, ACCEPT_RETRY_MS, CLIENT_CONNECTIONS_MAX, CLIENT_HANDSHAKE_MS,
+    CLOSE_GRACE_MS, H2_CONNECTION_WINDOW_BYTES, H2_KEEPALIVE_INTERVAL_MS, H2_KEEPALIVE_TIMEOUT_MS,
     H2_RESETS_PENDING_MAX, H2_STREAM_WINDOW_BYTES, HANDSHAKE_WARNING_EVERY_MS,
 };
 use crate::memory::Memory;
@@ -119,6 +119,10 @@ impl ClientServer {
         &self,
         endpoint: &Endpoint,
     ) -> Option<(Box<dyn Stream>, Option<SocketAddr>, OwnedSemaphorePermit)> {
+        // Refused clients reconnect at once, which would leave no CPU for the others.
+        if self.memory.take_has_refused() {
+            tokio::time::sleep(Duration::from_millis(ACCEPT_OVERLOAD_MS)).await;
+        }
         let slot = self.slots.acquire().await?;
         match endpoint.accept().await {
             Ok((stream, address)) => Some((stream, address, slot)),
