@@ -22,7 +22,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::blocking::run_blocking;
 use crate::error::EtcdError;
-use crate::limits::{CALLS_PER_CONNECTION_MIN, INLINE_READ_BYTES, INLINE_READ_KEYS, TURN_WAIT_MS};
+use crate::limits::{
+    CALLS_PER_CONNECTION_MIN, INLINE_READ_BYTES, INLINE_READ_KEYS, SLOTS_PER_CONNECTION_MIN,
+    TURN_WAIT_MS,
+};
 use crate::memory::{Allowance, Counted, Memory};
 use crate::trace::Trace;
 
@@ -67,6 +70,12 @@ impl Connection {
     /// Resolves when a response was given up, and the connection must close.
     pub(crate) async fn aborted(&self) {
         self.aborted.cancelled().await;
+    }
+
+    /// Whether it must read nothing for now. One that has had only a few calls at once never waits.
+    fn must_yield(&self) -> bool {
+        let peak_calls = self.peak_calls.load(Ordering::Relaxed) as u64;
+        self.memory.has_too_many_refusals() && !(1..=SLOTS_PER_CONNECTION_MIN).contains(&peak_calls)
     }
 
     /// Closes the connection if it has too many.

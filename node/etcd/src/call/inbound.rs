@@ -16,6 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 use tonic::body::Body;
 
+use super::Connection;
 use crate::error::EtcdError;
 use crate::limits::BACKLOG_CHUNK_BYTES;
 use crate::memory::{Memory, Reservation};
@@ -24,13 +25,13 @@ use crate::memory::{Memory, Reservation};
 /// all at once, because reading comes before answering.
 pub(crate) struct Throttled<R> {
     socket: R,
-    memory: Memory,
+    connection: Arc<Connection>,
 }
 
 impl<R> Throttled<R> {
-    pub(crate) fn new(socket: R, memory: &Memory) -> Self {
-        let memory = memory.clone();
-        Self { socket, memory }
+    pub(crate) fn new(socket: R, connection: &Arc<Connection>) -> Self {
+        let connection = Arc::clone(connection);
+        Self { socket, connection }
     }
 }
 
@@ -40,7 +41,7 @@ impl<R: AsyncRead + Unpin> AsyncRead for Throttled<R> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<std::io::Result<()>> {
-        if self.memory.has_too_many_refusals() {
+        if self.connection.must_yield() {
             context.waker().wake_by_ref();
             return Poll::Pending;
         }

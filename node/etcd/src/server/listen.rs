@@ -215,7 +215,7 @@ impl<S: Handler> Connection<S> {
             respond(&service, &calls, request, Arc::clone(&on_reject))
         });
         let (reader, writer) = tokio::io::split(crate::metrics::count_traffic(io));
-        let reader = call::Throttled::new(reader, &self.server.memory);
+        let reader = call::Throttled::new(reader, &shared);
         let reader = LenientAuthority::new(PrefaceTimeout::new(reader));
         let io = DelayedPingAcks::new(tokio::io::join(reader, writer));
         let builder = http_settings(self.server.streams_max);
