@@ -30,7 +30,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     }
     let mut clients = Vec::new();
     for _ in 0..WATCHERS {
-        clients.push(target.watch_client().await?);
+        clients.push(target.long_timeout_client().await?);
     }
     let from_start = || Some(WatchOptions::new().with_start_revision(1));
     let streams = clients.iter_mut().map(|it| it.watch(KEY, from_start()));
