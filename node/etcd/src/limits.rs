@@ -434,6 +434,8 @@ pub const MEMORY_BLOCK_CACHE_MAX_BYTES: u64 = 1 << 30;
 pub const MEMORY_MEMTABLE_DIVISOR: u64 = 64;
 /// Requests in flight get the limit divided by this.
 pub const MEMORY_REQUESTS_DIVISOR: u64 = 8;
+/// A nested transaction may have one comparison or operation for each this many bytes of the limit.
+pub const MEMORY_PER_OPERATION_BYTES: u64 = 8 << 10;
 /// The index may take what is left after the limit divided by this, and [`MEMORY_RESERVE_BYTES`].
 pub const MEMORY_RESERVE_DIVISOR: u64 = 4;
 /// See [`MEMORY_RESERVE_DIVISOR`].

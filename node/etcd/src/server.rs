@@ -18,6 +18,7 @@ mod ha;
 mod listen;
 pub(crate) mod messages;
 pub(crate) mod not_primary;
+mod operations;
 mod peer;
 mod ping_acks;
 mod preface;

@@ -209,6 +209,22 @@ async fn small_puts_stay_within_the_memory_limit_also_after_a_restart() {
 }
 
 #[tokio::test]
+async fn a_transaction_that_would_fill_the_memory_once_decoded_is_refused() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut command = Command::new(binary());
+    let node = Standalone::start(command.arg("--memory-limit=128Mi"), dir.path()).await;
+    let mut kv = Client::connect_to(&node.address).await.expect("connect");
+    // etcd's rule allows these widths at each level.
+    let nested = |width| {
+        let wrap = |op, _| TxnOp::txn(Txn::new().and_then(vec![op; width]));
+        Txn::new().and_then([(0..3).fold(TxnOp::txn(Txn::new()), wrap)])
+    };
+    kv.txn(nested(20)).await.expect("8,421 operations");
+    let refused = kv.txn(nested(40)).await.expect_err("65,641 operations");
+    assert!(refused.to_string().contains("too many operations"));
+}
+
+#[tokio::test]
 #[ignore = "writes more than the memory limit"]
 async fn deleting_a_large_watched_range_stays_within_the_memory_limit() {
     const LIMIT_MIB: u64 = 256;

@@ -158,10 +158,11 @@ impl<K: Kv, L: Lease, M: Maintenance, C: Cluster, H: Health> Servers<K, L, M, C,
             .map(|(name, _)| name);
         let counted = |body| read_ahead(body, servers.limits.memory());
         match service {
-            Some("etcdserverpb.KV") => servers
-                .kv
-                .clone()
-                .call(request.map(|body| servers.limits.apply(body))),
+            Some("etcdserverpb.KV") => {
+                let is_txn = path.ends_with("/Txn");
+                let request = request.map(|body| servers.limits.apply(body, is_txn));
+                servers.kv.clone().call(request)
+            }
             Some("etcdserverpb.Watch") => (servers.watch.0)(request.map(counted)),
             Some("etcdserverpb.Lease") if path.ends_with("/LeaseKeepAlive") => {
                 servers.lease.clone().call(request.map(counted))

@@ -1,5 +1,5 @@
-//! Limits a request while it arrives: its declared size, with etcd's error, and the memory of all
-//! requests in flight.
+//! Limits a request while it arrives: its declared size, with etcd's error, the memory of all
+//! requests in flight, and the memory that decoding a transaction would take.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -9,8 +9,9 @@ use hyper::body::{Body, Frame};
 use tonic::Status;
 
 use super::messages::PREFIX_BYTES;
+use super::operations::OperationCounter;
 use crate::error::EtcdError;
-use crate::limits::GRPC_OVERHEAD_BYTES;
+use crate::limits::{GRPC_OVERHEAD_BYTES, MEMORY_PER_OPERATION_BYTES};
 use crate::memory::{Memory, Reservation};
 use crate::services::node::RequestLimits;
 
@@ -18,6 +19,8 @@ use crate::services::node::RequestLimits;
 #[derive(Clone, Debug)]
 pub struct MessageLimits {
     message_bytes: usize,
+    /// The comparisons and operations of a transaction at all levels; `None` without a memory limit.
+    operations: Option<u64>,
     memory: Memory,
 }
 
@@ -25,8 +28,10 @@ impl MessageLimits {
     /// The limits for requests of up to `limits.bytes`.
     #[must_use]
     pub fn new(limits: RequestLimits, memory: Memory) -> Self {
+        let flat = 3 * limits.txn_ops as u64;
         Self {
             message_bytes: limits.bytes + GRPC_OVERHEAD_BYTES,
+            operations: (memory.limit()).map(|it| flat.max(it / MEMORY_PER_OPERATION_BYTES)),
             memory,
         }
     }
@@ -45,13 +50,15 @@ impl MessageLimits {
         too_large(bytes, self.message_bytes)
     }
 
-    pub(super) fn apply(&self, body: tonic::body::Body) -> Limited {
+    pub(super) fn apply(&self, body: tonic::body::Body, is_txn: bool) -> Limited {
+        let operations = self.operations.filter(|_| is_txn);
         Limited {
             body,
             max_bytes: self.message_bytes,
             prefix: [0; PREFIX_BYTES],
             prefix_seen: 0,
             memory: self.memory.request(),
+            operations: operations.map(|max| (OperationCounter::default(), max)),
         }
     }
 }
@@ -69,6 +76,7 @@ pub(super) struct Limited {
     prefix_seen: usize,
     /// Covers the bytes received, because a client may declare a size and then stall.
     memory: Option<Reservation>,
+    operations: Option<(OperationCounter, u64)>,
 }
 
 impl Limited {
@@ -84,6 +92,10 @@ impl Limited {
         let memory = self.memory.as_mut();
         if memory.is_some_and(|memory| !memory.grow(data.len() as u64)) {
             return Err(EtcdError::TooManyRequests.into());
+        }
+        let operations = self.operations.as_mut();
+        if operations.is_some_and(|(counter, max)| counter.add(&data[taken..]) > *max) {
+            return Err(EtcdError::TooManyOps.into());
         }
         Ok(())
     }

@@ -3,10 +3,11 @@
 
 use standby_diagnosis::text::escape;
 use standby_interface::request_log::{self, Kind, TARGET};
-use tonic::Code;
+use tonic::{Code, Status};
 
 use super::{Author, Trace, if_any};
 use crate::call::Call;
+use crate::error::EtcdError;
 use crate::pb::commandpb::auth_change::Change;
 use crate::pb::etcdserverpb::request_op::Request;
 use crate::pb::etcdserverpb::response_op::Response;
@@ -14,6 +15,10 @@ use crate::pb::etcdserverpb::{DeleteRangeRequest, RequestOp, TxnRequest, TxnResp
 
 const APPLIED: &str = "applied";
 const UNKNOWN: &str = "unknown";
+
+/// A request's further deletions are not noted, because it has not been validated yet. The log
+/// would drop their lines anyway.
+const PENDING_MAX: usize = 1_024;
 
 /// Whether a write that failed with `code` may have been applied.
 const fn is_in_doubt(code: Code) -> bool {
@@ -44,7 +49,9 @@ impl<'a> Deletions<'a> {
     }
 
     pub(super) fn add(&mut self, request: &DeleteRangeRequest, path: Option<&Path<'_>>) {
-        if let Some(range_end) = if_any(&request.range_end) {
+        if self.pending.len() < PENDING_MAX
+            && let Some(range_end) = if_any(&request.range_end)
+        {
             let steps = std::iter::successors(path, |it| it.parent);
             let mut path: Vec<_> = steps.map(|it| it.step).collect();
             path.reverse();
@@ -83,8 +90,8 @@ impl<'a> Deletions<'a> {
         }
     }
 
-    pub(super) fn failed(&mut self, code: Code) {
-        if !is_in_doubt(code) {
+    pub(super) fn failed(&mut self, status: &Status) {
+        if !is_in_doubt(status.code()) || status.message() == EtcdError::Mirroring.to_string() {
             self.pending.clear();
         }
     }

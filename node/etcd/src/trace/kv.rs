@@ -138,7 +138,7 @@ where
                 notes.sent_bytes = response.encoded_len() as u64;
             }
         }
-        Err(status) => deletions.failed(status.code()),
+        Err(status) => deletions.failed(status),
     }
     reply
 }
