@@ -10,7 +10,7 @@ use crate::limits;
 use crate::model::{CpuPressure, LinkLoss, NodeReport, Observation, Shortage};
 
 /// What `primary` lacks and for how long, once that is more than a passing suspicion.
-pub(crate) fn of(observation: &Observation, primary: &NodeReport) -> Option<(Shortage, Micros)> {
+pub(crate) fn of(observation: &Observation, primary: &NodeReport) -> Vec<(Shortage, Micros)> {
     let cpu = primary.pressure.cpu.unwrap_or_default();
     let throttled = cpu
         .limit
@@ -20,10 +20,11 @@ pub(crate) fn of(observation: &Observation, primary: &NodeReport) -> Option<(Sho
         let mut followers = primary.peers.iter();
         followers.any(|peer| has_more_cpu(observation, &peer.node, *it))
     });
-    [throttled, starved, packet_loss(observation, primary)]
-        .into_iter()
-        .flatten()
-        .find(|(_, lasted)| lasted.as_millis() > limits::SLOW_SUSPECTED_MS)
+    let lasts = |(_, lasted): &(_, Micros)| lasted.as_millis() > limits::SLOW_SUSPECTED_MS;
+    // A throttled process also waits for a CPU, so these two have one cause.
+    let cpu = throttled.filter(lasts).or(starved);
+    let all = cpu.into_iter().chain(packet_loss(observation, primary));
+    all.filter(lasts).collect()
 }
 
 /// Whether a primary and its standby on this `pair` of nodes would be free of `shortage`.
@@ -33,9 +34,13 @@ pub(crate) fn spares(observation: &Observation, shortage: Shortage, pair: [&Node
             is_clean(observation, pair, permille)
                 && !observation.live_primary().is_some_and(may_congest_its_link)
         }
-        _ => pair
-            .iter()
-            .all(|node| has_more_cpu(observation, node, shortage)),
+        _ => {
+            pair.iter()
+                .all(|node| has_more_cpu(observation, node, shortage))
+                && !observation
+                    .live_primary()
+                    .is_some_and(|it| has_hidden_limit(it, shortage))
+        }
     }
 }
 
@@ -52,7 +57,8 @@ pub(crate) fn obstacle(
             .then_some(
                 "no other node reports a much higher limit, so raise spec.resources.limits.cpu",
             ),
-        Shortage::CpuContention(_) => None,
+        Shortage::CpuContention(_) => has_hidden_limit(primary, shortage)
+            .then_some("its host has idle CPUs, so a limit outside the pod may hold every node"),
         Shortage::PacketLoss(_) if may_congest_its_link(primary) => {
             Some("its own traffic may be the cause, and would follow the role")
         }
@@ -62,15 +68,24 @@ pub(crate) fn obstacle(
     }
 }
 
+/// Whether `primary` starves although it should get far more by the measure that its followers are
+/// judged by. That measure then proves nothing about them either.
+fn has_hidden_limit(primary: &NodeReport, shortage: Shortage) -> bool {
+    matches!(shortage, Shortage::CpuContention(used)
+        if primary.pressure.cpu.is_some_and(|cpu| could_get_far_more(cpu, used)))
+}
+
+fn could_get_far_more(cpu: CpuPressure, used: u64) -> bool {
+    let available = cpu.used.saturating_add(cpu.host_idle);
+    available.min(cpu.limit.unwrap_or(u64::MAX)) / limits::CPU_AVAILABLE_FACTOR > used
+}
+
 fn has_more_cpu(observation: &Observation, node: &NodeId, shortage: Shortage) -> bool {
     let has_more = |cpu: CpuPressure| {
         let limit = cpu.limit.unwrap_or(u64::MAX);
         match shortage {
             Shortage::CpuLimit(low) => limit / limits::CPU_LIMIT_FACTOR >= low,
-            Shortage::CpuContention(used) => {
-                let available = limit.min(cpu.used.saturating_add(cpu.host_idle));
-                available / limits::CPU_AVAILABLE_FACTOR > used
-            }
+            Shortage::CpuContention(used) => could_get_far_more(cpu, used),
             Shortage::PacketLoss(_) => false,
         }
     };

@@ -14,7 +14,14 @@ impl Planner<'_> {
         let Some((view, primary)) = observation.view().zip(observation.live_primary()) else {
             return;
         };
-        for finding in slow_nodes::findings(observation, primary) {
+        let mut findings = slow_nodes::findings(observation, primary);
+        // Of the primary's causes, the one that moves it is named, or else a shortage.
+        let causes = findings.extract_if(.., |it| *it.node == primary.node);
+        let named = causes.min_by_key(|it| {
+            let stays = slow_nodes::move_from(ctx, view, primary, *it).is_err();
+            (stays, it.shortage.is_none())
+        });
+        for finding in findings.into_iter().chain(named) {
             let (node, own, shortage) = (finding.node, finding.latency, finding.shortage);
             let running = self
                 .situation

@@ -41,20 +41,25 @@ pub(crate) struct Finding<'a> {
     pub shortage: Option<Shortage>,
 }
 
-/// The nodes that are slow or have stalled.
+/// The nodes that are slow or have stalled. The primary appears once for each cause.
 pub(crate) fn findings<'a>(observation: &Observation, primary: &'a NodeReport) -> Vec<Finding<'a>> {
     let measured = primary.latencies().map(|(node, latency)| Finding {
         node,
         latency,
         shortage: None,
     });
+    let shortages = shortage::of(observation, primary);
+    // A shortage inflates every latency that the primary measures, so it explains no difference
+    // between the followers, nor a disk that is slower than they are.
+    let is_own_fault = |it: &Finding<'_>| {
+        it.latency.stalled || *it.node == primary.node || lags_other_followers(primary, it.node)
+    };
+    let measured = measured.filter(|it| shortages.is_empty() || is_own_fault(it));
     let mut findings: Vec<_> = measured.collect();
-    if let Some((shortage, slow_for)) = shortage::of(observation, primary) {
+    for (shortage, slow_for) in shortages {
         let awaited = primary.peers.iter().filter(|peer| peer.awaited);
         let waits = awaited.filter_map(|peer| peer.latency);
         let mean = waits.chain(primary.sync_latency).map(|it| it.mean).max();
-        // The shortage inflates every latency that the primary measures.
-        findings.retain(|it| it.latency.stalled || lags_other_followers(primary, it.node));
         findings.push(Finding {
             node: &primary.node,
             latency: Latency {

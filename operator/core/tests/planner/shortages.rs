@@ -65,7 +65,7 @@ pub fn throttled(observation: &mut Observation) {
 pub fn starved(observation: &mut Observation) {
     baseline(observation);
     let primary = cpu(observation, 1);
-    (primary.used, primary.starved_for) = (40, seconds(20));
+    (primary.used, primary.host_idle, primary.starved_for) = (40, 0, seconds(20));
 }
 
 /// The primary's host drops 5 % of the incoming packets.
@@ -138,8 +138,10 @@ fn a_throttled_primary_moves_only_to_nodes_with_a_higher_limit() {
 
 #[test]
 fn a_starved_primary_is_slow_only_if_another_node_could_get_far_more() {
-    let cases: [(Change, _); 5] = [
+    let hidden = "its host has idle CPUs, so a limit outside the pod may hold every node";
+    let cases: [(Change, _); 6] = [
         (|_| {}, Some(MOVES)),
+        (|it| cpu(it, 1).host_idle = 1_500, Some(hidden)),
         (|it| cpu(it, 3).host_idle = 100, Some(NO_NODE)),
         (
             |it| (2..=3).for_each(|at| cpu(it, at).host_idle = 100),
@@ -194,6 +196,30 @@ fn a_lossy_primary_moves_only_if_the_link_between_its_successors_is_clean() {
         "loses 5.0 % of the packets to or from its followers",
         &cases,
     );
+}
+
+#[test]
+fn a_shared_limit_hides_neither_packet_loss_nor_a_slow_disk() {
+    let slow_disk: Change = |it| {
+        baseline(it);
+        for peer in &mut it.report_of(1).peers {
+            peer.latency.as_mut().expect("set").slow_for = seconds(0);
+        }
+        it.report_of(1).sync_latency = Some(Latency {
+            mean: Micros::from_millis(200),
+            slow_for: seconds(20),
+            stalled: false,
+        });
+    };
+    for fault in [lossy, slow_disk] {
+        let mut observation = observed(Some(healthy_view()));
+        fault(&mut observation);
+        (1..=3).for_each(|at| cpu(&mut observation, at).limit = Some(40));
+        cpu(&mut observation, 1).throttled_for = seconds(20);
+        let slow = planned(&observation).slow_nodes;
+        let outlooks: Vec<_> = slow.iter().map(|it| (&*it.name, &*it.outlook)).collect();
+        assert_eq!(outlooks, [("db-1", MOVES)]);
+    }
 }
 
 #[test]
