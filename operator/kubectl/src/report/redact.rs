@@ -78,7 +78,9 @@ pub fn text(text: &str) -> String {
 }
 
 fn without_keys(line: &str) -> Cow<'_, str> {
-    if !line.contains(REQUEST_LOG) {
+    // A JSON line that was cut off lacks its target, which follows the key.
+    let is_cut_off = line.starts_with("{\"") && !line.trim_end().ends_with('}');
+    if !line.contains(REQUEST_LOG) && !is_cut_off {
         return line.into();
     }
     KEY.replace_all(line, format!("${{1}}{REDACTED}"))

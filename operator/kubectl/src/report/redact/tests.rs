@@ -110,4 +110,8 @@ fn keys_are_removed_from_the_request_log() {
         text(r#"INFO standby::requests: key="a\"b" count=2 range_end="cut o"#),
         r#"INFO standby::requests: key="(redacted)" count=2 range_end="(redacted)"#
     );
+    assert_eq!(
+        text(r#"{"count":2,"key":"/users/a"#),
+        r#"{"count":2,"key":"(redacted)"#
+    );
 }
