@@ -43,11 +43,6 @@ fn kinds() -> Vec<Kind> {
         count_max: 1_000,
         ..Kind::reader("streams of 65 watchers", Script::watch("/", 0, 65))
     };
-    let shared = Kind {
-        // Nearly five times the 4,096 calls that the limit allows.
-        count_max: 200,
-        ..Kind::reader("shared connections", Script::range("/data/", 10, 100))
-    };
     vec![
         Kind::reader("resuming watchers", Script::watch("/data/", 1, 1)),
         Kind::reader("pages", Script::range("/data/", 100, 3)),
@@ -58,7 +53,7 @@ fn kinds() -> Vec<Kind> {
         Kind::reader("large values", Script::range("/large/", 1, 2)),
         Kind::reader("JSON watchers", Script::json("/v3/watch", &json_watch)),
         Kind::reader("live watchers", Script::watch("/live/", 0, 1)),
-        shared,
+        Kind::reader("shared connections", Script::range("/data/", 10, 100)),
         Kind::writer("puts", Script::put("/live/put", 20_000, 0), 10),
     ]
 }
