@@ -308,6 +308,7 @@ impl Connection {
             b"pack_days" => self.pack_days(args),
             b"set_importing" => self.set_importing(args).await,
             b"check_blob" => self.check_blob(args),
+            b"history_status" => self.history_status(args).await,
             b"top" => self.top(args),
             b"getInvalidations" => self.missed_invalidations(args),
             b"loadSerial" => self.load_serial(args).await,

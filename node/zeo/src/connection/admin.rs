@@ -1,4 +1,4 @@
-//! Pack, and the calls beyond ZEO's protocol that import, export, check and pack commands use.
+//! Pack, and the calls beyond ZEO's protocol that import, export, check, pack and rewind use.
 
 use std::sync::Arc;
 
@@ -78,6 +78,22 @@ impl Connection {
         if let Some(participant) = self.participant.as_mut().filter(|_| self.writable) {
             participant.set_copying(copying);
         }
+    }
+
+    /// `history_status(tid)` waits for the queued commits and packs, which `lastTransaction` does not
+    /// see. So for the holder of the commit lock, `last` and `packed` are final.
+    pub(super) async fn history_status(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
+        let (tid, term) = (args.tid(0)?, self.term()?);
+        term.writer.flush().await?;
+        self.catch_up().await?;
+        let (shared, info) = (&self.shared, self.shared.reader.info());
+        Ok(Some(Value::dict([
+            ("last", info.last.into()),
+            ("packed", info.packed.into()),
+            ("packing", (shared.packing.available_permits() == 0).into()),
+            ("importing", shared.is_importing().into()),
+            ("holes", shared.reader.has_holes_after(tid).into()),
+        ])))
     }
 
     /// `check_blob(oid, tid, read)` returns the blob's size, or `None` if the revision has no blob.

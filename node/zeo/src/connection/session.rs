@@ -76,6 +76,7 @@ impl Connection {
             ("packed", info.packed.into()),
             ("importing", self.shared.is_importing().into()),
             ("top", true.into()),
+            ("history_status", true.into()),
         ];
         let fields = [
             ("length", info.objects.into()),
