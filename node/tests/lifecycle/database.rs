@@ -7,6 +7,8 @@ use anyhow::Result;
 use rand::rngs::StdRng;
 use standby_testkit::Interface;
 
+use crate::rewind::Address;
+
 /// Each key or reachable object, with its value and its revision.
 pub type Contents = BTreeMap<String, String>;
 
@@ -46,6 +48,10 @@ pub trait Database: 'static {
     async fn send(address: &str, write: &Self::Write) -> Result<u64>;
     /// Applies an acknowledged write to the oracle.
     fn apply(&self, write: Self::Write, mark: u64) -> Result<Contents>;
+    /// The write that puts the oracle's contents back as they were at `mark`, if they differ.
+    fn rewind_write(&self, mark: u64) -> Result<Option<Self::Write>>;
+    /// Rewinds to `mark`, or resumes that if `file` exists. Returns the new mark, if there is one.
+    async fn rewind(primary: Address<'_>, mark: u64, file: &Path) -> Result<Option<u64>>;
     /// Makes the oracle forget the writes after `mark`.
     fn roll_back(&self, mark: u64) -> Result<()>;
 

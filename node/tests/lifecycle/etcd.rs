@@ -8,10 +8,12 @@ use anyhow::{Context as _, Result, bail, ensure};
 use etcd_client::{Client, Compare, CompareOp, GetOptions, Txn, TxnOp};
 use rand::Rng as _;
 use rand::rngs::StdRng;
+use standby_rewind::etcd::{self as rewind, Direction, Keys, Request};
 use standby_testkit::Interface;
 
 use crate::database::{Contents, Database, Errors, FLOOD_MIB, Source};
 use crate::process::{node, run};
+use crate::rewind::{Address, DISPLAY};
 
 /// Every write changes this key, which guards it against being applied twice.
 const GUARD: &str = "guard";
@@ -110,6 +112,45 @@ impl Database for Etcd {
         }
         revisions.push(keys.clone());
         Ok(keys.into_iter().map(describe).collect())
+    }
+
+    fn rewind_write(&self, mark: u64) -> Result<Option<Write>> {
+        let revisions = self.0.borrow();
+        let (then, now) = (
+            &revisions[usize::try_from(mark)? - 1],
+            &revisions[revisions.len() - 1],
+        );
+        let value = |keys: &BTreeMap<String, Key>, name| keys.get(name).map(|it| it.value.clone());
+        let differing = then
+            .keys()
+            .chain(now.keys())
+            .filter(|name| value(then, *name) != value(now, *name));
+        let changes: BTreeMap<_, _> = differing
+            .map(|name| (name.clone(), value(then, name)))
+            .collect();
+        Ok((!changes.is_empty()).then_some(Write {
+            guard_version: 0,
+            changes,
+        }))
+    }
+
+    /// All keys fit in one batch, and so in one revision.
+    async fn rewind(primary: Address<'_>, mark: u64, file: &Path) -> Result<Option<u64>> {
+        let mut etcd = rewind::Etcd::new(primary, None, DISPLAY);
+        let request = Request {
+            keys: Keys::All,
+            source: rewind::Source::Revision(mark.try_into()?),
+            missing_only: false,
+            file: Some(file),
+        };
+        let plan = if file.exists() {
+            etcd.reopen(file, Direction::Resume).await?
+        } else {
+            etcd.compare(request).await?
+        };
+        let report = etcd.apply(plan).await?;
+        let last = report.after.unwrap_or(report.before).parse()?;
+        Ok(file.exists().then_some(last))
     }
 
     fn roll_back(&self, mark: u64) -> Result<()> {

@@ -20,6 +20,7 @@ mod migration;
 mod operations;
 mod process;
 mod repair;
+mod rewind;
 mod schedule;
 mod sole_copy;
 mod world;

@@ -26,6 +26,9 @@ use crate::migration::Migration;
 use crate::process::{in_time, node, pause, run};
 use crate::world::{DELETION_DELAY_MS, Setup};
 
+/// The share of the writes that are rewinds.
+const REWIND_SHARE: f64 = 0.06;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     RestoreLatest,
@@ -114,10 +117,18 @@ impl<D: Database> Shared<D> {
         loop {
             pause(if rng.random_bool(0.05) { 500 } else { 50 }).await;
             let _writing = self.writing.lock().await;
-            let (write, sent_ms) = (self.database.draw(&mut rng)?, unix_ms());
-            let mark = self
-                .retry("Write", async || D::send(&self.primary(), &write).await)
-                .await?;
+            let sent_ms = unix_ms();
+            let (write, mark) = if rng.random_bool(REWIND_SHARE) {
+                let Some(written) = Box::pin(self.rewind(&mut rng)).await? else {
+                    continue;
+                };
+                written
+            } else {
+                let write = self.database.draw(&mut rng)?;
+                let send = async || D::send(&self.primary(), &write).await;
+                let mark = self.retry("Write", send).await?;
+                (write, mark)
+            };
             let (acknowledged_ms, contents) = (unix_ms(), self.database.apply(write, mark)?);
             let mut history = self.history.borrow_mut();
             let (parent, head) = (Some(history.head), history.states.len());

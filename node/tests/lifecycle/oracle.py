@@ -14,6 +14,7 @@ import time
 import traceback
 import zlib
 from contextlib import closing
+from pathlib import Path
 from typing import Any
 
 from persistent.mapping import PersistentMapping
@@ -135,6 +136,25 @@ class Oracle:
                 self.next_oid += 1
             changes[items[0]] = [] if u64(items[0]) % 3 else None
         return [self.store(oid, children, seed) for oid, children in changes.items()]
+
+    def rewind(self, mark: int) -> list[Store]:
+        """The old revision of each object that has changed since a transaction."""
+
+        def content(oid: bytes, before: bytes) -> tuple[list[int], str | None] | None:
+            revision = self.storage.loadBefore(oid, before)
+            if revision is None:
+                return None
+            data, serial, _ = revision
+            blob = Path(self.storage.loadBlob(oid, serial)) if is_blob_record(data) else None
+            return list(data), blob.read_text() if blob else None
+
+        later = self.storage.iterator(p64(mark + 1))
+        olds = {it.oid: content(it.oid, p64(mark + 1)) for changes in later for it in changes}
+        return [
+            (u64(oid), u64(self.storage.getTid(oid)), *old)
+            for oid, old in olds.items()
+            if old and old != content(oid, maxtid)
+        ]
 
     def apply(self, stores: list[Store], mark: int) -> Contents:
         assert p64(mark) > self.storage.lastTransaction(), "transaction IDs must increase"

@@ -18,6 +18,7 @@ use crate::history::{Expected, Fault};
 use crate::operations::Operation;
 use crate::process::{in_time, pause, until};
 use crate::repair::read_address;
+use crate::rewind;
 use crate::world::{PROCESSES, Setup, World};
 
 const STEPS_PER_SEED: usize = 40;
@@ -325,6 +326,7 @@ impl<D: Database> World<D> {
 
     async fn require_success(&mut self, rng: &mut StdRng) -> Result<()> {
         self.history().note("Heal", "for good");
+        let healed = self.history().events.len();
         self.heal().await?;
         self.wait("the operations", |world, _| world.tasks.len() == 1)
             .await?;
@@ -369,7 +371,13 @@ impl<D: Database> World<D> {
                 self.until_success(operation, target, rng).await?;
             }
         }
-        Ok(())
+        let has_rewound = |world: &Self, _: &_| {
+            let events = &world.history().events;
+            events[healed..]
+                .iter()
+                .any(|it| it.kind == rewind::SUCCEEDED)
+        };
+        self.wait("a rewind", has_rewound).await.map(drop)
     }
 
     async fn new_target(&mut self) -> Result<usize> {

@@ -14,6 +14,7 @@ use rand::rngs::StdRng;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use standby_rewind::zeo as rewind;
 use standby_testkit::Interface;
 use standby_venv::Venv;
 use standby_zeo_protocol::{Oid, Tid};
@@ -21,6 +22,7 @@ use standby_zeo_transfer::{Client, ClientOptions};
 
 use crate::database::{Contents, Database, Errors, FLOOD_MIB, Source};
 use crate::process::{copy, in_time, node, outcome, pause, run};
+use crate::rewind::{Address, DISPLAY};
 
 /// The oracle's process, which exits when its input closes.
 pub struct Zeo(RefCell<Child>);
@@ -185,6 +187,25 @@ impl Database for Zeo {
 
     fn apply(&self, write: Self::Write, mark: u64) -> Result<Contents> {
         self.call(&json!(["apply", write, mark]))
+    }
+
+    fn rewind_write(&self, mark: u64) -> Result<Option<Self::Write>> {
+        let write: Self::Write = self.call(&json!(["rewind", mark]))?;
+        Ok(Some(write).filter(|it| !it.is_empty()))
+    }
+
+    async fn rewind(primary: Address<'_>, mark: u64, _: &Path) -> Result<Option<u64>> {
+        let (storage, source) = ("1".to_owned(), rewind::Source::Tid(mark));
+        let options = rewind::Options {
+            apply: true,
+            skip_check: false,
+            display: DISPLAY,
+        };
+        let report = rewind::rewind(rewind::Zeo { primary, storage }, source, options).await?;
+        Ok(report
+            .after
+            .map(|tid| u64::from_str_radix(&tid[2..], 16))
+            .transpose()?)
     }
 
     fn roll_back(&self, mark: u64) -> Result<()> {

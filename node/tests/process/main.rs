@@ -36,6 +36,7 @@ mod pressure;
 mod relay;
 mod repair;
 mod resources;
+mod rewind;
 mod scrub;
 mod snapshot;
 mod support;

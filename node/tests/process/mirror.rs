@@ -14,7 +14,7 @@ use tokio::process::Command;
 
 use crate::support::{SMALL_SEGMENTS, binary};
 
-const FOLLOW: &[&str] = &["--follow", "--revisions=keep", "--cluster-id=loopback"];
+pub const FOLLOW: &[&str] = &["--follow", "--revisions=keep", "--cluster-id=loopback"];
 
 async fn one_member() -> Result<(RealEtcd, Client)> {
     let etcd = RealEtcd::start(programs::etcd(), 1, false).await?;
@@ -23,7 +23,7 @@ async fn one_member() -> Result<(RealEtcd, Client)> {
 }
 
 /// Fills `dir/data` as the restore pod does. An error starts with its reason, in brackets.
-async fn restore(dir: &Path, source: &[String], flags: &[&str]) -> Result<String> {
+pub async fn restore(dir: &Path, source: &[String], flags: &[&str]) -> Result<String> {
     let log = tempfile::NamedTempFile::new()?;
     let mut command = Command::new(binary());
     command.args(["restore", "--data-dir=data", "--name=node-0"]);
@@ -47,7 +47,7 @@ async fn restore(dir: &Path, source: &[String], flags: &[&str]) -> Result<String
 }
 
 /// Starts nodes on `dir/data`, with TLS on all ports but the clients'.
-async fn start_on(dir: &Path, nodes: usize, flags: &[&str]) -> Result<LoopbackCluster> {
+pub async fn start_on(dir: &Path, nodes: usize, flags: &[&str]) -> Result<LoopbackCluster> {
     let spec = ClusterSpec {
         nodes,
         flags: &[&[SMALL_SEGMENTS], flags].concat(),

@@ -43,8 +43,17 @@ pub async fn check(
     client: &mut Client,
     options: &CheckOptions,
 ) -> Result<CheckReport, TransferError> {
-    client.set_timeout(CHECK_TIMEOUT);
     let last = client.last_transaction().await?;
+    check_as_of(client, last, options).await
+}
+
+/// Like [`check`], for the state after the transaction `last`.
+pub async fn check_as_of(
+    client: &mut Client,
+    last: Tid,
+    options: &CheckOptions,
+) -> Result<CheckReport, TransferError> {
+    client.set_timeout(CHECK_TIMEOUT);
     let remote = Remote::describe(client).await?;
     let mut progress = Progress::start("checking", remote.size, options.quiet);
     let mut report = CheckReport {

@@ -15,8 +15,10 @@ use crate::limits::{EXPORT_BYTES, EXPORT_RECORDS, EXPORT_TRANSACTIONS};
 use crate::{Client, ClientError, TransferError};
 
 /// A transaction, or a record of the transaction before it.
-pub(crate) enum Item {
+pub enum Item {
+    /// Its metadata.
     Transaction(Transaction),
+    /// A revision or a deletion.
     Record(Record),
 }
 
@@ -37,7 +39,8 @@ struct Open {
     received: usize,
 }
 
-pub(crate) struct History {
+/// A cursor over a range of transactions.
+pub struct History {
     /// The iterator that runs ahead, until it is exhausted.
     leader: Option<Value>,
     follower: Value,
@@ -78,7 +81,7 @@ impl History {
 
     /// The damage found since the last call. It may lie ahead of the returned items, but never behind
     /// their transaction.
-    pub fn take_damage(&mut self) -> Vec<Damage> {
+    pub(crate) fn take_damage(&mut self) -> Vec<Damage> {
         self.damage.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
@@ -191,7 +194,7 @@ impl History {
 }
 
 /// The first transaction after `tid`.
-pub(crate) async fn transaction_after(
+pub async fn transaction_after(
     client: &mut Client,
     tid: Tid,
 ) -> Result<Option<Transaction>, ClientError> {

@@ -10,18 +10,23 @@ use crate::history::transaction_after;
 use crate::{Client, ClientError};
 
 /// A server's description of its database.
-pub(crate) struct Remote {
+#[derive(Clone, Copy)]
+#[allow(clippy::struct_excessive_bools, reason = "independent features")]
+pub struct Remote {
+    /// In bytes.
     pub size: u64,
     importing: bool,
     /// The time of the last pack; `None` if the server has only ZEO's own calls.
     pub packed: Option<Tid>,
-    pub has_blobs: bool,
-    pub has_top: bool,
+    pub(crate) has_blobs: bool,
+    pub(crate) has_top: bool,
+    /// Whether the server has the call `history_status`.
+    pub has_history_status: bool,
 }
 
 /// The blob of a revision on the server.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum BlobState {
+pub enum BlobState {
     /// It has this size.
     Present(u64),
     /// The revision has none.
@@ -53,6 +58,7 @@ pub(crate) fn damage(error: ClientError) -> Result<String, ClientError> {
 }
 
 impl Remote {
+    /// Asks the server.
     pub async fn describe(client: &mut Client) -> Result<Self, ClientError> {
         let info = match client.call("get_info", (true,)).await {
             Err(error) if error.is("TypeError") => client.call("get_info", ()).await?,
@@ -67,14 +73,15 @@ impl Remote {
             packed: info.get("packed").and_then(Value::as_tid),
             has_blobs: names.any(|name| name == "IBlobStorage"),
             has_top: info.get("top").is_some_and(Value::is_true),
+            has_history_status: info.get("history_status").is_some_and(Value::is_true),
         })
     }
 
-    pub fn is_extended(&self) -> bool {
+    pub(crate) fn is_extended(&self) -> bool {
         self.packed.is_some()
     }
 
-    pub fn import_warning(&self) -> Option<String> {
+    pub(crate) fn import_warning(&self) -> Option<String> {
         let warning = "an import is in progress, so the database may be incomplete";
         self.importing.then(|| warning.to_owned())
     }

@@ -86,11 +86,16 @@ impl Client {
 
     /// Buffers the start of a transaction without metadata.
     pub fn begin(&mut self) -> TransactionId {
+        self.begin_with("")
+    }
+
+    /// Buffers the start of a transaction with a description.
+    pub fn begin_with(&mut self, description: &str) -> TransactionId {
         self.last_id += 1;
-        let empty: &[u8] = b"";
+        let (user, description): (&[u8], _) = (b"", description.as_bytes());
         self.one_way(
             "tpc_begin",
-            (self.last_id, empty, empty, Dict(&[]), Value::None, " "),
+            (self.last_id, user, description, Dict(&[]), Value::None, " "),
         );
         self.last_id
     }

@@ -1,0 +1,383 @@
+//! Finds the objects that differ from the target, and stores their old revisions.
+
+use std::collections::BTreeMap;
+use std::io::{self, Seek as _, Write};
+
+use jiff::Timestamp;
+use ring::digest::{Context, SHA256};
+use roaring::RoaringTreemap;
+use standby_diagnosis::text::escape;
+use standby_diagnosis::usage::UNKNOWN_CLASS;
+use standby_zeo_protocol::{Oid, Tid, Value, record};
+use standby_zeo_transfer::client::{Pending, Revision, TransactionId, parse};
+use standby_zeo_transfer::history::{History, Item};
+use standby_zeo_transfer::remote::{BlobState, Remote};
+use standby_zeo_transfer::{Client, ClientError, Progress};
+
+use super::session::Session;
+use crate::limits::BATCH_OBJECTS;
+use crate::report::{Action, Transaction};
+use crate::{Display, Error, Report, Result};
+
+fn time_of(tid: Tid) -> String {
+    let time = std::time::Duration::try_from_secs_f64(tid.to_unix()).unwrap_or_default();
+    let time = Timestamp::UNIX_EPOCH.saturating_add(time);
+    format!("{:.3}", time.unwrap_or(Timestamp::MAX))
+}
+
+/// A transaction ID with its time.
+pub(super) fn describe(tid: Tid) -> String {
+    format!("{tid} ({})", time_of(tid))
+}
+
+/// What is kept of an object's revision while it is compared.
+#[derive(Clone, Copy)]
+struct Summary {
+    tid: Tid,
+    size: u64,
+    may_have_blob: bool,
+}
+
+/// An object in the cluster and at the target.
+struct Pair {
+    oid: Oid,
+    class: Option<String>,
+    current: Option<Summary>,
+    wanted: Option<Summary>,
+    is_equal: bool,
+}
+
+pub(super) struct Difference {
+    pub target: Tid,
+    /// The cluster's last transaction that has been compared.
+    pub last: Tid,
+    /// The objects to store, each with its current serial.
+    serials: BTreeMap<Oid, Tid>,
+    /// The objects that did not exist at the target.
+    newer: RoaringTreemap,
+    /// Whether an object has the same revision on both sides.
+    shares_revisions: bool,
+    report: Report,
+    display: Display,
+}
+
+impl Difference {
+    pub async fn find(session: &mut Session, target: Tid, display: Display) -> Result<Self> {
+        let root = session
+            .source()
+            .request("loadBefore", (Oid::ROOT, target.next()));
+        if revision(session.source(), root).await?.is_none() {
+            return Err(Error::Refused("the target is an empty database".to_owned()));
+        }
+        let mut difference = Self {
+            target,
+            last: target,
+            serials: BTreeMap::new(),
+            newer: RoaringTreemap::new(),
+            shares_revisions: false,
+            report: Report::default(),
+            display,
+        };
+        let mut candidates = RoaringTreemap::new();
+        if let Some(copy) = &mut session.copy {
+            // A pack may have removed any of the copy's objects from the cluster.
+            let size = session.source_remote.size;
+            let mut progress = Progress::start("scanning the copy", size, display.quiet);
+            let mut history = History::open(copy, Tid::ZERO, target).await?;
+            let (mut tid, mut bytes) = (Tid::ZERO, 0);
+            while let Some(item) = history.next(copy).await? {
+                match item {
+                    Item::Transaction(transaction) => tid = transaction.tid,
+                    // The empty transaction that ends a restore is not part of the shared history.
+                    Item::Record(record) => {
+                        difference.last = tid;
+                        candidates.insert(record.oid.0);
+                        bytes += record.data.map_or(0, |data| data.len() as u64);
+                    }
+                }
+                progress.set(bytes);
+            }
+        }
+        candidates |= difference.scan(session).await?;
+        difference.compare(session, &candidates).await?;
+        if session.copy.is_some() && !difference.shares_revisions {
+            let warning =
+                "the copy shares no revision with the cluster, and may be another database";
+            difference.report.warnings.push(warning.to_owned());
+        }
+        Ok(difference)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.serials.is_empty()
+    }
+
+    pub fn objects(&self) -> Vec<Oid> {
+        self.serials.keys().copied().collect()
+    }
+
+    pub fn report(&self) -> Report {
+        let mut report = self.report.clone();
+        (report.target, report.before) = (Some(self.target.to_string()), self.last.to_string());
+        // Otherwise the newer objects are unreachable already.
+        if !self.is_empty() {
+            report.counts.delete = self.newer.len();
+        }
+        report
+    }
+
+    /// Takes in the commits since the last comparison. Returns the objects to store, or store again.
+    pub async fn catch_up(&mut self, session: &mut Session) -> Result<Vec<Oid>> {
+        let changed = self.scan(session).await?;
+        self.compare(session, &changed).await?;
+        let changed = changed.iter().map(Oid);
+        Ok(changed
+            .filter(|oid| self.serials.contains_key(oid))
+            .collect())
+    }
+
+    /// Advances `last`, and returns the objects that were written meanwhile.
+    async fn scan(&mut self, session: &mut Session) -> Result<RoaringTreemap> {
+        let (client, mut changed) = (&mut session.cluster, RoaringTreemap::new());
+        let last = client.last_transaction().await?;
+        if last <= self.last {
+            self.last = last;
+            return Ok(changed);
+        }
+        let (mut progress, mut bytes) = (Progress::start("scanning", 0, self.display.quiet), 0);
+        let mut history = History::open(client, self.last.next(), last).await?;
+        while let Some(item) = history.next(client).await? {
+            match item {
+                Item::Transaction(transaction) => {
+                    self.report.transaction_count += 1;
+                    if self.report.transactions.len() < self.display.rows {
+                        self.report.transactions.push(Transaction {
+                            tid: transaction.tid.to_string(),
+                            time: time_of(transaction.tid),
+                            user: escape(&transaction.user),
+                            description: escape(&transaction.description),
+                        });
+                    }
+                }
+                Item::Record(record) => {
+                    changed.insert(record.oid.0);
+                    bytes += record.data.map_or(0, |data| data.len() as u64);
+                    progress.set(bytes);
+                }
+            }
+        }
+        self.last = last;
+        Ok(changed)
+    }
+
+    async fn compare(&mut self, session: &mut Session, candidates: &RoaringTreemap) -> Result<()> {
+        let mut progress = Progress::start("comparing", 0, self.display.quiet);
+        let (mut rest, mut done, mut bytes) = (candidates.iter().map(Oid), 0, 0);
+        while done < candidates.len() {
+            let oids: Vec<_> = rest.by_ref().take(BATCH_OBJECTS).collect();
+            let mut deleted = Vec::new();
+            for mut pair in self.load(session, &oids).await? {
+                let oid = pair.oid;
+                compare_blobs(session, &mut pair).await?;
+                let Some(wanted) = pair.wanted else {
+                    self.newer.extend(pair.current.map(|_| oid.0));
+                    continue;
+                };
+                bytes += wanted.size;
+                self.shares_revisions |= pair.current.is_some_and(|it| it.tid == wanted.tid);
+                // The open transaction may have stored it with an earlier serial.
+                if pair.is_equal && !self.serials.contains_key(&oid) {
+                    continue;
+                }
+                let serial = pair.current.map_or(Tid::ZERO, |it| it.tid);
+                if self.serials.insert(oid, serial).is_none() {
+                    let name = format!("{oid} {}", pair.class.as_deref().unwrap_or(UNKNOWN_CLASS));
+                    let sizes = [pair.current.map(|it| it.size), Some(wanted.size)];
+                    self.report
+                        .add(Action::of(sizes), name.as_bytes(), sizes, self.display.rows);
+                }
+                deleted.extend(pair.current.is_none().then_some(oid));
+            }
+            self.find_deletions(&mut session.cluster, deleted).await?;
+            done += oids.len() as u64;
+            progress.set_of(bytes, (bytes / done).saturating_mul(candidates.len()));
+        }
+        Ok(())
+    }
+
+    /// Loads both revisions of each object in one round trip, holding two records at a time.
+    async fn load(&self, session: &mut Session, oids: &[Oid]) -> Result<Vec<Pair>> {
+        let request = |&oid: &Oid| {
+            let current = session
+                .cluster
+                .request("loadBefore", (oid, self.last.next()));
+            (
+                oid,
+                current,
+                session
+                    .source()
+                    .request("loadBefore", (oid, self.target.next())),
+            )
+        };
+        let (requests, mut pairs) = (oids.iter().map(request).collect::<Vec<_>>(), Vec::new());
+        for (oid, current, wanted) in requests {
+            let current = revision(&mut session.cluster, current).await?;
+            let wanted = revision(session.source(), wanted).await?;
+            let data = [&current, &wanted].map(|it| it.as_ref().map(|it| &it.data));
+            let summary = |revision: &Revision| Summary {
+                tid: revision.start,
+                size: revision.data.len() as u64,
+                may_have_blob: record::is_blob(&revision.data) || record::is_opaque(&revision.data),
+            };
+            pairs.push(Pair {
+                oid,
+                class: data[1].and_then(|data| record::class_name(data)),
+                is_equal: data[0] == data[1],
+                current: current.as_ref().map(summary),
+                wanted: wanted.as_ref().map(summary),
+            });
+        }
+        Ok(pairs)
+    }
+
+    /// The serial of an object that an undo has deleted is that of the deletion.
+    async fn find_deletions(&mut self, client: &mut Client, oids: Vec<Oid>) -> Result<()> {
+        let request = |oid| (oid, client.request("history", (oid, 1)));
+        for (oid, request) in oids.into_iter().map(request).collect::<Vec<_>>() {
+            let tid = |reply: &Value| match reply.as_slice()? {
+                [] => Some(Tid::ZERO),
+                [newest, ..] => newest.get("tid")?.as_tid(),
+            };
+            match client.reply(request).await {
+                Err(error) if error.is("POSKeyError") => {}
+                reply => _ = self.serials.insert(oid, parse(&reply?, tid)?),
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the old revisions of `oids` to the open transaction.
+    pub async fn store(
+        &self,
+        session: &mut Session,
+        id: TransactionId,
+        oids: &[Oid],
+    ) -> Result<()> {
+        let mut progress = Progress::start("writing", self.report.bytes, self.display.quiet);
+        let mut bytes = 0;
+        for batch in oids.chunks(BATCH_OBJECTS) {
+            let request = |&oid: &Oid| {
+                (
+                    oid,
+                    session
+                        .source()
+                        .request("loadBefore", (oid, self.target.next())),
+                )
+            };
+            for (oid, request) in batch.iter().map(request).collect::<Vec<_>>() {
+                let lost = || Error::Damaged(format!("object {oid} of the target is lost"));
+                let old = revision(session.source(), request)
+                    .await?
+                    .ok_or_else(lost)?;
+                let store = (oid, self.serials[&oid], &old.data[..]);
+                match download(session, oid, &old).await? {
+                    Some(file) => bytes += session.cluster.store_blob(id, store, file).await?,
+                    None => session.cluster.store(id, store),
+                }
+                session.cluster.flush_if_full().await?;
+                bytes += old.data.len() as u64;
+                progress.set(bytes);
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn revision(client: &mut Client, request: Pending) -> Result<Option<Revision>> {
+    match client.reply(request).await {
+        Err(error) if error.is("POSKeyError") => Ok(None),
+        reply => Ok(Revision::from_reply(&reply?)?),
+    }
+}
+
+/// The size of a blob, unless its revision has none.
+fn blob_size(state: &BlobState, (oid, tid): (Oid, Tid)) -> Result<Option<u64>> {
+    match state {
+        BlobState::Present(size) => Ok(Some(*size)),
+        BlobState::Absent | BlobState::Removed => Ok(None),
+        BlobState::Damaged(_) => Err(Error::Damaged(state.describe(oid, tid))),
+    }
+}
+
+/// Copies a revision's blob into a temporary file. An encrypted record may have one too.
+async fn download(
+    session: &mut Session,
+    oid: Oid,
+    old: &Revision,
+) -> Result<Option<std::fs::File>> {
+    let (is_blob, remote) = (record::is_blob(&old.data), session.source_remote);
+    if !is_blob && !record::is_opaque(&old.data) {
+        return Ok(None);
+    }
+    let (mut file, revision) = (
+        tempfile::tempfile().map_err(ClientError::Blob)?,
+        (oid, old.start),
+    );
+    let state = remote
+        .download(session.source(), revision, &mut file)
+        .await?;
+    file.rewind().map_err(ClientError::Blob)?;
+    match blob_size(&state, revision)? {
+        None if is_blob => Err(Error::Damaged(state.describe(oid, old.start))),
+        size => Ok(size.map(|_| file)),
+    }
+}
+
+/// Adds the blobs to the sizes and to the comparison. All blobs have the same record.
+async fn compare_blobs(session: &mut Session, pair: &mut Pair) -> Result<()> {
+    let (oid, remote, source_remote) = (pair.oid, session.remote, session.source_remote);
+    let Some(wanted) = pair.wanted.as_mut().filter(|it| it.may_have_blob) else {
+        return Ok(());
+    };
+    if pair.is_equal && pair.current.is_some_and(|it| it.tid == wanted.tid) {
+        return Ok(());
+    }
+    let old = measure(session.source(), source_remote, (oid, wanted.tid)).await?;
+    wanted.size += old.unwrap_or(0);
+    let Some(current) = &mut pair.current else {
+        return Ok(());
+    };
+    let new = measure(&mut session.cluster, remote, (oid, current.tid)).await?;
+    current.size += new.unwrap_or(0);
+    pair.is_equal &= old == new;
+    if pair.is_equal && old.is_some() {
+        let old = digest(session.source(), source_remote, (oid, wanted.tid)).await?;
+        pair.is_equal = old == digest(&mut session.cluster, remote, (oid, current.tid)).await?;
+    }
+    Ok(())
+}
+
+async fn measure(client: &mut Client, remote: Remote, revision: (Oid, Tid)) -> Result<Option<u64>> {
+    let states = remote.blobs(client, vec![revision], false).await?;
+    blob_size(&states[0], revision)
+}
+
+async fn digest(client: &mut Client, remote: Remote, revision: (Oid, Tid)) -> Result<Vec<u8>> {
+    struct Hasher(Context);
+    impl Write for Hasher {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0.update(bytes);
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+    let mut hasher = Hasher(Context::new(&SHA256));
+    blob_size(
+        &remote.download(client, revision, &mut hasher).await?,
+        revision,
+    )?;
+    Ok(hasher.0.finish().as_ref().to_vec())
+}
