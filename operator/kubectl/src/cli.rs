@@ -2,6 +2,7 @@
 
 mod backup;
 mod diagnosis;
+mod rewind;
 mod site;
 
 use std::path::PathBuf;
@@ -13,6 +14,7 @@ use standby_zeo_transfer::{CheckOptions, ExportOptions, ImportOptions, PackOptio
 
 pub use self::backup::{Backup, Backups, Restore};
 pub use self::diagnosis::{Diagnosis, Top, Usage};
+pub use self::rewind::Rewind;
 pub use self::site::{Demote, PromoteSite, Rejoin, SiteManifest};
 use crate::limits;
 use crate::transfer::TransferArgs;
@@ -124,6 +126,8 @@ pub enum Verb {
     Backups(Backups),
     /// Print or apply the manifest of a new cluster that starts from another's backups.
     Restore(Restore),
+    /// Show how keys or a ZEO database differ from an earlier state, and with --apply put them back.
+    Rewind(Rewind),
     /// Make the etcd that a cluster follows refuse writes, and open the cluster to its clients.
     Cutover(Cutover),
     /// Print the Secret and the manifest with which another Kubernetes cluster replicates this one.

@@ -8,7 +8,7 @@ mod tunnel;
 use std::io::Write;
 
 use self::credentials::Credentials;
-pub(crate) use self::credentials::{password_in, root_password};
+pub(crate) use self::credentials::login;
 use self::directory::Directory;
 use self::document::ConnectionDocument;
 use self::tunnel::Tunnel;

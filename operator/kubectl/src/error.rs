@@ -6,6 +6,7 @@ use serde::Serialize;
 use standby_zeo_transfer::TransferError;
 
 use crate::limits;
+use crate::render::one_line;
 
 /// A result with the plugin's [`Error`].
 pub type Result<T> = std::result::Result<T, Error>;
@@ -61,6 +62,14 @@ pub enum Error {
         cause: Box<Error>,
         /// Whether the source accepts writes, or how to make it.
         source_state: String,
+    },
+    /// A rewind was refused, or did not complete.
+    #[error("{}", one_line(&.cause.to_string()))]
+    Rewind {
+        /// What stopped it.
+        cause: standby_rewind::Error,
+        /// How to go on.
+        advice: Option<String>,
     },
     /// The user lacks an RBAC permission.
     #[error("not allowed to {verb} {resource}{}: {message}", in_namespace(.namespace.as_ref()))]
@@ -181,6 +190,7 @@ impl Error {
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::Cutover { cause, .. } => cause.exit_code(),
+            Self::Rewind { cause, .. } => rewind_exit_code(cause),
             Self::Usage(_) => 2,
             Self::Cluster { .. } | Self::Node { .. } | Self::Deleted(_) => 3,
             Self::Refused { .. }
@@ -220,7 +230,9 @@ impl Error {
             }
             Self::Node { found, .. } => format!("its nodes are {}", found.join(", ")),
             Self::Cutover { source_state, .. } => source_state.clone(),
-            Self::Refused { suggestion, .. } => return suggestion.clone(),
+            Self::Refused { suggestion: advice, .. } | Self::Rewind { advice, .. } => {
+                return advice.clone();
+            }
             Self::WaitTimeout { .. } => {
                 "the request remains in place and may still be executed: `kubectl standby \
                  status` shows its outcome; if the status does not change, check that the \
@@ -271,6 +283,15 @@ impl Error {
             message: self.to_string(),
             hint: self.hint(),
         }
+    }
+}
+
+fn rewind_exit_code(cause: &standby_rewind::Error) -> u8 {
+    use standby_rewind::Error::{Conflict, Denied, Future, Gone, NoSpace, Refused};
+    match cause {
+        Gone(_) | Future(_) | NoSpace(_) | Conflict(_) | Refused(_) => 4,
+        Denied(_) => 6,
+        _ => 1,
     }
 }
 

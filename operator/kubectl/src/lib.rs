@@ -21,6 +21,7 @@ pub mod render;
 pub mod report;
 pub mod request;
 mod restore;
+mod rewind;
 mod site_manifest;
 mod terminal;
 pub mod transfer;

@@ -10,11 +10,15 @@ use kube::ResourceExt;
 use serde::Serialize;
 use standby_api::cluster::Client as ClientTls;
 use standby_api::v1alpha1::{Interface, StandbyCluster};
+use standby_rewind::Socket;
 use standby_zeo_transfer::client::Tls;
 use standby_zeo_transfer::{
     Client, ClientOptions, Export, ExportOptions, Import, ImportOptions, Summary, TransferError,
     interruptible,
 };
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
 
 use forward::Forward;
 pub use forward::Kubectl;
@@ -23,7 +27,8 @@ use crate::client::ApiClient;
 use crate::cluster::{full_name, no_primary, replica_status};
 use crate::document::Header;
 use crate::error::{Error, Result};
-use crate::render::Render;
+use crate::limits::{PORT_FORWARD_MS, ms};
+use crate::render::{Render, one_line};
 
 /// Arguments of a verb that speaks ZEO.
 #[derive(Debug, clap::Args)]
@@ -195,7 +200,7 @@ impl Target {
 
 /// The primary and its port. A reader of a replica cluster gets the node with the most data, even a
 /// diverged one, so that the writes which a forced promotion lost can be saved.
-fn endpoint(cluster: &StandbyCluster, read_only: bool) -> Option<(String, u16)> {
+pub(crate) fn endpoint(cluster: &StandbyCluster, read_only: bool) -> Option<(String, u16)> {
     let status = cluster
         .status
         .as_ref()
@@ -212,12 +217,40 @@ fn endpoint(cluster: &StandbyCluster, read_only: bool) -> Option<(String, u16)> 
     Some((node.name.clone(), profile.read_only_port?))
 }
 
-/// Reads the client Secret. Its key stays in memory.
-pub(crate) async fn tls(
+/// Connects to a node's read-write port. The socket works for as long as the forward is kept.
+pub(crate) async fn open(
     api: &ApiClient,
     cluster: &StandbyCluster,
     pod: &str,
-) -> Result<Option<Tls>> {
+) -> Result<(Forward, Box<dyn Socket>)> {
+    let tls = tls(api, cluster, pod).await?;
+    let namespace = cluster.namespace().unwrap_or_default();
+    let port = cluster.spec.interface.profile().read_write_port;
+    let forward = api.kubectl.forward(&namespace, pod, port).await?;
+    let connect = Box::pin(async {
+        let socket = TcpStream::connect(forward.address).await?;
+        socket.set_nodelay(true)?;
+        let socket: Box<dyn Socket> = match tls {
+            Some(tls) => Box::new(
+                TlsConnector::from(tls.config)
+                    .connect(tls.server_name, socket)
+                    .await?,
+            ),
+            None => Box::new(socket),
+        };
+        Ok(socket)
+    });
+    let connected = timeout(ms(PORT_FORWARD_MS), connect).await;
+    let connected: std::io::Result<_> = connected.unwrap_or_else(|elapsed| Err(elapsed.into()));
+    let socket = connected.map_err(|error| Error::Api {
+        what: pod.to_owned(),
+        message: one_line(&format!("cannot connect: {error}")),
+    })?;
+    Ok((forward, socket))
+}
+
+/// Reads the client Secret. Its key stays in memory.
+async fn tls(api: &ApiClient, cluster: &StandbyCluster, pod: &str) -> Result<Option<Tls>> {
     if cluster.spec.tls.client == ClientTls::Disabled {
         return Ok(None);
     }

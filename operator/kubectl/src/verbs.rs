@@ -19,7 +19,7 @@ use crate::output::{Output, ProgressLine};
 use crate::render::Render;
 use crate::request::{self, Approval, Change, DataLossApproval, Request};
 use crate::transfer::maintenance;
-use crate::{connect, cutover, diagnosis, restore, site_manifest, transfer};
+use crate::{connect, cutover, diagnosis, restore, rewind, site_manifest, transfer};
 
 /// Exit code for a request that the operator refused or that became void.
 const REFUSED: u8 = 4;
@@ -71,6 +71,7 @@ async fn dispatch<W: Write>(client: &ApiClient, verb: Verb, output: &mut Output<
             let outcome = Box::pin(restore::restore(client, &args, output)).await?;
             Ok(outcome.map_or(0, exit_code))
         }
+        Verb::Rewind(args) => rewind::run(client, &args, output).await.map(|()| 0),
         Verb::Cutover(args) => output
             .document(&cutover::run(client, &args, output.format()).await?)
             .map(|()| 0),
@@ -192,6 +193,7 @@ async fn parse_request(
         | Verb::SiteManifest(_)
         | Verb::Backups(_)
         | Verb::Restore(_)
+        | Verb::Rewind(_)
         | Verb::Cutover(_)
         | Verb::Connect(_)
         | Verb::Plan(_)

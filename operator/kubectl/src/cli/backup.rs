@@ -71,7 +71,7 @@ pub struct Restore {
     pub timeout: Duration,
 }
 
-fn tid(text: &str) -> Result<u64, String> {
+pub(super) fn tid(text: &str) -> Result<u64, String> {
     let digits = text.strip_prefix("0x").unwrap_or(text);
     u64::from_str_radix(digits, 16)
         .map_err(|_| format!("must be at most 16 hexadecimal digits, was {text:?}"))

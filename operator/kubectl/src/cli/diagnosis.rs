@@ -56,7 +56,7 @@ pub struct Diagnosis {
     pub quiet: bool,
 }
 
-fn one_to(max: usize) -> RangedU64ValueParser<usize> {
+pub(super) fn one_to(max: usize) -> RangedU64ValueParser<usize> {
     RangedU64ValueParser::new().range(1..=max as u64)
 }
 

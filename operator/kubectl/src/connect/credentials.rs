@@ -1,8 +1,10 @@
 //! Reads what a client needs to verify the server and to authenticate.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use standby_api::v1alpha1::{Client, Interface, StandbyCluster};
+use standby_diagnosis::client::Login;
 use x509_parser::extensions::GeneralName;
 use x509_parser::pem::parse_x509_pem;
 
@@ -91,11 +93,29 @@ impl Credentials {
     }
 }
 
-/// The password of `spec.etcd.auth`, if that is set.
-pub(crate) async fn root_password(
+/// The etcd user of `--user` and `--password-file`, or else root if `spec.etcd.auth` is set.
+pub(crate) async fn login(
     api: &ApiClient,
     cluster: &StandbyCluster,
-) -> Result<Option<String>> {
+    user: Option<&str>,
+    password_file: Option<&Path>,
+) -> Result<Option<Login>> {
+    let password = match password_file {
+        Some(path) => Some(password_in(&std::fs::read(path).map_err(|source| {
+            Error::Local {
+                what: format!("read {}", path.display()),
+                flag: "--password-file",
+                source,
+            }
+        })?)),
+        None => root_password(api, cluster).await?,
+    };
+    let user = user.unwrap_or("root").to_owned();
+    Ok(password.map(|password| Login { user, password }))
+}
+
+/// The password of `spec.etcd.auth`, if that is set.
+async fn root_password(api: &ApiClient, cluster: &StandbyCluster) -> Result<Option<String>> {
     let Some(auth) = &cluster.spec.etcd.auth else {
         return Ok(None);
     };
@@ -105,7 +125,7 @@ pub(crate) async fn root_password(
 }
 
 /// The nodes ignore a byte order mark and line ends.
-pub(crate) fn password_in(file: &[u8]) -> String {
+fn password_in(file: &[u8]) -> String {
     let text = String::from_utf8_lossy(file);
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
     text.trim_end_matches(['\r', '\n']).to_owned()

@@ -1,6 +1,5 @@
 //! Reaches a cluster's nodes through port forwards, on a port that they serve in any role.
 
-use kube::ResourceExt;
 use serde::de::DeserializeOwned;
 use standby_api::v1alpha1::{Interface, StandbyCluster};
 use standby_diagnosis::Grouping;
@@ -10,17 +9,13 @@ use standby_diagnosis::limits::DEPTH_DEFAULT;
 use standby_diagnosis::top::Report;
 use standby_diagnosis::usage::Usage;
 use standby_zeo_transfer as zeo;
-use tokio::net::TcpStream;
-use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 
 use crate::cli::Diagnosis;
 use crate::client::ApiClient;
-use crate::connect::{password_in, root_password};
+use crate::connect::login;
 use crate::error::{Error, Result};
-use crate::limits::{PORT_FORWARD_MS, ms};
 use crate::render::one_line;
-use crate::transfer::{Target, tls};
+use crate::transfer::{Target, open};
 
 pub(super) struct Nodes<'a> {
     api: &'a ApiClient,
@@ -41,17 +36,13 @@ impl<'a> Nodes<'a> {
             let problem = "--depth, --user and --password-file apply only to interface: Etcd";
             return Err(Error::Usage(problem.to_owned()));
         }
-        let password = match &args.password_file {
-            Some(path) => Some(password_in(&std::fs::read(path).map_err(|source| {
-                Error::Local {
-                    what: format!("read {}", path.display()),
-                    flag: "--password-file",
-                    source,
-                }
-            })?)),
-            None => root_password(api, cluster).await?,
-        };
-        let user = args.user.clone().unwrap_or_else(|| "root".to_owned());
+        let login = login(
+            api,
+            cluster,
+            args.user.as_deref(),
+            args.password_file.as_deref(),
+        )
+        .await?;
         let grouping = Grouping {
             prefix: args.prefix.clone().unwrap_or_default().into(),
             depth: args.depth.unwrap_or(DEPTH_DEFAULT),
@@ -64,7 +55,7 @@ impl<'a> Nodes<'a> {
                 rows: args.limit,
                 ..Query::default()
             },
-            login: password.map(|password| Login { user, password }),
+            login,
             is_quiet: args.quiet,
         })
     }
@@ -108,29 +99,10 @@ impl<'a> Nodes<'a> {
         path: &str,
         show: impl FnMut(Progress),
     ) -> Result<T> {
-        let tls = tls(self.api, self.cluster, node).await?;
-        let namespace = self.cluster.namespace().unwrap_or_default();
-        let port = self.cluster.spec.interface.profile().read_write_port;
-        let forward = self.api.kubectl.forward(&namespace, node, port).await?;
-        let (request, login) = ((path, &self.query), self.login.as_ref());
-        let fetched = async {
-            let socket = connected(TcpStream::connect(forward.address)).await?;
-            let Some(tls) = tls else {
-                return fetch(socket, request, login, show).await;
-            };
-            let handshake = TlsConnector::from(tls.config).connect(tls.server_name, socket);
-            fetch(connected(handshake).await?, request, login, show).await
-        };
+        let (_forward, socket) = open(self.api, self.cluster, node).await?;
+        let fetched = fetch(socket, (path, &self.query), self.login.as_ref(), show);
         Box::pin(fetched).await.map_err(|it| explain(node, &it))
     }
-}
-
-async fn connected<T>(
-    step: impl Future<Output = std::io::Result<T>>,
-) -> std::result::Result<T, client::Error> {
-    let result = timeout(ms(PORT_FORWARD_MS), step).await;
-    let result = result.unwrap_or_else(|elapsed| Err(elapsed.into()));
-    result.map_err(|error| client::Error::Broken(format!("cannot connect: {error}")))
 }
 
 fn explain(node: &str, error: &client::Error) -> Error {

@@ -14,7 +14,7 @@ const BAR_CELLS: u64 = 24;
 /// The name of the row that sums up all that are not listed.
 const REST: &str = "(others)";
 
-fn bytes(bytes: u64) -> String {
+pub(super) fn bytes(bytes: u64) -> String {
     locations::bytes(i64::try_from(bytes).ok())
 }
 
@@ -32,12 +32,12 @@ fn bar(solid: u64, part: u64, whole: u64) -> String {
 }
 
 /// Joins the sections that have any text.
-fn sections(sections: impl IntoIterator<Item = String>) -> String {
+pub(super) fn sections(sections: impl IntoIterator<Item = String>) -> String {
     let sections: Vec<_> = sections.into_iter().filter(|it| !it.is_empty()).collect();
     sections.join("\n")
 }
 
-fn table_if_any(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+pub(super) fn table_if_any(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     let rows: Vec<_> = rows.collect();
     if rows.is_empty() {
         return String::new();
@@ -45,7 +45,7 @@ fn table_if_any(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> Str
     table(header, rows)
 }
 
-fn warnings(texts: impl Iterator<Item = String>) -> String {
+pub(super) fn warnings(texts: impl Iterator<Item = String>) -> String {
     let lines = texts.flat_map(|text| ["warning: ".to_owned(), one_line(&text), "\n".to_owned()]);
     lines.collect()
 }

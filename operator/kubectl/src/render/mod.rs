@@ -8,6 +8,7 @@ mod diagnosis;
 mod locations;
 mod plan;
 mod report;
+mod rewind;
 mod table;
 mod why;
 

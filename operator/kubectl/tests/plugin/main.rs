@@ -10,6 +10,7 @@ mod kubeconfig;
 mod operator;
 mod output;
 mod report;
+mod rewind;
 mod scrubs;
 mod server;
 mod sites;

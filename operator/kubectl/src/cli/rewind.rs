@@ -1,0 +1,90 @@
+//! Arguments of `rewind`.
+
+use std::path::PathBuf;
+
+use clap::{ArgGroup, Args};
+use jiff::Timestamp;
+use standby_diagnosis::limits::{ROWS_DEFAULT, ROWS_MAX};
+use standby_diagnosis::text::unescape;
+
+use super::backup::tid;
+use super::diagnosis::one_to;
+
+/// Arguments of `rewind`.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("target").required(true)))]
+#[command(group(ArgGroup::new("keys").conflicts_with_all(["resume", "undo"])))]
+#[allow(clippy::struct_excessive_bools, reason = "command-line flags")]
+pub struct Rewind {
+    /// The cluster.
+    pub cluster: String,
+    /// For etcd, one key, written as in the output: \xNN is a byte.
+    #[arg(long, group = "keys", value_parser = key)]
+    pub key: Option<Box<[u8]>>,
+    /// For etcd, the keys with this prefix.
+    #[arg(long, group = "keys", value_parser = key)]
+    pub prefix: Option<Box<[u8]>>,
+    /// All keys. A ZEO database is always rewound as a whole.
+    #[arg(long, group = "keys")]
+    pub all: bool,
+    /// For etcd, go back to this revision.
+    #[arg(long, group = "target", value_parser = clap::value_parser!(i64).range(1..))]
+    pub revision: Option<i64>,
+    /// For ZEO, go back to this time, such as 2026-12-01T09:30:00Z.
+    #[arg(long, group = "target")]
+    pub time: Option<Timestamp>,
+    /// For ZEO, go back to the state after this transaction, in hexadecimal.
+    #[arg(long, group = "target", value_parser = tid)]
+    pub tid: Option<u64>,
+    /// For ZEO, go back to the state before this transaction.
+    #[arg(long, group = "target", value_parser = tid, value_name = "TID")]
+    pub before: Option<u64>,
+    /// Take the data from this cluster, which was restored from a backup.
+    #[arg(long, group = "target", value_name = "CLUSTER")]
+    pub from: Option<String>,
+    /// For etcd, finish the rewind that saved this file.
+    #[arg(long, group = "target", value_name = "FILE")]
+    pub resume: Option<PathBuf>,
+    /// For etcd, undo the rewind that saved this file.
+    #[arg(long, group = "target", value_name = "FILE")]
+    pub undo: Option<PathBuf>,
+    /// For etcd, only bring back deleted keys.
+    #[arg(long, requires = "keys", conflicts_with_all = ["resume", "undo"])]
+    pub missing_only: bool,
+    /// For etcd, leave the keys that other clients change meanwhile, instead of stopping.
+    #[arg(long)]
+    pub skip_conflicts: bool,
+    /// For ZEO, do not check first that every reachable object and blob of the target can be loaded.
+    #[arg(long)]
+    pub skip_check: bool,
+    /// Write the difference instead of only showing it. Needs --cluster.
+    #[arg(long, requires = "confirm")]
+    pub apply: bool,
+    /// Repeat the cluster's full name, to guard against rewinding the wrong cluster.
+    #[arg(long = "cluster", value_name = "NAMESPACE/NAME", requires = "apply")]
+    pub confirm: Option<String>,
+    /// For etcd, the file in which --apply first saves the old and new values; must not exist.
+    /// Defaults to a name with the cluster and time in the current directory.
+    #[arg(short, long, conflicts_with_all = ["resume", "undo"])]
+    pub file: Option<PathBuf>,
+    /// Rows in each table.
+    #[arg(long, value_parser = one_to(ROWS_MAX), default_value_t = ROWS_DEFAULT, value_name = "N")]
+    pub limit: usize,
+    /// For etcd, a user who may read and write the keys. Defaults to root.
+    #[arg(long, requires = "password_file")]
+    pub user: Option<String>,
+    /// A file with that user's password. Defaults to the Secret of spec.etcd.auth.
+    #[arg(long, value_name = "FILE")]
+    pub password_file: Option<PathBuf>,
+    /// Do not show progress.
+    #[arg(short, long)]
+    pub quiet: bool,
+}
+
+/// An unset shell variable must not select every key.
+fn key(text: &str) -> Result<Box<[u8]>, String> {
+    if text.is_empty() {
+        return Err("must not be empty; --all selects every key".to_owned());
+    }
+    Ok(unescape(text)?.into())
+}

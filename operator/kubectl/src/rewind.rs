@@ -1,0 +1,269 @@
+//! `rewind`: checks the flags against the cluster, and runs [`standby_rewind`] on its primary.
+
+mod advice;
+mod route;
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use jiff::Timestamp;
+use kube::ResourceExt;
+use serde::Serialize;
+use standby_api::v1alpha1::{Interface, StandbyCluster};
+use standby_rewind::etcd::{self, Direction, Etcd, Keys, Plan};
+use standby_rewind::zeo::{self, Zeo};
+use standby_rewind::{Display, Report};
+
+use self::advice::Advice;
+use self::route::Route;
+use crate::cli::Rewind;
+use crate::client::ApiClient;
+use crate::cluster::full_name;
+use crate::connect::login;
+use crate::document::Header;
+use crate::error::{Error, Result};
+use crate::output::Output;
+use crate::request::check_confirmation;
+use crate::terminal::interrupted;
+
+/// Output of `rewind`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct RewindDocument {
+    #[serde(flatten)]
+    pub header: Header,
+    pub interface: Interface,
+    pub dry_run: bool,
+    /// The copy, as `NAMESPACE/NAME`.
+    pub from: Option<String>,
+    /// The file that was saved or read.
+    pub file: Option<String>,
+    #[serde(flatten)]
+    pub report: Report,
+    /// The command that undoes what was written.
+    pub undo: Option<String>,
+}
+
+pub(crate) async fn run<W: Write>(
+    api: &ApiClient,
+    args: &Rewind,
+    output: &mut Output<W>,
+) -> Result<()> {
+    output.document(&Box::pin(rewind(api, args)).await?)
+}
+
+async fn rewind(api: &ApiClient, args: &Rewind) -> Result<RewindDocument> {
+    let cluster = api.find(Some(&args.cluster)).await?;
+    let advice = Advice::new(&cluster, args);
+    check_flags(&cluster, args, &advice)?;
+    let copy = match &args.from {
+        Some(name) => Some(find_copy(api, name, &cluster).await?),
+        None => None,
+    };
+    let run = Run {
+        api,
+        args,
+        cluster: &cluster,
+        copy: copy.as_ref(),
+        advice: &advice,
+    };
+    let (report, file) = if cluster.spec.interface == Interface::Zeo {
+        (Box::pin(run.zeo()).await?, None)
+    } else {
+        Box::pin(run.etcd()).await?
+    };
+    Ok(RewindDocument {
+        header: Header::of("Rewind", &cluster),
+        interface: cluster.spec.interface,
+        dry_run: !args.apply,
+        from: copy.as_ref().map(full_name),
+        undo: advice.undo(&report, file.as_deref()),
+        file: file.map(|path| path.display().to_string()),
+        report,
+    })
+}
+
+fn check_flags(cluster: &StandbyCluster, args: &Rewind, advice: &Advice<'_>) -> Result<()> {
+    let is_zeo = cluster.spec.interface == Interface::Zeo;
+    let flags = [
+        (false, "--key", args.key.is_some()),
+        (false, "--prefix", args.prefix.is_some()),
+        (false, "--revision", args.revision.is_some()),
+        (false, "--resume", args.resume.is_some()),
+        (false, "--undo", args.undo.is_some()),
+        (false, "--missing-only", args.missing_only),
+        (false, "--skip-conflicts", args.skip_conflicts),
+        (false, "--file", args.file.is_some()),
+        (false, "--password-file", args.password_file.is_some()),
+        (true, "--tid", args.tid.is_some()),
+        (true, "--before", args.before.is_some()),
+        (true, "--skip-check", args.skip_check),
+    ];
+    let name = full_name(cluster);
+    if let Some((_, flag, _)) = flags.iter().find(|it| it.2 && it.0 != is_zeo) {
+        let interface = cluster.spec.interface;
+        return Err(Error::Usage(format!(
+            "{flag} does not apply to {name}, which has interface: {interface:?}"
+        )));
+    }
+    if !is_zeo && args.time.is_some() {
+        return Err(Error::Refused {
+            why: "etcd's revisions have no times, but those in backups do".to_owned(),
+            suggestion: Some(advice.restore()),
+        });
+    }
+    if !is_zeo && keys(args).is_none() && saved(args).is_none() {
+        return Err(Error::Usage(
+            "select the keys with --key, --prefix or --all".to_owned(),
+        ));
+    }
+    (args.confirm.as_ref()).map_or(Ok(()), |confirm| check_confirmation(cluster, confirm))
+}
+
+fn keys(args: &Rewind) -> Option<Keys> {
+    let one = args.key.as_deref().map(|key| Keys::One(key.into()));
+    let prefix = args.prefix.as_deref().map(|it| Keys::Prefix(it.into()));
+    one.or(prefix).or(args.all.then_some(Keys::All))
+}
+
+fn saved(args: &Rewind) -> Option<(&Path, Direction)> {
+    let resume = args.resume.as_deref().map(|it| (it, Direction::Resume));
+    resume.or(args.undo.as_deref().map(|it| (it, Direction::Undo)))
+}
+
+/// A bare name is looked up beside the cluster.
+async fn find_copy(
+    api: &ApiClient,
+    name: &str,
+    cluster: &StandbyCluster,
+) -> Result<StandbyCluster> {
+    let beside = format!("{}/{name}", cluster.namespace().unwrap_or_default());
+    let copy = api
+        .find(Some(if name.contains('/') { name } else { &beside }))
+        .await?;
+    let problem = if full_name(&copy) == full_name(cluster) {
+        "is the cluster itself"
+    } else if copy.spec.interface != cluster.spec.interface {
+        "has another interface"
+    } else {
+        return Ok(copy);
+    };
+    Err(Error::Usage(format!(
+        "--from {} {problem}",
+        full_name(&copy)
+    )))
+}
+
+/// Ends `work` at a signal. Dropping it removes its unfinished file and its port forwards.
+async fn until_interrupted<T>(
+    work: impl Future<Output = standby_rewind::Result<T>>,
+    message: &str,
+) -> standby_rewind::Result<T> {
+    tokio::select! {
+        biased;
+        () = interrupted() => Err(standby_rewind::Error::Failed(message.to_owned())),
+        result = Box::pin(work) => result,
+    }
+}
+
+struct Run<'a> {
+    api: &'a ApiClient,
+    args: &'a Rewind,
+    cluster: &'a StandbyCluster,
+    copy: Option<&'a StandbyCluster>,
+    advice: &'a Advice<'a>,
+}
+
+impl<'a> Run<'a> {
+    fn display(&self) -> Display {
+        Display {
+            rows: self.args.limit,
+            quiet: self.args.quiet,
+        }
+    }
+
+    async fn zeo(&self) -> Result<Report> {
+        let args = self.args;
+        let open = async |cluster: &'a StandbyCluster| {
+            Ok::<_, Error>(Zeo {
+                primary: Route::open(self.api, cluster).await?,
+                storage: cluster.spec.zeo.clone().unwrap_or_default().storage_name,
+            })
+        };
+        let source = match (self.copy, args.time) {
+            (Some(copy), _) => zeo::Source::Copy(open(copy).await?),
+            (_, Some(time)) => zeo::Source::Time(time.as_duration().as_secs_f64()),
+            _ => zeo::Source::Tid(last_tid(args).expect("a target is required")),
+        };
+        let options = zeo::Options {
+            apply: args.apply,
+            skip_check: args.skip_check,
+            display: self.display(),
+        };
+        let work = zeo::rewind(open(self.cluster).await?, source, options);
+        let message = "interrupted; a rewind commits all or nothing, and the same command without \
+                       --apply shows which";
+        (until_interrupted(work, message).await).map_err(|cause| self.advice.explain(cause, None))
+    }
+
+    async fn etcd_client(&self, cluster: &'a StandbyCluster) -> Result<Etcd<Route<'a>>> {
+        let (user, password) = (
+            self.args.user.as_deref(),
+            self.args.password_file.as_deref(),
+        );
+        let login = login(self.api, cluster, user, password).await?;
+        let route = Route::open(self.api, cluster).await?;
+        Ok(Etcd::new(route, login, self.display()))
+    }
+
+    async fn etcd(&self) -> Result<(Report, Option<PathBuf>)> {
+        let mut etcd = self.etcd_client(self.cluster).await?;
+        etcd.skips_conflicts = self.args.skip_conflicts;
+        let plan = self.plan(&mut etcd).await?;
+        let (due, given) = (plan.file().map(Path::to_owned), saved(self.args));
+        let file = due.clone().or(given.map(|(path, _)| path.to_owned()));
+        if !self.args.apply {
+            return Ok((plan.preview(), file));
+        }
+        if let Some(path) = due.as_ref().filter(|_| given.is_none() && !self.args.quiet) {
+            // The name must be known even if this process is killed. A closed pipe is ignored.
+            let _ = writeln!(
+                std::io::stderr(),
+                "saved the old and new values in {}",
+                path.display()
+            );
+        }
+        let applied = until_interrupted(etcd.apply(plan), "interrupted").await;
+        let report = applied.map_err(|cause| self.advice.explain(cause, due.as_deref()))?;
+        Ok((report, file))
+    }
+
+    async fn plan(&self, etcd: &mut Etcd<Route<'a>>) -> Result<Plan> {
+        let (args, message) = (self.args, "interrupted before anything was written");
+        let planned = if let Some((file, direction)) = saved(args) {
+            until_interrupted(etcd.reopen(file, direction), message).await
+        } else {
+            let file = args.file.clone().unwrap_or_else(|| {
+                let time = Timestamp::now().strftime("%Y%m%d-%H%M%S");
+                let name = full_name(self.cluster).replace('/', "-");
+                format!("standby-rewind-{name}-{time}.jsonl").into()
+            });
+            let request = etcd::Request {
+                keys: keys(args).expect("the flags were checked"),
+                source: match self.copy {
+                    Some(copy) => etcd::Source::Copy(self.etcd_client(copy).await?),
+                    None => etcd::Source::Revision(args.revision.expect("a target is required")),
+                },
+                missing_only: args.missing_only,
+                file: args.apply.then_some(&file),
+            };
+            until_interrupted(etcd.compare(request), message).await
+        };
+        planned.map_err(|cause| self.advice.explain(cause, None))
+    }
+}
+
+/// The highest transaction ID that `--tid` or `--before` keeps.
+fn last_tid(args: &Rewind) -> Option<u64> {
+    args.tid.or(args.before.map(|tid| tid.saturating_sub(1)))
+}

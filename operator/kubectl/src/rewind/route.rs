@@ -1,0 +1,62 @@
+//! Reaches the primary through a port forward, and finds it again after a failover.
+
+use std::io;
+
+use kube::ResourceExt;
+use standby_api::v1alpha1::StandbyCluster;
+use standby_rewind::{Primary, Socket};
+
+use crate::client::ApiClient;
+use crate::cluster::{full_name, no_primary};
+use crate::error::{Error, Result};
+use crate::transfer::forward::Forward;
+use crate::transfer::{endpoint, open};
+
+pub(super) struct Route<'a> {
+    api: &'a ApiClient,
+    cluster: &'a StandbyCluster,
+    forward: Forward,
+    first: Option<Box<dyn Socket>>,
+}
+
+async fn open_primary(
+    api: &ApiClient,
+    cluster: &StandbyCluster,
+) -> Result<(Forward, Box<dyn Socket>)> {
+    let (pod, _) = endpoint(cluster, false).ok_or_else(|| no_primary(cluster))?;
+    open(api, cluster, &pod).await
+}
+
+impl<'a> Route<'a> {
+    /// Connects at once, so that a missing permission is not taken for a failover.
+    pub async fn open(api: &'a ApiClient, cluster: &'a StandbyCluster) -> Result<Self> {
+        let (forward, socket) = open_primary(api, cluster).await?;
+        Ok(Self {
+            api,
+            cluster,
+            forward,
+            first: Some(socket),
+        })
+    }
+
+    async fn reopen(&self) -> Result<(Forward, Box<dyn Socket>)> {
+        let name = full_name(self.cluster);
+        let current = self.api.find(Some(&name)).await?;
+        if current.uid() != self.cluster.uid() {
+            return Err(Error::Deleted(name));
+        }
+        open_primary(self.api, &current).await
+    }
+}
+
+impl Primary for Route<'_> {
+    async fn connect(&mut self) -> io::Result<Box<dyn Socket>> {
+        if let Some(socket) = self.first.take() {
+            return Ok(socket);
+        }
+        let reopened = Box::pin(self.reopen()).await;
+        let socket;
+        (self.forward, socket) = reopened.map_err(|error| io::Error::other(error.to_string()))?;
+        Ok(socket)
+    }
+}

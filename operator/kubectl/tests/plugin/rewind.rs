@@ -1,0 +1,194 @@
+//! Checks the flags, output and advice of `rewind` against a scripted node. The rewinds themselves
+//! are tested against real nodes in `standby-node`.
+
+use clap::Parser;
+use serde_json::{Value, json};
+use standby_kubectl::cli::Arguments;
+use standby_kubectl::error::Result;
+use standby_kubectl::execute;
+use standby_kubectl::output::Output;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpListener;
+
+use crate::fixtures::healthy;
+use crate::output::assert_snapshot;
+use crate::server::{Server, merge};
+
+fn cluster(patch: &Value) -> Value {
+    let mut cluster = healthy();
+    let backup = json!({"store": {"url": "s3://backups/standby"}});
+    merge(
+        &mut cluster,
+        &json!({"spec": {"tls": {"client": "Disabled"}, "backup": backup}}),
+    );
+    merge(&mut cluster, patch);
+    cluster
+}
+
+/// A node at revision 4790 that has compacted all before 4711. Keys and values are in base64.
+fn answer(request: &Value, is_full: bool) -> (u16, Value) {
+    let kv = |key: &str, bytes: usize, lease: &str| json!({"key": key, "value": "AAAA".repeat(bytes / 3), "mod_revision": "9", "lease": lease});
+    let (cart, config, lock) = ("L3Nob3AvY2FydC//", "L3Nob3AvY29uZmln", "L3Nob3AvbG9jaw==");
+    let error = |message: &str| {
+        (
+            400,
+            json!({"message": format!("etcdserver: mvcc: {message}")}),
+        )
+    };
+    let kvs = match request["revision"].as_str() {
+        None if is_full && request["compare"].is_array() => {
+            return error("database space exceeded");
+        }
+        None => json!([]),
+        Some("4711") => json!([kv(cart, 3_072, "0"), kv(config, 120, "0"), kv(lock, 6, "7")]),
+        Some("4790") => json!([kv(config, 3, "0"), kv("L3Nob3AvdG1w", 12, "0")]),
+        Some(_) => return error("required revision has been compacted"),
+    };
+    let revision = if request["compare"].is_array() {
+        "4791"
+    } else {
+        "4790"
+    };
+    (
+        200,
+        json!({"header": {"cluster_id": "1", "revision": revision}, "kvs": kvs, "succeeded": true}),
+    )
+}
+
+/// Serves one connection, and returns the number of writes.
+async fn serve(listener: TcpListener, is_full: bool) -> std::io::Result<usize> {
+    let (mut stream, mut writes) = (BufReader::new(listener.accept().await?.0), 0);
+    loop {
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            if stream.read_line(&mut head).await? == 0 {
+                return Ok(writes);
+            }
+        }
+        let length = head
+            .lines()
+            .find_map(|it| it.strip_prefix("content-length: ")?.parse().ok());
+        let mut body = vec![0; length.expect("a length")];
+        stream.read_exact(&mut body).await?;
+        let request: Value = serde_json::from_slice(&body)?;
+        writes += usize::from(request["compare"].is_array());
+        let (status, body) = answer(&request, is_full);
+        let length = body.to_string().len();
+        let response = format!("HTTP/1.1 {status} -\r\ncontent-length: {length}\r\n\r\n{body}");
+        stream.write_all(response.as_bytes()).await?;
+    }
+}
+
+fn parse(line: &str) -> std::result::Result<Arguments, clap::Error> {
+    Arguments::try_parse_from(
+        ["kubectl-standby", "rewind"]
+            .into_iter()
+            .chain(line.split(' ')),
+    )
+}
+
+/// Runs `rewind` with these arguments, and returns its output and the number of writes.
+async fn run(clusters: &[Value], line: &str, is_full: bool) -> Result<(String, usize)> {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let script = format!(
+        r#"case "$*" in *pod/db-2?:2379) echo "Forwarding from {} -> 2379"; exec sleep 60;; esac"#,
+        listener.local_addr().expect("an address")
+    );
+    let node = tokio::spawn(serve(listener, is_full));
+    let arguments = parse(line).expect("the command line is valid");
+    let (mut client, mut printed) = (Server::with(clusters).client(), Vec::new());
+    client.kubectl.program = "sh".into();
+    client.kubectl.flags = ["-c", &script, "kubectl"].map(Into::into).into();
+    execute(
+        &client,
+        arguments.verb,
+        &mut Output::to(arguments.global.output, &mut printed),
+    )
+    .await?;
+    let writes = node.await.expect("no panic").expect("valid requests");
+    Ok((String::from_utf8(printed).expect("text"), writes))
+}
+
+#[tokio::test]
+async fn only_apply_writes_and_it_names_the_undo() {
+    let (db, line) = ([cluster(&json!({}))], "db --prefix /shop/ --revision 4711");
+    let (text, writes) = run(&db, line, false).await.unwrap();
+    assert_snapshot("rewind.txt", &text);
+    assert_eq!(writes, 0);
+
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().display().to_string();
+    let apply = |file| format!("{line} --apply --cluster shop/db -q -o json --file {path}/{file}");
+    let (json, writes) = run(&db, &apply("it's"), false).await.unwrap();
+    assert_snapshot("rewind.json", &json.replace(&path, "/tmp"));
+    assert!(writes == 1 && directory.path().join("it's").exists());
+
+    let stopped = run(&db, &apply("full"), true).await.unwrap_err();
+    let hint = stopped.hint().unwrap();
+    for flag in ["resume", "undo"] {
+        let command = format!("rewind shop/db --{flag}='{path}/full' --apply --cluster shop/db");
+        assert!(
+            hint.contains(&command) && hint.contains("spec.etcd.quota"),
+            "{hint}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn each_refusal_names_its_cause_and_its_cure() {
+    let clusters = [
+        cluster(&json!({})),
+        cluster(&json!({"metadata": {"name": "site"}, "spec": {"interface": "Zeo"}})),
+        cluster(&json!({"metadata": {"name": "bare"}, "spec": {"backup": null}})),
+        cluster(&json!({"metadata": {"name": "idle"}, "spec": {"hibernated": true}})),
+    ];
+    let restore = "`kubectl standby restore db-copy -n shop --from db";
+    let (revision, time) = (
+        format!("{restore} --revision 5 --apply"),
+        format!("{restore} --time 2026-12-01T09:30:00Z"),
+    );
+    for (line, code, part) in [
+        ("db --all --revision 5", 4, &*revision),
+        ("db --all --revision 4791", 4, "the last is 4790"),
+        ("db --all --time 2026-12-01T09:30:00Z", 4, &time),
+        ("bare --all --revision 5", 4, "has no spec.backup"),
+        (
+            "db --all --revision 4711 --apply --cluster test/db",
+            4,
+            "must match",
+        ),
+        ("idle --all --revision 4711", 4, "no running primary"),
+        ("db --revision 4711", 2, "--key, --prefix or --all"),
+        ("db --all --tid 0x1", 2, "--tid does not apply"),
+        ("site --prefix /a --tid 0x1", 2, "--prefix does not apply"),
+        ("db --all --from shop/db", 2, "is the cluster itself"),
+        ("db --all --from site", 2, "has another interface"),
+        ("db --all --from db9", 3, "not found"),
+        ("db --undo /dev/null", 4, "is not a rewind file"),
+    ] {
+        let error = run(&clusters, line, false).await.unwrap_err();
+        let text = format!("{error} {}", error.hint().unwrap_or_default());
+        assert!(
+            text.contains(part) && error.exit_code() == code,
+            "{line}: {text}"
+        );
+    }
+}
+
+#[test]
+fn an_ambiguous_command_line_is_invalid() {
+    for line in [
+        "db --all",
+        "db --prefix= --revision 5",
+        r"db --key a\b --revision 5",
+        "db --key a --prefix a --revision 5",
+        "db --all --revision 0",
+        "db --all --revision 5 --from copy",
+        "db --all --revision 5 --apply",
+        "db --all --revision 5 --cluster shop/db",
+        "db --prefix a --undo file",
+        "db --missing-only --undo file",
+    ] {
+        assert!(parse(line).is_err(), "{line}");
+    }
+}
