@@ -1,10 +1,14 @@
-"""Moves a Plone site that is being edited from runzeo to a cluster, and back after a failover.
+"""Moves a Plone site that is being edited from runzeo to a cluster, and back.
 
-The argument is JSON with the cluster's `target`, and the `import` and `export` commands. The script
-prints "failover" to request one, waits for a line of input, and ends with a line of measurements.
+In between come a failover and a rewind. The argument is JSON with the cluster's `target` and `name`,
+and the `import`, `export` and `rewind` commands. The script prints "failover" to request one, waits
+for a line of input, and ends with a line of measurements.
 """
 
+import base64
 import hashlib
+import http.client
+import io
 import json
 import os
 import signal
@@ -12,11 +16,22 @@ import sys
 import time
 import traceback
 from contextlib import closing
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 import ZODB.config
-from plone_site import TIMEOUT_SECONDS, Editor, Site, children, run, start, stop
+from PIL import Image
+from plone_site import (
+    TIMEOUT_SECONDS,
+    Editor,
+    Site,
+    children,
+    run,
+    start,
+    stop,
+    wait_until,
+)
 from ZODB.blob import is_blob_record
 from ZODB.FileStorage import FileStorage
 
@@ -54,6 +69,43 @@ def compare(site: Site) -> str:
     return f"{len(ours) - blobs} records and {blobs} blobs are equal"
 
 
+def delete_and_rewind(site: Site, plan: dict[str, Any]) -> float:
+    """Brings a deleted folder with images back while Plone runs. Returns the command's duration."""
+
+    def cataloged() -> int:
+        return int(json.loads(site.request("GET", "@search?portal_type=Image"))["items_total"])
+
+    site.request("POST", "", {"@type": "Folder", "id": "photos", "title": "Photos"})
+    images = {}
+    for color in "red", "green", "blue":
+        png = io.BytesIO()
+        Image.new("RGB", (640, 480), color).save(png, "PNG")
+        images[color] = png.getvalue()
+        data = base64.b64encode(images[color]).decode()
+        image = {"data": data, "encoding": "base64", "content-type": "image/png"}
+        item = {"@type": "Image", "id": color, "image": {**image, "filename": f"{color}.png"}}
+        site.request("POST", "photos", {**item, "title": color})
+    target = datetime.now(UTC).isoformat()
+    site.request("DELETE", "photos")
+    try:
+        site.request("GET", "photos")
+    except http.client.HTTPException as error:
+        assert " 404 " in str(error), error
+    else:
+        raise AssertionError("the folder was not deleted")
+    assert cataloged() == 0
+
+    started = time.monotonic()
+    run(*plan["rewind"], "--time", target, "--apply", "--cluster", plan["name"])
+    seconds = time.monotonic() - started
+    # Plone's invalidation may arrive after the command's reply.
+    wait_until("the images in the catalog", lambda: cataloged() == len(images))
+    for color, content in images.items():
+        assert site.request("GET", f"photos/{color}/@@download/image") == content, color
+    site.request("POST", "photos", {"@type": "Document", "id": "later", "title": "Later"})
+    return seconds
+
+
 def move(plan: dict[str, Any]) -> str:
     site = Site(plan["target"])
     runzeo = site.start_runzeo()
@@ -78,6 +130,9 @@ def move(plan: dict[str, Any]) -> str:
     assert sys.stdin.readline(), "no failover"
     failover = editor.longest_pause(edit)
 
+    with editor.turn:
+        rewind = delete_and_rewind(site, plan)
+
     edit = editor.advance()
     stop(plone)
     stopped = time.monotonic()
@@ -93,7 +148,8 @@ def move(plan: dict[str, Any]) -> str:
     return (
         f"editing paused {move_in:.1f} s for the move in ({imported:.1f} s without Plone's restart), "
         f"{failover:.1f} s for the failover, and {move_back:.1f} s for the move back "
-        f"({exported:.1f} s without Plone's restart); {len(editor.saved_at)} edits; {compare(site)}"
+        f"({exported:.1f} s without Plone's restart); the rewind took {rewind:.1f} s; "
+        f"{len(editor.saved_at)} edits; {compare(site)}"
     )
 
 

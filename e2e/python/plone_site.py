@@ -128,6 +128,8 @@ class Editor(threading.Thread):
     def __init__(self, site: Site) -> None:
         super().__init__(daemon=True)
         self.site, self.stopping = site, threading.Event()
+        # Held during each edit, and by a caller that needs the editor to pause.
+        self.turn = threading.Lock()
         self.saved_at: list[float] = []
         # Each item's acknowledged version, followed by one that is in doubt.
         self.versions: dict[int, list[str]] = {}
@@ -151,7 +153,8 @@ class Editor(threading.Thread):
         if number % 2:
             data = base64.b64encode(_content(title)).decode()
             body["file"] = {"data": data, "encoding": "base64", "filename": "data.bin"}
-        self.site.request(method, path, {**body, "title": title})
+        with self.turn:
+            self.site.request(method, path, {**body, "title": title})
         self.versions[number] = [title]
         self.saved_at.append(time.monotonic())
         # Leaves CPU time for the servers.

@@ -1,5 +1,6 @@
-//! A Plone 6 site moves in from `runzeo` while it is being edited, survives a failover, and moves
-//! back. `plone_move.py` runs the site, compares every record and blob, and measures the pauses.
+//! A Plone 6 site moves in from `runzeo` while it is being edited, survives a failover, gets a
+//! deleted folder back by a rewind, and moves back. `plone_move.py` runs the site, compares every
+//! record and blob, and measures the pauses.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -36,6 +37,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         "target": db.target().await?,
         "import": plugin_command(env, "import")?,
         "export": plugin_command(env, "export")?,
+        "rewind": plugin_command(env, "rewind")?,
+        "name": format!("{}/db", env.namespace),
     });
     let mut script = python.script(SCRIPT);
     script
