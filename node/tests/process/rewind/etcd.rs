@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use etcd_client::{
     Client, ConnectOptions, DeleteOptions, EventType, GetOptions, Permission, PutOptions, Txn,
-    TxnOp, WatchOptions,
+    TxnOp, WatchOptions, WatchStream,
 };
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -210,7 +210,13 @@ async fn random_histories_equal_their_target_and_watches_continue() {
         assert_eq!(values(&mut client).await.0, before.0);
         assert_eq!(others(&mut client).await, untouched);
     }
-    let ((wanted, last), mut seen, mut watched) = (values(&mut client).await, 0, Values::new());
+    let (wanted, last) = values(&mut client).await;
+    assert_eq!(watched_until(&mut watch, last).await, wanted);
+}
+
+/// Applies a watch's events up to the revision `last`.
+async fn watched_until(watch: &mut WatchStream, last: i64) -> Values {
+    let (mut seen, mut watched) = (0, Values::new());
     while seen < last {
         for event in watch
             .message()
@@ -227,7 +233,7 @@ async fn random_histories_equal_their_target_and_watches_continue() {
             };
         }
     }
-    assert_eq!(watched, wanted);
+    watched
 }
 
 /// Returns the values and revision of a target, and the values after later writes.

@@ -85,7 +85,7 @@ impl Site {
                         .0
                         .store_blob(id, (oid, serial, &data), &blob[..])
                         .await
-                        .expect("sent")
+                        .expect("sent");
                 }
                 None => self.0.store(id, (oid, serial, &data)),
             }
