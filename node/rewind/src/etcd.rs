@@ -114,6 +114,8 @@ pub struct Etcd<P> {
     display: Display,
     /// Leave the keys that other clients have changed, instead of stopping at the first.
     pub skips_conflicts: bool,
+    /// Ties a file to its cluster. The default is etcd's cluster ID, which a forced promotion changes.
+    pub identity: Option<String>,
 }
 
 impl<P: Primary> Etcd<P> {
@@ -123,6 +125,7 @@ impl<P: Primary> Etcd<P> {
             gateway: Gateway::new(primary, login, display.quiet),
             display,
             skips_conflicts: false,
+            identity: None,
         }
     }
 
@@ -135,7 +138,8 @@ impl<P: Primary> Etcd<P> {
         }
         let now = listing::header(&mut self.gateway, keys).await?;
         let (mut copy, target) = request.source.resolve(keys, now.revision).await?;
-        let create = |path| Writer::create(path, &now.cluster_id);
+        let identity = self.identity.as_ref().unwrap_or(&now.cluster_id);
+        let create = |path| Writer::create(path, identity);
         let mut writer = request.file.map(create).transpose()?;
         let mut report = Report {
             target: Some(target.to_string()),

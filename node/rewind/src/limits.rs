@@ -36,3 +36,5 @@ pub const COMMIT_TIMEOUT: Duration = Duration::from_mins(10);
 pub const CATCH_UP_ROUNDS_MAX: u32 = 50;
 /// The most connections that a ZEO rewind may lose. It starts over on each new one.
 pub const DISCONNECTS_MAX: u32 = 10;
+/// How far the last transaction may be ahead of the local clock for a time to select a target.
+pub const CLOCK_SKEW_MAX: Duration = Duration::from_mins(1);

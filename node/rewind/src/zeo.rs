@@ -18,7 +18,8 @@ use self::difference::Difference;
 use self::session::{Session, Status};
 use crate::connection::Outage;
 use crate::limits::{
-    CATCH_UP_ROUNDS_MAX, COMMIT_TIMEOUT, DISCONNECTS_MAX, SILENCE_TIMEOUT, WRITE_ATTEMPTS,
+    CATCH_UP_ROUNDS_MAX, CLOCK_SKEW_MAX, COMMIT_TIMEOUT, DISCONNECTS_MAX, SILENCE_TIMEOUT,
+    WRITE_ATTEMPTS,
 };
 use crate::{Display, Error, Primary, Report, Result};
 
@@ -32,8 +33,10 @@ pub struct Zeo<P> {
 
 /// Where the old state is.
 pub enum Source<P> {
-    /// In the history, after the transactions up to this ID.
+    /// In the history, after this transaction.
     Tid(u64),
+    /// In the history, just before this transaction.
+    Before(u64),
     /// In the history, at this Unix time.
     Time(f64),
     /// In another cluster, as it is now.
@@ -110,7 +113,7 @@ impl<P: Primary> Run<P> {
     async fn connect(&mut self) -> Result<Session> {
         let copy = match &mut self.source {
             Source::Copy(copy) => Some(copy),
-            Source::Tid(_) | Source::Time(_) => None,
+            Source::Tid(_) | Source::Before(_) | Source::Time(_) => None,
         };
         Session::open(&mut self.cluster, copy).await
     }
@@ -151,10 +154,21 @@ impl<P: Primary> Run<P> {
         let target = match self.source {
             Source::Copy(_) => session.source().last_transaction().await?,
             Source::Tid(tid) if Tid(tid) <= last => Tid(tid),
+            Source::Before(tid) if Tid(tid) <= last => Tid(tid).previous(),
+            // Transaction IDs never go back, so they stay ahead after one wrong clock.
+            Source::Time(_)
+                if self.options.apply && last.to_unix() > (now + CLOCK_SKEW_MAX).as_secs_f64() =>
+            {
+                return Err(Error::Refused(format!(
+                    "the last transaction, {}, is ahead of this machine's clock, so a time may select \
+                     too early a state; name the first wrong transaction with --before",
+                    difference::describe(last)
+                )));
+            }
             Source::Time(time) if time <= now.as_secs_f64().max(last.to_unix()) => {
                 Tid::from_unix(time).min(last)
             }
-            Source::Tid(_) | Source::Time(_) => {
+            Source::Tid(_) | Source::Before(_) | Source::Time(_) => {
                 return Err(Error::Future(format!(
                     "the target is in the future: the last transaction is {}",
                     difference::describe(last)
@@ -162,6 +176,9 @@ impl<P: Primary> Run<P> {
             }
         };
         session.verify(target, &start).await?;
+        if let Source::Tid(named) | Source::Before(named) = self.source {
+            session.require(Tid(named)).await?;
+        }
         Ok((target, start))
     }
 

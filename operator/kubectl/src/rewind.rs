@@ -193,7 +193,9 @@ impl<'a> Run<'a> {
         let source = match (self.copy, args.time) {
             (Some(copy), _) => zeo::Source::Copy(open(copy).await?),
             (_, Some(time)) => zeo::Source::Time(time.as_duration().as_secs_f64()),
-            _ => zeo::Source::Tid(last_tid(args).expect("a target is required")),
+            _ => (args.tid.map(zeo::Source::Tid))
+                .or(args.before.map(zeo::Source::Before))
+                .expect("a target is required"),
         };
         let options = zeo::Options {
             apply: args.apply,
@@ -218,6 +220,7 @@ impl<'a> Run<'a> {
 
     async fn etcd(&self) -> Result<(Report, Option<PathBuf>)> {
         let mut etcd = self.etcd_client(self.cluster).await?;
+        etcd.identity = cluster.uid();
         etcd.skips_conflicts = self.args.skip_conflicts;
         let plan = self.plan(&mut etcd).await?;
         let (due, given) = (plan.file().map(Path::to_owned), saved(self.args));

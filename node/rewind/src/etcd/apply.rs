@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use standby_diagnosis::text::escape;
 use standby_zeo_transfer::Progress;
 
-use super::gateway::{KeyValue, Reply};
+use super::gateway::{Header, KeyValue, Reply};
 use super::journal::{Change, Journal, Reader};
 use super::{Direction, Etcd, Keys, Plan, listing, quota_cost};
 use crate::limits::{BATCH_BYTES, BATCH_KEYS_MAX, WRITE_ATTEMPTS};
@@ -49,15 +49,13 @@ impl<P: Primary> Etcd<P> {
     /// Finds what is left to do for an earlier rewind, or for its undo. Writes nothing.
     pub async fn reopen(&mut self, path: &Path, direction: Direction) -> Result<Plan> {
         let journal = Journal::open(path)?;
-        let mut reader = journal.read()?;
-        let first = reader.next()?.map(|change| Keys::One(change.key.0));
-        let now = listing::header(&mut self.gateway, &first.unwrap_or(Keys::All)).await?;
-        if now.cluster_id != reader.cluster_id {
+        let (now, saved) = (self.header(&journal).await?, journal.read()?.cluster_id);
+        let identity = self.identity.as_ref().unwrap_or(&now.cluster_id);
+        if *identity != saved {
             return Err(Error::Refused(format!(
-                "{} belongs to another cluster, whose ID is {}, not {}",
+                "{} belongs to another cluster, whose ID is {}, not {identity}",
                 path.display(),
-                escape(reader.cluster_id.as_bytes()),
-                now.cluster_id
+                escape(saved.as_bytes()),
             )));
         }
         let (mut report, direction) = (Report::default(), Some(direction));
@@ -79,6 +77,12 @@ impl<P: Primary> Etcd<P> {
         })
     }
 
+    /// Reads a key of `journal`, because the user may have no permission for others.
+    async fn header(&mut self, journal: &Journal) -> Result<Header> {
+        let first = journal.read()?.next()?.map(|it| Keys::One(it.key.0));
+        listing::header(&mut self.gateway, &first.unwrap_or(Keys::All)).await
+    }
+
     /// Writes a plan. After an error, its file resumes or undoes what was written.
     ///
     /// # Panics
@@ -97,19 +101,15 @@ impl<P: Primary> Etcd<P> {
         };
         (report.bytes, report.changes) = (0, Vec::new());
         report.skipped.retain(|row| row.action == Action::Leased);
+        let history = self.header(&journal).await?.cluster_id;
         let reconnects = self.gateway.reconnects;
         self.pass(&journal, direction, Pass::Write, &mut report)
             .await?;
-        // A forced promotion may have lost batches that were acknowledged.
-        if self.gateway.reconnects > reconnects {
-            let mut left = Report::default();
-            self.pass(&journal, direction, Pass::Inspect, &mut left)
-                .await?;
-            if let count @ 1.. = left.changed() {
-                return Err(Error::Failed(format!(
-                    "after a failover, {count} keys have their earlier values again"
-                )));
-            }
+        if self.gateway.reconnects > reconnects
+            && self.header(&journal).await?.cluster_id != history
+        {
+            let why = "a forced promotion may have lost some of the writes";
+            return Err(Error::Failed(why.to_owned()));
         }
         Ok(report)
     }

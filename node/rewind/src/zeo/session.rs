@@ -2,6 +2,7 @@
 
 use standby_zeo_protocol::{Tid, Value};
 use standby_zeo_transfer::client::parse;
+use standby_zeo_transfer::history::transaction_after;
 use standby_zeo_transfer::remote::Remote;
 use standby_zeo_transfer::{Client, ClientOptions};
 
@@ -15,6 +16,8 @@ pub(super) struct Status {
     pub last: Tid,
     packed: Tid,
     is_packing: bool,
+    /// Whether garbage is still to be removed, which may be so after the pack has ended.
+    is_compacting: bool,
     is_importing: bool,
     /// Whether revisions after the given transaction are missing.
     has_holes: bool,
@@ -30,6 +33,7 @@ impl Status {
                     last: reply.get("last")?.as_tid()?,
                     packed: reply.get("packed")?.as_tid()?,
                     is_packing: flag("packing")?,
+                    is_compacting: flag("compacting")?,
                     is_importing: flag("importing")?,
                     has_holes: flag("holes")?,
                 })
@@ -111,6 +115,21 @@ impl Session {
         self.copy.as_mut().unwrap_or(&mut self.cluster)
     }
 
+    /// Fails unless the history has `tid`. One of another cluster, or one that a forced promotion
+    /// has lost, would otherwise count as a time.
+    pub async fn require(&mut self, tid: Tid) -> Result<()> {
+        let status = Status::of(&mut self.cluster, tid.previous()).await?;
+        if tid <= status.packed || status.has_holes {
+            return Ok(());
+        }
+        match transaction_after(&mut self.cluster, tid.previous()).await? {
+            Some(found) if found.tid == tid => Ok(()),
+            _ => Err(Error::Future(format!(
+                "the database has no transaction {tid}"
+            ))),
+        }
+    }
+
     /// Passes on what was read, unless a pack has overlapped it. That also explains most errors.
     pub async fn verified<T>(&mut self, read: Result<T>, target: Tid, start: &Status) -> Result<T> {
         if !matches!(read, Err(Error::Unavailable(_) | Error::File { .. })) {
@@ -128,7 +147,11 @@ impl Session {
         Status::of(copy, target).await?.check(target, "the copy")?;
         let status = Status::of(&mut self.cluster, Tid::MAX).await?;
         status.check(Tid::MAX, "the database")?;
-        // It may have removed garbage that equals the copy's objects, and so is not stored again.
+        // Garbage that equals the copy's objects is not stored again, so none may be on its way out.
+        if status.is_compacting {
+            let why = "the last pack is still removing garbage from the database; wait for its end";
+            return Err(Error::Refused(why.to_owned()));
+        }
         if status.packed != start.packed {
             return Err(packed_meanwhile());
         }

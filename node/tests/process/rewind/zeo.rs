@@ -334,10 +334,15 @@ async fn bad_input_is_refused_before_any_write() {
     let dangling = site.set(2, folder([Oid(99)], 0)).await;
     let last = site.set(2, folder([], 1)).await;
     assert_fails(rewind(&link, last.next()).await, "Future", "in the future");
+    assert_fails(
+        rewind(&link, target.next()).await,
+        "Future",
+        "has no transaction",
+    );
     let tomorrow = zeo::rewind(at(&link), Source::Time(last.to_unix() + 86_400.0), APPLY).await;
     assert_fails(tomorrow, "Future", "in the future");
     assert_fails(
-        rewind(&link, target.previous()).await,
+        zeo::rewind(at(&link), Source::Before(target.0), APPLY).await,
         "Refused",
         "an empty database",
     );

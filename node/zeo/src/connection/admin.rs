@@ -91,6 +91,7 @@ impl Connection {
             ("last", info.last.into()),
             ("packed", info.packed.into()),
             ("packing", (shared.packing.available_permits() == 0).into()),
+            ("compacting", info.compacting.into()),
             ("importing", shared.is_importing().into()),
             ("holes", shared.reader.has_holes_after(tid).into()),
         ])))

@@ -53,6 +53,7 @@ impl<'a> Advice<'a> {
         Some(match file {
             Some(file) => self.file_command(file, true),
             // The previous transaction may be so old that the next pack covers its ID.
+            None if self.args.skip_check => self.command(&format!("--before {after} --skip-check")),
             None => self.command(&format!("--before {after}")),
         })
     }
