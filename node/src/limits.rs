@@ -248,6 +248,8 @@ pub const ARCHIVE_BASE_EVERY_MS: u64 = 86_400_000;
 pub const ARCHIVE_IDLE_INTERVALS: u32 = 6;
 /// An archiver lists its whole archive and applies the retention at least this often.
 pub const ARCHIVE_LIST_EVERY_MS: u64 = 3_600_000;
+/// Timeout for finding the other archives at the URL, before each such listing.
+pub const ARCHIVE_UNRELATED_MS: u64 = 10_000;
 /// An archiver's initial backoff after a failure.
 pub const ARCHIVE_RETRY_MIN_MS: u64 = 50;
 /// Its maximum backoff.

@@ -15,7 +15,7 @@ use standby_control::archive::{ARCHIVE_CONFLICT, ARCHIVE_DAMAGED, WRONG_KEY};
 use standby_core::{Entry, Epoch, Position};
 
 pub use self::audit::Audit;
-pub use self::listing::clusters;
+pub use self::listing::{clusters, has_archive};
 pub use self::restores::find_source;
 use crate::batch::Cursor;
 use crate::catalog::Base;

@@ -23,7 +23,7 @@ mod store;
 pub mod target;
 pub mod time;
 
-pub use archive::{Archive, Audit, Sealed, clusters, find_source};
+pub use archive::{Archive, Audit, Sealed, clusters, find_source, has_archive};
 pub use batch::{Batch, Break, Cursor};
 pub use catalog::{Base, Catalog, Clusters, History, Range, Unusable, rfc3339};
 pub use clock::SteadyClock;

@@ -4,7 +4,7 @@
 //! the source outlived. Each restore therefore records where the source's archive ended. The new
 //! cluster's archive supersedes the source's only while that one still ends there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use standby_control::archive::{ARCHIVE_AMBIGUOUS, ARCHIVE_NOT_FOUND};
 
@@ -127,6 +127,31 @@ impl Lineage {
         listed.splice(..omitted, (omitted > 0).then(|| format!("{omitted} older")));
         listed.join(", ")
     }
+}
+
+/// The newest archives that no chain of restores connects with one of `related`, oldest first.
+pub(crate) fn unrelated<'a>(clusters: &'a Clusters, mut related: BTreeSet<&'a str>) -> Vec<String> {
+    let restores = || {
+        let all = clusters.intact.iter();
+        all.filter_map(|(id, it)| Some([id.as_str(), it.restored_from.as_deref()?]))
+    };
+    while let Some(pair) =
+        restores().find(|[to, from]| related.contains(to) != related.contains(from))
+    {
+        related.extend(pair);
+    }
+    let damaged = clusters.damaged.iter().map(|(id, _)| id);
+    let all = damaged.chain(clusters.intact.iter().map(|(id, _)| id));
+    // An ID ends up in a command that the user is told to run.
+    let is_id = |id: &str| {
+        id.chars()
+            .all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+    };
+    let mut ids: Vec<_> = all
+        .filter(|id| is_id(id) && !related.contains(id.as_str()))
+        .cloned()
+        .collect();
+    ids.split_off(ids.len().saturating_sub(LISTED_MAX))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ mod tls;
 mod transport;
 
 use std::fmt;
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -111,7 +111,15 @@ impl Store {
         use object_store::Error::{PermissionDenied, Unauthenticated};
         let text = error.to_string();
         let has_any = |words: &[&str]| words.iter().any(|word| text.contains(word));
-        let (reason, what) = if matches!(error, PermissionDenied { .. } | Unauthenticated { .. })
+        let kind = directory::io_kind(error);
+        let (reason, what) = if kind == Some(ErrorKind::ReadOnlyFilesystem) {
+            (ACCESS_DENIED, "the volume is read-only")
+        } else if matches!(
+            kind,
+            Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+        ) {
+            (STORE_UNREACHABLE, "the volume is full")
+        } else if matches!(error, PermissionDenied { .. } | Unauthenticated { .. })
             || has_any(&["status code: 401", "status code: 403", "Permission denied"])
         {
             (ACCESS_DENIED, "access is denied")
@@ -124,8 +132,21 @@ impl Store {
         Error::caused_by(reason, doing, error)
     }
 
+    /// The client of a bucket has its own timeouts.
+    async fn call<T>(
+        &self,
+        call: impl Future<Output = object_store::Result<T>>,
+    ) -> object_store::Result<T> {
+        match self.root {
+            Some(_) => directory::bounded(call).await,
+            None => call.await,
+        }
+    }
+
     pub(crate) async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
-        let put = self.client.put(&self.path(name)?, bytes.into()).await;
+        let put = self
+            .call(self.client.put(&self.path(name)?, bytes.into()))
+            .await;
         put.map(drop)
             .map_err(|error| self.error("write", name, &error))
     }
@@ -133,7 +154,7 @@ impl Store {
     /// Reads an object of at most `max_bytes`; `None` if it does not exist.
     pub(crate) async fn get(&self, name: &str, max_bytes: usize) -> Result<Option<Bytes>> {
         let failed = |error| self.error("read", name, &error);
-        let found = match self.client.get(&self.path(name)?).await {
+        let found = match self.call(self.client.get(&self.path(name)?)).await {
             Err(object_store::Error::NotFound { .. }) => return Ok(None),
             found => found.map_err(failed)?,
         };
@@ -141,13 +162,13 @@ impl Store {
             let what = format!("it has more than {max_bytes} bytes");
             return Err(Error::damaged(name, what));
         }
-        found.bytes().await.map(Some).map_err(failed)
+        self.call(found.bytes()).await.map(Some).map_err(failed)
     }
 
     /// Copies an object of any size to `out`.
     pub async fn download(&self, name: &str, out: &mut impl Write) -> Result<()> {
         let (path, failed) = (self.path(name)?, |error| self.error("read", name, &error));
-        let size = match self.client.head(&path).await {
+        let size = match self.call(self.client.head(&path)).await {
             Err(object_store::Error::NotFound { .. }) => {
                 // Only a listing tells a missing bucket from a missing object.
                 self.list_dir(name).await?;
@@ -159,7 +180,7 @@ impl Store {
         let mut start = 0;
         while start < size {
             let end = size.min(start + DOWNLOAD_BYTES);
-            let bytes = self.client.get_range(&path, start..end).await;
+            let bytes = self.call(self.client.get_range(&path, start..end)).await;
             let written = out.write_all(&bytes.map_err(failed)?);
             written.map_err(|error| Error::caused_by(VOLUME_ERROR, "cannot download", &error))?;
             start = end;
@@ -169,7 +190,7 @@ impl Store {
 
     /// Deletes an object, which another archiver may have deleted already.
     pub(crate) async fn delete(&self, name: &str) -> Result<()> {
-        match self.client.delete(&self.path(name)?).await {
+        match self.call(self.client.delete(&self.path(name)?)).await {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
             Err(error) => Err(self.error("delete", name, &error)),
         }

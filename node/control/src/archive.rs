@@ -6,6 +6,8 @@ pub const SITE: &str = "archiver.backup";
 
 /// A restore succeeded, or the volume needed none.
 pub const RESTORED: &str = "Restored";
+/// `restore --if-present` listed the store, found no archive, and left the volume empty.
+pub const NO_ARCHIVE: &str = "NoArchive";
 /// A verification succeeded.
 pub const VERIFIED: &str = "Verified";
 

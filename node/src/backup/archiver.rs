@@ -59,6 +59,8 @@ struct State {
     stamp: Option<(Cursor, Stamp)>,
     /// A base backup is newer than the last tip.
     is_tip_due: bool,
+    /// The other archives at the URL that this cluster does not descend from.
+    unrelated: Vec<String>,
 }
 
 /// The process's [`SteadyClock`].

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use standby_archive::replay::machine_error;
 use standby_archive::{Catalog, Error, Result, Store, target};
-use standby_control::archive::{INVALID_SNAPSHOT, RESTORED, VOLUME_ERROR};
+use standby_control::archive::{INVALID_SNAPSHOT, NO_ARCHIVE, RESTORED, VOLUME_ERROR};
 use standby_core::{ClusterId, Epoch, Index, Position};
 use standby_interface::{Interface, Jump, LEVEL_2, LEVEL_3, MachineError, Rebase, StateMachine};
 use standby_store::engine::FjallEngine;
@@ -73,6 +73,12 @@ async fn restore<I: Interface>(
     volume
         .store_restore(&Restore::Unfinished)
         .map_err(volume_error)?;
+    if options.if_present {
+        let store = Store::open(&options.store)?;
+        if !standby_archive::has_archive(&store).await? {
+            return leave_empty(&store, &mut volume);
+        }
+    }
     let (mut machine, filled) = fill(&volume).await?;
     let (index, mark) = (machine.applied().index, machine.mark());
     let rebase = Rebase {
@@ -141,6 +147,17 @@ fn leave_untouched(options: &Options, volume: &Volume) -> Result<Outcome> {
             _ => None,
         },
         reached: None,
+    })
+}
+
+/// Lets a node start on the volume, without anything that an earlier attempt has left.
+fn leave_empty(store: &Store, volume: &mut Volume) -> Result<Outcome> {
+    FjallEngine::destroy(&volume.engine_dir()).map_err(volume_error)?;
+    volume.remove_restore().map_err(volume_error)?;
+    Ok(Outcome {
+        reason: NO_ARCHIVE,
+        message: format!("{store} holds no archive, so nothing was restored"),
+        ..Outcome::default()
     })
 }
 

@@ -25,6 +25,18 @@ struct Objects {
     parts: BTreeMap<u32, u64>,
 }
 
+/// Whether a store holds any part of an archive, however damaged. [`clusters`] omits some of those.
+pub async fn has_archive(store: &Store) -> Result<bool> {
+    for id in store.list_dir("").await?.1 {
+        let (objects, dirs) = store.list_dir(&id).await?;
+        let is_ours = |dir: &String| dir == names::RESTORES || names::parse_history(dir).is_some();
+        if objects.iter().any(|it| it.name == names::CLUSTER) || dirs.iter().any(is_ours) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// The archives in a store, by cluster ID; or only the `named` one, if it exists.
 pub async fn clusters(store: &Store, named: Option<&str>) -> Result<Clusters> {
     let (_, mut ids) = store.list_dir("").await?;

@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::format::names;
 use crate::format::record::{Cluster, End};
 use crate::limits::RECORD_RESTORE_MS;
-use crate::lineage::{Extent, Lineage};
+use crate::lineage::{self, Extent, Lineage};
 use crate::store::Store;
 
 /// Finds the archive to read. `ids` are those of the source and of the new cluster, if given.
@@ -38,6 +38,14 @@ pub async fn find_source(
 }
 
 impl Archive {
+    /// The IDs of the archives next to this one that no chain of restores connects with it.
+    /// `restored_from` stands in for its record, which may not exist yet.
+    pub async fn unrelated(&self, restored_from: Option<&str>) -> Result<Vec<String>> {
+        let clusters = clusters(&self.store, None).await?;
+        let own = [self.cluster_id.as_str()].into_iter().chain(restored_from);
+        Ok(lineage::unrelated(&clusters, own.collect()))
+    }
+
     fn restore_name(&self, successor: &str) -> String {
         format!("{}/{}/{successor}", self.cluster_id, names::RESTORES)
     }

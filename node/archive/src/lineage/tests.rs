@@ -118,3 +118,19 @@ fn a_refusal_lists_the_newest_archives() {
     let refusal = chosen(&lineage(&many), None);
     assert_refused(refusal, ARCHIVE_AMBIGUOUS, "manifest: 2 older, 3 (");
 }
+
+#[test]
+fn archives_are_unrelated_unless_restores_connect_them() {
+    let archives = [
+        ("first", None),
+        ("second", Some("first")),
+        ("drill", Some("first")),
+        ("empty", None),
+        ("$(odd)", None),
+    ];
+    let clusters = lineage(&archives).clusters;
+    let others = |own: &[&str]| unrelated(&clusters, own.iter().copied().collect());
+    assert_eq!(others(&["first"]), ["empty"]);
+    assert_eq!(others(&["new", "second"]), ["empty"]);
+    assert_eq!(others(&["empty"]), ["first", "second", "drill"]);
+}

@@ -36,8 +36,24 @@ pub(super) fn build(
         let message = format!("--addressing virtual-hosted needs s3://, but --url is {url:?}");
         return Err(Error::configuration(message));
     }
+    if let Some(root) = &options.volume_dir {
+        let prefix = url
+            .strip_prefix("file://")
+            .filter(|it| it.is_empty() || it.starts_with('/'));
+        let prefix = prefix.and_then(|it| Path::parse(it.trim_matches('/')).ok());
+        let prefix = prefix.ok_or_else(|| {
+            Error::configuration(format!(
+                "--url is {url:?}, but with --volume-dir must be file:///PREFIX, without . or .."
+            ))
+        })?;
+        return Ok((directory(root)?, prefix, Some(root.clone())));
+    }
     if scheme == "file" {
-        return Ok((directory(rest)?, Path::default(), Some(rest.into())));
+        return Ok((
+            directory(rest.as_ref())?,
+            Path::default(),
+            Some(rest.into()),
+        ));
     }
     let invalid = || {
         Error::configuration(format!(
@@ -66,9 +82,9 @@ pub(super) fn build(
 }
 
 /// The directory must exist, so that an archive does not fill the disk below a missing mount.
-fn directory(path: &str) -> Result<Client> {
-    if !std::path::Path::new(path).is_dir() {
-        let message = format!("the directory {path} does not exist");
+fn directory(path: &std::path::Path) -> Result<Client> {
+    if !path.is_dir() {
+        let message = format!("the directory {} does not exist", path.display());
         return Err(Error::new(BUCKET_NOT_FOUND, message));
     }
     let files = LocalFileSystem::new_with_prefix(path).map_err(|error| rejected(&error))?;

@@ -1,9 +1,9 @@
-//! Lists a store that is a directory. The library's listing fails on one odd file name, and omits a
-//! file whose metadata it cannot read.
+//! A store that is a directory. The library's listing fails on one odd file name, and omits a file
+//! whose metadata it cannot read. Its calls also have no timeout, although a network volume can hang.
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use futures::{Stream, TryStreamExt as _, stream};
 use rustix::io::Errno;
@@ -12,6 +12,7 @@ use walkdir::{DirEntry, WalkDir};
 use super::Listed;
 use super::limits::DIRECTORY_PAGE_ENTRIES;
 use super::listing::is_addressable;
+use crate::limits::REQUEST_TIMEOUT_MS;
 
 /// A regular file or a directory.
 pub(super) enum Found {
@@ -33,9 +34,24 @@ pub(super) fn list(dir: PathBuf, depth: usize) -> impl Stream<Item = object_stor
             let page: Vec<_> = entries.by_ref().take(DIRECTORY_PAGE_ENTRIES).collect();
             (!page.is_empty()).then(|| (stream::iter(page), entries))
         });
-        read.await.map_err(failed)
+        bounded(async { read.await.map_err(failed) }).await
     });
     pages.try_flatten()
+}
+
+/// Fails a call that the volume does not answer. Its thread stays blocked until the volume does.
+pub(super) async fn bounded<T>(
+    call: impl Future<Output = object_store::Result<T>>,
+) -> object_store::Result<T> {
+    let result = tokio::time::timeout(Duration::from_millis(REQUEST_TIMEOUT_MS), call).await;
+    result.map_err(|_| failed(io::Error::new(io::ErrorKind::TimedOut, "the volume hangs")))?
+}
+
+/// The kind of the I/O error behind `error`, if there is one.
+pub(super) fn io_kind(error: &object_store::Error) -> Option<io::ErrorKind> {
+    let error: &(dyn std::error::Error + 'static) = error;
+    let mut causes = std::iter::successors(Some(error), |it| it.source());
+    causes.find_map(|it| Some(it.downcast_ref::<io::Error>()?.kind()))
 }
 
 /// The library stages an upload as `NAME#NUMBER`, and only root can read `lost+found`.

@@ -28,6 +28,11 @@ pub struct StoreOptions {
     #[arg(long)]
     pub url: Option<String>,
 
+    /// The mount point of a volume that is the store. --url is then file:///PREFIX, a directory
+    /// on that volume which need not exist yet.
+    #[arg(long, value_name = "DIR")]
+    pub volume_dir: Option<PathBuf>,
+
     /// The store's address, if it is not the cloud's own.
     #[arg(long, value_name = "URL")]
     pub endpoint: Option<String>,

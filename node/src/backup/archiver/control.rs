@@ -95,6 +95,7 @@ fn report(state: &State, now_ms: u64) -> v1::ArchiveReport {
         failure_reason: failure.map(|it| it.reason.to_owned()).unwrap_or_default(),
         failure_message: failure.map(|it| it.message.clone()).unwrap_or_default(),
         damage: progress.damage().map(|it| it.message).unwrap_or_default(),
+        unrelated_archives: state.unrelated.clone(),
         gap: progress.has_gap(),
         lag_bytes: state.lag_bytes,
         stored_bytes: catalog.bytes(),

@@ -11,6 +11,7 @@ use tokio::time::{Instant, timeout};
 use super::{Archiver, Task};
 use crate::limits::{
     ARCHIVE_IDLE_INTERVALS, ARCHIVE_LIST_EVERY_MS, ARCHIVE_RETRY_MAX_MS, ARCHIVE_RETRY_MIN_MS,
+    ARCHIVE_UNRELATED_MS,
 };
 
 impl Archiver {
@@ -38,6 +39,7 @@ impl Archiver {
         let archive = self.reopen().await?;
         if listed_at.is_none() || audit.is_outdated(&archive) {
             *listed_at = None;
+            self.find_unrelated(&archive).await;
             self.list(&archive, audit).await?;
             self.clean(&archive, audit).await?;
             *listed_at = Some(Instant::now());
@@ -66,6 +68,20 @@ impl Archiver {
         };
         self.update(|state| state.archive = Some(archive.clone()));
         Ok(archive)
+    }
+
+    /// Looks for the archive of an earlier cluster. Trouble with another archive must not stop this
+    /// one, and standalone nodes may share a URL.
+    async fn find_unrelated(&self, archive: &Archive) {
+        if self.options.cluster_id.is_none() {
+            return;
+        }
+        let found = archive.unrelated(self.options.restored_from.as_deref());
+        match timeout(Duration::from_millis(ARCHIVE_UNRELATED_MS), found).await {
+            Ok(Ok(ids)) => self.update(|state| state.unrelated = ids),
+            Ok(Err(error)) => tracing::debug!(%error, "cannot look for other archives"),
+            Err(_) => tracing::debug!("looking for other archives timed out"),
+        }
     }
 
     async fn list(&self, archive: &Archive, audit: &mut Audit) -> Result<()> {

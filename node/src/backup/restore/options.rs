@@ -101,6 +101,11 @@ pub struct Options {
     #[arg(long)]
     pub(super) if_empty: bool,
 
+    /// Succeed, and leave the data directory empty, if --url can be listed and holds no archive. An
+    /// archive that cannot be restored is still an error.
+    #[arg(long, conflicts_with_all = ["import", "target", "source_cluster_id", "history", "base"])]
+    pub(super) if_present: bool,
+
     /// Also write the result to this file, as JSON.
     #[arg(long, value_name = "FILE")]
     pub(crate) termination_log: Option<PathBuf>,

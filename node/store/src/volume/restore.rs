@@ -49,4 +49,15 @@ impl Volume {
     pub fn store_restore(&mut self, restore: &Restore) -> Result<(), VolumeError> {
         checksummed::write(self.dir(), RESTORE_FILE, restore)
     }
+
+    /// Durably removes the restore file, so that a node may start. The state must be gone by then.
+    ///
+    /// # Errors
+    /// [`VolumeError::Io`].
+    pub fn remove_restore(&mut self) -> Result<(), VolumeError> {
+        let dir = self.dir();
+        let removed = dir.disk.remove(RESTORE_FILE);
+        (removed.and_then(|()| dir.disk.sync_dir()))
+            .map_err(VolumeError::io("remove", &dir.path.join(RESTORE_FILE)))
+    }
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use standby_control::archive::RESTORED;
+use standby_control::archive::{NO_ARCHIVE, RESTORED, VERIFIED};
 use standby_node::replication::unix_ms;
 use standby_testkit::{Archiver, ClusterSpec, LoopbackCluster};
 use tempfile::TempDir;
@@ -125,7 +125,9 @@ impl Bucket {
         let errors = String::from_utf8_lossy(&output.stderr);
         let json: serde_json::Value =
             serde_json::from_slice(&fs::read(log).expect(&errors)).expect("JSON");
-        let succeeded = json["reason"] == RESTORED || json["reason"] == "Verified";
+        let succeeded = [RESTORED, VERIFIED, NO_ARCHIVE]
+            .iter()
+            .any(|it| json["reason"] == *it);
         assert_eq!(output.status.success(), succeeded, "{json}: {errors}");
         Outcome { json }
     }

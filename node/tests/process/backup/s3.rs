@@ -105,10 +105,12 @@ async fn wrong_credentials_and_a_missing_bucket_are_named_and_heal_without_a_res
             .wait(reason, |it| it.failure_reason == reason)
             .await;
         assert!(report.expect("reported").failure_message.contains(text));
-        bucket
-            .run::<Client>("restore", &[])
-            .await
-            .assert(reason, text);
+        for flags in [&[][..], &["--if-present"]] {
+            bucket
+                .run::<Client>("restore", flags)
+                .await
+                .assert(reason, text);
+        }
     }
     fs::create_dir(server.bucket_dir()).expect("create");
     fs::write(&secret, SECRET_KEY).expect("write");

@@ -62,3 +62,49 @@ async fn a_listing_continues_after_a_page() {
     let names = names(&open(root.path()), "").await;
     assert_eq!(names.len(), DIRECTORY_PAGE_ENTRIES + 1);
 }
+
+fn on_volume(dir: &Path, url: &str) -> crate::Result<Store> {
+    Store::open(&StoreOptions {
+        url: Some(url.to_owned()),
+        volume_dir: Some(dir.to_owned()),
+        ..StoreOptions::default()
+    })
+}
+
+#[tokio::test]
+async fn a_prefix_on_a_volume_need_not_exist_and_cannot_leave_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = on_volume(dir.path(), "file:///a%20b/db").unwrap();
+    assert!(!crate::has_archive(&store).await.unwrap());
+    store.put("id/cluster", "".into()).await.unwrap();
+    assert!(dir.path().join("a%20b/db/id/cluster").exists());
+    assert!(crate::has_archive(&store).await.unwrap());
+    let whole = on_volume(dir.path(), "file://").unwrap();
+    assert_eq!(names(&whole, "").await, ["a%20b/db/id/cluster"]);
+
+    for url in [
+        "file:///..",
+        "file:///a/../../b",
+        "file://host/a",
+        "s3://bucket",
+        "/a",
+    ] {
+        let error = on_volume(dir.path(), url).err().expect(url);
+        assert!(error.message.contains("must be file:///PREFIX"), "{error}");
+    }
+    let unmounted = on_volume(&dir.path().join("missing"), "file:///db");
+    assert!(unmounted.err().unwrap().message.contains("does not exist"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_the_volume_does_not_answer_fails() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, pipe) = (open(dir.path()), dir.path().join("object"));
+    // Opening a FIFO blocks until its other end is opened.
+    let made = std::process::Command::new("mkfifo").arg(&pipe).status();
+    assert!(made.unwrap().success());
+    let wait = tokio::time::advance(Duration::from_millis(REQUEST_TIMEOUT_MS + 1));
+    let (read, ()) = futures::join!(store.get("object", 1), wait);
+    drop(fs::File::options().write(true).open(&pipe).unwrap());
+    assert!(read.unwrap_err().message.ends_with("the volume hangs"));
+}
