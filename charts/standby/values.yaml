@@ -55,6 +55,10 @@ crds:
   # StandbyClusters first: without the operator, their finalizers are never removed.
   keep: true
 
+# Install the ValidatingAdmissionPolicies that enforce spec.deletionProtection: true, false, or auto for
+# "unless crds.install and rbac.create are both false". crds.keep keeps them on uninstall too.
+admissionPolicies: auto
+
 serviceAccount:
   # Create a ServiceAccount for the operator.
   create: true

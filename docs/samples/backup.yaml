@@ -7,6 +7,8 @@ metadata:
   name: db
 spec:
   instances: 3
+  # Refuses to delete the cluster or its namespace.
+  deletionProtection: true
   storage:
     size: 1Gi
   backup:
@@ -16,6 +18,8 @@ spec:
       region: us-east-1
       credentialsSecret: {name: s3}
       encryptionSecret: {name: backup-keys}
+    # A new cluster restores the latest backup under its namespace and name, if there is one.
+    onCreate: RestoreIfPresent
     # These are the defaults.
     archiveInterval: 10s
     retention: 168h

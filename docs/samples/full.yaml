@@ -11,6 +11,8 @@ spec:
   instances: 3
   # With 2, losing any two nodes at once loses no write. Four nodes also keep writing.
   synchronousStandbys: 1
+  # true refuses to delete the cluster or its namespace. Default: false.
+  # deletionProtection: true
   # true deletes the pods and keeps the volumes and the view.
   hibernated: false
   # Without a synchronous standby, writes wait (Strict) or the primary continues alone (Available).
@@ -172,6 +174,7 @@ spec:
   # Continuous backup; see docs/backup.md and backup.yaml. Default: none.
   # backup:
   #   store: {url: "s3://backups/standby", credentialsSecret: {name: s3}}
+  #   onCreate: Empty
   # The data to start with; `kubectl standby restore` prints it. Immutable. Default: none.
   # bootstrap:
   #   restore:

@@ -6,6 +6,8 @@ metadata:
   name: db
 spec:
   instances: 3
+  # Refuses to delete the cluster or its namespace.
+  deletionProtection: true
   storage:
     size: 1Gi
   placement:

@@ -5,6 +5,8 @@ metadata:
   name: site
 spec:
   interface: Zeo
+  # Refuses to delete the cluster or its namespace.
+  deletionProtection: true
   # Clients connect to site-relay:8100, which moves them off a host that has gone silent.
   relay: {}
   storage:

@@ -25,6 +25,24 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end -}}
 
+{{/* Not empty if the chart installs the admission policies. An installer that creates neither CRDs
+     nor roles may lack the permission. */}}
+{{- define "standby.admissionPolicies" -}}
+{{- $wanted := toString .Values.admissionPolicies -}}
+{{- if or (eq $wanted "true") (and (ne $wanted "false") (or .Values.crds.install .Values.rbac.create)) -}}
+true
+{{- end -}}
+{{- end -}}
+
+{{- define "standby.policyMetadata" -}}
+labels:
+  {{- include "standby.labels" . | nindent 2 }}
+{{- if .Values.crds.keep }}
+annotations:
+  helm.sh/resource-policy: keep
+{{- end }}
+{{- end -}}
+
 {{- define "standby.serviceAccount" -}}
 {{- if .Values.serviceAccount.create -}}
 {{- .Values.serviceAccount.name | default (include "standby.fullname" .) -}}

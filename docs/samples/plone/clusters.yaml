@@ -5,6 +5,7 @@ metadata:
   name: site
 spec:
   interface: Zeo
+  deletionProtection: true
   relay: {}
   storage:
     size: 20Gi
@@ -18,6 +19,7 @@ spec:
       # A pack cannot see references from the other database. With only one, remove this line.
       garbageCollection: false
   backup:
+    onCreate: RestoreIfPresent
     store:
       url: s3://backups/plone
       endpoint: https://s3.example.org   # omit for AWS, and set the region
@@ -32,6 +34,7 @@ metadata:
   name: archive
 spec:
   interface: Zeo
+  deletionProtection: true
   relay: {}
   storage:
     size: 20Gi
@@ -45,6 +48,7 @@ spec:
       # A pack cannot see references from the other database. With only one, remove this line.
       garbageCollection: false
   backup:
+    onCreate: RestoreIfPresent
     store:
       url: s3://backups/plone
       endpoint: https://s3.example.org   # omit for AWS, and set the region

@@ -15,14 +15,18 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use self::bootstrap::{Bootstrap, EtcdSnapshot, Restore, RestoreTarget, Revisions};
-pub use self::status::{BackupStatus, BaseBackup, RestorableRange, Verification};
+pub use self::status::{BackupStatus, BaseBackup, RestorableRange, RestoreFallback, Verification};
 use crate::cluster::Resources;
 
 /// Condition: committed writes reach the archive in time, and it can be restored. It does not
 /// affect `Ready`, and is absent without `spec.backup`.
 pub const CONDITION_BACKED_UP: &str = "BackedUp";
-/// Condition: the cluster holds the data that `spec.bootstrap` names. Absent without that field.
+/// Condition: the cluster holds the data that `spec.bootstrap` names, or that `backup.onCreate` found.
+/// Absent without those fields.
 pub const CONDITION_RESTORED: &str = "Restored";
+/// Condition: the store also holds backups under this cluster's name that it does not descend from.
+/// Absent otherwise, and not part of `Ready`.
+pub const CONDITION_EARLIER_ARCHIVE: &str = "EarlierArchive";
 
 /// Request, any new text: take a base backup now.
 pub const ANNOTATION_BACKUP: &str = "standby.dev/backup";
@@ -36,13 +40,18 @@ pub const COMPONENT_BACKUP: &str = "backup";
 /// Maximum length of the lists in `status.backup`.
 pub const BACKUP_ROWS_MAX: usize = 20;
 
-/// Continuous backup to object storage.
+/// Continuous backup to object storage or a PVC.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Backup {
     /// Where backups are stored.
     pub store: Store,
+    /// What a new cluster does if the store has backups under its namespace and name. Empty, the
+    /// default: it ignores them, and warns. RestoreIfPresent: it restores the latest state, and uses
+    /// spec.bootstrap or starts empty only if there are none. Retained PVCs win over both.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_create: Option<OnCreate>,
     /// When a base backup, which is a full copy, is taken.
     #[serde(default)]
     pub base: BaseSchedule,
@@ -68,12 +77,28 @@ pub struct Backup {
     pub resources: Resources,
 }
 
-/// A location in object storage, and how to access it.
+/// What a new cluster does with earlier backups under its name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub enum OnCreate {
+    /// It ignores them.
+    Empty,
+    /// It restores the latest state.
+    RestoreIfPresent,
+}
+
+/// A location in object storage or on a PVC, and how to access it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("has(self.credentialsSecret) != has(self.workloadIdentity)").message(
+    validation = Rule::new("has(self.volume) || self.url.startsWith('file:') || has(self.credentialsSecret) != has(self.workloadIdentity)").message(
         "exactly one of credentialsSecret and workloadIdentity must be set"
+    ),
+    validation = Rule::new("has(self.volume) == self.url.startsWith('file:')").message(
+        "volume and a url of the form file:///PREFIX need each other"
+    ),
+    validation = Rule::new("!has(self.volume) || !(has(self.credentialsSecret) || has(self.workloadIdentity) || has(self.endpoint) || has(self.region) || has(self.addressing) || has(self.caSecret))").message(
+        "volume excludes credentialsSecret, workloadIdentity, endpoint, region, addressing and caSecret"
     ),
     validation = Rule::new("!has(self.requireEncryption) || !self.requireEncryption || has(self.encryptionSecret)").message(
         "requireEncryption needs encryptionSecret"
@@ -82,12 +107,20 @@ pub struct Backup {
 #[non_exhaustive]
 pub struct Store {
     /// The bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or
-    /// az://CONTAINER/PREFIX.
+    /// az://CONTAINER/PREFIX. With volume, a directory on it: file:///PREFIX.
     #[schemars(length(min = 1, max = 512))]
-    #[x_kube(validation = Rule::new("self.matches('^(s3|gs|az)://[^/]')").message(Message::Expression(
-        "'url must start with s3://, gs:// or az:// and a bucket, was \"' + self + '\"'".into()
-    )))]
+    #[x_kube(
+        validation = Rule::new("self.matches('^((s3|gs|az)://[^/]|file:///)')").message(Message::Expression(
+            "'url must start with s3://, gs:// or az:// and a bucket, or with file:///, was \"' + self + '\"'".into()
+        )),
+        validation = Rule::new("!self.matches('^file:.*/[.][.]?(/|$)')").message(Message::Expression(
+            "'url must not have . or .. in its path, was \"' + self + '\"'".into()
+        ))
+    )]
     pub url: String,
+    /// A ReadWriteMany PVC to use instead of a bucket. The operator never creates, changes or deletes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume: Option<StoreVolume>,
     /// URL of the service, such as https://s3.example.org. Defaults to that of the cloud.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
@@ -125,6 +158,16 @@ pub struct Store {
     /// Needs encryptionSecret.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub require_encryption: bool,
+}
+
+/// A PVC that holds backups.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct StoreVolume {
+    /// Name of the PVC, in the cluster's namespace.
+    #[schemars(length(min = 1, max = 253))]
+    pub claim_name: String,
 }
 
 /// Where S3 requests name the bucket.
@@ -207,6 +250,7 @@ impl Backup {
     pub fn new(store: Store) -> Self {
         Self {
             store,
+            on_create: None,
             base: BaseSchedule::default(),
             archive_interval: archive_interval_default(),
             retention: retention_default(),
@@ -228,11 +272,23 @@ impl Store {
         }
     }
 
+    /// A store on the PVC `claim_name`. `url` has the form `file:///PREFIX`.
+    #[must_use]
+    pub fn on_volume(url: impl Into<String>, claim_name: impl Into<String>) -> Self {
+        Self {
+            volume: Some(StoreVolume {
+                claim_name: claim_name.into(),
+            }),
+            ..Self::new(url)
+        }
+    }
+
     /// A store whose `credentials_secret` or `workload_identity` is still to be set.
     #[must_use]
     pub fn new(url: impl Into<String>) -> Self {
         Self {
             url: url.into(),
+            volume: None,
             endpoint: None,
             region: None,
             addressing: None,

@@ -23,8 +23,8 @@ pub use self::scrub::{Scrub, ScrubStatus};
 pub use self::status::{NodeStatus, StandbyClusterStatus};
 pub use crate::backup::{
     Addressing, Backup, BackupStatus, BaseBackup, BaseSchedule, Bootstrap, Checksum, EtcdSnapshot,
-    RestorableRange, Restore, RestoreTarget, Revisions, Store, Verification, VerifySchedule,
-    WorkloadIdentity,
+    OnCreate, RestorableRange, Restore, RestoreFallback, RestoreTarget, Revisions, Store,
+    StoreVolume, Verification, VerifySchedule, WorkloadIdentity,
 };
 pub use crate::cluster::{
     Client, ClientCaSecret, Deletion, Detection, Durability, EtcdAuth, EtcdOptions, FailoverLimit,

@@ -517,6 +517,36 @@ fn bad_stores_and_targets_are_rejected() {
 }
 
 #[test]
+fn a_store_on_a_volume_has_a_file_url_and_no_settings_of_a_cloud() {
+    let with = |url: &str, field: &str, value: Value| {
+        let store = json!({ "url": url, "volume": { "claimName": "backups" }, field: value });
+        cluster(&json!({ "storage": { "size": "1Gi" }, "backup": { "store": store } }))
+    };
+    let at = |url: &str| with(url, "encryptionSecret", json!({ "name": "keys" }));
+    for url in ["file:///", "file:///a/b..c/"] {
+        assert_eq!(validate(None, &at(url)), "");
+    }
+    for (url, expected) in [
+        ("file:///..", "must not have . or .."),
+        ("file:///a/../b", "must not have . or .."),
+        ("file://host/a", "or with file:///"),
+        ("s3://bucket", "need each other"),
+    ] {
+        assert_rejected(None, &at(url), expected);
+    }
+    for (field, value) in [
+        ("credentialsSecret", json!({ "name": "s3" })),
+        ("workloadIdentity", json!({})),
+        ("endpoint", json!("https://s3.example.org")),
+    ] {
+        assert_rejected(None, &with("file:///a", field, value), "volume excludes");
+    }
+    let backup = json!({ "store": { "url": "file:///a" } });
+    let bare = cluster(&json!({ "storage": { "size": "1Gi" }, "backup": backup }));
+    assert_rejected(None, &bare, "need each other");
+}
+
+#[test]
 fn two_standbys_need_three_nodes_that_may_take_over() {
     let spec = |instances: i32, promotion: Option<&str>| {
         let mut spec = json!({ "storage": { "size": "1Gi" }, "synchronousStandbys": 2 });

@@ -117,6 +117,27 @@ fn crds_are_installed_and_kept_by_default() {
 }
 
 #[test]
+fn admission_policies_are_kept_and_skipped_only_for_an_installer_without_cluster_rights() {
+    let kept = |values: &str, arguments: &[&str]| {
+        let manifests = render(values, arguments);
+        let documents = manifests.split("\n---\n");
+        let policies = documents.filter(|it| it.contains("\nkind: ValidatingAdmissionPolicy"));
+        let is_kept = |it: &str| it.contains("helm.sh/resource-policy: keep");
+        policies.map(is_kept).collect::<Vec<_>>()
+    };
+    assert_eq!(kept("default", &[]), [true; 4]);
+    assert_eq!(
+        kept("default", &["--set=admissionPolicies=false"]),
+        [true; 0]
+    );
+    assert_eq!(kept("minimal", &[]), [true; 0]);
+    assert_eq!(
+        kept("minimal", &["--set=admissionPolicies=true"]),
+        [true; 4]
+    );
+}
+
+#[test]
 fn namespaced_operator_can_only_remove_finalizers_cluster_wide() {
     let manifests = render("full", &["--set", "crds.install=false"]);
     let roles: Vec<&str> = manifests
@@ -148,7 +169,7 @@ fn namespaced_operator_can_only_remove_finalizers_cluster_wide() {
 #[test]
 fn values_of_the_first_release_suffice() {
     let absent = "flowSchema=null,requireTwoHosts=null,networkPolicy.egress=null,\
-                  nodeRequests=null,clusterDomain=null,\
+                  nodeRequests=null,clusterDomain=null,admissionPolicies=null,\
                   metrics.etcdMixin=null,metrics.prometheusRule=null,metrics.dashboard=null";
     assert_eq!(
         render("default", &["--set", absent]),
@@ -170,6 +191,7 @@ fn invalid_values_are_rejected_by_name() {
         ("replicaCuont=2", "replicaCuont"),
         ("nodeRequests.memory=1GB", "/nodeRequests/memory"),
         ("clusterDomain=my_domain", "/clusterDomain"),
+        ("admissionPolicies=never", "/admissionPolicies"),
         ("logFormat=xml", "/logFormat"),
         ("image.pullPolicy=Sometimes", "/image/pullPolicy"),
         ("watchNamespaces={Shop}", "/watchNamespaces/0"),

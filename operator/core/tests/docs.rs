@@ -31,7 +31,7 @@ fn reasons(text: &str) -> BTreeSet<&str> {
         .collect()
 }
 
-const CONDITION_TYPES: [&str; 16] = [
+const CONDITION_TYPES: [&str; 17] = [
     names::CONDITION_READY,
     names::CONDITION_AVAILABLE,
     names::CONDITION_SAFE,
@@ -46,6 +46,7 @@ const CONDITION_TYPES: [&str; 16] = [
     names::CONDITION_DATA_DAMAGED,
     backup::CONDITION_BACKED_UP,
     backup::CONDITION_RESTORED,
+    backup::CONDITION_EARLIER_ARCHIVE,
     site::CONDITION_REPLICATING,
     site::CONDITION_SITES_CONNECTED,
 ];

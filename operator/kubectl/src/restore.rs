@@ -112,6 +112,10 @@ fn manifest(source: &StandbyCluster, args: &Restore, namespace: &str) -> Result<
     if args.name != source.name_any() {
         spec.failover.preference.nodes.clear();
     }
+    // It would take precedence over `bootstrap`, and restore the latest state instead of the target.
+    if let Some(backup) = &mut spec.backup {
+        backup.on_create = None;
+    }
     let defaults = json!(StandbyClusterSpec::for_unread());
     let mut spec: Map<String, Value> = serde_json::from_value(json!(spec))?;
     spec.retain(|field, value| {

@@ -106,3 +106,27 @@ pub struct Verification {
     #[schemars(length(max = 1024))]
     pub message: String,
 }
+
+/// The record that backup.onCreate found no archive. It holds for one PVC and one location.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct RestoreFallback {
+    /// UID of the first node's PVC.
+    #[schemars(length(max = 64))]
+    pub pvc_uid: String,
+    /// Where the archive was looked for.
+    #[schemars(length(max = 2048))]
+    pub location: String,
+}
+
+impl RestoreFallback {
+    /// Records that `location` had no archive for the PVC with the UID `pvc_uid`.
+    #[must_use]
+    pub fn new(pvc_uid: impl Into<String>, location: impl Into<String>) -> Self {
+        Self {
+            pvc_uid: pvc_uid.into(),
+            location: location.into(),
+        }
+    }
+}

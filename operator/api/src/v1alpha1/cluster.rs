@@ -166,6 +166,10 @@ pub struct StandbyClusterSpec {
     /// Stops all pods and keeps the volumes and the recorded view.
     #[serde(default)]
     pub hibernated: bool,
+    /// Makes the API server refuse to delete this cluster or its namespace. If the cluster is deleted
+    /// anyway, as with its CRD, the PVCs and the CAs are kept for a new cluster with the same name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deletion_protection: bool,
     /// The persistent volume of each node.
     pub storage: Storage,
     /// Background verification of every copy.
@@ -200,7 +204,7 @@ pub struct StandbyClusterSpec {
     /// to a new primary, whatever their settings. Set it to {} for the defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub relay: Option<Relay>,
-    /// Continuous backup to object storage. Raises the format level to 2.
+    /// Continuous backup to object storage or a PVC. Raises the format level to 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<Box<Backup>>,
 
@@ -262,6 +266,7 @@ impl StandbyClusterSpec {
             failover: Failover::default(),
             maintenance: Maintenance::default(),
             hibernated: false,
+            deletion_protection: false,
             storage,
             scrub: Scrub::default(),
             resources: Resources::default(),

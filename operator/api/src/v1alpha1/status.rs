@@ -5,7 +5,7 @@
 //! view and survives the loss of the view object; `failovers`, which feeds the failover rate limit;
 //! `replicaGroups`, which has the last known state of unreachable groups; and `site.role`, which
 //! keeps a replica cluster from becoming writable by an edit of its spec.
-//! It also continues from `backup`, `mirror`, `restoredFrom` and their requests in `orders`.
+//! It also continues from `backup`, `mirror`, `restoredFrom`, `restoreFallback` and their requests in `orders`.
 
 #![allow(
     clippy::doc_markdown,
@@ -17,7 +17,7 @@ use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
 use super::scrub::ScrubStatus;
-use crate::backup::BackupStatus;
+use crate::backup::{BackupStatus, RestoreFallback};
 use crate::group::GroupStatus;
 use crate::migration::MirrorStatus;
 use crate::site::SiteStatus;
@@ -30,10 +30,10 @@ use crate::status::{DataLoss, FailoverStatus, NextStep, NodeRole, OptionStatus, 
 pub struct StandbyClusterStatus {
     /// The conditions Ready, Available, Safe, Reconciling, Stalled, GroupsInSync, Replicating,
     /// SitesConnected, BackedUp, Restored, RelayReady, ServiceRefused, Importing, StorageWarning,
-    /// SlowNodes and DataDamaged.
+    /// SlowNodes, DataDamaged and EarlierArchive.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
-    #[schemars(length(max = 16))]
+    #[schemars(length(max = 24))]
     pub conditions: Vec<Condition>,
     /// The metadata.generation that this status describes; -1 until the operator has written one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -123,6 +123,9 @@ pub struct StandbyClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub restored_from: Option<String>,
+    /// Set if backup.onCreate found no archive, so that the cluster uses spec.bootstrap or starts empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_fallback: Option<Box<RestoreFallback>>,
 
     /// The last ten failovers and switchovers, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

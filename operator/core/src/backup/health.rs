@@ -1,13 +1,13 @@
-//! The condition `BackedUp`.
+//! The conditions `BackedUp` and `EarlierArchive`.
 
-use standby_api::backup::{BackupStatus, CONDITION_BACKED_UP};
+use standby_api::backup::{BackupStatus, CONDITION_BACKED_UP, CONDITION_EARLIER_ARCHIVE};
 use standby_api::v1alpha1::reasons::{BackupReason as Reason, EventReason};
 use standby_core::Micros;
 
 use super::limits::{LAG_TOLERATED_MS, TROUBLE_TOLERATED_MS};
 use super::{Inputs, Pass, State};
 use crate::model::Recorded;
-use crate::resources::backup::Task;
+use crate::resources::backup::{self, Task};
 use crate::spec::backup::Archive;
 
 impl Pass<'_> {
@@ -41,6 +41,32 @@ impl Pass<'_> {
                 EventReason::BackupFailing,
                 format!("{reason}: {}", state.message),
             ),
+        }
+    }
+
+    /// A cluster that was deleted and applied again looks healthy, although it lacks its data.
+    pub(super) fn report_earlier_archive(&mut self, archive: &Archive) {
+        let inputs = self.inputs;
+        let Some(report) = inputs.report().filter(|it| it.catalog.is_some()) else {
+            if let Some(previous) = inputs.previous_condition(CONDITION_EARLIER_ARCHIVE) {
+                self.keep_condition(previous);
+            }
+            return;
+        };
+        let Some(newest) = report.unrelated.last() else {
+            return;
+        };
+        let (namespace, name) = (&inputs.cluster.namespace, &inputs.cluster.name);
+        let message = format!(
+            "{} also holds the backups of another cluster named {name}, whose data this one lacks \
+             (ID {}); `kubectl standby restore NEW-NAME -n {namespace} --from {name} --cluster-id \
+             {newest} --apply` restores them into a new cluster",
+            backup::location(inputs.cluster, &archive.store),
+            report.unrelated.join(", "),
+        );
+        let state = State::holds(Reason::ArchiveIgnored, message);
+        if self.set_condition(CONDITION_EARLIER_ARCHIVE, &state) {
+            self.emit(EventReason::EarlierArchive, state.message);
         }
     }
 }

@@ -165,6 +165,7 @@ impl BackupSupervisor {
         pass.supervise_archiver(archive, requests.base_due(), &mut backup);
         pass.supervise_verification(archive, requests.verification_due(), &mut backup);
         pass.report_health(archive, &backup, &mut self.troubled_since);
+        pass.report_earlier_archive(archive);
         // A replacing base backup can be complete before `BackedUp` ever shows the damage.
         if let Some(report) = inputs.report().filter(|it| it.damage != self.damage) {
             self.damage.clone_from(&report.damage);

@@ -1,15 +1,19 @@
 //! Runs the pod that fills the first node's volume, and reports on it in the condition `Restored`.
+//!
+//! With `backup.onCreate: RestoreIfPresent`, the pod first looks at the cluster's own archive. If it
+//! finds none, that is recorded in the status, and only the stored record lets the cluster fall back.
 
 use jiff::SignedDuration;
-use standby_api::backup::{Bootstrap, CONDITION_RESTORED};
+use standby_api::backup::{CONDITION_RESTORED, RestoreFallback};
 use standby_api::names;
 use standby_api::v1alpha1::reasons::{BackupReason as Reason, EventReason, Phase};
 
 use super::limits::RESTORE_RECOVERED_MINUTES;
 use super::{Inputs, Pass, State};
 use crate::model::{Exit, NodeFacts, Recorded, TaskPod};
-use crate::resources::backup::{self, Task};
+use crate::resources::backup::{self, Task, TaskObjects};
 use crate::rules::{Context, restore};
+use crate::spec::backup::Archive;
 use crate::status::fields::{truncate, truncate_text};
 
 /// The schema's maximum length of a cluster ID.
@@ -19,34 +23,79 @@ impl<'a> Inputs<'a> {
     pub(super) fn context(self) -> Context<'a> {
         Context::new(self.observation, self.tracker, self.moment.now)
     }
+
+    /// The archive that `backup.onCreate` restores from.
+    fn own_archive(self) -> Option<&'a Archive> {
+        let backups = &self.cluster.backups;
+        (backups.archive.as_ref()).filter(|_| backups.restores_if_present)
+    }
+
+    /// The pod that should fill the PVC with this UID.
+    fn restore_pod(self, uid: &str) -> Option<TaskObjects> {
+        let backups = &self.cluster.backups;
+        if backups.restores_if_present && !restore::falls_back(self.context()) {
+            return Some(backup::restore_if_present(
+                self.cluster,
+                self.own_archive()?,
+                uid,
+            ));
+        }
+        backup::restore(self.cluster, backups.bootstrap.as_ref()?, uid)
+    }
+
+    /// The record that the spec's store has no archive for the PVC with this UID, if that is known.
+    fn fallback(self, uid: &str, pod: Option<&TaskPod>) -> Option<Box<RestoreFallback>> {
+        let archive = self.own_archive()?;
+        let record = RestoreFallback::new(uid, backup::location(self.cluster, &archive.store));
+        // A pod that was built from an earlier spec may have listed another location.
+        let has_found_none = |pod: &TaskPod| {
+            let wanted = backup::restore_if_present(self.cluster, archive, uid);
+            pod.exit.as_ref().is_some_and(Exit::found_no_archive)
+                && pod.built_from.as_ref() == wanted.built_from()
+        };
+        let known = self.previous.and_then(|it| it.restore_fallback.as_deref());
+        (known == Some(&record) || pod.is_some_and(has_found_none)).then(|| Box::new(record))
+    }
+
+    /// The archiver of a deleted cluster with this name uploads its last writes while it terminates.
+    fn awaits_earlier_archiver(self) -> bool {
+        self.pod(Task::Archive).is_some()
+    }
 }
 
 impl Pass<'_> {
     pub(super) fn supervise_restore(&mut self) {
         let inputs = self.inputs;
-        let Some(bootstrap) = &inputs.cluster.backups.bootstrap else {
-            return;
-        };
+        // The archiver needs the source's ID even if `backup.onCreate` is changed later.
+        self.status.restored_from = inputs.previous.and_then(|it| it.restored_from.clone());
+        if !inputs.cluster.backups.may_restore() {
+            return self.delete(Task::Restore, "the spec asks for no restore");
+        }
+        let mut fallback = inputs.previous.and_then(|it| it.restore_fallback.clone());
         let mut pod = inputs.pod(Task::Restore);
         if let Some((_, node)) = restore::first_node(inputs.context()) {
             let pvc = node.and_then(|node| node.pvc.as_ref());
             let uid = pvc.filter(|pvc| pvc.is_usable()).map(|pvc| &pvc.uid);
             // A pod for another PVC says nothing about this one, and keeps the old one from going.
             pod = pod.filter(|pod| uid.is_some() && pod.subject.as_ref() == uid);
+            fallback = uid.and_then(|uid| inputs.fallback(uid, pod));
             match (inputs.pod(Task::Restore), pod) {
                 (Some(_), None) => self.delete(Task::Restore, "its volume is gone"),
-                _ => self.run_restore(bootstrap, node, pod),
+                // The pod is kept until the API server has its result.
+                _ if fallback.is_some() && !restore::falls_back(inputs.context()) => {}
+                _ => self.run_restore(node, pod),
             }
         } else if (inputs.facts.stored.as_ref()).is_some_and(|it| it.epoch.is_some()) {
             self.delete(Task::Restore, "the cluster has started");
         }
+        self.status.restore_fallback = fallback;
         // From then on, the condition describes the mirror.
         if self.status.mirror.is_none() {
             self.report_restore(pod);
         }
     }
 
-    fn run_restore(&mut self, source: &Bootstrap, node: Option<&NodeFacts>, pod: Option<&TaskPod>) {
+    fn run_restore(&mut self, node: Option<&NodeFacts>, pod: Option<&TaskPod>) {
         let inputs = self.inputs;
         let Some((node, pvc)) = node.and_then(|node| Some((node, node.pvc.as_ref()?))) else {
             return;
@@ -57,10 +106,11 @@ impl Pass<'_> {
         if inputs.cluster.hibernated {
             return self.delete(Task::Restore, "spec.hibernated is true");
         }
-        let Some(wanted) = backup::restore(inputs.cluster, source, &pvc.uid) else {
+        let Some(wanted) = inputs.restore_pod(&pvc.uid) else {
             return;
         };
         match pod {
+            None if inputs.awaits_earlier_archiver() => {}
             // While the view is unknown, there may be one.
             None if node.pod.is_none() && inputs.observation.recorded == Recorded::Absent => {
                 self.create(Task::Restore, wanted);
@@ -75,36 +125,50 @@ impl Pass<'_> {
 
     fn report_restore(&mut self, pod: Option<&TaskPod>) {
         let (inputs, ctx) = (self.inputs, self.inputs.context());
+        let backups = &inputs.cluster.backups;
         let exit = pod.and_then(|pod| pod.exit.as_ref());
+        let exit = exit.filter(|exit| !exit.found_no_archive());
         let source = exit.and_then(|exit| exit.cluster_id.as_deref());
-        let source = source.filter(|id| !id.is_empty());
-        let source = source.map(|id| truncate(id, ID_LENGTH_MAX));
-        self.status.restored_from = source.or_else(|| inputs.previous?.restored_from.clone());
+        if let Some(id) = source.filter(|id| !id.is_empty()) {
+            self.status.restored_from = Some(truncate(id, ID_LENGTH_MAX));
+        }
 
         let is_awaited = restore::awaiting_data(ctx).is_some();
         let is_empty = restore::missing_data(ctx);
         let is_empty = is_empty.filter(|_| inputs.plan.phase == Phase::AwaitingNodes);
         let previous = inputs.previous_condition(CONDITION_RESTORED);
-        let state = match (is_empty, exit, previous) {
+        let fallback = self.status.restore_fallback.as_deref();
+        let empty = fallback.filter(|_| backups.bootstrap.is_none());
+        let had_view =
+            (inputs.observation.cluster.bootstrap.as_ref()).is_some_and(|it| it.had_view);
+        let state = match (is_empty, exit, empty, previous) {
             (Some(why), ..) => State::fails(Reason::VolumeError, why),
-            (_, Some(exit), _) if exit.succeeded => State::holds(Reason::Restored, &exit.message),
-            (_, Some(exit), _) if is_awaited && pod.is_some_and(|it| is_failing(inputs, it)) => {
+            (_, Some(exit), ..) if exit.succeeded => success(inputs, exit, fallback),
+            (_, Some(exit), ..) if is_awaited && pod.is_some_and(|it| is_failing(inputs, it)) => {
                 failure(inputs, exit)
             }
             _ if is_awaited => State::fails(Reason::Restoring, progress(inputs)),
-            (_, _, Some(previous)) if previous.status == "True" => {
+            (_, _, Some(RestoreFallback { location, .. }), _) => State::fails(
+                Reason::NoArchive,
+                format!("the cluster started empty, because there was no archive at {location}"),
+            ),
+            (.., Some(previous)) if previous.status == "True" => {
                 return self.keep_condition(previous);
             }
             _ if restore::first_node(ctx).is_some() => {
                 State::holds(Reason::Restored, "the first node has the data")
             }
+            // `backup.onCreate` was set on a running cluster.
+            (.., None) if had_view && backups.bootstrap.is_none() => return,
             _ => State::fails(
                 Reason::NotRestored,
-                "spec.bootstrap was ignored, because the cluster has adopted volumes or copies \
-                 another site",
+                "nothing was restored, because the cluster has adopted volumes or copies another \
+                 site",
             ),
         };
-        if state.reason == Reason::Restored && inputs.cluster.backups.followed().is_some() {
+        // A cluster that is restored from an archive follows nothing.
+        let will_follow = backups.followed().is_some() && self.status.restored_from.is_none();
+        if state.reason == Reason::Restored && will_follow {
             let message = format!("{}; the nodes are starting", state.message);
             return self.publish_restore(&State::fails(Reason::Restoring, message));
         }
@@ -124,6 +188,7 @@ impl Pass<'_> {
         let (event, headline) = match state.reason {
             Reason::Restored => (Some(EventReason::Restored), None),
             Reason::NotRestored => (Some(EventReason::RestoreFailed), None),
+            Reason::NoArchive => (Some(EventReason::NoArchive), None),
             Reason::Restoring => (None, Some("Restoring")),
             _ => {
                 self.stall(&message);
@@ -143,10 +208,31 @@ impl Pass<'_> {
     }
 }
 
-/// A process that the kernel killed has had no chance to name the cause.
+/// Names the location that `backup.onCreate` looked at, since a wrong one would go unnoticed.
+fn success(inputs: Inputs<'_>, exit: &Exit, fallback: Option<&RestoreFallback>) -> State {
+    let own = inputs.own_archive().filter(|_| exit.cluster_id.is_some());
+    let message = match (fallback, own) {
+        (Some(it), _) => format!("there was no archive at {}; {}", it.location, exit.message),
+        (None, Some(archive)) => {
+            let location = backup::location(inputs.cluster, &archive.store);
+            format!("{}; backup.onCreate looks at {location}", exit.message)
+        }
+        (None, None) => exit.message.clone(),
+    };
+    State::holds(Reason::Restored, message)
+}
+
 fn failure(inputs: Inputs<'_>, exit: &Exit) -> State {
+    let is_own = inputs.own_archive().is_some() && !restore::falls_back(inputs.context());
+    if is_own && exit.reason == Reason::ArchiveAmbiguous.as_str() {
+        let fix = "backup.onCreate cannot choose: create the cluster again without it, and with \
+                   spec.bootstrap.restore.clusterId";
+        return State::fails(Reason::ArchiveAmbiguous, format!("{fix}; {}", exit.message));
+    }
+    // A process that the kernel killed has had no chance to name the cause.
     let bootstrap = inputs.cluster.backups.bootstrap.as_ref();
-    if bootstrap.is_some_and(|it| it.etcd.is_some()) && exit.message.starts_with("OOMKilled") {
+    let copies_etcd = !is_own && bootstrap.is_some_and(|it| it.etcd.is_some());
+    if copies_etcd && exit.message.starts_with("OOMKilled") {
         let message = format!("raise spec.resources.limits.memory: {}", exit.message);
         return State::fails(Reason::SourceExceedsMemory, message);
     }
@@ -167,6 +253,10 @@ fn progress(inputs: Inputs<'_>) -> String {
         && node.pvc.as_ref().is_some_and(|pvc| pvc.lost)
     {
         return format!("the volume of {name} is lost: delete its PVC to restore again");
+    }
+    if inputs.pod(Task::Restore).is_none() && inputs.awaits_earlier_archiver() {
+        let name = Task::Archive.pod_name(&inputs.cluster.name);
+        return format!("waiting for pod {name} of the deleted cluster to upload its last writes");
     }
     inputs.why_not_running(Task::Restore).unwrap_or_else(|| {
         let name = Task::Restore.pod_name(&inputs.cluster.name);

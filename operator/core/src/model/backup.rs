@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde::Deserialize;
 use standby_api::v1alpha1::StandbyClusterStatus;
+use standby_api::v1alpha1::reasons::BackupReason;
 use standby_core::{Index, Micros};
 
 use super::mirror::MirrorReport;
-use crate::resources::backup::Task;
+use crate::resources::backup::{self, Task};
+use crate::spec::validate::ValidatedCluster;
 
 /// The part of a restore that the planner depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,6 +19,31 @@ pub struct BootstrapFacts {
     pub had_view: bool,
     /// The UID of the PVC that a restore has completed.
     pub restored_pvc: Option<String>,
+    /// The UID of the PVC for which the stored status records that the spec's store has no archive.
+    pub fallback_pvc: Option<String>,
+    /// There is no `spec.bootstrap` to fall back to.
+    pub falls_back_to_empty: bool,
+}
+
+impl BootstrapFacts {
+    /// `None` if the spec lets the cluster start empty without looking for data.
+    pub(super) fn new(
+        cluster: &ValidatedCluster,
+        stored: Option<&StandbyClusterStatus>,
+    ) -> Option<Self> {
+        let backups = Some(&cluster.backups).filter(|it| it.may_restore())?;
+        let fallback = stored.and_then(|it| it.restore_fallback.as_ref());
+        let fallback = fallback.filter(|fallback| {
+            let archive = backups.archive.as_ref();
+            archive.is_some_and(|it| backup::location(cluster, &it.store) == fallback.location)
+        });
+        Some(Self {
+            had_view: stored.is_some_and(|status| status.epoch.is_some()),
+            restored_pvc: None,
+            fallback_pvc: fallback.map(|it| it.pvc_uid.clone()),
+            falls_back_to_empty: backups.bootstrap.is_none(),
+        })
+    }
 }
 
 /// The backup pods of a cluster, and what they report.
@@ -39,7 +66,7 @@ impl BackupFacts {
     #[must_use]
     pub fn restored_pvc(&self) -> Option<String> {
         let pod = self.pods.get(&Task::Restore)?;
-        pod.exit.as_ref().filter(|exit| exit.succeeded)?;
+        pod.exit.as_ref().filter(|exit| exit.has_restored())?;
         pod.subject.clone()
     }
 }
@@ -90,6 +117,18 @@ pub struct Exit {
 }
 
 impl Exit {
+    /// Whether `restore --if-present` has listed the store, and found nothing.
+    #[must_use]
+    pub fn found_no_archive(&self) -> bool {
+        self.succeeded && self.reason == BackupReason::NoArchive.as_str()
+    }
+
+    /// Whether a restore has left data on the volume.
+    #[must_use]
+    pub fn has_restored(&self) -> bool {
+        self.succeeded && !self.found_no_archive()
+    }
+
     /// Reads a container's termination message: the result as JSON or, if the process did not get
     /// that far, the end of its log. `cause` is the container runtime's, such as `OOMKilled`.
     #[must_use]
@@ -128,6 +167,8 @@ pub struct ArchiveReport {
     pub gap: bool,
     /// What is lost or unreadable within the retention, even if a later base backup is intact.
     pub damage: Option<String>,
+    /// The IDs of the other archives under the cluster's name that no restore connects with its own.
+    pub unrelated: Vec<String>,
 }
 
 /// What an archive holds.
@@ -185,6 +226,7 @@ impl ArchiveReport {
                 report.failure.as_ref().map(|(reason, _)| reason),
                 report.gap,
                 report.damage.is_some(),
+                &report.unrelated,
             )
         }
         summary(self) != summary(previous)

@@ -39,7 +39,7 @@ pub struct ClusterFacts {
     pub sites: Sites,
     /// `spec.backup` is set, so the nodes feed an archiver.
     pub is_archived: bool,
-    /// Set if the cluster must start with the data of `spec.bootstrap`.
+    /// Set if the cluster must start with the data of `spec.bootstrap` or `backup.onCreate`.
     pub bootstrap: Option<BootstrapFacts>,
     /// Set if the spec has a relay.
     pub relay: Option<RelayFacts>,
@@ -47,6 +47,8 @@ pub struct ClusterFacts {
     pub deleting: bool,
     /// Volumes outlive the cluster.
     pub retain_volumes: bool,
+    /// Volumes outlive the cluster, but those of removed nodes follow `retain_volumes`.
+    pub protected: bool,
     /// `durability: Available`: the primary may acknowledge writes alone when no standby is left
     /// (V7).
     pub may_go_alone: bool,
@@ -182,13 +184,11 @@ pub fn cluster_facts(cluster: &ValidatedCluster, object: &StandbyCluster) -> Clu
         groups: all().filter(is_group).map(group_facts).collect(),
         sites: cluster.sites.clone(),
         is_archived: cluster.backups.archive.is_some(),
-        bootstrap: cluster.backups.bootstrap.as_ref().map(|_| BootstrapFacts {
-            had_view: (object.status.as_ref()).is_some_and(|status| status.epoch.is_some()),
-            restored_pvc: None,
-        }),
+        bootstrap: BootstrapFacts::new(cluster, object.status.as_ref()),
         relay: cluster.relay.as_ref().map(|_| RelayFacts::default()),
         deleting: object.metadata.deletion_timestamp.is_some(),
         retain_volumes: cluster.storage.retain || retain,
+        protected: cluster.protected,
         may_go_alone: cluster.durability == Durability::Available,
         automatic: cluster.failover_mode == FailoverMode::Automatic,
         synchronous_standbys: cluster.synchronous_standbys,

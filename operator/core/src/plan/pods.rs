@@ -9,6 +9,7 @@ use crate::model::{Action, NodeFacts, Observation, PodFacts, PvcFacts, role_in};
 use crate::rules::{rollout, sync_standby};
 
 const POD_FINISHED: &str = "it has terminated and will not be restarted";
+const PROTECTED: &str = "spec.deletionProtection is true";
 const OTHER_INTERFACE: &str = "the volume holds data of another interface";
 
 impl Planner<'_> {
@@ -51,6 +52,8 @@ impl Planner<'_> {
         if !nodes.is_empty() {
             let why = if observation.cluster.retain_volumes {
                 "storage.deletionPolicy is Retain"
+            } else if observation.cluster.protected {
+                PROTECTED
             } else {
                 OTHER_INTERFACE
             };
@@ -268,8 +271,10 @@ impl Planner<'_> {
         };
         let why = if has_other_interface(observation, facts) {
             OTHER_INTERFACE
+        } else if observation.cluster.protected {
+            PROTECTED
         } else {
-            "storage.deletionPolicy has changed"
+            "storage.deletionPolicy or spec.deletionProtection has changed"
         };
         self.plan.act(action, why);
     }
@@ -277,7 +282,9 @@ impl Planner<'_> {
 
 /// Whether the node's PVC must outlive the cluster.
 fn must_retain(observation: &Observation, facts: &NodeFacts) -> bool {
-    observation.cluster.retain_volumes || has_other_interface(observation, facts)
+    let cluster = &observation.cluster;
+    // Deleting the CRD deletes a protected cluster without asking the admission policies.
+    cluster.retain_volumes || cluster.protected || has_other_interface(observation, facts)
 }
 
 /// Whether the node's volume is known to suit this cluster. An adopted one may hold data of another

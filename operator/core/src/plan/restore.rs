@@ -15,7 +15,7 @@ impl Planner<'_> {
         if restore::awaiting_data(self.ctx).is_none() {
             // It is scheduled first, because its volume may be bound to a host.
             if facts.pod.is_none() {
-                self.create_pod(name, "its volume has been filled");
+                self.create_pod(name, "its volume needs no further restore");
             }
             return facts.pod.is_none();
         }
@@ -26,7 +26,7 @@ impl Planner<'_> {
             self.await_termination(name, facts);
         } else if facts.pvc.is_none() {
             let create = Action::create_pvc(self.ctx.observation, name);
-            let why = "spec.bootstrap needs a volume to fill";
+            let why = "the restore needs a volume to fill";
             self.plan.act(create, why);
         }
         true

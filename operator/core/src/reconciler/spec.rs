@@ -111,6 +111,13 @@ impl ActiveSpec {
             self.validated = partial;
             self.apply_role();
         }
+        // The API server enforces the protection of an invalid spec too, so its author relies on it.
+        if let Some(valid) = self.validated.as_mut().filter(|it| !it.protected)
+            && resource.spec.deletion_protection
+        {
+            valid.protected = true;
+            self.apply_role();
+        }
         let consequence = if self.partial {
             "until this is fixed, the operator only fails over and recreates missing pods"
         } else {

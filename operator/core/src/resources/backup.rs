@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{
-    Affinity, Container, ContainerPort, EphemeralVolumeSource, PersistentVolumeClaimTemplate,
-    PersistentVolumeClaimVolumeSource, Pod, PodSpec, ResourceRequirements, ServiceAccount, Volume,
+    Affinity, Container, ContainerPort, EphemeralVolumeSource, PersistentVolumeClaimTemplate, Pod,
+    PodSpec, ResourceRequirements, ServiceAccount, Volume,
 };
 use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicySpec};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -89,6 +89,14 @@ impl TaskObjects {
     pub fn built_from(&self) -> Option<&String> {
         let annotations = self.pod.metadata.annotations.as_ref()?;
         annotations.get(names::ANNOTATION_BUILT_FROM)
+    }
+
+    /// The name of the PVC that is the pod's store, if one is.
+    #[must_use]
+    pub fn store_claim(&self) -> Option<&str> {
+        let mut volumes = self.pod.spec.as_ref()?.volumes.iter().flatten();
+        let volume = volumes.find(|it| it.name == command::STORE_VOLUME)?;
+        Some(&volume.persistent_volume_claim.as_ref()?.claim_name)
     }
 }
 
@@ -200,7 +208,7 @@ pub fn restore(
     bootstrap: &Bootstrap,
     pvc_uid: &str,
 ) -> Option<TaskObjects> {
-    let (store, revisions, mut command) = if let Some(restore) = &bootstrap.restore {
+    let (store, revisions, command) = if let Some(restore) = &bootstrap.restore {
         let command = restore_command(cluster, restore);
         (Some(&restore.store), restore.revisions, command)
     } else if let Some(source) = &bootstrap.etcd {
@@ -216,6 +224,51 @@ pub fn restore(
         command.optional("quota-backend-bytes", quota(cluster));
         (Some(&snapshot.store), snapshot.revisions, command)
     };
+    Some(fill_first_node(
+        cluster,
+        command,
+        (store, revisions),
+        pvc_uid,
+    ))
+}
+
+/// Builds the pod that fills the first node's PVC from the cluster's own archive, if there is one.
+#[must_use]
+pub fn restore_if_present(
+    cluster: &ValidatedCluster,
+    archive: &Archive,
+    pvc_uid: &str,
+) -> TaskObjects {
+    let restore = Restore::new(archive.store.clone());
+    let mut command = restore_command(cluster, &restore);
+    command.switch("if-present", true);
+    let source = (Some(&restore.store), restore.revisions);
+    let mut objects = fill_first_node(cluster, command, source, pvc_uid);
+    // The store of `spec.backup` trusts the archiver's account.
+    if let (Some(account), Some(spec)) = (&mut objects.account, &mut objects.pod.spec) {
+        account.metadata.name = Some(Task::Archive.account_name(&cluster.name));
+        spec.service_account_name.clone_from(&account.metadata.name);
+    }
+    objects
+}
+
+/// Where the backups of every cluster with this namespace and name are, for the user.
+#[must_use]
+pub fn location(cluster: &ValidatedCluster, store: &Store) -> String {
+    let url = command::url(store, &directory(cluster));
+    match (&store.volume, &store.endpoint) {
+        (Some(volume), _) => format!("{url} on PVC {}", volume.claim_name),
+        (None, Some(endpoint)) => format!("{url} at {endpoint}"),
+        (None, None) => url,
+    }
+}
+
+fn fill_first_node(
+    cluster: &ValidatedCluster,
+    mut command: Command,
+    (store, revisions): (Option<&Store>, Revisions),
+    pvc_uid: &str,
+) -> TaskObjects {
     let revisions = match revisions {
         Revisions::Jump => "jump",
         Revisions::Keep => "keep",
@@ -225,15 +278,9 @@ pub fn restore(
     command.flag("cluster-id", &cluster.id);
     // The pod may run again, and must then leave the data alone.
     command.switch("if-empty", true);
-    command.data(Volume {
-        persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
-            claim_name: first_node(cluster),
-            read_only: None,
-        }),
-        ..Volume::default()
-    });
+    command.data(command::claim(first_node(cluster)));
     let spec = pod_spec(cluster, command, "OnFailure");
-    Some(objects(cluster, Task::Restore, store, spec, Some(pvc_uid)))
+    objects(cluster, Task::Restore, store, spec, Some(pvc_uid))
 }
 
 fn quota(cluster: &ValidatedCluster) -> Option<&str> {

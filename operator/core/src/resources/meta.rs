@@ -10,8 +10,8 @@ use standby_api::names;
 
 use crate::spec::validate::ValidatedCluster;
 
-/// The label that identifies a release.
-pub(super) const LABEL_RELEASE: &str = "app.kubernetes.io/instance";
+/// The label that identifies a release. Cleanup tools delete an ownerless object that has it.
+pub const LABEL_RELEASE: &str = "app.kubernetes.io/instance";
 pub(super) const LABEL_COMPONENT: &str = "app.kubernetes.io/component";
 
 /// The name of the pod and PVC with this serial number. Serial numbers start at 1.

@@ -11,17 +11,17 @@ use standby_api::names;
 use super::meta;
 use crate::spec::validate::ValidatedCluster;
 
-/// Builds a node's PVC. With `deletionPolicy: Retain` it has no owner and outlives the cluster. Its
+/// Builds a node's PVC. If it is retained or protected, it has no owner and outlives the cluster. Its
 /// cluster ID annotation lets a later cluster of the same name adopt it (V10).
 #[must_use]
 pub fn volume_claim(cluster: &ValidatedCluster, name: &str, bytes: u64) -> PersistentVolumeClaim {
-    let cluster = cluster.for_node(name);
+    let (protected, cluster) = (cluster.protected, cluster.for_node(name));
     let mut metadata = meta::owned(
         cluster,
         name.to_owned(),
         meta::instance_labels(cluster, name),
     );
-    if cluster.storage.retain {
+    if cluster.storage.retain || protected {
         metadata.owner_references = None;
     }
     // Cleanup tools treat an ownerless object with this label as part of the release of that name,

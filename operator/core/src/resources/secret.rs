@@ -60,14 +60,21 @@ pub fn authority(cluster: &ValidatedCluster, authority: &Authority) -> Secret {
     named_authority(cluster, authority_name(&cluster.name), authority)
 }
 
-/// The Secret `name`, which holds a CA.
+/// The Secret `name`, which holds a CA. That of a protected cluster has no owner, so that clients
+/// and other sites can keep their certificates after a deletion.
 #[must_use]
 pub fn named_authority(cluster: &ValidatedCluster, name: String, authority: &Authority) -> Secret {
     let data = [
         (KEY_CERTIFICATE, authority.certificate_pem()),
         (KEY_PRIVATE, authority.key_pem()),
     ];
-    secret(cluster, name, meta::labels(cluster), &data)
+    let mut secret = secret(cluster, name, meta::labels(cluster), &data);
+    if cluster.protected {
+        secret.metadata.owner_references = None;
+        let labels = secret.metadata.labels.get_or_insert_default();
+        labels.remove(meta::LABEL_RELEASE);
+    }
+    secret
 }
 
 /// The Secret that applications use.

@@ -1,6 +1,7 @@
-//! The start of a cluster with `spec.bootstrap`. A pod of its own fills the first node's volume
-//! before any node runs, and only a node with that data may lead the first view. The others then
-//! become complete as any new node does (V4).
+//! The start of a cluster with `spec.bootstrap` or `backup.onCreate`. A pod of its own fills the
+//! first node's volume before any node runs, and only a node with that data may lead the first view.
+//! The others then become complete as any new node does (V4). Such a cluster starts empty only on the
+//! PVC for which the stored status records that there was no archive.
 
 use standby_core::{Epoch, Index};
 
@@ -17,7 +18,28 @@ pub(crate) fn awaiting_data(ctx: Context<'_>) -> Option<&str> {
             bootstrap.restored_pvc.as_ref() == Some(&pvc.uid) || facts.live().is_some_and(has_data)
         })
     });
-    (!is_filled).then_some(name)
+    (!is_filled && !starts_empty(ctx)).then_some(name)
+}
+
+/// Whether `backup.onCreate` has found no archive for the first node's current PVC.
+pub(crate) fn falls_back(ctx: Context<'_>) -> bool {
+    let cluster = &ctx.observation.cluster;
+    let first = cluster
+        .wanted
+        .first()
+        .and_then(|it| ctx.observation.node(it));
+    let pvc = first.and_then(|it| it.pvc.as_ref().filter(|pvc| pvc.is_usable()));
+    pvc.zip(cluster.bootstrap.as_ref())
+        .is_some_and(|(pvc, bootstrap)| bootstrap.fallback_pvc.as_ref() == Some(&pvc.uid))
+}
+
+/// Whether there is nothing to fill the first node's volume with. Once the cluster has run, the store
+/// may have its data, so the record no longer counts.
+pub(crate) fn starts_empty(ctx: Context<'_>) -> bool {
+    let bootstrap = ctx.observation.cluster.bootstrap.as_ref();
+    bootstrap.is_some_and(|it| it.falls_back_to_empty)
+        && falls_back(ctx)
+        && first_node(ctx).is_some()
 }
 
 /// The node to restore into, unless the cluster may have newer data than the backup: it has had a
@@ -45,11 +67,13 @@ fn has_data(report: &NodeReport) -> bool {
     report.last.index > Index(0)
 }
 
-/// Why the first view must wait for `spec.bootstrap`, if it must. Without a blocker the first node
+/// Why the first view must wait for a restore, if it must. Without a blocker the first node
 /// leads it, once it reports.
 pub(crate) fn first_view_blocker(ctx: Context<'_>) -> Option<String> {
     let observation = ctx.observation;
-    observation.cluster.bootstrap.as_ref()?;
+    if observation.cluster.bootstrap.is_none() || starts_empty(ctx) {
+        return None;
+    }
     if let Some(name) = awaiting_data(ctx) {
         return Some(format!("the data of {name} is being restored"));
     }
@@ -61,7 +85,8 @@ pub(crate) fn first_view_blocker(ctx: Context<'_>) -> Option<String> {
 /// Explains that the first node is empty although no restore is pending, if it is.
 pub(crate) fn missing_data(ctx: Context<'_>) -> Option<String> {
     let first = ctx.observation.cluster.wanted.first()?;
-    if awaiting_data(ctx).is_some() || has_data(ctx.observation.live_by_name(first)?) {
+    let is_expected = awaiting_data(ctx).is_some() || starts_empty(ctx);
+    if is_expected || has_data(ctx.observation.live_by_name(first)?) {
         return None;
     }
     let fix = match first_node(ctx) {
@@ -72,6 +97,6 @@ pub(crate) fn missing_data(ctx: Context<'_>) -> Option<String> {
         }
     };
     Some(format!(
-        "{first} lacks the data of spec.bootstrap, and the cluster does not start empty: {fix}"
+        "{first} lacks the data to start with, and the cluster does not start empty: {fix}"
     ))
 }

@@ -7,9 +7,10 @@ use std::ops::RangeInclusive;
 use croner::Cron;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{SignedDuration, Timestamp};
-use standby_api::backup::{Backup, Bootstrap, Restore, Revisions, Store};
+use standby_api::backup::{Backup, Bootstrap, OnCreate, Restore, Revisions, Store};
 use standby_api::v1alpha1::{EtcdSource, Interface, Resources, StandbyClusterSpec};
 
+use super::groups::member_of;
 use super::invalid::Invalid;
 use super::policy::parse_schedule;
 
@@ -28,9 +29,17 @@ pub struct Backups {
     pub archive: Option<Archive>,
     /// `spec.bootstrap`. It is kept even if invalid, so that the cluster never starts empty.
     pub bootstrap: Option<Box<Bootstrap>>,
+    /// `spec.backup.onCreate` is `RestoreIfPresent`. It is kept for the same reason.
+    pub restores_if_present: bool,
 }
 
 impl Backups {
+    /// Whether a pod must look for the first node's data before any node starts.
+    #[must_use]
+    pub fn may_restore(&self) -> bool {
+        self.bootstrap.is_some() || self.restores_if_present
+    }
+
     /// The etcd that the cluster follows until its cutover.
     #[must_use]
     pub fn followed(&self) -> Option<&EtcdSource> {
@@ -77,23 +86,33 @@ impl Schedule {
 }
 
 /// Validates both fields, and appends their errors to `errors`.
-pub(super) fn validate(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) -> Backups {
-    let mut checker = Checker(errors);
+pub(super) fn validate(
+    name: &str,
+    spec: &StandbyClusterSpec,
+    errors: &mut Vec<Invalid>,
+) -> Backups {
+    let mut checker = Checker { name, errors };
+    let on_create = spec.backup.as_ref().and_then(|it| it.on_create);
     if let Some(bootstrap) = &spec.bootstrap {
         checker.bootstrap(bootstrap, spec.interface);
     }
     Backups {
         archive: spec.backup.as_ref().and_then(|it| checker.archive(it)),
         bootstrap: spec.bootstrap.clone(),
+        restores_if_present: on_create == Some(OnCreate::RestoreIfPresent),
     }
 }
 
-struct Checker<'a>(&'a mut Vec<Invalid>);
+struct Checker<'a> {
+    /// The cluster's name.
+    name: &'a str,
+    errors: &'a mut Vec<Invalid>,
+}
 
 impl Checker<'_> {
     fn reject(&mut self, field: &str, problem: &str) {
         let (field, problem) = (field.to_owned(), problem.to_owned());
-        self.0.push(Invalid::Backup { field, problem });
+        self.errors.push(Invalid::Backup { field, problem });
     }
 
     fn require(&mut self, holds: bool, field: &str, expected: &str, given: &str) {
@@ -103,7 +122,7 @@ impl Checker<'_> {
     }
 
     fn archive(&mut self, backup: &Backup) -> Option<Archive> {
-        let known_errors = self.0.len();
+        let known_errors = self.errors.len();
         self.store("spec.backup.store", &backup.store);
         let (base, verify) = (&backup.base, &backup.verify);
         let base = self.schedule("spec.backup.base", &base.schedule, &base.time_zone);
@@ -129,7 +148,7 @@ impl Checker<'_> {
             retention: retention?,
             resources: backup.resources.clone(),
         };
-        (self.0.len() == known_errors).then_some(archive)
+        (self.errors.len() == known_errors).then_some(archive)
     }
 
     fn duration(
@@ -165,12 +184,57 @@ impl Checker<'_> {
     }
 
     fn store(&mut self, field: &str, store: &Store) {
+        match &store.volume {
+            Some(volume) => self.volume(field, store, &volume.claim_name),
+            None => self.bucket(field, store),
+        }
+        if store.require_encryption && store.encryption_secret.is_none() {
+            self.reject(
+                &format!("{field}.requireEncryption"),
+                "needs encryptionSecret",
+            );
+        }
+    }
+
+    fn volume(&mut self, field: &str, store: &Store, claim: &str) {
+        let prefix = store.url.strip_prefix("file:///");
+        let prefix = prefix.map(|it| it.trim_end_matches('/'));
+        let is_valid = prefix.is_some_and(|it| it.is_empty() || is_path(it));
+        let expected = "file:/// and an optional prefix without . or .., because volume is set";
+        if store.url.contains(['@', '?']) {
+            self.reject(&format!("{field}.url"), "must not contain @ or ?");
+        } else {
+            self.require(is_valid, &format!("{field}.url"), expected, &store.url);
+        }
+        for (name, is_set) in [
+            ("credentialsSecret", store.credentials_secret.is_some()),
+            ("workloadIdentity", store.workload_identity.is_some()),
+            ("endpoint", store.endpoint.is_some()),
+            ("region", store.region.is_some()),
+            ("addressing", store.addressing.is_some()),
+            ("caSecret", store.ca_secret.is_some()),
+        ] {
+            if is_set {
+                self.reject(&format!("{field}.{name}"), "does not apply to a volume");
+            }
+        }
+        let serial = claim
+            .strip_prefix(self.name)
+            .and_then(|it| it.strip_prefix('-'));
+        let is_nodes = serial.is_some_and(|it| it.parse::<u32>().is_ok())
+            || member_of(self.name, claim).is_some();
+        let expected = "a PVC of its own, without the name of a node (NAME-1, NAME-GROUP-1)";
+        let field = format!("{field}.volume.claimName");
+        self.require(!is_nodes, &field, expected, claim);
+    }
+
+    fn bucket(&mut self, field: &str, store: &Store) {
         let urls = [
             (
                 "url",
                 Some(&store.url),
                 &["s3", "gs", "az"][..],
-                "s3://, gs:// or az://, a bucket and an optional prefix",
+                "s3://, gs:// or az://, a bucket and an optional prefix (file:/// needs volume)",
             ),
             (
                 "endpoint",
@@ -195,12 +259,6 @@ impl Checker<'_> {
         if store.credentials_secret.is_some() == store.workload_identity.is_some() {
             let problem = "needs exactly one of credentialsSecret and workloadIdentity";
             self.reject(field, problem);
-        }
-        if store.require_encryption && store.encryption_secret.is_none() {
-            self.reject(
-                &format!("{field}.requireEncryption"),
-                "needs encryptionSecret",
-            );
         }
         if store.addressing.is_some() && !store.url.starts_with("s3://") {
             self.reject(&format!("{field}.addressing"), "needs an s3:// URL");
@@ -292,7 +350,7 @@ impl Checker<'_> {
 
     fn needs(&mut self, field: &'static str, needs: Interface, given: Interface) {
         if needs != given {
-            self.0.push(Invalid::OtherInterface {
+            self.errors.push(Invalid::OtherInterface {
                 field,
                 needs,
                 given,

@@ -195,6 +195,7 @@ fn assemble(
         pod_template: checked.pod_template,
         interface_options: checked.interface_options,
         hibernated: spec.hibernated,
+        protected: spec.deletion_protection,
         operator_namespace: settings.operator_namespace.clone(),
         version: settings.version.clone(),
     }
@@ -246,6 +247,7 @@ impl Validator {
             services: services::validate(spec, &mut self.0),
             relay: (spec.relay.as_ref()).map(|given| relay::validate(given, &mut self.0)),
             pod_template: pod_template::validate(spec.pod_template.as_ref(), &mut self.0),
+            backups: backup::validate(&name, spec, &mut self.0),
             name,
             namespace: self.present("metadata.namespace", meta.namespace.clone()),
             uid: self.present("metadata.uid", meta.uid.clone()),
@@ -254,7 +256,6 @@ impl Validator {
             storage: self.storage(&spec.storage, size_bytes),
             scrub: scrub::validate(&spec.scrub, &mut self.0),
             interface_options: interface::validate(spec, size_bytes, &mut self.0),
-            backups: backup::validate(spec, &mut self.0),
             detection: self.detection(&spec.failover.detection),
             replace_after: self.millis(
                 "spec.failover.replaceAfterMs",

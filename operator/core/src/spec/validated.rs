@@ -132,6 +132,8 @@ pub struct ValidatedCluster {
     pub interface_options: InterfaceOptions,
     /// Whether the cluster is hibernated, and so runs no pods.
     pub hibernated: bool,
+    /// `spec.deletionProtection`: the PVCs and the CAs have no owner, and so outlive the cluster.
+    pub protected: bool,
     /// The namespace the operator runs in.
     pub operator_namespace: String,
     /// The operator's version.

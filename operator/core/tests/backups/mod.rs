@@ -2,6 +2,7 @@
 
 mod archiving;
 mod mirror;
+mod on_create;
 mod resources;
 mod restore;
 mod verification;

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use standby_operator_core::resources::backup::{self, TaskObjects};
 use standby_operator_core::resources::{network_policy, pod};
-use standby_operator_core::spec::validate::{ValidatedCluster, validate};
+use standby_operator_core::spec::validate::{ValidatedCluster, validate, validate_for_failover};
 
 use super::{START, resource, settings, store, time};
 
@@ -38,7 +38,23 @@ fn mistakes_name_their_field() {
     let at = |url: &str| backup("store", json!({"url": url, "workloadIdentity": {}}));
     let restore = |field: &str, value: Value| json!({"bootstrap": {"restore": {"store": store(), field: value}}});
     let etcd = |url: &str| json!({"bootstrap": {"etcd": {"endpoints": [url]}}});
+    let on = |url: &str, claim: &str| {
+        backup("store", json!({"url": url, "volume": {"claimName": claim}}))
+    };
+    let with_cloud =
+        json!({"url": "file:///", "volume": {"claimName": "b"}, "workloadIdentity": {}});
     for (spec, expected) in [
+        (on("file:///a/../b", "b"), "store.url must be file:///"),
+        (on("s3://bucket", "b"), "store.url must be file:///"),
+        (on("file:///", "db-1"), "claimName must be a PVC of its own"),
+        (
+            on("file:///", "db-eu-2"),
+            "claimName must be a PVC of its own",
+        ),
+        (
+            backup("store", with_cloud),
+            "workloadIdentity does not apply",
+        ),
         (etcd("http://root:password@a:1"), "must not contain @"),
         (etcd("http://a:65536"), "etcd.endpoints must be http"),
         (etcd("http://fd00::1:2379"), "etcd.endpoints must be http"),
@@ -201,4 +217,50 @@ fn store_options_and_the_verification_class_reach_their_pods() {
         assert!(arguments.contains("--addressing=virtual-hosted"));
         assert_eq!(arguments.contains("--require-encryption"), reads);
     }
+}
+
+#[test]
+fn volume_is_mounted_in_every_pod_that_uses_the_store() {
+    for (url, expected) in [
+        ("file:///", "file:///shop/db"),
+        ("file:///a/", "file:///a/shop/db"),
+    ] {
+        let store = json!({"url": url, "volume": {"claimName": "db-backups"}});
+        let cluster = validated(json!({"backup": {"store": store}}));
+        let archive = cluster.backups.archive.as_ref().unwrap();
+        for objects in [
+            archiver(&store),
+            backup::verification(&cluster, archive, time(START), 1 << 30),
+            backup::restore_if_present(&cluster, archive, "pvc-1"),
+            restore(&json!({"restore": {"store": store}})),
+        ] {
+            let flags = format!("--url={expected} --volume-dir=/mnt/backups ");
+            assert!(arguments(&objects).contains(&flags));
+            assert_eq!(objects.store_claim(), Some("db-backups"));
+        }
+        let location = backup::location(&cluster, &archive.store);
+        assert_eq!(location, format!("{expected} on PVC db-backups"));
+    }
+    assert_eq!(archiver(&store()).store_claim(), None);
+}
+
+#[test]
+fn restore_on_creation_uses_the_account_that_the_store_trusts() {
+    let store = json!({"url": "s3://bucket", "workloadIdentity": {}});
+    let cluster = validated(json!({"backup": {"store": store}}));
+    let archive = cluster.backups.archive.as_ref().unwrap();
+    let objects = backup::restore_if_present(&cluster, archive, "pvc-1");
+    assert_eq!(objects.account, archiver(&store).account);
+    assert_eq!(
+        json!(objects.pod)["spec"]["serviceAccountName"],
+        "db-backup"
+    );
+}
+
+#[test]
+fn invalid_spec_still_forbids_an_empty_start() {
+    let backup = json!({"store": store(), "onCreate": "RestoreIfPresent", "retention": "7d"});
+    let salvaged =
+        validate_for_failover(&resource(json!({"backup": backup})), &settings(), None, 1);
+    assert!(salvaged.unwrap().backups.may_restore());
 }

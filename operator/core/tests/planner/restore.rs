@@ -14,8 +14,8 @@ use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed};
 fn restored() -> Observation {
     let mut observation = observed(None);
     observation.cluster.bootstrap = Some(BootstrapFacts {
-        had_view: false,
         restored_pvc: Some("pvc-1".into()),
+        ..BootstrapFacts::default()
     });
     observation.report_of(1).last = Position::new(Epoch(0), Index(10));
     observation.report_of(2).last = Position::START;

@@ -96,7 +96,7 @@ fn finish(driver: &mut Driver, batches: Vec<Batch>, result: &WriteResult) -> Vec
         }),
         Batch::Backups(actions) => BatchDone::Backups(BackupsDone {
             actions: actions.into_iter().map(|it| (it, result.clone())).collect(),
-            warning: None,
+            warnings: Vec::new(),
         }),
     });
     done.flat_map(|done| driver.reconciler.finish_batch(done, driver.now))

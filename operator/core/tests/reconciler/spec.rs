@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use standby_api::v1alpha1::reasons::EventReason;
 use standby_core::Epoch;
-use standby_operator_core::model::Action;
+use standby_operator_core::model::{Action, cluster_facts};
 use standby_operator_core::reconciler::Effect;
 use standby_operator_core::tracker::Tracker;
 
@@ -31,6 +31,21 @@ fn invalid_edit_keeps_the_last_valid_spec_and_emits_one_event() {
     }
     driver.load(&resource("c0ffee", &valid_spec()), None);
     assert_eq!(driver.reconciler.spec().error(), None);
+}
+
+#[test]
+fn invalid_edit_can_turn_deletion_protection_on_but_not_off() {
+    let mut driver = Driver::steady();
+    for protection in [true, false] {
+        let mut spec = invalid_spec();
+        spec["deletionProtection"] = json!(protection);
+        let resource = resource("c0ffee", &spec);
+        driver.load(&resource, None);
+        let cluster = driver.reconciler.spec().cluster().expect("a spec");
+        assert!(cluster_facts(cluster, &resource).protected);
+    }
+    driver.load(&resource("c0ffee", &valid_spec()), None);
+    assert!(!driver.reconciler.spec().cluster().unwrap().protected);
 }
 
 #[test]

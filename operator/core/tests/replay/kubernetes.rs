@@ -15,7 +15,7 @@ impl Sim {
             Action::CreatePvc { node, bytes } => {
                 let pvc = Pvc {
                     uid: format!("pvc-{number}"),
-                    owned: !self.cluster.retain_volumes,
+                    owned: !self.cluster.retain_volumes && !self.cluster.protected,
                     bytes: *bytes,
                     class: self.cluster.desired_for(node).storage_class.clone(),
                     incarnation: self.incarnation,

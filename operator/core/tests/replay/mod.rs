@@ -13,6 +13,7 @@ mod kubernetes;
 mod lifecycle;
 mod nodes;
 mod observation;
+mod protection;
 mod repairs;
 mod rollouts;
 mod scenarios;

@@ -11,7 +11,7 @@ use standby_api::v1alpha1::{NodeRole, StandbyCluster};
 use standby_core::{ClusterId, NodeId, View};
 use standby_operator_core::resources::endpoint_slice::{self, Family, Target};
 use standby_operator_core::resources::service::{self, Access};
-use standby_operator_core::resources::{meta, network_policy, pdb, pod, pvc, view};
+use standby_operator_core::resources::{meta, network_policy, pdb, pki, pod, pvc, secret, view};
 use standby_operator_core::spec::validate::{
     Invalid, Settings, ValidatedCluster, validate, validate_for_failover,
 };
@@ -365,6 +365,25 @@ fn network_policy_can_be_disabled() {
         "storage": { "size": "1Gi" }, "networkPolicy": { "enabled": false },
     }));
     assert_eq!(network_policy::network_policy(&open), None);
+}
+
+#[test]
+fn protection_takes_the_owner_from_pvcs_and_cas_and_restarts_no_pod() {
+    let groups = json!([{"name": "eu"}]);
+    let spec =
+        json!({"storage": {"size": "1Gi"}, "deletionProtection": true, "replicaGroups": groups});
+    let cluster = validate(&resource("db", &spec), &settings(), None).expect("a valid spec");
+    let ca = pki::Authority::new("db", "shop", jiff::Timestamp::now()).expect("a CA");
+    for metadata in [
+        pvc::volume_claim(&cluster, "db-1", 0).metadata,
+        pvc::volume_claim(&cluster, "db-eu-1", 0).metadata,
+        secret::authority(&cluster, &ca).metadata,
+    ] {
+        assert_eq!(metadata.owner_references, None);
+        assert!(!metadata.labels.unwrap().contains_key(meta::LABEL_RELEASE));
+    }
+    let protected = pod_with(&json!({"deletionProtection": true}), "db-1");
+    assert_eq!(protected, pod_with(&json!({}), "db-1"));
 }
 
 #[test]

@@ -37,6 +37,7 @@ pub fn cluster_facts() -> ClusterFacts {
         wanted: vec!["db-1".into(), "db-2".into(), "db-3".into()],
         deleting: false,
         retain_volumes: false,
+        protected: false,
         may_go_alone: false,
         automatic: true,
         synchronous_standbys: 1,

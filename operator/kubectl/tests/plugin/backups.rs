@@ -121,7 +121,13 @@ async fn restore_prints_the_spec_of_the_source_with_a_bootstrap() {
 async fn restore_needs_only_the_manifest_of_a_lost_cluster() {
     let server = Server::with(&[]);
     let line = format!("restore db --from-file {SAMPLE} --from gone/orders --revision 7");
-    let restore = &manifest(&server, &line).await["spec"]["bootstrap"]["restore"];
+    let spec = &manifest(&server, &line).await["spec"];
+    assert_eq!(
+        spec["backup"].get("onCreate"),
+        None,
+        "it would ignore the target"
+    );
+    let restore = &spec["bootstrap"]["restore"];
     assert_eq!(restore["namespace"], "gone");
     assert_eq!(restore["name"], "orders");
     assert_eq!(restore["target"], json!({"revision": 7}));

@@ -49,6 +49,7 @@ fn cluster(available: bool) -> ClusterFacts {
         sites: Sites::default(),
         desired: DesiredResources::default(),
         retain_volumes: false,
+        protected: false,
         may_go_alone: available,
         automatic: true,
         synchronous_standbys: 1,

@@ -103,7 +103,12 @@ pub(super) async fn run(
         if let (TaskAction::Create(Task::Verify, _), Ok(())) = (&action, &result)
             && let Some(class) = verification_class(context, key, cluster)
         {
-            done.warning = apply::backup::retention_warning(context, &class).await;
+            let warning = apply::backup::retention_warning(context, &class).await;
+            done.warnings.extend(warning);
+        }
+        if let (TaskAction::Create(Task::Archive | Task::Verify, _), Ok(())) = (&action, &result) {
+            let warning = apply::backup::store_volume_warning(context, cluster).await;
+            done.warnings.extend(warning);
         }
         let result = write_result(context, "backup", result);
         done.actions.push((action, result));

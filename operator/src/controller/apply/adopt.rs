@@ -1,9 +1,10 @@
 //! Makes the cluster the owner of objects that have none, so that they are deleted with it. Nothing
-//! else depends on this, because an API server may refuse a change of owner.
+//! else depends on this, because an API server may refuse a change of owner. The CAs of a
+//! protected cluster are the exception: they lose their owner.
 
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::ResourceExt;
-use kube::api::{Api, Patch, PatchParams};
+use kube::api::{Api, PartialObjectMeta, Patch, PatchParams};
 use serde_json::{Value, json};
 use standby_api::site::site_secret_name;
 use standby_api::{StandbyView, names};
@@ -33,15 +34,22 @@ pub async fn orphan(
     }
 }
 
-/// Adopts the cluster's Secrets if `authority`, the CA's, has no owner. Secrets are not cached, so
-/// the CA stands for all of them, and is adopted last.
+/// Gives the cluster's Secrets their owners. Secrets are not cached, so the one that is adopted last
+/// stands for all: `authority`, the CA's, or the operator's if the cluster is protected.
 pub(super) async fn secrets(
     context: &Context,
     cluster: &ValidatedCluster,
     authority: &Secret,
     pods: &[String],
 ) -> Result<(), ApiError> {
-    if !is_orphan(cluster, authority) {
+    let are_orphans = if cluster.protected {
+        retain_authorities(context, cluster).await?;
+        let found = read(context, cluster, &secret::operator_name(&cluster.name)).await?;
+        found.is_some_and(|found| is_orphan(cluster, &found))
+    } else {
+        is_orphan(cluster, authority)
+    };
+    if !are_orphans {
         return Ok(());
     }
     let mut all: Vec<String> = pods.iter().map(|pod| secret::node_name(pod)).collect();
@@ -61,18 +69,53 @@ pub(super) async fn secrets(
     all.extend([
         secret::client_name(&cluster.name),
         secret::operator_name(&cluster.name),
-        secret::feed_authority_name(&cluster.name),
-        authority.name_any(),
     ]);
-    let api: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace);
+    if !cluster.protected {
+        all.extend(authority_names(cluster));
+    }
     for name in all {
-        let what = format!("read Secret {name}");
-        let found = call_api(BACKGROUND, what, api.get_metadata_opt(&name)).await?;
+        let found = read(context, cluster, &name).await?;
         if let Some(found) = found.filter(|found| is_orphan(cluster, found)) {
             own::<Secret>(context, cluster, &name, json!({"uid": found.uid()})).await?;
         }
     }
     Ok(())
+}
+
+/// Removes the cluster from the owners of its CAs, so that they outlive it.
+pub(super) async fn retain_authorities(
+    context: &Context,
+    cluster: &ValidatedCluster,
+) -> Result<(), ApiError> {
+    for name in authority_names(cluster) {
+        let Some(found) = read(context, cluster, &name).await? else {
+            continue;
+        };
+        let owners = found.owner_references();
+        let others: Vec<_> = owners.iter().filter(|it| it.uid != cluster.uid).collect();
+        if others.len() < owners.len() {
+            info!(secret = name, "retaining");
+            let labels = json!({meta::LABEL_RELEASE: null});
+            let metadata = json!({"uid": found.uid(), "ownerReferences": others, "labels": labels});
+            patch::<Secret>(context, cluster, ("retain", &name), metadata).await?;
+        }
+    }
+    Ok(())
+}
+
+/// The Secrets of the feed CA and of the cluster's CA.
+fn authority_names(cluster: &ValidatedCluster) -> [String; 2] {
+    [secret::feed_authority_name, secret::authority_name].map(|name| name(&cluster.name))
+}
+
+async fn read(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    name: &str,
+) -> Result<Option<PartialObjectMeta<Secret>>, ApiError> {
+    let api: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace);
+    let what = format!("read Secret {name}");
+    call_api(BACKGROUND, what, api.get_metadata_opt(name)).await
 }
 
 /// Whether the operator created an object for a cluster of this name, and it has lost its owner.
@@ -90,6 +133,16 @@ async fn own<K: Object>(
     mut metadata: Value,
 ) -> Result<(), ApiError> {
     metadata["ownerReferences"] = json!([meta::owner(cluster)]);
+    info!(kind = %K::kind(&()), name, "adopting");
+    patch::<K>(context, cluster, ("adopt", name), metadata).await
+}
+
+async fn patch<K: Object>(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    (verb, name): (&str, &str),
+    metadata: Value,
+) -> Result<(), ApiError> {
     let patch = Patch::Merge(json!({"metadata": metadata}));
     let params = PatchParams {
         field_manager: Some(MANAGER.into()),
@@ -97,9 +150,8 @@ async fn own<K: Object>(
     };
     let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let kind = K::kind(&());
-    info!(%kind, name, "adopting");
     let call = api.patch_metadata(name, &params, &patch);
-    ignore_gone(call_api(BACKGROUND, format!("adopt {kind} {name}"), call).await)
+    ignore_gone(call_api(BACKGROUND, format!("{verb} {kind} {name}"), call).await)
 }
 
 #[cfg(test)]

@@ -1,8 +1,10 @@
 //! Creates and deletes the pods that archive, verify and restore.
 
-use k8s_openapi::api::core::v1::{Pod, ServiceAccount};
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
+use kube::ResourceExt;
 use kube::api::{Api, DeleteParams};
+use standby_api::names;
 use standby_api::v1alpha1::reasons::EventReason;
 use standby_operator_core::backup::TaskAction;
 use standby_operator_core::model::Event;
@@ -14,7 +16,7 @@ use super::StepError;
 use super::objects::{apply_own, create, delete_own, exactly, ignore_gone};
 use super::storage::storage_class;
 use crate::context::Context;
-use crate::k8s::call::{BACKGROUND, call_api};
+use crate::k8s::call::{ApiError, BACKGROUND, call_api};
 
 /// Executes one action. It is safe to repeat.
 pub async fn execute(
@@ -52,6 +54,15 @@ async fn start(
     objects: &TaskObjects,
 ) -> Result<(), StepError> {
     let name = task.pod_name(&cluster.name);
+    if let Some(claim) = objects.store_claim() {
+        let found = read_claim(context, cluster, claim).await?;
+        let labels = found.as_ref().map(ResourceExt::labels);
+        // Validation knows only the names of this cluster's nodes.
+        if labels.is_some_and(|it| it.contains_key(names::LABEL_INSTANCE)) {
+            let claim = claim.to_owned();
+            return Err(StepError::NodeVolume { claim });
+        }
+    }
     info!(pod = name, "creating");
     if let Some(account) = &objects.account {
         apply_own(context, cluster, account).await?;
@@ -77,6 +88,40 @@ pub async fn retention_warning(context: &Context, class: &str) -> Option<Event> 
         );
         Event::new(EventReason::VerificationVolumeRetained, message)
     })
+}
+
+/// The warning for backups on a volume that is deleted with its PVC, and so with the namespace. What
+/// cannot be read gives none, and is read again for the next verification.
+pub async fn store_volume_warning(context: &Context, cluster: &ValidatedCluster) -> Option<Event> {
+    let store = &cluster.backups.archive.as_ref()?.store;
+    let claim = &store.volume.as_ref()?.claim_name;
+    let spec = read_claim(context, cluster, claim).await.ok()??.spec?;
+    let policy = if let Some(name) = spec.volume_name.filter(|it| !it.is_empty()) {
+        let volumes: Api<PersistentVolume> = Api::all(context.client.clone());
+        let what = format!("read PersistentVolume {name}");
+        let volume = call_api(BACKGROUND, what, volumes.get(&name)).await.ok()?;
+        volume.spec?.persistent_volume_reclaim_policy?
+    } else {
+        let class = storage_class(context, &spec.storage_class_name?).await;
+        class.ok()??.reclaim_policy?
+    };
+    (policy != "Retain").then(|| {
+        let message = format!(
+            "deleting PVC {claim} or its namespace also deletes the backups on it; set \
+             spec.persistentVolumeReclaimPolicy of its PersistentVolume to Retain"
+        );
+        Event::new(EventReason::BackupVolumeNotRetained, message)
+    })
+}
+
+async fn read_claim(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    name: &str,
+) -> Result<Option<PersistentVolumeClaim>, ApiError> {
+    let api: Api<PersistentVolumeClaim> =
+        Api::namespaced(context.client.clone(), &cluster.namespace);
+    call_api(BACKGROUND, format!("read PVC {name}"), api.get_opt(name)).await
 }
 
 /// Deletes what only a deleted pod needed, so that no account keeps access to the store.
@@ -106,3 +151,6 @@ async fn remove_unused(
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;

@@ -10,7 +10,7 @@ use standby_api::v1alpha1::{StandbyCluster, StandbyView};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
-use super::StepError;
+use super::{StepError, adopt};
 use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, call_api};
 use crate::key::Key;
@@ -31,6 +31,14 @@ pub async fn release(context: &Context, cluster: &ValidatedCluster) -> Result<()
     };
     if found.metadata.deletion_timestamp.is_none() || found.uid().as_deref() != Some(&cluster.uid) {
         return Ok(());
+    }
+    // The cluster may have been paused since it became protected.
+    if cluster.protected {
+        let kept = adopt::retain_authorities(context, cluster).await;
+        // Deleting the namespace removes the operator's role, and deletes the Secrets in any case.
+        if kept.is_err() && !namespace_is_terminating(context, &key.namespace).await {
+            kept?;
+        }
     }
     // Only after the live check above: the cache may show an earlier resource with this name.
     release_view(context, &key).await?;

@@ -90,6 +90,15 @@ watch, create, patch and delete daemonsets.apps"
         /// What is wrong with it.
         problem: String,
     },
+    /// The PVC of a store belongs to a node.
+    #[error(
+        "store.volume.claimName: PVC {claim} is the data volume of a node, which the operator may delete; backups \
+need a PVC of their own"
+    )]
+    NodeVolume {
+        /// Its name.
+        claim: String,
+    },
     /// A Secret of an earlier cluster with the same name still exists.
     #[error(
         "Secret {secret} belongs to an earlier cluster with this name and has not been garbage-collected yet; \

@@ -1,4 +1,4 @@
-//! The reasons of the conditions `BackedUp` and `Restored`.
+//! The reasons of the conditions `BackedUp`, `Restored` and `EarlierArchive`.
 
 string_enum! {
     /// The state of backups or of a restore. Those from `InvalidConfiguration` to `CutoverAborted`
@@ -24,7 +24,7 @@ string_enum! {
         Restored = "Restored",
         /// `Restored`: the restore is starting or running.
         Restoring = "Restoring",
-        /// `Restored`: the cluster has data from elsewhere, so `spec.bootstrap` was ignored.
+        /// `Restored`: the cluster has data from elsewhere, so nothing was restored.
         NotRestored = "NotRestored",
         /// `Stalled`: the restore failed; `Restored` has the cause.
         RestoreFailed = "RestoreFailed",
@@ -90,5 +90,9 @@ string_enum! {
         CuttingOver = "CuttingOver",
         /// `Restored`: the mirror does not run, or does not report.
         MirrorUnavailable = "MirrorUnavailable",
+        /// `Restored`: `backup.onCreate` found no archive, so the cluster starts empty.
+        NoArchive = "NoArchive",
+        /// `EarlierArchive`: the cluster did not start with the data of that archive.
+        ArchiveIgnored = "ArchiveIgnored",
     }
 }

@@ -119,7 +119,13 @@ string_enum! {
         VerificationFailed = "VerificationFailed",
         /// The storage class keeps the temporary volume of every verification.
         VerificationVolumeRetained = "VerificationVolumeRetained",
-        /// The data that `spec.bootstrap` names is on the first node's volume.
+        /// The backups are on a volume that is deleted with its namespace.
+        BackupVolumeNotRetained = "BackupVolumeNotRetained",
+        /// The store holds backups of an earlier cluster with this name, which were not restored.
+        EarlierArchive = "EarlierArchive",
+        /// `backup.onCreate` found no archive, so the cluster starts empty.
+        NoArchive = "NoArchive",
+        /// The data that `spec.bootstrap` or `backup.onCreate` names is on the first node's volume.
         Restored = "Restored",
         /// A restore failed, or `spec.bootstrap` was ignored.
         RestoreFailed = "RestoreFailed",
@@ -201,6 +207,9 @@ impl EventReason {
             | Self::ArchiveDamaged
             | Self::VerificationFailed
             | Self::VerificationVolumeRetained
+            | Self::BackupVolumeNotRetained
+            | Self::EarlierArchive
+            | Self::NoArchive
             | Self::RestoreFailed
             | Self::SourceFrozen
             | Self::NodeSlow

@@ -15,8 +15,8 @@ use crate::resources::backup::Task;
 pub struct BackupsDone {
     /// Each action, with its result.
     pub actions: Vec<(TaskAction, WriteResult)>,
-    /// A warning about a pod that was created.
-    pub warning: Option<Event>,
+    /// Warnings about the pods that were created.
+    pub warnings: Vec<Event>,
 }
 
 #[derive(Debug, Default)]

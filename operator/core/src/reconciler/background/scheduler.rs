@@ -120,16 +120,16 @@ impl Reconciler {
     /// Completes a batch, and returns the Events to emit.
     pub fn finish_batch(&mut self, done: BatchDone, now: Micros) -> Vec<Event> {
         let (lanes, refusals) = (&mut self.lanes, &mut self.tracker.refusals);
-        let (mut events, warning) = match done {
+        let (mut events, warnings) = match done {
             BatchDone::Route(done) => {
                 let lane = lanes.route(done.batch.route);
-                (lane.finish(done, refusals, now), None)
+                (lane.finish(done, refusals, now), Vec::new())
             }
-            BatchDone::Groups(done) => (lanes.groups.finish(done, refusals, now), None),
-            BatchDone::Backups(done) => (lanes.backups.finish(done.actions, now), done.warning),
+            BatchDone::Groups(done) => (lanes.groups.finish(done, refusals, now), Vec::new()),
+            BatchDone::Backups(done) => (lanes.backups.finish(done.actions, now), done.warnings),
         };
         events.retain(|event| self.should_emit(event));
-        events.extend(warning);
+        events.extend(warnings);
         events
     }
 

@@ -2,12 +2,36 @@
 
 use std::fmt::Display;
 
-use k8s_openapi::api::core::v1::{SecretVolumeSource, Volume, VolumeMount};
+use k8s_openapi::api::core::v1::{
+    PersistentVolumeClaimVolumeSource, SecretVolumeSource, Volume, VolumeMount,
+};
 use standby_api::backup::{Addressing, Checksum, Store};
 use standby_api::migration::EtcdSource;
 
 use crate::resources::limits;
 use crate::spec::validate::ValidatedCluster;
+
+/// The name under which a store's PVC is in a pod, and in the flag `--volume-dir`.
+pub(super) const STORE_VOLUME: &str = "volume";
+/// Where it is mounted.
+const STORE_DIR: &str = "/mnt/backups";
+
+/// The URL of `directory` below that of the store.
+pub(super) fn url(store: &Store, directory: &str) -> String {
+    let (scheme, path) = store.url.split_once("://").unwrap_or_default();
+    format!("{scheme}://{}{directory}", path.trim_end_matches('/'))
+}
+
+/// A volume that is the PVC `name`.
+pub(super) fn claim(name: String) -> Volume {
+    Volume {
+        persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
+            claim_name: name,
+            read_only: None,
+        }),
+        ..Volume::default()
+    }
+}
 
 pub(super) struct Command {
     pub arguments: Vec<String>,
@@ -46,8 +70,14 @@ impl Command {
         let mut command = Self::bare(verb);
         command.flag("interface", cluster.profile().name);
         command.flag("log-format", "json");
-        let root = store.url.trim_end_matches('/');
-        command.flag("url", format!("{root}{directory}"));
+        command.flag("url", url(store, directory));
+        if let Some(volume) = &store.volume {
+            command.mount(
+                STORE_VOLUME,
+                STORE_DIR.to_owned(),
+                claim(volume.claim_name.clone()),
+            );
+        }
         command.optional("endpoint", store.endpoint.as_ref());
         command.optional("region", store.region.as_ref());
         let is_virtual = store.addressing == Some(Addressing::VirtualHosted);

@@ -48,6 +48,7 @@ fn convert(report: v1::ArchiveReport, at: Micros) -> ArchiveReport {
         failure: has_failed.then_some((report.failure_reason, report.failure_message)),
         gap: report.gap,
         damage: Some(report.damage).filter(|text| !text.is_empty()),
+        unrelated: report.unrelated_archives,
     }
 }
 

@@ -1,7 +1,8 @@
 use http::Method;
 
 use super::*;
-use crate::test_support::{cluster, context, failure, serve};
+use crate::controller::apply::finalizers;
+use crate::test_support::{cluster, context, failure, serve, storing_context};
 
 fn secret_named(name: &str, labels: &Value) -> Value {
     json!({"metadata": {"name": name, "uid": name, "labels": labels}})
@@ -42,4 +43,49 @@ async fn restored_secrets_are_adopted_with_the_ca_last_and_foreign_ones_are_not(
     assert_eq!(first["metadata"]["uid"], "db-client-tls");
     assert_eq!(last["metadata"]["uid"], "db-ca");
     run.await.expect("task finishes").expect("they are adopted");
+}
+
+#[tokio::test]
+async fn cas_of_a_protected_cluster_lose_their_owner_and_are_not_adopted() {
+    let mut cluster = cluster();
+    cluster.protected = true;
+    let orphan = |name| secret_named(name, &json!({names::LABEL_CLUSTER: "db"}));
+    let other = json!({"apiVersion": "v1", "kind": "ConfigMap", "name": "other", "uid": "other"});
+    let mut feed = orphan("db-feed-ca");
+    feed["metadata"]["ownerReferences"] = json!([meta::owner(&cluster), other]);
+    let (context, store) = storing_context(&[
+        ("secrets/db-ca", orphan("db-ca")),
+        ("secrets/db-feed-ca", feed),
+        ("secrets/db-operator-tls", orphan("db-operator-tls")),
+    ]);
+    let authority = serde_json::from_value(orphan("db-ca")).expect("a Secret");
+    let adopted = secrets(&context, &cluster, &authority, &[]).await;
+    adopted.expect("the owners are set");
+    let owners = |name: &str| store.lock()[name]["metadata"]["ownerReferences"].clone();
+    assert_eq!(owners("secrets/db-ca"), Value::Null);
+    assert_eq!(owners("secrets/db-feed-ca"), json!([other]));
+    assert_eq!(owners("secrets/db-operator-tls")[0]["uid"], "c0ffee");
+}
+
+#[tokio::test]
+async fn protected_cluster_is_released_only_after_its_ca() {
+    let mut cluster = cluster();
+    cluster.protected = true;
+    let mut ca = secret_named("db-ca", &json!({}));
+    ca["metadata"]["ownerReferences"] = json!([meta::owner(&cluster)]);
+    let deleted = json!({
+        "metadata": {"uid": "c0ffee", "deletionTimestamp": "2026-12-01T09:30:00Z"},
+        "spec": {"storage": {"size": "1Gi"}},
+    });
+    let (context, mut server) = context();
+    let run = tokio::spawn(async move { finalizers::release(&context, &cluster).await });
+    serve(&mut server, 200, deleted).await;
+    serve(&mut server, 404, failure(404, "NotFound")).await;
+    serve(&mut server, 200, ca).await;
+    let (_, patch) = serve(&mut server, 403, failure(403, "Forbidden")).await;
+    assert_eq!(patch["metadata"]["ownerReferences"], json!([]));
+    // The namespace is not terminating.
+    serve(&mut server, 200, json!({"metadata": {}})).await;
+    let error = run.await.expect("task finishes").unwrap_err();
+    assert!(error.to_string().contains("retain Secret db-ca"), "{error}");
 }

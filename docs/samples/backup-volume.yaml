@@ -1,0 +1,15 @@
+# A cluster that backs up to a PVC, and restores from it when it is created again. Create the PVC first, with
+# accessModes: [ReadWriteMany] and a storage class that has reclaimPolicy: Retain.
+apiVersion: standby.dev/v1alpha1
+kind: StandbyCluster
+metadata:
+  name: db
+spec:
+  deletionProtection: true
+  storage:
+    size: 1Gi
+  backup:
+    onCreate: RestoreIfPresent
+    store:
+      url: file:///standby
+      volume: {claimName: backups}
