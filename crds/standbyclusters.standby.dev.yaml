@@ -52,7 +52,7 @@ spec:
             description: 'A replicated storage cluster: one primary, a synchronous standby that has every acknowledged write, and asynchronous read replicas.'
             properties:
               backup:
-                description: Continuous backup to object storage. Raises the format level to 2.
+                description: Continuous backup to object storage or a PVC. Raises the format level to 2.
                 properties:
                   archiveInterval:
                     default: 10s
@@ -82,6 +82,12 @@ spec:
                         minLength: 1
                         type: string
                     type: object
+                  onCreate:
+                    description: What a new cluster does with earlier backups under its name.
+                    enum:
+                    - Empty
+                    - RestoreIfPresent
+                    type: string
                   resources:
                     default: {}
                     description: Compute resources of the archiver. Restores and verifications get those of a node.
@@ -176,13 +182,26 @@ spec:
                         description: Makes restores and verifications refuse objects that are not encrypted, instead of warning. Needs encryptionSecret.
                         type: boolean
                       url:
-                        description: 'The bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.'
+                        description: 'The bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. With volume, a directory on it: file:///PREFIX.'
                         maxLength: 512
                         minLength: 1
                         type: string
                         x-kubernetes-validations:
-                        - messageExpression: '''url must start with s3://, gs:// or az:// and a bucket, was "'' + self + ''"'''
-                          rule: self.matches('^(s3|gs|az)://[^/]')
+                        - messageExpression: '''url must start with s3://, gs:// or az:// and a bucket, or with file:///, was "'' + self + ''"'''
+                          rule: self.matches('^((s3|gs|az)://[^/]|file:///)')
+                        - messageExpression: '''url must not have . or .. in its path, was "'' + self + ''"'''
+                          rule: '!self.matches(''^file:.*/[.][.]?(/|$)'')'
+                      volume:
+                        description: A ReadWriteMany PVC to use instead of a bucket. The operator never creates, changes or deletes it.
+                        properties:
+                          claimName:
+                            description: Name of the PVC, in the cluster's namespace.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - claimName
+                        type: object
                       workloadIdentity:
                         description: Gets credentials from the cloud, for a ServiceAccount that the operator creates.
                         properties:
@@ -206,7 +225,11 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: exactly one of credentialsSecret and workloadIdentity must be set
-                      rule: has(self.credentialsSecret) != has(self.workloadIdentity)
+                      rule: has(self.volume) || self.url.startsWith('file:') || has(self.credentialsSecret) != has(self.workloadIdentity)
+                    - message: volume and a url of the form file:///PREFIX need each other
+                      rule: has(self.volume) == self.url.startsWith('file:')
+                    - message: volume excludes credentialsSecret, workloadIdentity, endpoint, region, addressing and caSecret
+                      rule: '!has(self.volume) || !(has(self.credentialsSecret) || has(self.workloadIdentity) || has(self.endpoint) || has(self.region) || has(self.addressing) || has(self.caSecret))'
                     - message: requireEncryption needs encryptionSecret
                       rule: '!has(self.requireEncryption) || !self.requireEncryption || has(self.encryptionSecret)'
                   verify:
@@ -370,13 +393,26 @@ spec:
                             description: Makes restores and verifications refuse objects that are not encrypted, instead of warning. Needs encryptionSecret.
                             type: boolean
                           url:
-                            description: 'The bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.'
+                            description: 'The bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. With volume, a directory on it: file:///PREFIX.'
                             maxLength: 512
                             minLength: 1
                             type: string
                             x-kubernetes-validations:
-                            - messageExpression: '''url must start with s3://, gs:// or az:// and a bucket, was "'' + self + ''"'''
-                              rule: self.matches('^(s3|gs|az)://[^/]')
+                            - messageExpression: '''url must start with s3://, gs:// or az:// and a bucket, or with file:///, was "'' + self + ''"'''
+                              rule: self.matches('^((s3|gs|az)://[^/]|file:///)')
+                            - messageExpression: '''url must not have . or .. in its path, was "'' + self + ''"'''
+                              rule: '!self.matches(''^file:.*/[.][.]?(/|$)'')'
+                          volume:
+                            description: A ReadWriteMany PVC to use instead of a bucket. The operator never creates, changes or deletes it.
+                            properties:
+                              claimName:
+                                description: Name of the PVC, in the cluster's namespace.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - claimName
+                            type: object
                           workloadIdentity:
                             description: Gets credentials from the cloud, for a ServiceAccount that the operator creates.
                             properties:
@@ -400,7 +436,11 @@ spec:
                         type: object
                         x-kubernetes-validations:
                         - message: exactly one of credentialsSecret and workloadIdentity must be set
-                          rule: has(self.credentialsSecret) != has(self.workloadIdentity)
+                          rule: has(self.volume) || self.url.startsWith('file:') || has(self.credentialsSecret) != has(self.workloadIdentity)
+                        - message: volume and a url of the form file:///PREFIX need each other
+                          rule: has(self.volume) == self.url.startsWith('file:')
+                        - message: volume excludes credentialsSecret, workloadIdentity, endpoint, region, addressing and caSecret
+                          rule: '!has(self.volume) || !(has(self.credentialsSecret) || has(self.workloadIdentity) || has(self.endpoint) || has(self.region) || has(self.addressing) || has(self.caSecret))'
                         - message: requireEncryption needs encryptionSecret
                           rule: '!has(self.requireEncryption) || !self.requireEncryption || has(self.encryptionSecret)'
                     required:
@@ -503,13 +543,26 @@ spec:
                             description: Makes restores and verifications refuse objects that are not encrypted, instead of warning. Needs encryptionSecret.
                             type: boolean
                           url:
-                            description: 'The bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.'
+                            description: 'The bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. With volume, a directory on it: file:///PREFIX.'
                             maxLength: 512
                             minLength: 1
                             type: string
                             x-kubernetes-validations:
-                            - messageExpression: '''url must start with s3://, gs:// or az:// and a bucket, was "'' + self + ''"'''
-                              rule: self.matches('^(s3|gs|az)://[^/]')
+                            - messageExpression: '''url must start with s3://, gs:// or az:// and a bucket, or with file:///, was "'' + self + ''"'''
+                              rule: self.matches('^((s3|gs|az)://[^/]|file:///)')
+                            - messageExpression: '''url must not have . or .. in its path, was "'' + self + ''"'''
+                              rule: '!self.matches(''^file:.*/[.][.]?(/|$)'')'
+                          volume:
+                            description: A ReadWriteMany PVC to use instead of a bucket. The operator never creates, changes or deletes it.
+                            properties:
+                              claimName:
+                                description: Name of the PVC, in the cluster's namespace.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - claimName
+                            type: object
                           workloadIdentity:
                             description: Gets credentials from the cloud, for a ServiceAccount that the operator creates.
                             properties:
@@ -533,7 +586,11 @@ spec:
                         type: object
                         x-kubernetes-validations:
                         - message: exactly one of credentialsSecret and workloadIdentity must be set
-                          rule: has(self.credentialsSecret) != has(self.workloadIdentity)
+                          rule: has(self.volume) || self.url.startsWith('file:') || has(self.credentialsSecret) != has(self.workloadIdentity)
+                        - message: volume and a url of the form file:///PREFIX need each other
+                          rule: has(self.volume) == self.url.startsWith('file:')
+                        - message: volume excludes credentialsSecret, workloadIdentity, endpoint, region, addressing and caSecret
+                          rule: '!has(self.volume) || !(has(self.credentialsSecret) || has(self.workloadIdentity) || has(self.endpoint) || has(self.region) || has(self.addressing) || has(self.caSecret))'
                         - message: requireEncryption needs encryptionSecret
                           rule: '!has(self.requireEncryption) || !self.requireEncryption || has(self.encryptionSecret)'
                       target:
@@ -571,6 +628,9 @@ spec:
                 x-kubernetes-validations:
                 - message: exactly one of restore, etcdSnapshot and etcd must be set
                   rule: '[has(self.restore), has(self.etcdSnapshot), has(self.etcd)].exists_one(set, set)'
+              deletionProtection:
+                description: Makes the API server refuse to delete this cluster or its namespace. If the cluster is deleted anyway, as with its CRD, the PVCs and the CAs are kept for a new cluster with the same name.
+                type: boolean
               durability:
                 default: Strict
                 description: 'What happens to writes when there is no synchronous standby. Strict: they wait until another node is in sync. Available: the primary may acknowledge them alone.'
@@ -1955,7 +2015,7 @@ spec:
                 description: |-
                   The conditions Ready, Available, Safe, Reconciling, Stalled, GroupsInSync, Replicating,
                   SitesConnected, BackedUp, Restored, RelayReady, ServiceRefused, Importing, StorageWarning,
-                  SlowNodes and DataDamaged.
+                  SlowNodes, DataDamaged and EarlierArchive.
                 items:
                   properties:
                     lastTransitionTime:
@@ -1979,7 +2039,7 @@ spec:
                   - status
                   - type
                   type: object
-                maxItems: 16
+                maxItems: 24
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
@@ -2463,6 +2523,21 @@ spec:
                 description: Number of pods.
                 format: int32
                 type: integer
+              restoreFallback:
+                description: Set if backup.onCreate found no archive, so that the cluster uses spec.bootstrap or starts empty.
+                properties:
+                  location:
+                    description: Where the archive was looked for.
+                    maxLength: 2048
+                    type: string
+                  pvcUid:
+                    description: UID of the first node's PVC.
+                    maxLength: 64
+                    type: string
+                required:
+                - location
+                - pvcUid
+                type: object
               restoredFrom:
                 description: ID of the cluster whose backup this one was restored from.
                 maxLength: 64
