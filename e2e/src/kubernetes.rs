@@ -7,10 +7,11 @@ use std::time::Duration;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Namespace, Node, PersistentVolume, Pod};
-use kube::api::{Api, DeleteParams, ListParams, ObjectMeta, PostParams};
+use kube::api::{Api, DeleteParams, ListParams, ObjectMeta, Patch, PatchParams, PostParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
+use standby_api::v1alpha1::StandbyCluster;
 use tokio::process::Command;
 
 use crate::command::{self, poll_until};
@@ -221,6 +222,26 @@ impl Kubernetes {
         })
     }
 
+    /// Turns off the deletion protection of every cluster in a namespace.
+    pub async fn unprotect(&self, namespace: &str) -> Result<()> {
+        let clusters: Api<StandbyCluster> = self.objects(namespace);
+        let listed = match clusters.list_metadata(&ListParams::default()).await {
+            // The CRD is not installed.
+            Err(error) if is_not_found(&error) => return Ok(()),
+            listed => listed?,
+        };
+        // Removing the field also suits the CRD of a release that lacks it.
+        let patch = Patch::Merge(serde_json::json!({"spec": {"deletionProtection": null}}));
+        for cluster in listed {
+            let (name, params) = (cluster.name_any(), PatchParams::default());
+            match clusters.patch_metadata(&name, &params, &patch).await {
+                Err(error) if !is_not_found(&error) => return Err(error.into()),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
     /// The persistent volumes bound to the PVCs of a namespace.
     pub async fn volumes_of(&self, namespace: &str) -> Result<Vec<PersistentVolume>> {
         let api: Api<PersistentVolume> = Api::all(self.client.clone());
@@ -324,13 +345,19 @@ impl TestNamespace {
     /// Starts deleting the namespace, without waiting.
     pub async fn delete(&self) -> Result<()> {
         let namespaces: Api<Namespace> = Api::all(self.api.client.clone());
-        let deleted = namespaces
-            .delete(&self.name, &DeleteParams::default())
-            .await;
-        if deleted.as_ref().is_err_and(|error| !is_not_found(error)) {
-            deleted?;
-        }
-        Ok(())
+        self.api.unprotect(&self.name).await?;
+        // The admission policy reads the clusters from a cache.
+        let what = format!("the deletion of namespace {} to be accepted", self.name);
+        poll_until(&what, COMMAND_TIMEOUT, async || {
+            match namespaces
+                .delete(&self.name, &DeleteParams::default())
+                .await
+            {
+                Err(error) if !is_not_found(&error) => Err(error.to_string()),
+                _ => Ok(()),
+            }
+        })
+        .await
     }
 
     /// Deletes the namespace and waits until it and its volumes are gone.

@@ -81,6 +81,7 @@ scenarios! {
     groups::group_partitioned: AllFailures.both_interfaces(),
     groups::group_home_lost: AllFailures.both_interfaces(),
     backup::backup_restore: AllFailures.both_interfaces().timeout(support::backups::TIMEOUT),
+    backup::backup_on_create: AllFailures.both_interfaces().timeout(support::backups::TIMEOUT),
     backup::backup_bad_input: AllFailures.etcd_only().timeout(support::backups::TIMEOUT),
     backup::backup_etcd_snapshot: AllFailures.etcd_only(),
     migration::etcd_bootstrap: AllFailures.etcd_only().timeout(support::backups::TIMEOUT),
@@ -181,6 +182,8 @@ scenarios! {
     failover::promote_with_loss: AllFailures.etcd_only(),
     // A backup taken during the previous cleanup would bring back pods that no longer run.
     failover::api_store_restored: AllFailures.after_previous_cleanup(),
+    // It deletes the CRDs, which would wait for the previous test's clusters.
+    lifecycle::deletion_protection: AllFailures.after_previous_cleanup().timeout(support::backups::TIMEOUT),
     lifecycle::registry_install: AllFailures.etcd_only().after_previous_cleanup().timeout(lifecycle::registry_install::TIMEOUT),
     // Deletes the CRDs, which needs the previous test's clusters to be gone.
     lifecycle::dist: AllFailures.etcd_only().after_previous_cleanup().timeout(lifecycle::dist::TIMEOUT),

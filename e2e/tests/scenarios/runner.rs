@@ -452,6 +452,7 @@ impl Suite {
             // Delete the test's clusters right away, so that the operators serve only the next
             // test.
             let name = &namespace.name;
+            env.cluster.api.unprotect(name).await?;
             let delete = ["-n", name, "delete", "sbc", "--all", "--wait=false"];
             env.cluster.api.kubectl(&delete).await?;
         }

@@ -5,6 +5,7 @@ pub mod adopt;
 pub mod all_features;
 pub mod bad_resources;
 pub mod delete;
+pub mod deletion_protection;
 pub mod dist;
 pub mod drain;
 pub mod drain_crowded;

@@ -40,9 +40,12 @@ impl Store {
         Ok(Self { server, directory })
     }
 
-    /// The manual's sample, pointed at this server.
+    /// The manual's sample, pointed at this server. Tests delete the cluster, and give the manifest to
+    /// older releases, so it lacks the fields that prevent that.
     pub fn sample(&self) -> String {
         SAMPLE
+            .replace("  deletionProtection: true\n", "")
+            .replace("    onCreate: RestoreIfPresent\n", "")
             .replace("https://s3.example.org", &self.server.endpoint())
             .replace("s3://backups/", &format!("s3://{BUCKET}/"))
             .replace("archiveInterval: 10s", "archiveInterval: 1s")
