@@ -167,8 +167,8 @@ impl Pass<'_> {
             ),
         };
         // A cluster that is restored from an archive follows nothing.
-        let will_follow = backups.followed().is_some() && self.status.restored_from.is_none();
-        if state.reason == Reason::Restored && will_follow {
+        let is_from_archive = backups.restores_if_present && self.status.restored_from.is_some();
+        if state.reason == Reason::Restored && backups.followed().is_some() && !is_from_archive {
             let message = format!("{}; the nodes are starting", state.message);
             return self.publish_restore(&State::fails(Reason::Restoring, message));
         }

@@ -55,7 +55,10 @@ impl World {
     /// Every node runs on an empty volume.
     fn start_empty_nodes(&mut self) {
         self.observation.nodes = observed(None).nodes;
-        (1..=3).for_each(|serial| self.observation.report_of(serial).last = Position::START);
+        for serial in 1..=3 {
+            let report = self.observation.report_of(serial);
+            (report.last, report.capabilities.level_max) = (Position::START, 2);
+        }
     }
 
     fn records_a_view(&self) -> bool {
@@ -66,6 +69,7 @@ impl World {
     fn start(&mut self) {
         self.observation = observed(Some(healthy_view()));
         self.observation.recorded_level = 2;
+        (1..=3).for_each(|serial| self.observation.report_of(serial).capabilities.level_max = 2);
         self.pass();
         self.pass();
         assert!(!self.has_pod(Task::Restore));
