@@ -47,6 +47,8 @@ spec:
     replaceSlowNodes: true
   # When rolling updates and automatic switchovers may run. Default: at any time.
   maintenance:
+    # Lower waves take a new node image first. Default: 0.
+    wave: 1
     windows:
       - schedule: "0 3 * * 6"
         timeZone: Europe/Berlin

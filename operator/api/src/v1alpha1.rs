@@ -15,10 +15,12 @@
 
 mod cluster;
 pub mod reasons;
+mod rollout;
 mod scrub;
 mod status;
 
 pub use self::cluster::{Failover, StandbyCluster, StandbyClusterSpec, Storage};
+pub use self::rollout::{HealthyPodSpec, RolloutStatus, UpgradeState, UpgradeStatus};
 pub use self::scrub::{Scrub, ScrubStatus};
 pub use self::status::{NodeStatus, StandbyClusterStatus};
 pub use crate::backup::{

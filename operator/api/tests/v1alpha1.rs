@@ -49,3 +49,13 @@ fn the_frozen_resource_has_the_current_definition_and_converts_without_loss() {
         from_value(json!(StandbyCluster::from(&frozen))).unwrap()
     );
 }
+
+#[test]
+fn the_wave_is_a_part_of_maintenance_in_manifests() {
+    let manifest = |wave| json!({"storage": {"size": "2Gi"}, "maintenance": {"wave": wave}});
+    let spec: StandbyClusterSpec = from_value(manifest(json!(2))).unwrap();
+    assert_eq!(spec.maintenance_wave, Some(2));
+    let cluster = json!(StandbyCluster::new("db", spec));
+    assert_eq!(cluster["spec"]["maintenance"], json!({"wave": 2}));
+    assert!(from_value::<StandbyClusterSpec>(manifest(json!("two"))).is_err());
+}

@@ -14,12 +14,17 @@
     clippy::duplicated_attributes,
     reason = "printer columns of the same type are not duplicates"
 )]
+#![allow(
+    dead_code,
+    reason = "`KubeSchema` copies the spec, and with `remote` nothing reads the copies"
+)]
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::rollout::MaintenanceSchema;
 use super::scrub::Scrub;
 use super::status::StandbyClusterStatus;
 use crate::backup::{Backup, Bootstrap};
@@ -98,7 +103,8 @@ use crate::zeo::ZeoOptions;
          self.metadata.name + '\": Services are named after it'".into()
     ))
 )]
-#[serde(rename_all = "camelCase")]
+// The derives yield inherent functions, which the trait impls in `rollout.rs` call.
+#[serde(rename_all = "camelCase", remote = "Self")]
 #[x_kube(
     validation = Rule::new("self.instances != 1 || self.durability == 'Available'").field_path(".instances").message(
         "instances: 1 needs durability: Available, was Strict: a single copy has no synchronous standby, so it could never acknowledge a write"
@@ -162,7 +168,11 @@ pub struct StandbyClusterSpec {
     pub failover: Failover,
     /// When planned disruptions may happen.
     #[serde(default)]
+    #[schemars(with = "MaintenanceSchema")]
     pub maintenance: Maintenance,
+    /// `maintenance.wave`: the order in which clusters take a new node image, lowest first.
+    #[serde(skip)]
+    pub maintenance_wave: Option<i32>,
     /// Stops all pods and keeps the volumes and the recorded view.
     #[serde(default)]
     pub hibernated: bool,
@@ -265,6 +275,7 @@ impl StandbyClusterSpec {
             reads: Reads::default(),
             failover: Failover::default(),
             maintenance: Maintenance::default(),
+            maintenance_wave: None,
             hibernated: false,
             deletion_protection: false,
             storage,

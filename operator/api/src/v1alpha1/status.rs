@@ -5,7 +5,8 @@
 //! view and survives the loss of the view object; `failovers`, which feeds the failover rate limit;
 //! `replicaGroups`, which has the last known state of unreachable groups; and `site.role`, which
 //! keeps a replica cluster from becoming writable by an edit of its spec.
-//! It also continues from `backup`, `mirror`, `restoredFrom`, `restoreFallback` and their requests in `orders`.
+//! It also continues from `rollout`, `backup`, `mirror`, `restoredFrom`, `restoreFallback` and their
+//! requests in `orders`.
 
 #![allow(
     clippy::doc_markdown,
@@ -16,6 +17,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
+use super::rollout::RolloutStatus;
 use super::scrub::ScrubStatus;
 use crate::backup::{BackupStatus, RestoreFallback};
 use crate::group::GroupStatus;
@@ -109,6 +111,9 @@ pub struct StandbyClusterStatus {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     #[schemars(length(max = 64))]
     pub scrubs: Vec<ScrubStatus>,
+    /// The last healthy pod specs, and the progress of an upgrade.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollout: Option<Box<RolloutStatus>>,
     /// The cluster's part in replication between sites. Unset without feed and replicaOf.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<SiteStatus>,

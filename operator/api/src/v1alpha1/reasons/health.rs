@@ -22,5 +22,7 @@ string_enum! {
         /// `Safe`, which stays true: one zone holds every complete copy, although a node runs in
         /// another.
         SingleZone = "SingleZone",
+        /// `Stalled`: the first pod of the current spec failed, and has the last healthy spec again.
+        RolledBack = "RolledBack",
     }
 }

@@ -1,0 +1,146 @@
+//! Rolling updates and upgrades: `status.rollout` and `spec.maintenance.wave`.
+
+#![allow(
+    clippy::doc_markdown,
+    reason = "kubectl explain shows these comments as plain text"
+)]
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::KubeSchema;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+use serde_json::Value;
+
+use super::cluster::StandbyClusterSpec;
+use crate::cluster::MaintenanceWindow;
+
+/// What a rolling update falls back to, and the progress of an upgrade.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct RolloutStatus {
+    /// The last pod spec on which a node became healthy, for the cluster and for each replica group.
+    /// Every new pod but the one under trial is built from it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16))]
+    pub last_healthy: Vec<HealthyPodSpec>,
+    /// The cluster's progress toward the operator's node image. Unset with spec.image.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<UpgradeStatus>,
+}
+
+/// A pod spec on which a node became healthy.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct HealthyPodSpec {
+    /// The replica group. Unset for the cluster's own nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
+    /// The node image.
+    pub image: String,
+    /// The healthy image before it. A return to that one waits for no other cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous_image: Option<String>,
+    /// The only CPU architecture that the image runs on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub architecture: Option<String>,
+    /// The fields of the spec that affect pods.
+    #[schemars(schema_with = "crate::schemas::embedded_object")]
+    pub spec: Value,
+    /// For an entry that was derived from a running pod: its hash, and that pod's if it differs.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub hash_aliases: BTreeMap<String, String>,
+    /// The hash of a newer spec whose first pod was replaced by one of this spec again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rolled_back: Option<String>,
+}
+
+/// A cluster's progress toward the operator's node image.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct UpgradeStatus {
+    /// The operator's node image.
+    pub image: String,
+    /// Waiting, Deferred, Repairing, Updating, Stopped, Soaking or Complete.
+    pub state: String,
+    /// When the state began.
+    pub since: Time,
+    /// What the cluster waits for.
+    pub message: String,
+}
+
+impl UpgradeStatus {
+    /// An upgrade to `image` that has been in `state` from `since` on.
+    #[must_use]
+    pub fn new(image: impl Into<String>, state: UpgradeState, since: Time) -> Self {
+        Self {
+            image: image.into(),
+            state: state.to_string(),
+            since,
+            message: String::new(),
+        }
+    }
+}
+
+string_enum! {
+    /// The values of `status.rollout.upgrade.state`.
+    extensible UpgradeState {
+        /// The cluster keeps its image until it gets a slot.
+        Waiting = "Waiting",
+        /// The cluster cannot be updated now, and delays no other.
+        Deferred = "Deferred",
+        /// Pods that have long been broken get the image without a slot.
+        Repairing = "Repairing",
+        /// The pods are being replaced.
+        Updating = "Updating",
+        /// The update has failed or makes no progress. The cluster keeps its slot.
+        Stopped = "Stopped",
+        /// All pods have the image, and the cluster must stay `Ready` for a while.
+        Soaking = "Soaking",
+        /// The cluster has stayed `Ready` with the image.
+        Complete = "Complete",
+    }
+}
+
+// The released `Maintenance` is exhaustive, so the wave is a field of `StandbyClusterSpec` in Rust.
+// This schema and the two impls below put it into `maintenance` everywhere else.
+
+/// When planned disruptions may happen: rolling updates, and switchovers to the preferred location.
+#[derive(Deserialize, Serialize, KubeSchema)]
+#[allow(dead_code, reason = "only a schema")]
+pub(super) struct MaintenanceSchema {
+    /// Maintenance windows. If empty, maintenance may happen at any time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16))]
+    windows: Vec<MaintenanceWindow>,
+    /// The order in which clusters take a new node image from the operator, lowest first. Defaults
+    /// to 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 1_000))]
+    wave: Option<i32>,
+}
+
+impl Serialize for StandbyClusterSpec {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Some(wave) = self.maintenance_wave else {
+            return Self::serialize(self, serializer);
+        };
+        let value = Self::serialize(self, serde_json::value::Serializer);
+        let mut value = value.map_err(ser::Error::custom)?;
+        value["maintenance"]["wave"] = wave.into();
+        value.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for StandbyClusterSpec {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let value = Value::deserialize(deserializer)?;
+        let wave = Option::deserialize(&value["maintenance"]["wave"]);
+        let mut spec = Self::deserialize(value).map_err(de::Error::custom)?;
+        spec.maintenance_wave = wave.map_err(de::Error::custom)?;
+        Ok(spec)
+    }
+}
