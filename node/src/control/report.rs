@@ -86,6 +86,7 @@ impl Session {
             mirroring: (self.mirror.is_mirroring)(),
             scrub: Some(self.shared.scrub.report.lock().clone()),
             quota_used_percent: self.shared.quota_used_percent.load(Ordering::Relaxed),
+            data_bytes: number(&self.shared.state_disk_bytes),
             has_holes: self.shared.has_holes.load(Ordering::Relaxed),
             refused: String::new(),
             feed: super::feed::report(&self.shared),

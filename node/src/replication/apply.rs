@@ -138,6 +138,7 @@ impl<M: StateMachine> ApplyThread<M> {
         let mut cleanup_due = Instant::now();
         let mut snapshots = Snapshots::default();
         let mut deferred = Deferred::default();
+        self.publish_size();
         self.publish_gaps();
         loop {
             let wake = deferred.due.unwrap_or(checkpoint_due).min(checkpoint_due);
@@ -372,9 +373,14 @@ impl<M: StateMachine> ApplyThread<M> {
         self.publish_gaps();
     }
 
-    fn publish_checkpoint(&self, position: Position) {
-        let bytes = self.machine.disk_bytes();
+    fn publish_size(&self) {
+        // To the operator, zero means unknown.
+        let bytes = self.machine.disk_bytes().max(1);
         self.shared.state_disk_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    fn publish_checkpoint(&self, position: Position) {
+        self.publish_size();
         self.shared.set_checkpoint(position.index);
         self.notify(Notification::Checkpoint(position.index));
     }

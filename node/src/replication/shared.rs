@@ -125,7 +125,7 @@ pub struct Shared {
     pub disk_free: AtomicU64,
     /// Total bytes on the disk at the last poll.
     pub disk_total: AtomicU64,
-    /// The state's size on disk at the last checkpoint.
+    /// The state's size on disk at the start or the last checkpoint.
     pub state_disk_bytes: AtomicU64,
     /// The disk's inodes at the last poll.
     pub inodes: Mutex<Inodes>,

@@ -133,6 +133,8 @@ async fn report_names_memory_as_the_cause_of_refused_writes() {
     assert_eq!(report.memory_limit_bytes, 128 << 20);
     assert_eq!(report.memory_state_bytes >> 20, 32);
     assert!(report.quota_reached && !report.disk_full);
+    let sized = cluster.wait(0, "the data's size", |report| report.data_bytes > 1);
+    sized.await.expect("the node reports it");
 }
 
 /// Puts 32-byte keys with 16-byte values until they are refused. Returns how many were stored.

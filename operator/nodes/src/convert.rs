@@ -113,6 +113,7 @@ fn take_storage(report: &mut v1::Report) -> StorageReport {
     StorageReport {
         inodes_low: report.inodes_low,
         quota_used_percent: report.quota_used_percent,
+        data_bytes: report.data_bytes,
         importing: zeo.importing,
         mirroring: report.mirroring,
         pack_failure: Some(zeo.pack_failure).filter(|why| !why.is_empty()),
