@@ -17,6 +17,14 @@ nodeImage:
   # then select such hosts. Set nodeSelector for the operator's own pods.
   architecture: ""
 
+# How clusters take a new nodeImage. One goes first, and the others follow in the order of
+# spec.maintenance.wave.
+rollout:
+  # How many clusters may update at once after the first; 0 for any number.
+  maxConcurrent: 5
+  # How long the first cluster, and each wave, must stay Ready before the next ones start.
+  soak: 5m
+
 # Requests of storage nodes whose StandbyCluster has no spec.resources; 0 for none. A change restarts
 # no pod, and applies when a pod is next created.
 nodeRequests:

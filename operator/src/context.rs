@@ -10,6 +10,7 @@ use standby_operator_core::spec::validate::Settings;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore};
 
+use crate::admissions::Admissions;
 use crate::clock::Clock;
 use crate::http::Readiness;
 use crate::k8s::cache::Caches;
@@ -61,6 +62,8 @@ pub struct Context {
     pub caches: Caches,
     /// Wake-up signals for the cluster actors.
     pub wakers: Wakers,
+    /// The slots of an upgrade of the node image.
+    pub admissions: Admissions,
     /// This replica's role in the election.
     pub leadership: Arc<Leadership>,
     /// The hosts on which nodes are reachable.

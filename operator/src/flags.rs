@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Parser, ValueEnum};
+use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use standby_core::Micros;
 use standby_operator_core::election::LeaseTimes;
@@ -30,6 +31,13 @@ pub struct Flags {
     /// Memory request of storage nodes whose spec has no `resources`; 0 for none. Applies to new pods.
     #[arg(long, env = "STANDBY_NODE_MEMORY_REQUEST", default_value = "128Mi", value_parser = quantity)]
     pub node_memory_request: Quantity,
+    /// How many clusters may take a new node image at once, after one has tried it; 0 for any number.
+    #[arg(long, env = "STANDBY_ROLLOUT_MAX_CONCURRENT", default_value_t = 5)]
+    pub rollout_max_concurrent: usize,
+    /// How long the first cluster, and each wave, must stay Ready with a new node image before others
+    /// take it.
+    #[arg(long, env = "STANDBY_ROLLOUT_SOAK", default_value = "5m", value_parser = duration)]
+    pub rollout_soak: Micros,
     /// DNS domain of the Kubernetes cluster, for the names in server certificates.
     #[arg(long, env = "STANDBY_CLUSTER_DOMAIN", default_value = DEFAULT_DOMAIN, value_parser = domain)]
     pub cluster_domain: String,
@@ -91,6 +99,14 @@ fn quantity(text: &str) -> Result<Quantity, &'static str> {
     quantity.ok_or("must be a quantity, such as 100m or 128Mi")
 }
 
+fn duration(text: &str) -> Result<Micros, &'static str> {
+    let duration = text.parse::<SignedDuration>().ok();
+    let micros = duration.and_then(|it| u64::try_from(it.as_micros()).ok());
+    micros
+        .map(Micros)
+        .ok_or("must be a duration that is not negative, such as 0s, 5m or 1h")
+}
+
 fn domain(text: &str) -> Result<String, &'static str> {
     let name = text.trim_end_matches('.').to_ascii_lowercase();
     let name = Some(name).filter(|name| is_dns_name(name));
@@ -113,6 +129,8 @@ impl Flags {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             cluster_domain: Some(self.cluster_domain.clone()).filter(|it| it != DEFAULT_DOMAIN),
             default_requests: requests.filter(|(_, it)| bytes(it) != Some(0)).collect(),
+            rollout_max_concurrent: self.rollout_max_concurrent,
+            rollout_soak: self.rollout_soak,
         }
     }
 

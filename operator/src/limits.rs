@@ -65,6 +65,10 @@ pub const STATUS_INTERVAL_MS: u64 = 10_000;
 pub const STATUS_INTERVAL_RESYNC_MS: u64 = 3_000;
 /// Minimum time between attempts to adopt the same objects.
 pub const ADOPT_RETRY_MS: u64 = 60_000;
+/// The page size when looking for an available `PersistentVolume`.
+pub const VOLUMES_PER_PAGE: u32 = 250;
+/// Maximum number of such pages.
+pub const VOLUME_PAGES_MAX: usize = 100;
 /// How long a host may take to set up a pod before its volume's node affinity is looked up.
 pub const SANDBOX_LOOKUP_AFTER_MS: u64 = 60_000;
 

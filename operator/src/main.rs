@@ -1,5 +1,6 @@
 //! The operator binary: parses flags, sets up logging, and runs leader election and the controller.
 
+mod admissions;
 mod context;
 mod controller;
 mod flags;
@@ -220,6 +221,7 @@ fn context(
         clock,
         caches,
         wakers: Wakers::default(),
+        admissions: admissions::Admissions::default(),
         leadership: Arc::default(),
         reachability: Arc::default(),
         reporter,

@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tower::BoxError;
 use tower_test::mock::{Handle, SendResponse, pair};
 
+use crate::admissions::Admissions;
 use crate::clock::Clock;
 use crate::context::{Context, Wakers};
 use crate::http::Readiness;
@@ -130,6 +131,7 @@ pub fn context_of(client: Client, caches: Caches) -> Context {
         clock: Clock::start(),
         caches,
         wakers: Wakers::default(),
+        admissions: Admissions::default(),
         events: Arc::new(Semaphore::new(1)),
         metrics: Arc::new(Metrics::new().expect("metrics")),
         readiness: Arc::new(Readiness::default()),

@@ -60,6 +60,11 @@ spec:
             - name: STANDBY_NODE_ARCHITECTURE
               value: {{ . }}
             {{- end }}
+            {{- $rollout := .Values.rollout | default dict }}
+            - name: STANDBY_ROLLOUT_MAX_CONCURRENT
+              value: {{ dig "maxConcurrent" 5 $rollout | quote }}
+            - name: STANDBY_ROLLOUT_SOAK
+              value: {{ dig "soak" "5m" $rollout | quote }}
             {{- $requests := .Values.nodeRequests | default dict }}
             - name: STANDBY_NODE_CPU_REQUEST
               value: {{ dig "cpu" "100m" $requests | toJson | trimAll "\"" | quote }}

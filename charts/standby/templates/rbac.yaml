@@ -12,14 +12,14 @@ rules:
 - apiGroups: [""]
   resources: [nodes]
   verbs: [list, watch]
-# Check whether a volume can move to another host when its host is gone.
+# Check whether a volume can move to another host, and whether one is available to replace it.
 - apiGroups: [""]
   resources: [persistentvolumes]
-  verbs: [get]
-# Check whether volumes can be expanded.
+  verbs: [get, list]
+# Check whether volumes can be expanded and provisioned.
 - apiGroups: [storage.k8s.io]
   resources: [storageclasses]
-  verbs: [get]
+  verbs: [get, list]
 {{- if not .Values.watchNamespaces }}
 {{ include "standby.rules" . }}
 {{- else }}

@@ -152,6 +152,7 @@ scenarios! {
     lifecycle::monitoring: AllFailures.etcd_only(),
     lifecycle::owner_permissions: AllFailures.etcd_only(),
     lifecycle::admission_policy: AllFailures.etcd_only(),
+    lifecycle::bad_pod_specs: AllFailures,
     lifecycle::pod_options: AllFailures.etcd_only(),
     clients::user_certificates: AllFailures.etcd_only(),
     clients::ha_service: AllFailures.etcd_only(),

@@ -127,6 +127,19 @@ pub const ADOPT_MAX_MS: u64 = 10_000;
 /// How long a pod may stay unhealthy before it stops a rolling update, may be recreated, and is no
 /// longer expected to recover. A node that is catching up gets this long between signs of progress.
 pub const POD_STUCK_MS: u64 = 300_000;
+/// How long a pod that Kubernetes reports as failing keeps its spec before it gets the other one: the
+/// last healthy one while writes wait, or else a newer one.
+pub const POD_FAILING_MS: u64 = 60_000;
+/// How long writes must have waited before a pod under trial gets the last healthy spec back. A
+/// failover or a change of the standby takes less.
+pub const TRIAL_OUTAGE_MS: u64 = 10_000;
+/// How often the replacement of a working pod or volume is checked again after a refusal.
+pub const REPLACEMENT_CHECK_MS: u64 = 30_000;
+/// How long a cluster may be not `Ready` before its upgrade counts as stopped, or as deferred if it has
+/// not begun. Every cluster is for a moment when another operator takes over.
+pub const UPGRADE_UNREADY_MS: u64 = 60_000;
+/// The space that a volume needs for the log and the engine's journals, as in etcd's default quota.
+pub const VOLUME_HEADROOM_BYTES: u64 = 528 << 20;
 /// How long a resync that keeps being interrupted can block discarding another node's volume.
 pub const RESYNC_GRACE_MS: u64 = 3_600_000;
 /// How long to wait for an online file system resize before recreating the pod to remount the

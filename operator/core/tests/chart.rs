@@ -169,7 +169,7 @@ fn namespaced_operator_can_only_remove_finalizers_cluster_wide() {
 #[test]
 fn values_of_the_first_release_suffice() {
     let absent = "flowSchema=null,requireTwoHosts=null,networkPolicy.egress=null,\
-                  nodeRequests=null,clusterDomain=null,admissionPolicies=null,\
+                  nodeRequests=null,clusterDomain=null,admissionPolicies=null,rollout=null,\
                   metrics.etcdMixin=null,metrics.prometheusRule=null,metrics.dashboard=null";
     assert_eq!(
         render("default", &["--set", absent]),
@@ -192,6 +192,8 @@ fn invalid_values_are_rejected_by_name() {
         ("nodeRequests.memory=1GB", "/nodeRequests/memory"),
         ("clusterDomain=my_domain", "/clusterDomain"),
         ("admissionPolicies=never", "/admissionPolicies"),
+        ("rollout.maxConcurrent=-1", "/rollout/maxConcurrent"),
+        ("rollout.soak=-5m", "/rollout/soak"),
         ("logFormat=xml", "/logFormat"),
         ("image.pullPolicy=Sometimes", "/image/pullPolicy"),
         ("watchNamespaces={Shop}", "/watchNamespaces/0"),

@@ -16,7 +16,7 @@ use standby_api::orders::{self, short};
 use standby_api::profile::Snippet;
 use standby_api::v1alpha1::{
     Durability, FailoverMode, Interface, NextStep, NodeRole, OptionStatus, OrderOutcome,
-    StandbyCluster, StandbyClusterStatus,
+    StandbyCluster, StandbyClusterStatus, UpgradeStatus,
 };
 
 use crate::addresses::Addresses;
@@ -196,6 +196,10 @@ pub struct PlanDocument {
     pub current: bool,
     /// The operator's next steps, in order.
     pub next: Vec<NextStep>,
+    /// `spec.maintenance.wave`.
+    pub wave: i32,
+    /// `status.rollout.upgrade`.
+    pub upgrade: Option<UpgradeStatus>,
     /// Actions available to the administrator, with their costs.
     pub options: Vec<OptionStatus>,
     /// The request annotations that have not finished, by short name.
@@ -215,6 +219,8 @@ impl PlanDocument {
             paused: is_paused(cluster),
             current: status.observed_generation == cluster.metadata.generation,
             next: status.next,
+            wave: cluster.spec.maintenance_wave.unwrap_or_default(),
+            upgrade: status.rollout.and_then(|rollout| rollout.upgrade),
             options: status.options,
             requests: pending_requests(cluster),
         }

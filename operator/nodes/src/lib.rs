@@ -1,7 +1,7 @@
 //! The operator's control connections to the storage nodes. The local demo uses them too.
 
 pub mod clock;
-mod convert;
+pub mod convert;
 pub mod heartbeat_thread;
 mod limits;
 pub mod stream;

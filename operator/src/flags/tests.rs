@@ -56,3 +56,22 @@ fn cluster_domain_is_normalized_and_checked() {
     assert_eq!(other.cluster_domain.as_deref(), Some("k8s.example"));
     assert!(parse(&["--cluster-domain=a b"]).is_err());
 }
+
+#[test]
+fn rollout_limits_have_defaults_and_are_never_negative() {
+    let settings = parse(&[]).unwrap().settings();
+    assert_eq!(settings.rollout_max_concurrent, 5);
+    assert_eq!(settings.rollout_soak, Micros::from_millis(300_000));
+    assert_eq!(
+        parse(&["--rollout-soak=0s"]).unwrap().rollout_soak,
+        Micros(0)
+    );
+    for flag in [
+        "--rollout-soak=-1m",
+        "--rollout-soak=5",
+        "--rollout-max-concurrent=-1",
+    ] {
+        let error = parse(&[flag]).unwrap_err().to_string();
+        assert!(error.contains("--rollout-"), "{error}");
+    }
+}

@@ -5,6 +5,9 @@ image:
 nodeImage:
   repository: registry.example.org/standby-node
   tag: "0.3.0"
+rollout:
+  maxConcurrent: 0
+  soak: 1h30m
 nodeRequests:
   cpu: 0
   memory: 268435456

@@ -3,6 +3,7 @@
 pub mod admission_policy;
 pub mod adopt;
 pub mod all_features;
+pub mod bad_pod_specs;
 pub mod bad_resources;
 pub mod delete;
 pub mod deletion_protection;

@@ -37,7 +37,7 @@ pub(crate) fn targets(
         let is_sound =
             is_caught_up(observation, primary, node) && observation.is_active(&node.name);
         let is_shunned = (shuns_damage && is_damaged(observation, node))
-            || (has_standby && disk::is_full_or_hung(observation, &node.name));
+            || (has_standby && disk::cannot_take_writes(observation, &node.name));
         !view.synchronous.contains(node)
             && !is_shunned
             && (writes_blocked || is_sound)

@@ -98,8 +98,8 @@ impl Pass<'_> {
             base_due,
         });
 
-        let restored_from = self.status.restored_from.as_deref();
-        let wanted = backup::archiver(inputs.cluster, archive, restored_from);
+        let restored_from = self.status.restored_from.clone();
+        let wanted = |cluster: &_| backup::archiver(cluster, archive, restored_from.as_deref());
         if inputs.pod(Task::Archive).is_some() || inputs.prerequisite().is_none() {
             self.keep_running(Task::Archive, wanted, inputs.report().is_some());
         }

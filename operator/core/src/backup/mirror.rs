@@ -108,7 +108,7 @@ impl Pass<'_> {
             state = inputs.mirror_trouble().unwrap_or(state);
             *troubled_since = None;
         } else {
-            let wanted = backup::mirror(inputs.cluster, source);
+            let wanted = |cluster: &_| backup::mirror(cluster, source);
             self.keep_running(Task::Mirror, wanted, inputs.mirror_report().is_some());
             self.plan.requeue_after = Some(Micros::from_millis(POLL_MS));
             state = inputs.mirror_trouble().unwrap_or(state);

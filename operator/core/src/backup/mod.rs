@@ -217,13 +217,24 @@ impl Pass<'_> {
         self.plan.actions.push(action);
     }
 
-    /// Keeps a pod running that never finishes by itself.
-    fn keep_running(&mut self, task: Task, wanted: TaskObjects, is_reporting: bool) {
+    /// Keeps a pod running that never finishes by itself. One that already runs with the newest pod
+    /// spec, as earlier releases started it, does not go back to the last healthy one.
+    fn keep_running(
+        &mut self,
+        task: Task,
+        build: impl Fn(&ValidatedCluster) -> TaskObjects,
+        is_reporting: bool,
+    ) {
+        let cluster = self.inputs.cluster;
+        let wanted = build(cluster);
+        let is_ahead = |pod: &TaskPod| {
+            pod.running && pod.built_from.as_ref() == build(&cluster.as_specified()).built_from()
+        };
         match self.inputs.pod(task) {
             None => self.create(task, wanted),
             Some(pod) if pod.host_down && !is_reporting => self.delete(task, "its host is down"),
             Some(pod) if pod.finished => self.delete(task, "it has terminated"),
-            Some(pod) if pod.built_from.as_ref() != wanted.built_from() => {
+            Some(pod) if pod.built_from.as_ref() != wanted.built_from() && !is_ahead(pod) => {
                 self.delete(task, "the spec has changed");
             }
             Some(_) => {}

@@ -40,7 +40,7 @@ impl Pass<'_> {
         let store_works = inputs.report().is_some_and(|it| it.failure.is_none());
         if let Some(due) = due.filter(|_| store_works && inputs.pod(Task::Verify).is_none()) {
             let observation = inputs.observation;
-            let bytes = observation.volume_bytes(&observation.cluster.desired);
+            let bytes = observation.new_volume_bytes(&observation.cluster.desired, None);
             let objects = backup::verification(inputs.cluster, archive, due, bytes);
             self.create(Task::Verify, objects);
         }

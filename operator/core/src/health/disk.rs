@@ -18,6 +18,17 @@ pub(crate) fn is_full_or_hung(observation: &Observation, name: &str) -> bool {
         .is_some_and(|report| report.disk_full || is_hung(observation, report))
 }
 
+/// Whether the node `name` would be a poor primary for lack of a working disk, or of the quota or
+/// memory that the primary has. The primary's last report still counts after it has failed.
+pub(crate) fn cannot_take_writes(observation: &Observation, name: &str) -> bool {
+    let primary = observation
+        .view()
+        .and_then(|view| observation.node(&view.primary.name));
+    let pair = (observation.live_by_name(name)).zip(primary.and_then(|it| it.report.as_ref()));
+    is_full_or_hung(observation, name)
+        || pair.is_some_and(|(report, primary)| report.lacks_space_unlike(primary).is_some())
+}
+
 /// How long a state machine may apply the same entries before it counts as stuck.
 pub(super) fn apply_timeout(observation: &Observation) -> Micros {
     let timeout = observation.cluster.stuck_write_timeout;

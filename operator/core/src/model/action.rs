@@ -8,6 +8,16 @@ use standby_core::{Epoch, NodeId, View};
 use super::kubernetes::{PodFacts, PvcFacts};
 use super::observation::Observation;
 use super::precondition::Precondition;
+use crate::spec::last_healthy::Revision;
+
+/// The pod that is to follow a deleted one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Replacement {
+    /// The spec that it is built from.
+    pub revision: Revision,
+    /// The deleted pod works, so it stays unless the API server accepts this one in a dry run.
+    pub dry_run: bool,
+}
 
 /// One change to a cluster.
 #[allow(clippy::large_enum_variant, reason = "a plan holds only a few actions")]
@@ -54,6 +64,8 @@ pub enum Action {
     CreatePod {
         /// The node name.
         node: String,
+        /// The spec to build it from. The other one is used if the API server accepts only that.
+        revision: Revision,
     },
     /// Delete a pod.
     DeletePod {
@@ -63,6 +75,8 @@ pub enum Action {
         uid: String,
         /// Do not wait for the kubelet to confirm termination.
         force: bool,
+        /// Set if the pod is deleted for the sake of its successor.
+        replacement: Option<Replacement>,
     },
     /// Delete a PVC, unless its node is in the complete set of the view recorded at that time.
     DeletePvc {
@@ -70,6 +84,8 @@ pub enum Action {
         node: String,
         /// The UID of the PVC to delete.
         uid: String,
+        /// If the volume works, the size of its successor. It stays unless such a one can be had.
+        replacement_bytes: Option<u64>,
     },
     /// Raise a PVC's storage request.
     ExpandPvc {
@@ -111,6 +127,17 @@ impl Action {
             node: name.to_owned(),
             uid: pod.uid.clone(),
             force: false,
+            replacement: None,
+        }
+    }
+
+    /// Deletes `pod` gracefully, to make way for `replacement`.
+    pub(crate) fn replace_pod(name: &str, pod: &PodFacts, replacement: Replacement) -> Self {
+        Self::DeletePod {
+            node: name.to_owned(),
+            uid: pod.uid.clone(),
+            force: false,
+            replacement: Some(replacement),
         }
     }
 
@@ -120,13 +147,14 @@ impl Action {
             node: name.to_owned(),
             uid: pod.uid.clone(),
             force: true,
+            replacement: None,
         }
     }
 
     pub(crate) fn create_pvc(observation: &Observation, name: &str) -> Self {
         Self::CreatePvc {
             node: name.to_owned(),
-            bytes: observation.volume_bytes(observation.cluster.desired_for(name)),
+            bytes: observation.new_volume_bytes(observation.cluster.desired_for(name), None),
         }
     }
 
@@ -134,6 +162,7 @@ impl Action {
         Self::DeletePvc {
             node: name.to_owned(),
             uid: pvc.uid.clone(),
+            replacement_bytes: None,
         }
     }
 
@@ -142,7 +171,7 @@ impl Action {
     pub fn node(&self) -> Option<&str> {
         match self {
             Self::CreatePvc { node, .. }
-            | Self::CreatePod { node }
+            | Self::CreatePod { node, .. }
             | Self::DeletePod { node, .. }
             | Self::DeletePvc { node, .. }
             | Self::ExpandPvc { node, .. }
@@ -157,7 +186,7 @@ impl Action {
     /// under an invalid spec, because the cluster may need the node.
     #[must_use]
     pub fn restarts_existing_node(&self, observation: &Observation) -> bool {
-        let Self::CreatePod { node } = self else {
+        let Self::CreatePod { node, .. } = self else {
             return false;
         };
         observation
@@ -209,7 +238,10 @@ impl fmt::Display for Action {
             Self::PublishEndpoint { node, address } => write!(f, "publish {node} at {address}"),
             Self::WithdrawEndpoint => f.write_str("withdraw the read-write endpoint"),
             Self::CreatePvc { node, .. } => write!(f, "create PVC {node}"),
-            Self::CreatePod { node } => write!(f, "create pod {node}"),
+            Self::CreatePod { node, revision } => match revision {
+                Revision::Desired => write!(f, "create pod {node}"),
+                Revision::LastHealthy => write!(f, "create pod {node} from the last healthy spec"),
+            },
             Self::DeletePod { node, force, .. } => {
                 let how = if *force { " by force" } else { "" };
                 write!(f, "delete pod {node}{how}")

@@ -125,6 +125,10 @@ pub struct GroupFacts {
 pub struct DesiredResources {
     /// Hash of the spec fields that affect pods (annotation `standby.dev/built-from`).
     pub built_from: String,
+    /// The hash of the last spec on which a node became healthy, if that is another one.
+    pub last_healthy: Option<String>,
+    /// The first pod of the current spec failed, and got the last healthy spec back.
+    pub rolled_back: bool,
     /// The requested volume size.
     pub storage_bytes: u64,
     /// The size up to which volumes grow as they fill, if they do.
@@ -139,6 +143,14 @@ pub struct DesiredResources {
     pub level: u32,
 }
 
+impl DesiredResources {
+    fn set_pod_specs(&mut self, cluster: &ValidatedCluster) {
+        self.built_from = pod::built_from(cluster);
+        self.last_healthy = cluster.history.last_healthy.as_deref().map(pod::built_from);
+        self.rolled_back = cluster.history.rolled_back;
+    }
+}
+
 impl ClusterFacts {
     /// The properties of the cluster's interface.
     pub(crate) fn profile(&self) -> &'static Profile {
@@ -151,6 +163,15 @@ impl ClusterFacts {
         member_of(&self.name, node).map_or(GroupName::Own, |(group, _)| {
             GroupName::Named(group.to_owned())
         })
+    }
+
+    /// Takes the pod hashes from `cluster`, whose history has changed.
+    pub(crate) fn update_pod_specs(&mut self, cluster: &ValidatedCluster) {
+        self.desired.set_pod_specs(cluster);
+        for group in &mut self.groups {
+            let spec = group.name.in_spec().and_then(|it| cluster.find_group(it));
+            group.desired.set_pod_specs(spec.unwrap_or(cluster));
+        }
     }
 
     /// What the pod and PVC of `node` should match.
@@ -222,8 +243,7 @@ fn group_facts(group: &ValidatedCluster) -> GroupFacts {
 }
 
 fn desired(cluster: &ValidatedCluster) -> DesiredResources {
-    DesiredResources {
-        built_from: pod::built_from(cluster),
+    let mut desired = DesiredResources {
         storage_bytes: cluster.storage.size_bytes,
         storage_max_bytes: cluster.storage.max_bytes,
         storage_class: cluster.storage.storage_class_name.clone(),
@@ -236,7 +256,10 @@ fn desired(cluster: &ValidatedCluster) -> DesiredResources {
         } else {
             limits::LEVEL_BACKUPS
         },
-    }
+        ..DesiredResources::default()
+    };
+    desired.set_pod_specs(cluster);
+    desired
 }
 
 fn pod_names(cluster: &ValidatedCluster) -> Vec<String> {

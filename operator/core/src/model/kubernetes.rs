@@ -66,6 +66,8 @@ pub struct PodFacts {
     pub role_label: Option<String>,
     /// The spec hash that the pod was created with (annotation `standby.dev/built-from`).
     pub built_from: Option<String>,
+    /// The node's image, which an admission webhook may have rewritten.
+    pub image: Option<String>,
     /// The host accepts no new pods: it is cordoned or about to be removed.
     pub cordoned: bool,
     /// When this operator first saw the pod.
@@ -149,6 +151,12 @@ impl PvcFacts {
     /// Whether the PVC has no volume yet.
     pub(crate) fn is_pending(&self) -> bool {
         self.volume.is_none() && self.capacity_bytes == 0
+    }
+
+    /// The size that was both requested and provided. An expansion may never finish, and a volume may
+    /// be larger than anything that its class would provide on request.
+    pub(crate) fn reached_bytes(&self) -> u64 {
+        self.requested_bytes.min(self.capacity_bytes)
     }
 
     /// Whether the PVC must be replaced to get `class`. If the spec names none, any volume will do,

@@ -18,7 +18,7 @@ mod report;
 mod scrub_report;
 mod slow_node;
 
-pub use action::{Action, Deferred, PlannedAction};
+pub use action::{Action, Deferred, PlannedAction, Replacement};
 pub use backup::{
     ArchiveReport, ArchivedBase, ArchivedRange, BackupFacts, BootstrapFacts, Catalog, Exit, TaskPod,
 };

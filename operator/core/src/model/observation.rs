@@ -216,8 +216,27 @@ impl Observation {
             return desired.storage_bytes;
         };
         let grown = self.all_nodes().filter_map(|(name, facts)| {
-            let bytes = facts.pvc.as_ref()?.requested_bytes;
+            let bytes = facts.pvc.as_ref()?.reached_bytes();
             (bytes > self.cluster.desired_for(name).storage_bytes).then_some(bytes.min(max))
+        });
+        grown.fold(desired.storage_bytes, u64::max)
+    }
+
+    /// The size of a new volume, once that of the node `replaced` is gone. It also follows volumes
+    /// that were expanded by hand, but not into another storage class, which may be meant to shrink
+    /// them.
+    #[must_use]
+    pub fn new_volume_bytes(&self, desired: &DesiredResources, replaced: Option<&str>) -> u64 {
+        let others = self.all_nodes();
+        let others = others.filter(|(name, _)| Some(name.as_str()) != replaced);
+        let grown = others.filter_map(|(name, facts)| {
+            let (pvc, own) = (facts.pvc.as_ref()?, self.cluster.desired_for(name));
+            let bytes = Some(pvc.reached_bytes()).filter(|it| *it > own.storage_bytes)?;
+            if pvc.lacks_class(own.storage_class.as_deref()) {
+                Some(bytes.min(desired.storage_max_bytes?))
+            } else {
+                Some(bytes)
+            }
         });
         grown.fold(desired.storage_bytes, u64::max)
     }

@@ -211,6 +211,8 @@ pub struct StorageReport {
     pub tid_ahead_seconds: u64,
     /// How much of its quota an etcd state takes, if the quota grows with the volume. Otherwise zero.
     pub quota_used_percent: u32,
+    /// The size of the state, without the log and ZEO's blobs. Zero if the node does not report it.
+    pub data_bytes: u64,
     /// `None` if the node's build cannot scrub.
     pub scrub: Option<ScrubReport>,
 }
@@ -235,6 +237,20 @@ impl NodeReport {
     pub fn is_damaged(&self) -> bool {
         let scrub = self.storage.scrub.as_ref();
         scrub.is_some_and(|scrub| !scrub.findings.is_empty())
+    }
+
+    /// What would make this node refuse the writes that `other` accepts, as a phrase about `self`.
+    pub(crate) fn lacks_space_unlike(&self, other: &Self) -> Option<String> {
+        let name = &self.node.name;
+        if self.disk_full && !other.disk_full {
+            Some(format!("the disk of {name} is full"))
+        } else if !self.quota_reached || other.quota_reached || other.disk_full {
+            None
+        } else if self.memory_full.is_some() {
+            Some(format!("the keys do not fit the memory limit of {name}"))
+        } else {
+            Some(format!("the database on {name} has reached its quota"))
+        }
     }
 
     /// Whether the node's build has the optional feature `name`.
@@ -296,6 +312,7 @@ impl NodeReport {
         report.applied = report.applied.min(Index(1));
         report.disk_free_bytes = 0;
         report.received_bytes = 0;
+        report.storage.data_bytes = 0;
         report.storage.tid_ahead_seconds = report.storage.tid_ahead_seconds.min(1);
         report.storage.quota_used_percent /= 10;
         if let Some(scrub) = &mut report.storage.scrub

@@ -105,7 +105,13 @@ impl Planner<'_> {
         steps.plan_group_pods(&planned, whole, blocker.as_deref());
         steps.warn_about_compatibility();
         steps.warn_about_group(&planned);
-        let plan = steps.plan;
+        let mut plan = steps.plan;
+        // The volumes outside the group count too.
+        for planned in &mut plan.actions {
+            if let Action::CreatePvc { bytes, .. } = &mut planned.action {
+                *bytes = whole.new_volume_bytes(&group.desired, None);
+            }
+        }
         // The endpoint goes before the pod does.
         if !whole.cluster.requests.paused {
             for member in &mut planned.members {

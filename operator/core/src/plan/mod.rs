@@ -20,6 +20,7 @@ mod slow_nodes;
 mod standbys;
 mod stuck_pods;
 mod timers;
+mod trials;
 mod views;
 mod volumes;
 
@@ -37,6 +38,7 @@ pub use crate::rules::candidates::CandidateVerdict;
 pub use crate::rules::groups::Member;
 pub use crate::rules::repair::{Delay, scrub_requests};
 pub use crate::rules::rollout::RolloutStep;
+use crate::rules::rollout::trial;
 pub use crate::rules::routes::{forwarders, named_nodes};
 use crate::tracker::Tracker;
 
@@ -70,5 +72,10 @@ pub fn plan(observation: &Observation, tracker: &mut Tracker, now: Micros) -> Pl
     planner.warn_about_slow_nodes();
     planner.report_requests();
     planner.report_deferred_promotion();
-    planner.finish()
+    let mut plan = planner.finish();
+    plan.healthy_nodes = trial::healthy_with_current_spec(observation)
+        .cloned()
+        .collect();
+    plan.failed_trials = tracker.trials.record(observation, &plan.actions);
+    plan
 }

@@ -47,6 +47,10 @@ pub struct Plan {
     pub options: Vec<ManualOption>,
     /// The next step of the rolling update.
     pub rollout: RolloutStep,
+    /// The nodes that are healthy with the current spec, which is thus the last healthy one.
+    pub healthy_nodes: Vec<String>,
+    /// The nodes that tried the current spec, and go back to the last healthy one.
+    pub failed_trials: Vec<String>,
     /// Repairs, and the growth and replacement of volumes.
     pub storage: StoragePlan,
     /// The number of pods that a drain must leave ready. `None` means no limit.
@@ -85,6 +89,8 @@ impl Plan {
             requests: Vec::new(),
             options: Vec::new(),
             rollout: RolloutStep::Done,
+            healthy_nodes: Vec::new(),
+            failed_trials: Vec::new(),
             storage: StoragePlan::default(),
             min_available: None,
             groups: Vec::new(),

@@ -6,7 +6,9 @@ use standby_api::v1alpha1::reasons::{EventReason, Phase};
 use super::planner::Planner;
 use crate::health::compatibility::has_other_interface;
 use crate::model::{Action, NodeFacts, Observation, PodFacts, PvcFacts, role_in};
-use crate::rules::{rollout, sync_standby};
+use crate::rules::rollout::{self, trial};
+use crate::rules::sync_standby;
+use crate::spec::last_healthy::Revision;
 
 const POD_FINISHED: &str = "it has terminated and will not be restarted";
 const PROTECTED: &str = "spec.deletionProtection is true";
@@ -136,8 +138,16 @@ impl Planner<'_> {
     }
 
     pub(super) fn create_pod(&mut self, name: &str, why: &str) {
+        let observation = self.ctx.observation;
+        let is_held = trial::hold(observation, name).is_some_and(|it| it.applies_to_broken_pods());
+        let is_trial = self.ctx.tracker.trials.includes(name) && !is_held;
+        let revision = if is_trial || trial::fallback(observation, name).is_none() {
+            Revision::Desired
+        } else {
+            Revision::LastHealthy
+        };
         let node = name.to_owned();
-        self.plan.act(Action::CreatePod { node }, why);
+        self.plan.act(Action::CreatePod { node, revision }, why);
     }
 
     /// Plans for a node above `spec.instances`. It keeps running while the cluster may need it, and
@@ -196,7 +206,8 @@ impl Planner<'_> {
     fn replace_broken_surplus_pod(&mut self, name: &str, facts: &NodeFacts) {
         match rollout::due(self.ctx.observation, name) {
             Some(due) if due.is_dead() && !self.plan.deletes_a_pod() => {
-                self.plan.act(Action::delete_pod(name, due.pod), due.why());
+                let replace = Action::replace_pod(name, due.pod, due.replacement(true));
+                self.plan.act(replace, due.why());
             }
             _ => self.replace_stuck_pod(name, facts),
         }

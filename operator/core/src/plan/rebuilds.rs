@@ -10,6 +10,7 @@ use crate::model::{Action, NodeFacts, PodFacts, Precondition};
 use crate::rules::repair::{self, Delay};
 use crate::rules::rollout;
 use crate::spec::policy::MayMove;
+use crate::tracker::Writer;
 
 impl Planner<'_> {
     /// Runs after all other steps that delete pods or PVCs.
@@ -41,6 +42,7 @@ impl Planner<'_> {
                 Some(facts) if facts.is_losing_volume() => Ok(()),
                 // It may have restarted and resynced since its last report.
                 Some(facts) if facts.live().is_some() => repair::check(observation, name, scrub)
+                    .and_then(|()| rollout::check_data_fits(observation, name))
                     .and_then(|()| {
                         self.discard(name, &format!("{damage}, and its source is verified"))
                     }),
@@ -165,14 +167,24 @@ impl Planner<'_> {
 
     /// Deletes the PVC of `name` if the cluster can spare that node now.
     fn discard(&mut self, name: &str, why: &str) -> Result<(), Delay> {
-        let facts = self.ctx.observation.any_node(name);
-        let pvc = facts.and_then(|facts| facts.pvc.as_ref());
-        if let Some(pvc) = pvc.filter(|pvc| pvc.is_usable()) {
-            self.check_may_rebuild(name).map_err(Delay::Waiting)?;
-            self.drop_if_pending_standby(name)?;
-            self.plan.act(Action::delete_pvc(name, pvc), why);
+        let observation = self.ctx.observation;
+        let pvc = observation.any_node(name).and_then(|it| it.pvc.as_ref());
+        let Some(pvc) = pvc.filter(|pvc| pvc.is_usable()) else {
+            return Ok(());
+        };
+        self.check_may_rebuild(name).map_err(Delay::Waiting)?;
+        self.drop_if_pending_standby(name)?;
+        let refusal = self.refused_check(Writer::VolumeCheck);
+        if refusal.as_ref().is_none_or(|(_, is_due)| *is_due) {
+            let desired = observation.cluster.desired_for(name);
+            let delete = Action::DeletePvc {
+                node: name.to_owned(),
+                uid: pvc.uid.clone(),
+                replacement_bytes: Some(observation.new_volume_bytes(desired, Some(name))),
+            };
+            self.plan.act(delete, why);
         }
-        Ok(())
+        refusal.map_or(Ok(()), |(why, _)| Err(Delay::Blocked(why)))
     }
 
     /// Writes wait for a pending standby until the epoch ends (V4), even if the standby that it was

@@ -5,27 +5,34 @@ use standby_api::v1alpha1::reasons::{EventReason, Phase};
 use super::planner::Planner;
 use crate::limits;
 use crate::model::{Action, NodeFacts};
+use crate::rules::rollout::trial::Hold;
 use crate::rules::rollout::{self, RolloutStep};
+use crate::tracker::Writer;
 
 impl Planner<'_> {
     /// Replaces the next pod, one at a time, and sets the disruption budget.
     pub(super) fn plan_rollout(&mut self) {
         let observation = self.ctx.observation;
-        let step = rollout::next_step(observation);
+        let mut step = rollout::next_step(observation);
+        // Repairs and drains go on between two dry runs.
+        if let RolloutStep::Replace {
+            dead: false, left, ..
+        } = step
+            && let Some((why, false)) = self.refused_check(Writer::PodCheck)
+        {
+            step = RolloutStep::Waiting {
+                left,
+                on: None,
+                why,
+            };
+        }
         match &step {
             RolloutStep::Replace {
-                node,
-                uid,
-                dead,
-                why,
-                ..
-            } if !self.plan.deletes_a_pod() && self.phase_allows_replacement(*dead) => {
-                let delete = Action::DeletePod {
-                    node: node.clone(),
-                    uid: uid.clone(),
-                    force: false,
-                };
-                self.plan.act(delete, why);
+                node, dead, why, ..
+            } if !self.plan.deletes_a_pod() && self.may_replace(*dead) => {
+                let due = rollout::due(observation, node).expect("the step replaces a due pod");
+                let replace = Action::replace_pod(node, due.pod, due.replacement(*dead));
+                self.plan.act(replace, why);
             }
             RolloutStep::Waiting { left, on, why } => {
                 self.plan.defer(
@@ -38,12 +45,20 @@ impl Planner<'_> {
             }
             _ => {}
         }
+        if step != RolloutStep::Done && observation.cluster.desired.rolled_back {
+            let message = format!("the rolling update has stopped: {}", Hold::RolledBack.why());
+            self.plan.emit(EventReason::RolloutStopped, message);
+        }
         let is_steady = self.situation.phase == Phase::Healthy && !step.is_disruptive();
         self.plan.min_available = rollout::min_available(observation, is_steady);
         self.plan.rollout = step;
     }
 
-    fn phase_allows_replacement(&self, is_dead: bool) -> bool {
+    fn may_replace(&self, is_dead: bool) -> bool {
+        // The next plan knows whether that trial has failed.
+        if self.ctx.tracker.trials.has_ended(self.ctx.observation) {
+            return false;
+        }
         match self.situation.phase {
             Phase::Healthy => true,
             Phase::Alone => is_dead || self.ctx.observation.cluster.wanted.len() == 1,
@@ -77,18 +92,23 @@ impl Planner<'_> {
         if !is_healthy || !self.wait_since(blocked.since, limits::POD_STUCK_MS) {
             return;
         }
-        let is_replaceable = !observation.view_needs(name)
-            && rollout::due(observation, name)
-                .is_some_and(|due| !due.role_only && !due.may_recover);
-        if !is_replaceable {
+        let due = rollout::due(observation, name).filter(|due| {
+            !observation.view_needs(name)
+                && !due.role_only
+                && !due.may_recover
+                && due.hold.is_none()
+        });
+        let Some(due) = due else {
             let message = format!(
                 "the rolling update has stopped: {why}; {left} more pods stay as they are until \
                  it is healthy"
             );
-            self.plan.emit(EventReason::RolloutStopped, message);
-        } else if !self.plan.deletes_a_pod() {
+            return self.plan.emit(EventReason::RolloutStopped, message);
+        };
+        if !self.plan.deletes_a_pod() {
             let why = format!("{why}; there is a newer spec");
-            self.plan.act(Action::delete_pod(name, pod), why);
+            let replace = Action::replace_pod(name, pod, due.replacement(true));
+            self.plan.act(replace, why);
         }
     }
 }

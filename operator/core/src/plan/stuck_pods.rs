@@ -16,12 +16,17 @@ use crate::rules::{Context, rollout};
 impl Planner<'_> {
     /// Deletes a pod that has been broken for a long time, if a new one might work.
     pub(super) fn replace_stuck_pod(&mut self, name: &str, facts: &NodeFacts) {
+        self.try_other_spec(name, facts);
         if let Some(pod) = facts.active_pod()
             && let Some((since, why)) = broken_since(self.ctx, name, facts, pod)
             && self.wait_since(since, limits::POD_STUCK_MS)
             && !self.plan.deletes_a_pod()
         {
-            self.plan.act(Action::delete_pod(name, pod), why);
+            let action = match rollout::due(self.ctx.observation, name) {
+                Some(due) => Action::replace_pod(name, pod, due.replacement(true)),
+                None => Action::delete_pod(name, pod),
+            };
+            self.plan.act(action, why);
         }
     }
 
@@ -72,7 +77,7 @@ fn broken_since(
         ));
     }
     // The other cases justify a replacement only if the pod is due for one anyway.
-    rollout::due(ctx.observation, name).filter(|due| !due.role_only)?;
+    rollout::due(ctx.observation, name).filter(|due| !due.role_only && due.hold.is_none())?;
     if let Some(since) = disconnected_since(ctx.observation, name, pod) {
         return Some((
             since,

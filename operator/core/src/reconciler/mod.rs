@@ -14,12 +14,14 @@ pub mod background;
 mod endpoint;
 mod events;
 mod feed;
+pub mod fleet;
 mod last_failover;
 pub mod limits;
 mod messages;
 mod monitor;
 mod node_commands;
 mod pass;
+mod pod_specs;
 mod record;
 mod retry;
 mod round;
@@ -27,6 +29,7 @@ mod session;
 mod site;
 mod slow_moves;
 mod spec;
+mod upgrade;
 mod view_freshness;
 
 use std::collections::BTreeMap;
@@ -57,6 +60,7 @@ use self::background::Lanes;
 use self::endpoint::EndpointPublisher;
 use self::events::EventFilter;
 use self::pass::Stage;
+use self::upgrade::Upgrade;
 use crate::backup::BackupSupervisor;
 use crate::model::{ClusterFacts, Event, Moment, NodeFacts, Observation, Recorded};
 use crate::resources::endpoint_slice::Family;
@@ -73,6 +77,7 @@ pub struct Reconciler {
     tracker: Tracker,
     /// The last computed status, or initially the one that the previous leader wrote.
     status: Option<StandbyClusterStatus>,
+    upgrade: Upgrade,
 
     recorded: Recorded,
     record: ViewRecord,
@@ -110,6 +115,7 @@ impl Default for Reconciler {
             spec: ActiveSpec::default(),
             tracker: Tracker::default(),
             status: None,
+            upgrade: Upgrade::default(),
             recorded: Recorded::Unknown,
             record: ViewRecord::default(),
             confirmed_at: None,
@@ -150,8 +156,14 @@ impl Reconciler {
             if let Some(status) = &self.status {
                 self.tracker.restore_from_status(status, moment);
             }
+            let rollout = self.status.as_ref().and_then(|it| it.rollout.clone());
+            let rollout = rollout.unwrap_or_default();
+            self.spec.restore_last_healthy(rollout.last_healthy);
+            self.upgrade.status = rollout.upgrade;
         }
+        self.upgrade.soak = context.settings.rollout_soak;
         self.spec.load(resource, decode_error, context);
+        self.apply_admission();
     }
 
     /// Drops what was known about a deleted resource whose name has been reused.
@@ -202,7 +214,7 @@ impl Reconciler {
 
     /// Computes the cluster's status at the end of a pass.
     pub fn update_status(&mut self, round: &Round, moment: Moment) -> StandbyClusterStatus {
-        let updated = status(
+        let mut updated = status(
             &round.observation,
             &round.plan,
             &self.tracker,
@@ -210,6 +222,7 @@ impl Reconciler {
             self.status.as_ref(),
             moment,
         );
+        self.report_rollout(round, &mut updated, moment.wall);
         self.status = Some(updated.clone());
         updated
     }

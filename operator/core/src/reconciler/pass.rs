@@ -197,10 +197,12 @@ impl Reconciler {
         self.emit_plan_events(&round.plan);
     }
 
-    fn on_observed(&mut self, observation: Observation, slices: &CachedSlices, moment: Moment) {
+    fn on_observed(&mut self, mut observation: Observation, slices: &CachedSlices, moment: Moment) {
         let now = moment.now;
+        self.spec.infer_last_healthy(&mut observation);
         self.tracker.observe(&observation, now);
         let plan = plan(&observation, &mut self.tracker, now);
+        self.spec.record_trials(&plan);
         let round = Arc::new(Round { observation, plan });
         self.effects.push(Effect::Planned(round.clone()));
         let commands = NodeCommands::from_round(&round);

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use standby_api::v1alpha1::StandbyCluster;
+use standby_api::v1alpha1::{HealthyPodSpec, StandbyCluster};
 use standby_core::ClusterId;
 
+use super::pod_specs::PodSpecs;
 use crate::model::{Action, Observation};
+use crate::plan::Plan;
 use crate::spec::sites::Role;
 use crate::spec::validate::{
     Invalid, InvalidCluster, Settings, ValidatedCluster, validate, validate_for_failover,
@@ -26,9 +28,10 @@ pub struct SpecContext<'a> {
 /// The last valid spec or, if none is known, the parts of an invalid one that failover needs.
 #[derive(Debug, Default)]
 pub struct ActiveSpec {
-    /// The spec as validated, before `role` is applied to it.
+    /// The spec as validated, before `role` and `pod_specs` are applied to it.
     validated: Option<ValidatedCluster>,
     role: Role,
+    pod_specs: PodSpecs,
     cluster: Option<Arc<ValidatedCluster>>,
     partial: bool,
     /// The resource could not be deserialized, for example because another version wrote it.
@@ -77,7 +80,7 @@ impl ActiveSpec {
                 (self.error, self.partial) = (None, false);
                 if self.validated.as_ref() != Some(&cluster) {
                     self.validated = Some(cluster);
-                    self.apply_role();
+                    self.derive();
                 }
             }
             Err(error) => self.fall_back(resource, &error.to_string(), context),
@@ -87,18 +90,63 @@ impl ActiveSpec {
     pub(super) fn set_role(&mut self, role: Role) {
         if self.role != role {
             self.role = role;
-            self.apply_role();
+            self.derive();
         }
     }
 
-    /// No node of a replica cluster may take over, whatever its group.
-    fn apply_role(&mut self) {
+    /// The spec with the operator's node image, even if the cluster does not have that yet.
+    pub(super) fn specified(&self) -> Option<&ValidatedCluster> {
+        self.validated.as_ref()
+    }
+
+    pub(super) fn last_healthy(&self) -> &[HealthyPodSpec] {
+        &self.pod_specs.healthy
+    }
+
+    /// Takes over what an earlier leader has recorded. Call this before [`Self::load`].
+    pub(super) fn restore_last_healthy(&mut self, healthy: Vec<HealthyPodSpec>) {
+        self.pod_specs.healthy = healthy;
+    }
+
+    /// Whether no node has become healthy with the operator's node image, which needs a slot.
+    pub(super) fn is_behind(&self) -> bool {
+        (self.validated.as_ref()).is_some_and(|it| self.pod_specs.behind(it).is_some())
+    }
+
+    pub(super) fn set_admitted(&mut self, admitted: bool) {
+        if std::mem::replace(&mut self.pod_specs.admitted, admitted) != admitted {
+            self.derive();
+        }
+    }
+
+    /// Derives missing last healthy specs from the pods, and makes `observation` reflect them.
+    pub(super) fn infer_last_healthy(&mut self, observation: &mut Observation) {
+        if let Some(cluster) = self.cluster.as_ref().filter(|_| !self.partial)
+            && self.pod_specs.infer(cluster, observation)
+        {
+            self.derive();
+            let cluster = self.cluster.as_ref().expect("the spec is still there");
+            observation.cluster.update_pod_specs(cluster);
+        }
+    }
+
+    pub(super) fn record_trials(&mut self, plan: &Plan) {
+        if let Some(cluster) = self.cluster.as_ref().filter(|_| !self.partial)
+            && self.pod_specs.record(cluster, plan)
+        {
+            self.derive();
+        }
+    }
+
+    /// Derives the spec in effect. No node of a replica cluster may take over, whatever its group.
+    fn derive(&mut self) {
         self.cluster = self.validated.clone().map(|mut cluster| {
             cluster.sites.role = self.role.clone();
             cluster.never_promoted = cluster.sites.is_replica();
             for group in &mut cluster.groups {
                 group.never_promoted |= cluster.never_promoted;
             }
+            self.pod_specs.apply(&mut cluster);
             Arc::new(cluster)
         });
     }
@@ -109,7 +157,7 @@ impl ActiveSpec {
             let partial = validate_for_failover(resource, context.settings, id, serial);
             self.partial = partial.is_some();
             self.validated = partial;
-            self.apply_role();
+            self.derive();
         }
         // The API server enforces the protection of an invalid spec too, so its author relies on it.
         if let Some(valid) = self.validated.as_mut().filter(|it| !it.protected)

@@ -22,6 +22,7 @@ use self::command::Command;
 use super::meta::LABEL_COMPONENT;
 use super::{limits, meta, network_policy, pod, pvc, secret};
 use crate::spec::backup::Archive;
+use crate::spec::last_healthy::Revision;
 use crate::spec::validate::ValidatedCluster;
 
 /// The name of the only container of these pods.
@@ -336,6 +337,14 @@ fn first_node(cluster: &ValidatedCluster) -> String {
     meta::pod_name(&cluster.name, 1)
 }
 
+fn healthy_node(cluster: &ValidatedCluster) -> Pod {
+    pod::pod(
+        cluster.at(Revision::LastHealthy),
+        &first_node(cluster),
+        None,
+    )
+}
+
 fn labels(cluster: &ValidatedCluster) -> BTreeMap<String, String> {
     let mut labels = meta::labels(cluster);
     labels.insert(LABEL_COMPONENT.to_owned(), COMPONENT_BACKUP.to_owned());
@@ -345,7 +354,7 @@ fn labels(cluster: &ValidatedCluster) -> BTreeMap<String, String> {
 /// Takes the image, the security settings and the choice of hosts from a node's pod, so that the
 /// pod is admitted and scheduled wherever a node is.
 fn pod_spec(cluster: &ValidatedCluster, command: Command, restart_policy: &str) -> PodSpec {
-    let node = pod::pod(cluster, &first_node(cluster), None);
+    let node = healthy_node(cluster);
     let node = node.spec.unwrap_or_default();
     let mut containers = node.containers.into_iter();
     let container = containers.find(|it| it.name == pod::CONTAINER);
@@ -393,7 +402,7 @@ fn objects(
 ) -> TaskObjects {
     let identity = store.and_then(|store| store.workload_identity.as_ref());
     // A node's metadata has the user's, and the opt-outs from service meshes.
-    let node = pod::pod(cluster, &first_node(cluster), None).metadata;
+    let node = healthy_node(cluster).metadata;
     let mut pod_labels = node.labels.unwrap_or_default();
     pod_labels.retain(|key, _| !key.starts_with("app.kubernetes.io/"));
     pod_labels.remove(names::LABEL_INSTANCE);

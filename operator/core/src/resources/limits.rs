@@ -65,6 +65,8 @@ pub const CA_VALID_DAYS: i64 = 3_650;
 /// How long both CAs are trusted before the new one starts issuing, and again before the old one is
 /// dropped. This gives nodes and applications time to reload their Secrets.
 pub const CA_OVERLAP_DAYS: i64 = 7;
+/// How long the new CA is only trusted if the current one has expired: until the nodes have loaded it.
+pub const EXPIRED_CA_OVERLAP_MINUTES: i64 = 5;
 /// Lifetime of node and operator certificates. They are renewed after two thirds of it.
 pub const CERTIFICATE_VALID_DAYS: i64 = 365;
 /// Lifetime of client certificates. It is longer because many applications read their TLS files

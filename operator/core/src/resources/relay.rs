@@ -17,6 +17,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use standby_api::{ServiceTemplate, addresses, names};
 
 use super::{limits, meta, network_policy, pod, service};
+use crate::spec::last_healthy::Revision;
 use crate::spec::relay::{CONTAINER, Relay};
 use crate::spec::validate::ValidatedCluster;
 
@@ -71,7 +72,7 @@ pub fn daemon_set(cluster: &ValidatedCluster) -> Option<DaemonSet> {
             }),
             template: PodTemplateSpec {
                 metadata: Some(pod_metadata(cluster, relay)),
-                spec: Some(pod_spec(cluster, relay)),
+                spec: Some(pod_spec(cluster.at(Revision::LastHealthy), relay)),
             },
         }),
         status: None,

@@ -92,7 +92,7 @@ pub(crate) fn promotable(ctx: Context<'_>, view: &View) -> Vec<NodeId> {
         (
             tier(report),
             report.is_damaged(),
-            disk::is_full_or_hung(observation, name),
+            disk::cannot_take_writes(observation, name),
             // Such a node would soon have to switch over again.
             !observation.wanted(name) || rollout::is_due(observation, name),
             is_slow(observation, &report.node),

@@ -264,6 +264,7 @@ pub(crate) fn preferred_node<'a>(observation: &'a Observation, view: &View) -> O
     let can_take_over = |report: &NodeReport| {
         report.role == NodeRole::Follower
             && !report.disk_full
+            && report.lacks_space_unlike(primary).is_none()
             // A preference is not worth the history that clients would lose.
             && (!report.has_holes || primary.has_holes)
             && (view.synchronous.contains(&report.node)
@@ -393,9 +394,8 @@ fn reason_to_postpone(
     if let Some(name) = name
         && let Some(target) = observation.live_by_name(&name)
     {
-        if target.disk_full && !primary.disk_full {
-            // The target would reject the writes that this primary accepts.
-            return Some(format!("the disk of {name} is full"));
+        if let Some(why) = target.lacks_space_unlike(primary) {
+            return Some(why);
         }
         // A rolling update cannot wait, because a cluster of two never repairs the damage.
         if target.is_damaged() && !primary.is_damaged() && switchover.trigger != Trigger::Rollout {

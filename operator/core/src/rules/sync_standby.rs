@@ -129,7 +129,7 @@ pub(crate) fn ranked_to_join(
             surplus: !observation.wanted(name),
             losing_volume: facts.is_losing_volume(),
             disconnected: !connected,
-            bad_disk: disk::is_full_or_hung(observation, name),
+            bad_disk: disk::cannot_take_writes(observation, name),
             resyncing: peer.is_some_and(|peer| peer.in_snapshot),
             damaged: report.is_damaged(),
             due_for_replacement: rollout::is_due(observation, name),
@@ -220,13 +220,16 @@ pub(crate) fn is_degraded(ctx: Context<'_>, node: &NodeId) -> bool {
         || (observation.cluster.replace_slow_nodes && (was_slow || is_slow(observation, node)))
 }
 
-/// A swap away from a standby that would be a poor primary: its disk is full, or its files are
+/// A swap away from a standby that would be a poor primary: it is out of space, or its files are
 /// damaged.
 pub(crate) fn swap_for_sound_disk(observation: &Observation, view: &View) -> Option<Swap> {
     view.synchronous.iter().find_map(|old| {
         let advantage = match observation.live(old)? {
             report if report.disk_full => "has more free disk space",
             report if report.is_damaged() => "has fewer damaged files",
+            report if report.quota_reached && disk::cannot_take_writes(observation, &old.name) => {
+                "has more free quota or memory"
+            }
             _ => return None,
         };
         Some(Swap {
@@ -268,7 +271,7 @@ pub(super) fn can_relieve(observation: &Observation, node: &NodeId, old: &NodeId
         && observation.is_active(name)
         // Every pod may be due for days, until a maintenance window opens.
         && (!rollout::is_due(observation, name) || rollout::is_due(observation, &old.name))
-        && !disk::is_full_or_hung(observation, name)
+        && !disk::cannot_take_writes(observation, name)
         && !is_damaged(observation, node)
 }
 

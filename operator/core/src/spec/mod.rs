@@ -6,6 +6,7 @@ mod embedded;
 pub mod groups;
 pub mod interface;
 mod invalid;
+pub mod last_healthy;
 pub mod pod_template;
 pub mod policy;
 pub(crate) mod quantity;

@@ -23,6 +23,7 @@ use super::certificates::{self, Certificates};
 use super::groups;
 use super::interface::{self, InterfaceOptions};
 use super::invalid::{check_range, check_reserved, or_error};
+use super::last_healthy::{PodHistory, pod_fields};
 use super::pod_template::{self, PodTemplate};
 use super::quantity;
 use super::relay::{self, Relay};
@@ -193,6 +194,8 @@ fn assemble(
         pod_labels: spec.pod_metadata.labels,
         pod_annotations: spec.pod_metadata.annotations,
         pod_template: checked.pod_template,
+        pod_fields: pod_fields(&cluster.spec),
+        history: PodHistory::default(),
         interface_options: checked.interface_options,
         hibernated: spec.hibernated,
         protected: spec.deletion_protection,
@@ -237,6 +240,8 @@ impl Validator {
             &pods.annotations,
         );
         self.resources(&spec.resources);
+        let wave = spec.maintenance_wave.unwrap_or_default();
+        self.range("spec.maintenance.wave", wave.into(), 0, 1_000);
         sites::check(spec, &mut self.0);
         let size_bytes = self.size(&spec.storage.size);
         let policy = self.policy(&spec.failover, &spec.maintenance);

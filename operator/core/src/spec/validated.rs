@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{ResourceRequirements, Toleration};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use serde_json::Value;
 use standby_api::profile::Profile;
 use standby_api::{
     Client, Durability, FailoverMode, ImagePullPolicy, Interface, NetworkPolicyOptions, Reads,
@@ -15,6 +16,7 @@ use super::backup::Backups;
 use super::certificates::Certificates;
 use super::groups;
 use super::interface::InterfaceOptions;
+use super::last_healthy::PodHistory;
 use super::pod_template::PodTemplate;
 use super::policy::Policy;
 use super::relay::Relay;
@@ -38,6 +40,10 @@ pub struct Settings {
     pub cluster_domain: Option<String>,
     /// The requests of nodes whose spec has no `resources`.
     pub default_requests: BTreeMap<String, Quantity>,
+    /// How many clusters may take a new `node_image` at once. Zero means any number.
+    pub rollout_max_concurrent: usize,
+    /// How long a cluster must stay `Ready` with a new `node_image` before others rely on that.
+    pub rollout_soak: Micros,
 }
 
 /// A cluster whose spec has passed validation, or one of its replica groups.
@@ -128,6 +134,10 @@ pub struct ValidatedCluster {
     pub pod_annotations: BTreeMap<String, String>,
     /// The user's overlay for pods.
     pub pod_template: PodTemplate,
+    /// The fields of the spec that affect pods, as the status preserves them.
+    pub pod_fields: Value,
+    /// What pods are built from until one of this spec has become healthy.
+    pub history: PodHistory,
     /// The settings of the interface.
     pub interface_options: InterfaceOptions,
     /// Whether the cluster is hibernated, and so runs no pods.

@@ -19,6 +19,7 @@ use crate::health::primary::refusing_complete_nodes;
 use crate::limits;
 use crate::model::{NodeFacts, Observation, PhaseExt};
 use crate::plan::{GroupPlan, ManualAction, Plan, RolloutStep};
+use crate::rules::rollout::trial::Hold;
 use crate::tracker::Impact;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -90,6 +91,9 @@ pub(super) fn conditions(
     let stalled = with_problem(stalled, link.map(|it| (Reason::SiteLinkBroken, it.message)));
     let refusal = refusals::stalling(inputs).map(|it| (Reason::ObjectRefused, it.to_owned()));
     let stalled = with_problem(stalled, refusal);
+    let rolled_back = observation.cluster.desired.rolled_back;
+    let rolled_back = rolled_back.then(|| (HealthReason::RolledBack, Hold::RolledBack.why()));
+    let stalled = with_problem(stalled, rolled_back);
     let spec_error = spec_error.map(|error| (Reason::Invalid, error.to_owned()));
     let reconciling = reconciling(observation, plan, &stalled, &ready);
     [
@@ -463,7 +467,7 @@ fn stalled(inputs: Inputs<'_>) -> State {
 
 /// An invalid spec, a refused object or an unsuitable node stalls the cluster regardless of its
 /// phase. If it is stalled already, that reason comes first.
-fn with_problem(stalled: State, problem: Option<(Reason, String)>) -> State {
+fn with_problem(stalled: State, problem: Option<(impl Display, String)>) -> State {
     match problem {
         None => stalled,
         Some((_, problem)) if stalled.is_true() => Status::True.because(

@@ -30,6 +30,9 @@ pub(super) fn headline(inputs: Inputs<'_>, unhealthy: &[&str]) -> String {
         Phase::Healthy if out_of_space(inputs.observation).is_some() => {
             "Writes are refused: out of space"
         }
+        Phase::Healthy if inputs.observation.cluster.desired.rolled_back => {
+            "Waiting for user action: the new pod spec was rolled back"
+        }
         Phase::Healthy => match (&progress, unhealthy) {
             (Some(progress), _) => progress,
             (None, []) => &settled(inputs),

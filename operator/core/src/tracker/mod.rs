@@ -11,6 +11,7 @@ mod replicas;
 mod resyncs;
 mod slow_moves;
 mod timers;
+mod trials;
 mod volume_sizes;
 
 use std::collections::BTreeMap;
@@ -32,6 +33,7 @@ use self::slow_moves::SlowMoves;
 pub(crate) use self::slow_moves::{Role, SlowMove};
 pub(crate) use self::timers::Timer;
 use self::timers::Timers;
+use self::trials::Trials;
 use self::volume_sizes::VolumeSizes;
 use crate::health::connectivity::peer_alive;
 use crate::health::primary::is_suspicion;
@@ -90,6 +92,7 @@ pub struct Tracker {
     pub(crate) resyncs: Resyncs,
     pub(crate) slow_moves: SlowMoves,
     pub(crate) timers: Timers,
+    pub(crate) trials: Trials,
     pub(crate) volume_sizes: VolumeSizes,
 }
 
@@ -98,6 +101,9 @@ impl Tracker {
     pub fn observe(&mut self, observation: &Observation, now: Micros) {
         self.observe_adopted_views(observation);
         self.forwarders.observe(observation);
+        self.trials.observe(observation);
+        self.refusals
+            .expire_checks(observation.cluster.generation, now);
         self.volume_sizes.observe(observation, now);
         self.replicas.observe(observation, now);
         self.resyncs.observe(observation, now);

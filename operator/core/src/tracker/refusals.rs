@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use standby_core::Micros;
 
+use crate::limits;
 use crate::resources::endpoint_slice::Family;
 
 /// A step that writes Kubernetes objects.
@@ -16,6 +17,10 @@ pub enum Writer {
     ReadWriteSlice(Family),
     /// The plan's changes to pods and PVCs.
     Actions,
+    /// The dry run before a working pod is deleted.
+    PodCheck,
+    /// The search for a new volume before a working one is deleted.
+    VolumeCheck,
     /// Certificates, Services and the `NetworkPolicy`.
     Objects,
     /// The slices of the read Services.
@@ -61,11 +66,17 @@ pub(crate) struct Refusal {
     /// The operation and the API server's response.
     pub message: String,
     pub since: Micros,
+    /// When it was last repeated.
+    pub last: Micros,
 }
 
 /// The current refusal of each step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Refusals(BTreeMap<Writer, Refusal>);
+pub struct Refusals {
+    by_writer: BTreeMap<Writer, Refusal>,
+    /// The generation of the spec that was last observed.
+    generation: i64,
+}
 
 impl Refusals {
     /// Records that a step was refused in a way that a retry will not fix.
@@ -75,17 +86,28 @@ impl Refusals {
             impact,
             message,
             since,
+            last: now,
         };
-        self.0.insert(writer, refusal);
+        self.by_writer.insert(writer, refusal);
     }
 
     /// Records that a step succeeded or has nothing left to write.
     pub fn clear(&mut self, writer: Writer) {
-        self.0.remove(&writer);
+        self.by_writer.remove(&writer);
+    }
+
+    /// Forgets refused checks once the spec has changed, or no plan has repeated them.
+    pub(super) fn expire_checks(&mut self, generation: i64, now: Micros) {
+        let is_same_spec = std::mem::replace(&mut self.generation, generation) == generation;
+        let limit = Micros::from_millis(2 * limits::REPLACEMENT_CHECK_MS);
+        self.by_writer.retain(|writer, refusal| {
+            !matches!(writer, Writer::PodCheck | Writer::VolumeCheck)
+                || (is_same_spec && now.since(refusal.last) < limit)
+        });
     }
 
     pub(crate) fn get(&self, writer: Writer) -> Option<&Refusal> {
-        self.0.get(&writer)
+        self.by_writer.get(&writer)
     }
 
     /// The refusal of any object of `route`.
@@ -97,7 +119,7 @@ impl Refusals {
     /// The refusal with the highest impact. Replica groups never affect their cluster (V12), so
     /// theirs counts only `with_groups`.
     pub(crate) fn worst(&self, with_groups: bool) -> Option<&Refusal> {
-        self.0
+        self.by_writer
             .iter()
             .filter(|(writer, _)| match writer {
                 Writer::Groups => with_groups,

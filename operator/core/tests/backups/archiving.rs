@@ -11,6 +11,8 @@ use standby_operator_core::model::ArchivedRange;
 use standby_operator_core::resources::backup::Task;
 use standby_operator_core::status::differs;
 
+use standby_api::v1alpha1::HealthyPodSpec;
+
 use super::{World, store, time};
 use crate::support::{ObservationExt, healthy_view};
 
@@ -208,4 +210,25 @@ fn damage_is_reported_once_although_a_new_base_backup_has_replaced_it() {
     assert_eq!(world.events(), []);
     world.assert_condition("BackedUp", "True Archiving");
     assert!(world.condition("BackedUp").ends_with("part 3 is missing"));
+}
+
+#[test]
+fn the_archiver_keeps_the_last_healthy_image_unless_it_already_runs_the_newest() {
+    let mut world = World::archiving(false);
+    let newest = world.pod(Task::Archive).built_from.clone();
+    let mut healthy = HealthyPodSpec::default();
+    (healthy.image, healthy.spec) = ("node:0".into(), json!({}));
+    let status = world.resource.status.as_mut().expect("a status");
+    status.rollout.get_or_insert_default().last_healthy = vec![healthy];
+    world.change_leader();
+    world.pass();
+    assert_eq!(world.plan.actions, []);
+
+    world.pod(Task::Archive).running = false;
+    world.pass();
+    world.pass();
+    assert_ne!(world.pod(Task::Archive).built_from, newest);
+    world.resource.spec.image = Some("wrong".into());
+    world.pass();
+    assert_eq!(world.plan.actions, []);
 }

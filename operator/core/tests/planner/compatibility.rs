@@ -163,6 +163,7 @@ fn node_below_the_recorded_level_is_reported() {
 #[test]
 fn an_upgrade_keeps_a_volume_whose_class_differs_from_an_unchanged_spec() {
     let mut observation = observed(Some(healthy_view()));
+    observation.cluster.desired.storage_bytes = 1 << 30;
     observation.cluster.desired.storage_class = Some("fast".into());
     observation.cluster.desired.storage_class_exists = Some(true);
     for is_from_earlier_release in [true, false] {

@@ -7,6 +7,7 @@ use standby_core::{Micros, View};
 use standby_operator_core::limits::{FILE_SYSTEM_RESIZE_MS, POD_STUCK_MS};
 use standby_operator_core::model::{Action, Container, HostFacts, LinkState, Observation, Stream};
 use standby_operator_core::plan::{Plan, plan};
+use standby_operator_core::spec::last_healthy::Revision;
 use standby_operator_core::spec::policy::Window;
 use standby_operator_core::tracker::Tracker;
 
@@ -148,10 +149,23 @@ fn corrected_spec_reaches_a_replica_that_never_catches_up() {
 fn only_creating_a_pod_for_an_existing_pvc_restarts_a_node() {
     let mut observation = observed(Some(healthy_view()));
     let node = || "db-3".to_owned();
-    assert!(Action::CreatePod { node: node() }.restarts_existing_node(&observation));
+    let revision = Revision::Desired;
+    assert!(
+        Action::CreatePod {
+            node: node(),
+            revision
+        }
+        .restarts_existing_node(&observation)
+    );
     assert!(!Action::OwnPvc { node: node() }.restarts_existing_node(&observation));
     observation.node_of(3).pvc = None;
-    assert!(!Action::CreatePod { node: node() }.restarts_existing_node(&observation));
+    assert!(
+        !Action::CreatePod {
+            node: node(),
+            revision
+        }
+        .restarts_existing_node(&observation)
+    );
 }
 
 #[test]

@@ -20,6 +20,7 @@ mod safety;
 mod scale_down;
 pub mod shortages;
 mod slow_nodes;
+mod space;
 mod standby;
 mod switchover;
 mod takeover_grace;

@@ -9,6 +9,7 @@ use standby_operator_core::model::{
     Action, NodeFacts, NodeRole, Observation, PvcFacts, Recorded, WriteStall,
 };
 use standby_operator_core::plan::{Plan, plan};
+use standby_operator_core::spec::last_healthy::Revision;
 use standby_operator_core::tracker::Tracker;
 
 use super::{NOW, has_action, planned};
@@ -55,7 +56,7 @@ fn nothing_is_deleted_while_nodes_are_ahead_of_the_recorded_view() {
     assert!(!deletes_pvc(&plan, "db-3"), "{plan}");
     assert!(has_action(
         &plan,
-        |a| matches!(a, Action::CreatePod { node } if node == "db-3")
+        |a| matches!(a, Action::CreatePod { node, .. } if node == "db-3")
     ));
 }
 
@@ -86,6 +87,7 @@ fn surplus_volumes_must_report_before_a_view_is_recovered() {
     assert!(
         has_action(&plan, |a| *a
             == Action::CreatePod {
+                revision: Revision::Desired,
                 node: "db-3".into()
             }),
         "{plan}"

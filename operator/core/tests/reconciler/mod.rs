@@ -6,6 +6,7 @@ mod failover;
 mod groups;
 mod lanes;
 mod level;
+mod pod_specs;
 mod refused;
 mod slices;
 mod slow_moves;

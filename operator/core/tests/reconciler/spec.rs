@@ -5,6 +5,7 @@ use standby_api::v1alpha1::reasons::EventReason;
 use standby_core::Epoch;
 use standby_operator_core::model::{Action, cluster_facts};
 use standby_operator_core::reconciler::Effect;
+use standby_operator_core::spec::last_healthy::Revision;
 use standby_operator_core::tracker::Tracker;
 
 use super::driver::{Driver, resource, valid_spec};
@@ -61,7 +62,10 @@ fn partial_spec_only_recreates_pods_and_an_undecodable_one_does_nothing() {
         let offered = driver.offered.expect("background work");
         let actions: Vec<Action> = offered.into_iter().map(|it| it.action).collect();
         let node = "db-3".to_owned();
-        let expected = recreates.then_some(Action::CreatePod { node });
+        let expected = recreates.then_some(Action::CreatePod {
+            node,
+            revision: Revision::Desired,
+        });
         assert_eq!(actions, expected.as_slice());
     }
 }

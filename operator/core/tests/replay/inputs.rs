@@ -8,6 +8,7 @@ use super::{Host, Sim};
 impl Sim {
     pub(super) fn set_spec_hash(&mut self, hash: &str) {
         hash.clone_into(&mut self.cluster.desired.built_from);
+        self.cluster.generation += 1;
     }
 
     pub(super) fn scale(&mut self, instances: u32) {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use standby_core::Micros;
 use standby_operator_core::model::{Action, NodeRole};
+use standby_operator_core::spec::last_healthy::Revision;
 
 use super::{Host, Pod, Process, Pvc, STEP, SWITCHOVER_STEPS, Sim, Volume};
 
@@ -23,21 +24,18 @@ impl Sim {
                 };
                 self.pvcs.entry(node.clone()).or_insert(pvc);
             }
-            Action::CreatePod { node } => {
-                let pod = Pod {
-                    uid: format!("{number}.1"),
-                    host: None,
-                    built_from: self.cluster.desired_for(node).built_from.clone(),
-                    since: self.now,
-                    deleting: None,
-                    terminating_steps: 0,
-                    last_run: None,
-                    process: None,
-                    exit_unreported: false,
-                };
-                self.pods.entry(node.clone()).or_insert(pod);
+            Action::CreatePod { node, revision } => {
+                return self.create_pod(node, *revision, number);
             }
-            Action::DeletePod { node, uid, force } => {
+            Action::DeletePod {
+                node,
+                uid,
+                force,
+                replacement,
+            } => {
+                if !self.check_replacement(node, *replacement) {
+                    return false;
+                }
                 let now = self.now;
                 let Some(pod) = self.pods.get_mut(node).filter(|pod| pod.uid == *uid) else {
                     return false;
@@ -47,7 +45,7 @@ impl Sim {
                     self.pods.remove(node);
                 }
             }
-            Action::DeletePvc { node, uid } => {
+            Action::DeletePvc { node, uid, .. } => {
                 if let Some(pvc) = self.pvcs.get_mut(node).filter(|pvc| pvc.uid == *uid) {
                     pvc.deleting = true;
                 }
@@ -79,6 +77,25 @@ impl Sim {
             Action::LabelPod { .. } | Action::Release => return false,
             other => unreachable!("{other} is executed by the caller"),
         }
+        true
+    }
+
+    fn create_pod(&mut self, node: &str, revision: Revision, number: u32) -> bool {
+        let Some(built_from) = self.admit_pod(node, revision) else {
+            return false;
+        };
+        let pod = Pod {
+            uid: format!("{number}.1"),
+            host: None,
+            built_from,
+            since: self.now,
+            deleting: None,
+            terminating_steps: 0,
+            last_run: None,
+            process: None,
+            exit_unreported: false,
+        };
+        self.pods.entry(node.to_owned()).or_insert(pod);
         true
     }
 
@@ -189,6 +206,7 @@ impl Sim {
             ..Volume::default()
         });
         let pod = self.pods.get_mut(name).expect("the pod exists");
+        self.started.insert(pod.built_from.clone());
         pod.host = Some(host);
         pod.last_run = Some(number);
         pod.exit_unreported = false;

@@ -18,6 +18,7 @@ use super::{Host, Sim, Volume};
 const NODES: &[&str] = &["db-1", "db-2", "db-3", "db-4", "db-eu-1", "db-eu-2"];
 /// Pods never start on a volume of the class `bad`, and `missing` does not exist.
 const CLASSES: &[&str] = &["fast", "slow", "bad", "missing"];
+const BAD_SPECS: &[&str] = &["bad", "refused"];
 const HOSTS: u32 = 9;
 
 /// For each step that deletes PVCs, the start of the node's name and a part of the reason.
@@ -51,6 +52,8 @@ struct Start {
 enum Event {
     Template(u8),
     Broken(u8),
+    /// A spec whose pods never start, or that the API server refuses.
+    BadSpec(&'static str),
     Scale(u32),
     ScaleGroup(u32),
     Class(&'static str),
@@ -101,6 +104,7 @@ fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
         2 => (0..3_u8).prop_map(Event::Template),
         1 => (0..3_u8).prop_map(Event::Broken),
+        2 => prop::sample::select(BAD_SPECS).prop_map(Event::BadSpec),
         2 => (2..=4_u32).prop_map(Event::Scale),
         2 => (0..=2_u32).prop_map(Event::ScaleGroup),
         2 => prop::sample::select(CLASSES).prop_map(Event::Class),
@@ -135,6 +139,7 @@ impl Sim {
         sim.local_volumes = start.local_volumes;
         sim.cluster.synchronous_standbys += usize::from(start.two_standbys);
         sim.broken.insert("bad".into());
+        sim.refused.insert("refused".into());
         sim.set_group(start.members);
         assert_eq!(sim.settle(), Phase::Healthy, "{}", sim.text);
         sim.text.clear();
@@ -161,6 +166,7 @@ impl Sim {
         match *event {
             Event::Template(hash) => self.set_spec_hash(&format!("template-{hash}")),
             Event::Broken(hash) => self.broken = [format!("template-{hash}"), "bad".into()].into(),
+            Event::BadSpec(hash) => self.set_spec_hash(hash),
             // The API requires a node for each standby.
             Event::Scale(instances) => {
                 self.scale(instances.max(2 + u32::from(self.cluster.synchronous_standbys > 1)));
@@ -211,6 +217,8 @@ impl Sim {
     fn end_disruptions(&mut self) -> bool {
         self.note("the disruptions end");
         self.broken.clear();
+        self.refused.clear();
+        self.set_spec_hash("final");
         self.partitioned.clear();
         self.set_class(Some("fast"));
         (self.cluster.hibernated, self.cluster.automatic) = (false, true);
@@ -319,6 +327,41 @@ fn run_seeds(seeds: Range<u64>) {
 #[test]
 fn any_sequence_keeps_the_data_disrupts_one_node_at_a_time_and_converges() {
     run_seeds(0..400);
+}
+
+/// The mistake is never corrected, and pods come and go meanwhile.
+#[test]
+fn no_bad_spec_stops_writes_for_good() {
+    let node = || prop::sample::select(&NODES[..3]);
+    let event = prop_oneof![
+        1 => (0..3_u8).prop_map(Event::Template),
+        3 => prop::sample::select(BAD_SPECS).prop_map(Event::BadSpec),
+        3 => node().prop_map(Event::DeletePod),
+        1 => node().prop_map(Event::Crash),
+        1 => node().prop_map(Event::Restart),
+        1 => any::<bool>().prop_map(Event::Hibernate),
+        1 => any::<bool>().prop_map(Event::Window),
+        1 => Just(Event::NewOperator),
+        1 => Just(Event::Wait),
+        8 => (1..8_u8).prop_map(Event::Steps),
+    ];
+    let sequences = (1..=3_u32, prop::collection::vec(event, 0..25));
+    let mut runner = TestRunner::deterministic();
+    for _ in 0..100 {
+        let (instances, events) = sequences.new_tree(&mut runner).expect("a value").current();
+        let mut sim = Sim::new(instances);
+        sim.broken.insert("bad".into());
+        sim.refused.insert("refused".into());
+        for event in &events {
+            sim.apply_event(event);
+        }
+        sim.cluster.hibernated = false;
+        for _ in 0..3 {
+            sim.settle();
+            sim.advance(61_000);
+        }
+        assert!(sim.takes_writes(), "writes have stopped:\n{}", sim.text);
+    }
 }
 
 #[test]

@@ -4,6 +4,7 @@
 //! resulting transcripts with snapshots. `lifecycle` and `faults` check invariants over random and
 //! exhaustive schedules.
 
+mod bad_specs;
 mod deletions;
 mod faults;
 mod forwarding;
@@ -24,7 +25,7 @@ use std::fmt::Write as _;
 
 use standby_api::reasons::Phase;
 use standby_core::{Micros, NodeId, View};
-use standby_operator_core::model::{Action, ClusterFacts, ScrubReport, check_record};
+use standby_operator_core::model::{Action, ClusterFacts, GroupName, ScrubReport, check_record};
 use standby_operator_core::plan::{Plan, RolloutStep, plan};
 use standby_operator_core::tracker::Tracker;
 
@@ -116,6 +117,12 @@ struct Sim {
     hosts: BTreeMap<String, Host>,
     /// Pods with these spec hashes or storage classes never start.
     broken: BTreeSet<String>,
+    /// The API server refuses pods with these spec hashes.
+    refused: BTreeSet<String>,
+    /// The spec hashes with which a container has started.
+    started: BTreeSet<String>,
+    /// Stands in for the status: each group's last healthy spec hash, and the one that was rolled back.
+    pod_specs: BTreeMap<GroupName, (String, Option<String>)>,
     /// The nodes whose messages do not reach the primary, and since when. The other direction
     /// works.
     muted: BTreeMap<String, Micros>,
@@ -171,6 +178,9 @@ impl Sim {
                 .map(|n| (format!("host-{n}"), Host::Ready))
                 .collect(),
             broken: BTreeSet::new(),
+            refused: BTreeSet::new(),
+            started: BTreeSet::new(),
+            pod_specs: BTreeMap::new(),
             muted: BTreeMap::new(),
             local_volumes: false,
             partitioned: BTreeSet::new(),
@@ -226,6 +236,7 @@ impl Sim {
     /// changed.
     fn reconcile(&mut self) -> (Phase, bool) {
         self.now = self.now.plus(STEP);
+        self.load_pod_specs();
         let observation = self.observe();
         self.tracker.observe(&observation, self.now);
         let plan = plan(&observation, &mut self.tracker, self.now);
@@ -233,6 +244,7 @@ impl Sim {
         self.check(&plan);
         self.check_deletions(&plan);
         let executed = self.execute(&plan);
+        self.store_pod_specs(&plan);
         (plan.phase, transcribed || executed)
     }
 

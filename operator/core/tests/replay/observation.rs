@@ -171,6 +171,7 @@ impl Sim {
             disk_total_bytes: self.pvcs[name].bytes,
             disk_free_bytes: self.pvcs[name].bytes - disk.used_bytes,
             storage: StorageReport {
+                data_bytes: disk.used_bytes,
                 scrub: Some(disk.scrub.clone()),
                 ..StorageReport::default()
             },

@@ -200,3 +200,35 @@ fn a_class_change_with_two_standbys_needs_four_nodes_and_keeps_three_copies() {
         assert_eq!(sim.recorded.unwrap().synchronous.len(), 2);
     }
 }
+
+#[test]
+fn a_class_whose_volumes_are_too_small_for_the_data_deletes_nothing() {
+    let mut sim = Sim::new(3);
+    sim.change_storage(|desired| desired.storage_bytes = 5 << 30);
+    sim.settle();
+    sim.volumes
+        .values_mut()
+        .for_each(|it| it.used_bytes = 300 << 20);
+    sim.change_storage(|desired| desired.storage_bytes = 1 << 30);
+    sim.set_class(Some("fast"));
+    sim.settle();
+    let is_blocked = sim.last.contains("! VolumeReplacementBlocked")
+        && sim.last.contains("needs a volume of 1241 MiB");
+    assert!(is_blocked && sim.deletions.is_empty(), "{}", sim.text);
+    sim.change_storage(|desired| desired.storage_bytes = 2 << 30);
+    sim.settle_checked();
+    assert_eq!(sim.in_class("fast"), 3, "{}", sim.text);
+    assert!(sim.pvcs.values().all(|pvc| pvc.bytes == 2 << 30));
+}
+
+#[test]
+fn a_new_pvc_is_as_large_as_those_that_were_expanded_by_hand() {
+    let mut sim = Sim::new(3);
+    sim.pvcs.values_mut().for_each(|pvc| pvc.bytes = 3 << 30);
+    sim.scale(4);
+    sim.set_group(1);
+    sim.delete_pvc("db-3");
+    settle_in(&mut sim, Phase::Healthy);
+    let sizes: Vec<u64> = sim.pvcs.values().map(|pvc| pvc.bytes >> 30).collect();
+    assert_eq!(sizes, [3; 5], "{}", sim.text);
+}

@@ -356,6 +356,31 @@ fn ca_overlap_is_not_shortened_by_a_slow_clock() {
 }
 
 #[test]
+fn an_expired_ca_is_replaced_once_the_nodes_trust_its_successor() {
+    let (expired, minutes) = (now() + days(3_700), SignedDuration::from_mins);
+    let mut stored = secret::authority(&cluster(), &authority());
+    for step in [Step::Introduce, Step::Settle] {
+        assert_eq!(ca_rotation::due(&stored, expired), Some(step));
+        let patch = ca_rotation::patch(&stored, step, "db", "shop", expired).expect("a patch");
+        stored = patched(&stored, &patch);
+    }
+    let mut due = |written, after| {
+        stored.metadata.managed_fields = Some(vec![ManagedFieldsEntry {
+            time: Some(Time(written)),
+            ..ManagedFieldsEntry::default()
+        }]);
+        ca_rotation::due(&stored, expired + after)
+    };
+    assert_eq!(due(expired, minutes(4)), None);
+    assert_eq!(due(expired, minutes(5)), Some(Step::Switch));
+    assert_eq!(
+        due(now(), minutes(5)),
+        None,
+        "only the local clock says that it has expired"
+    );
+}
+
+#[test]
 fn rotation_recovers_from_a_clock_that_was_ahead() {
     let ahead = now() + days(3_000);
     let apply = |stored: &Secret, step: Step, at: Timestamp| {

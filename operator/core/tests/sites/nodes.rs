@@ -107,11 +107,11 @@ impl Site {
             return;
         };
         match action {
-            Action::CreatePod { .. } => {
+            Action::CreatePod { revision, .. } => {
                 let spec = spec.for_node(name);
                 let mut pod = Pod {
                     uid: format!("pod-{}", self.counter),
-                    built_from: built_from(spec),
+                    built_from: built_from(spec.at(*revision)),
                     ..Pod::default()
                 };
                 pod.feed.subscription = spec.never_promoted.then(Subscription::default);

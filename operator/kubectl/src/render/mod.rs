@@ -51,7 +51,7 @@ impl Render for PlanDocument {
 
 impl Render for ListDocument<PlanDocument> {
     fn render(&self, _: Timestamp) -> String {
-        render_each(&self.items, plan::plan)
+        render_each(&self.items, plan::plan) + &plan::upgrade(&self.items)
     }
 }
 

@@ -1,8 +1,10 @@
 //! Renders `plan`.
 
+use standby_api::v1alpha1::UpgradeState;
+
 use super::cluster::options;
 use super::pending_requests;
-use super::table::{one_line, pairs};
+use super::table::{one_line, pairs, table};
 use crate::document::PlanDocument;
 
 /// Renders the operator's next steps with their reasons.
@@ -44,4 +46,30 @@ pub(super) fn plan(document: &PlanDocument) -> String {
     let options = options(&document.header, &document.options);
     parts.extend(options.map(|options| format!("\n{options}")));
     parts.concat()
+}
+
+/// Renders each cluster's place in an upgrade of the node image, unless all have completed it.
+pub(super) fn upgrade(documents: &[PlanDocument]) -> String {
+    let all = documents.iter();
+    let mut all: Vec<_> = all
+        .filter_map(|it| Some((it, it.upgrade.as_ref()?)))
+        .collect();
+    if all
+        .iter()
+        .all(|(_, it)| it.state == UpgradeState::Complete.as_str())
+    {
+        return String::new();
+    }
+    all.sort_by_key(|(document, _)| document.wave);
+    let rows = all.into_iter().map(|(document, upgrade)| {
+        vec![
+            document.wave.to_string(),
+            document.header.full_name(),
+            upgrade.image.clone(),
+            upgrade.state.clone(),
+            upgrade.message.clone(),
+        ]
+    });
+    let header = ["WAVE", "CLUSTER", "IMAGE", "STATE", "WHY"];
+    format!("\nUpgrade:\n{}", table(&header, rows))
 }

@@ -3,7 +3,7 @@
 
 use clap::CommandFactory;
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use standby_kubectl::cli::Arguments;
 use standby_kubectl::document::{
     ChangeDocument, Header, ListDocument, Omission, OperatorDocument, PlanDocument, StatusDocument,
@@ -115,6 +115,31 @@ fn status_of_all_clusters() {
     assert_text_and_json("status_all", &ListDocument::new("Status", items));
     let empty = ListDocument::<StatusDocument>::new("Status", Vec::new());
     assert_snapshot("status_none.txt", &empty.render(now()));
+}
+
+#[test]
+fn plan_of_all_clusters_names_what_each_awaits_in_an_upgrade() {
+    let plan = |(name, wave, state, message): (&str, i32, &str, &str)| {
+        let mut cluster = healthy();
+        cluster["metadata"]["name"] = json!(name);
+        cluster["spec"]["maintenance"] = json!({"wave": wave});
+        cluster["status"]["rollout"] = json!({"upgrade": {"image": "standby-node:2",
+            "state": state, "since": "2026-01-01T00:00:00Z", "message": message}});
+        PlanDocument::new(&typed(&cluster))
+    };
+    let items = [
+        ("live", 1, "Waiting", "shop/test tries the image first"),
+        (
+            "test",
+            0,
+            "Soaking",
+            "the cluster must stay Ready for 300 s",
+        ),
+    ];
+    assert_text_and_json(
+        "plan_upgrade",
+        &ListDocument::new("Plan", items.map(plan).into()),
+    );
 }
 
 #[test]

@@ -17,7 +17,7 @@ use standby_operator_core::reconciler::{
     ViewHints,
 };
 use standby_operator_core::resources::endpoint_slice::Family;
-use standby_operator_core::spec::validate::Settings;
+use standby_operator_core::spec::validate::{Settings, ValidatedCluster};
 use standby_operator_core::status::status;
 
 use super::OperatorEvent;
@@ -52,6 +52,8 @@ pub struct Actor {
     pub phase: Option<(Phase, String, Time)>,
     /// The `StandbyCluster` whose spec was loaded last.
     resource: Option<Rc<StandbyCluster>>,
+    /// The spec in effect when `facts` was derived.
+    spec: Option<Arc<ValidatedCluster>>,
     /// The planner's input derived from it.
     pub(super) facts: Option<ClusterFacts>,
     /// Results that wait for the current pass to end.
@@ -142,9 +144,18 @@ impl Actor {
         });
         self.reconciler
             .load_spec(&with_status, None, &context, moment);
+        (self.resource, self.spec) = (Some(resource), None);
+        self.update_facts();
+    }
+
+    /// Follows the spec in effect, which also changes when a node becomes healthy with a new one.
+    pub(super) fn update_facts(&mut self) {
         let cluster = self.reconciler.spec().cluster();
-        self.facts = cluster.map(|cluster| cluster_facts(cluster, &resource));
-        self.resource = Some(resource);
+        if self.spec.is_none() || cluster.map(Arc::as_ptr) != self.spec.as_ref().map(Arc::as_ptr) {
+            let both = cluster.zip(self.resource.as_ref());
+            self.facts = both.map(|(cluster, resource)| cluster_facts(cluster, resource));
+            self.spec = cluster.cloned();
+        }
     }
 }
 

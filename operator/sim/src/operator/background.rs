@@ -81,7 +81,7 @@ impl<W: Workload> World<W> {
     ) {
         let action = self.batch(which).and_then(|batch| batch.current());
         if call == ActorCall::CheckPvc
-            && let Some(Action::DeletePvc { node, uid }) = action
+            && let Some(Action::DeletePvc { node, uid, .. }) = action
             && matches!(response, Response::View(Some((view, _))) if !view.needs(&node))
         {
             return self.actor_call(
@@ -124,13 +124,15 @@ fn request_for(
             ApiRequest::CreatePvc(node.clone(), !retain, *bytes)
         }
         Action::ExpandPvc { node, bytes } => ApiRequest::ExpandPvc(node.clone(), *bytes),
-        Action::CreatePod { node } => {
-            let built_from = pod::built_from(cluster_of(world, which)?.for_node(node));
+        Action::CreatePod { node, revision } => {
+            let cluster = cluster_of(world, which)?.for_node(node);
+            let built_from = pod::built_from(cluster.at(*revision));
             ApiRequest::CreatePod(node.clone(), built_from)
         }
-        Action::DeletePod { node, uid, force } => {
-            ApiRequest::DeletePod(node.clone(), uid.clone(), *force)
-        }
+        // This API server accepts every pod, so a dry run would pass.
+        Action::DeletePod {
+            node, uid, force, ..
+        } => ApiRequest::DeletePod(node.clone(), uid.clone(), *force),
         Action::Release => ApiRequest::Release,
         Action::OwnPvc { node } => ApiRequest::OwnPvc(node.clone(), true),
         Action::LabelPod { node, role } => ApiRequest::LabelPod(node.clone(), (*role).to_owned()),

@@ -107,6 +107,7 @@ impl<W: Workload> World<W> {
                 ready: pod.container.running.is_some(),
                 role_label: pod.role.clone(),
                 built_from: pod.built_from.clone(),
+                image: None,
                 cordoned: pod.host.is_some_and(|host| {
                     let object = cache.hosts.1.get(host);
                     object.is_none_or(|object| object.cordoned || !object.exists)
@@ -184,6 +185,7 @@ impl<W: Workload> World<W> {
         let now = self.operator_now(which);
         self.sync_streams(which, nodes);
         let actor = self.actor(which)?;
+        actor.update_facts();
         let facts = actor.facts.clone()?;
         for (name, node) in nodes {
             if let Some(stream) = actor.streams.get(name) {

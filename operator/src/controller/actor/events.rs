@@ -25,7 +25,11 @@ pub(super) fn intervention_event(error: &StepError) -> Option<Event> {
         StepError::LeftOver { .. } => {
             Some(Event::new(EventReason::SecretLeftOver, error.to_string()))
         }
-        StepError::UserSecret { .. } | StepError::NodeVolume { .. } | StepError::NoDaemonSets => {
+        StepError::UserSecret { .. }
+        | StepError::NodeVolume { .. }
+        | StepError::NoDaemonSets
+        | StepError::PodRefused { .. }
+        | StepError::NoVolume { .. } => {
             Some(Event::new(EventReason::ObjectRefused, error.to_string()))
         }
         StepError::Api(ApiError::Kube { what, source }) => match &**source {

@@ -28,6 +28,7 @@ impl Actor {
         cached: Result<StandbyCluster, Box<InvalidCluster>>,
     ) -> Requeue {
         let resource = self.load_spec(cached);
+        self.request_slot();
         let mut input = match self.load_identity(&resource).await {
             Ok(()) => Input::Start(self.view_hints()),
             Err(error) => Input::StartFailed(error.to_string()),
@@ -60,6 +61,18 @@ impl Actor {
                 Effect::Requeue(requeue) => return requeue,
                 other => unreachable!("{other:?} does not continue the pass"),
             };
+        }
+    }
+
+    /// Asks for a slot if the cluster is ready to take a new node image.
+    fn request_slot(&mut self) {
+        if self.reconciler.awaits_slot() {
+            let (context, settings) = (&self.context, &self.context.settings);
+            let name = format!("{}/{}", self.key.namespace, self.key.name);
+            let fleet = || context.caches.standings(&settings.node_image);
+            let verdict = context.admissions.request(&name, fleet, settings);
+            self.reconciler
+                .on_admission(verdict, context.clock.moment().wall);
         }
     }
 

@@ -73,6 +73,40 @@ impl WorkDone {
         self.check(context, step, result)
     }
 
+    /// Records how the check of a replacement ended. The planner repeats a refused one at its own pace,
+    /// so the batch does not fail, which would delay repairs.
+    fn record_checks(
+        &mut self,
+        context: &Context,
+        actions: &[PlannedAction],
+        result: Result<(), StepError>,
+    ) -> Result<(), StepError> {
+        let error = result.as_ref().err();
+        let check = match error {
+            Some(StepError::PodRefused { .. }) => Some(Writer::PodCheck),
+            Some(StepError::NoVolume { .. }) => Some(Writer::VolumeCheck),
+            Some(_) => return result,
+            None => actions.iter().find_map(|planned| match planned.action {
+                Action::DeletePod {
+                    replacement: Some(it),
+                    ..
+                } if it.dry_run => Some(Writer::PodCheck),
+                Action::DeletePvc {
+                    replacement_bytes: Some(_),
+                    ..
+                } => Some(Writer::VolumeCheck),
+                _ => None,
+            }),
+        };
+        if let Some(check) = check {
+            self.outcomes.record(check, Impact::Indirect, error);
+        }
+        if let Some(error) = error {
+            self.report(context, "actions", error);
+        }
+        Ok(())
+    }
+
     /// Counts and logs an error, and queues an Event if it needs manual intervention.
     fn report(&mut self, context: &Context, step: &'static str, error: &StepError) {
         telemetry::step_failed(&context.metrics, step, error);
@@ -175,6 +209,7 @@ async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
         }
     }
     let result = actions::actions(context, &work.cluster, &work.actions).await;
+    let result = done.record_checks(context, &work.actions, result);
     let step = ("actions", Writer::Actions, Impact::Indirect);
     if done.check_write(context, step, result).is_some() {
         done.actions.clone_from(&work.actions);

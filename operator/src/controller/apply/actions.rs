@@ -24,7 +24,7 @@ use tracing::{info, warn};
 
 use super::objects::{Object, create, exactly, ignore_gone};
 use super::pki::ApplyOutcome;
-use super::{StepError, feed, finalizers, pki, pods, user_secrets, view};
+use super::{StepError, feed, finalizers, pki, pods, storage, user_secrets, view};
 use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, MANAGER_ROLE, apply, call_api};
 use crate::key::Key;
@@ -158,7 +158,7 @@ pub async fn actions(
             break;
         }
         // The pod would mount and write to a foreign PVC with the same name.
-        if matches!(action, Action::CreatePod { node } if without_pvc.contains(node)) {
+        if matches!(action, Action::CreatePod { node, .. } if without_pvc.contains(node)) {
             continue;
         }
         let failed = execute(context, cluster, action).await.err();
@@ -205,14 +205,31 @@ async fn execute(
                 kept?;
             }
         }
-        Action::CreatePod { node } => {
+        Action::CreatePod { node, revision } => {
             pki::ensure(context, cluster, std::slice::from_ref(node)).await?;
-            pods::create(context, cluster, node).await?;
+            pods::create(context, cluster, node, *revision).await?;
         }
-        Action::DeletePod { node, uid, force } => {
+        Action::DeletePod {
+            node,
+            uid,
+            force,
+            replacement,
+        } => {
+            if let Some(replacement) = replacement.filter(|it| it.dry_run) {
+                pods::check_replacement(context, cluster, node, replacement.revision).await?;
+            }
             delete_pod(context, cluster, node, uid, *force).await?;
         }
-        Action::DeletePvc { node, uid } => delete_pvc(context, cluster, node, uid).await?,
+        Action::DeletePvc {
+            node,
+            uid,
+            replacement_bytes,
+        } => {
+            if let Some(bytes) = replacement_bytes {
+                storage::check_replacement(context, cluster, node, *bytes).await?;
+            }
+            delete_pvc(context, cluster, node, uid).await?;
+        }
         Action::ExpandPvc { node, bytes } => expand_pvc(context, cluster, node, *bytes).await?,
         Action::LabelPod { node, role } => label_pod(context, cluster, node, role).await?,
         Action::Release => finalizers::release(context, cluster).await?,

@@ -80,6 +80,22 @@ alone. Delete or rename it if clients need the operator's"
 watch, create, patch and delete daemonsets.apps"
     )]
     NoDaemonSets,
+    /// The API server refuses the successor of a working pod.
+    #[error("pod {node} is kept, because the API server refuses its replacement: {why}")]
+    PodRefused {
+        /// The node's name.
+        node: String,
+        /// The API server's message.
+        why: String,
+    },
+    /// The successor of a working volume could not be provisioned.
+    #[error("PVC {node} is kept, because a new one would get no volume: {why}")]
+    NoVolume {
+        /// The node's name.
+        node: String,
+        /// What is missing, and how to provide it.
+        why: String,
+    },
     /// A Secret that the spec names is missing or incomplete.
     #[error("{field}: Secret {secret} {problem}, so new pods cannot start")]
     UserSecret {

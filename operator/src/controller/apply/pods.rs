@@ -2,11 +2,12 @@
 
 use k8s_openapi::api::core::v1::{NodeSelector, Pod};
 use kube::ResourceExt;
-use kube::api::{Api, Patch, PatchParams};
+use kube::api::{Api, Patch, PatchParams, PostParams};
 use serde_json::json;
 use standby_operator_core::resources::backup::Task;
 use standby_operator_core::resources::pod::eviction::{self, ANNOTATION_SAFE_TO_EVICT, Update};
 use standby_operator_core::resources::pod::{pin_to_volume, pod};
+use standby_operator_core::spec::last_healthy::Revision;
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::warn;
 
@@ -21,13 +22,72 @@ use crate::key::Key;
 /// The status codes with which admission plugins, policies and webhooks refuse an object.
 const REFUSAL_CODES: [u16; 3] = [400, 403, 422];
 
-/// Creates a node's pod. If the API server refuses it, tries again without what the operator added
-/// of its own accord: GKE Autopilot admits node affinity only on certain labels, and a `LimitRange`
-/// may not suit the default requests.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Create,
+    DryRun,
+}
+
+/// Creates a node's pod of `revision`, or of the other one if the API server accepts only that.
 pub(super) async fn create(
     context: &Context,
     cluster: &ValidatedCluster,
     node: &str,
+    revision: Revision,
+) -> Result<(), StepError> {
+    let cluster = cluster.for_node(node);
+    let planned = cluster.at(revision);
+    let other = cluster.at(match revision {
+        Revision::Desired => Revision::LastHealthy,
+        Revision::LastHealthy => Revision::Desired,
+    });
+    let refusal = match submit(context, planned, node, Mode::Create).await {
+        Err(error) if is_refusal(&error) && cluster.history.last_healthy.is_some() => error,
+        result => return result,
+    };
+    if submit(context, other, node, Mode::DryRun).await.is_err() {
+        return Err(refusal);
+    }
+    // A quota counts the deleted pod for a moment, which may have ended just now.
+    match submit(context, planned, node, Mode::Create).await {
+        Err(refusal) if is_refusal(&refusal) => {
+            warn!(node, %refusal, "creating the pod from the other spec");
+            submit(context, other, node, Mode::Create).await
+        }
+        result => result,
+    }
+}
+
+/// Checks by a dry run that the API server would accept the successor of the node's pod.
+pub(super) async fn check_replacement(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    node: &str,
+    revision: Revision,
+) -> Result<(), StepError> {
+    let cluster = cluster.for_node(node).at(revision);
+    let Err(error) = submit(context, cluster, node, Mode::DryRun).await else {
+        return Ok(());
+    };
+    match refusal_message(&error) {
+        // Quotas still count the pod that is to go. They are checked last, so all else has passed.
+        Some(_) if exceeds_quota(&error) => Ok(()),
+        Some(why) => Err(StepError::PodRefused {
+            node: node.to_owned(),
+            why: why.to_owned(),
+        }),
+        None => Err(error),
+    }
+}
+
+/// Submits a node's pod. If the API server refuses it, tries again without what the operator added
+/// of its own accord: GKE Autopilot admits node affinity only on certain labels, and a `LimitRange`
+/// may not suit the default requests.
+async fn submit(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    node: &str,
+    mode: Mode,
 ) -> Result<(), StepError> {
     let volume = volume_of(context, cluster, node);
     let affinity = match &volume {
@@ -41,19 +101,25 @@ pub(super) async fn create(
     };
     let build = |cluster| variants(cluster, node, volume.as_deref(), affinity.as_ref());
     let preferred = build(cluster);
-    let refusal = match create_any(context, cluster, node, &preferred).await {
+    let refusal = match submit_any(context, cluster, node, &preferred, mode).await {
         Err(error) if is_refusal(&error) => error,
         other => return other,
     };
     let mut without_requests = cluster.for_node(node).clone();
     without_requests.default_requests.clear();
     let others = build(&without_requests);
-    if others != preferred && create_any(context, cluster, node, &others).await.is_ok() {
-        warn!(node, %refusal, "created the pod without the default requests");
-        return Ok(());
+    if others == preferred {
+        return Err(refusal);
     }
-    // A quota refuses a pod without requests too, but only this error names the amounts.
-    Err(refusal)
+    match submit_any(context, cluster, node, &others, mode).await {
+        Ok(()) => {
+            warn!(node, %refusal, "the pod is accepted only without the default requests");
+            Ok(())
+        }
+        Err(error) if mode == Mode::DryRun && exceeds_quota(&error) => Err(error),
+        // A quota refuses a pod without requests too, but only this error names the amounts.
+        Err(_) => Err(refusal),
+    }
 }
 
 /// The pod with its volume's node affinity, if there is one, and then without.
@@ -75,28 +141,65 @@ fn variants(
     all
 }
 
-/// Creates the first of `pods` that is not refused.
-async fn create_any(
+/// Submits the first of `pods` that is not refused.
+async fn submit_any(
     context: &Context,
     cluster: &ValidatedCluster,
     node: &str,
     pods: &[Pod],
+    mode: Mode,
 ) -> Result<(), StepError> {
     let (last, others) = pods.split_last().expect("there is always one variant");
     for pod in others {
-        match objects::create(context, cluster, node, pod).await {
+        match submit_one(context, cluster, node, pod, mode).await {
             Err(error) if is_refusal(&error) => {
                 warn!(node, %error, "trying again without the volume's node affinity");
             }
             other => return other,
         }
     }
-    objects::create(context, cluster, node, last).await
+    submit_one(context, cluster, node, last, mode).await
+}
+
+async fn submit_one(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    node: &str,
+    pod: &Pod,
+    mode: Mode,
+) -> Result<(), StepError> {
+    if mode == Mode::Create {
+        return objects::create(context, cluster, node, pod).await;
+    }
+    let pods: Api<Pod> = Api::namespaced(context.client.clone(), &cluster.namespace);
+    let params = PostParams {
+        dry_run: true,
+        field_manager: Some(MANAGER.into()),
+    };
+    let what = format!("create Pod {node} as a dry run");
+    match call_api(BACKGROUND, what, pods.create(&params, pod)).await {
+        // The name is checked after admission and validation.
+        Err(error) if error.is_conflict() => Ok(()),
+        result => Ok(result.map(drop)?),
+    }
+}
+
+fn refusal_message(error: &StepError) -> Option<&str> {
+    let StepError::Api(ApiError::Kube { source, .. }) = error else {
+        return None;
+    };
+    match &**source {
+        kube::Error::Api(status) if REFUSAL_CODES.contains(&status.code) => Some(&status.message),
+        _ => None,
+    }
+}
+
+fn exceeds_quota(error: &StepError) -> bool {
+    refusal_message(error).is_some_and(|why| why.contains("exceeded quota"))
 }
 
 fn is_refusal(error: &StepError) -> bool {
-    matches!(error, StepError::Api(ApiError::Kube { source, .. })
-        if matches!(&**source, kube::Error::Api(status) if REFUSAL_CODES.contains(&status.code)))
+    refusal_message(error).is_some()
 }
 
 fn key_of(cluster: &ValidatedCluster) -> Key {

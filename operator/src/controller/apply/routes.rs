@@ -7,6 +7,7 @@ use kube::ResourceExt;
 use kube::api::{Api, DeleteParams};
 use standby_api::addresses;
 use standby_operator_core::resources::relay;
+use standby_operator_core::spec::last_healthy::Revision;
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
@@ -57,12 +58,32 @@ pub async fn relay(context: &Context, cluster: &ValidatedCluster) -> Result<(), 
     } else {
         delete_own::<NetworkPolicy>(context, cluster, &policy_name).await?;
     }
-    if let Some(daemon_set) = relay::daemon_set(cluster) {
+    let specified = cluster.as_specified();
+    let is_ahead = running.is_some()
+        && specified.image != cluster.at(Revision::LastHealthy).image
+        && relay_image(context, cluster, &name).await?.as_ref() == Some(&specified.image);
+    // Relays to which an earlier release has given the newest image do not go back.
+    if let Some(daemon_set) = relay::daemon_set(if is_ahead { &specified } else { cluster }) {
         apply(&context.client, &daemon_set, BACKGROUND).await?;
     } else if let Some(uid) = running {
         stop(context, cluster, &name, &uid).await?;
     }
     published
+}
+
+async fn relay_image(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    name: &str,
+) -> Result<Option<String>, StepError> {
+    let api: Api<DaemonSet> = Api::namespaced(context.client.clone(), &cluster.namespace);
+    let found = call_api(
+        BACKGROUND,
+        format!("read DaemonSet {name}"),
+        api.get_opt(name),
+    )
+    .await?;
+    Ok(found.and_then(|it| it.spec?.template.spec?.containers.into_iter().next()?.image))
 }
 
 /// Deletes the `DaemonSet` in the foreground, so that it exists until its last pod is gone.

@@ -2,10 +2,22 @@
 
 use k8s_openapi::api::core::v1::{NodeSelector, PersistentVolume};
 use k8s_openapi::api::storage::v1::StorageClass;
-use kube::Api;
+use kube::api::ListParams;
+use kube::{Api, ResourceExt};
+use standby_operator_core::spec::validate::{ValidatedCluster, bytes};
 
+use super::StepError;
 use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, call_api};
+use crate::limits::{VOLUME_PAGES_MAX, VOLUMES_PER_PAGE};
+
+/// The provisioner of a class whose volumes are made by hand.
+const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
+/// The annotations that mark the default class.
+const DEFAULT_CLASS: [&str; 2] = [
+    "storageclass.kubernetes.io/is-default-class",
+    "storageclass.beta.kubernetes.io/is-default-class",
+];
 
 /// A volume's required node affinity. `None` if it has none, or if the volume is gone, which its
 /// PVC reports as `Lost`.
@@ -33,3 +45,96 @@ pub(super) async fn storage_class(
     let what = format!("read StorageClass {name}");
     call_api(BACKGROUND, what, classes.get_opt(name)).await
 }
+
+/// Checks that a new PVC of `size` for `node` would get a volume. A class can be deleted while its
+/// volumes work, and a volume that was made by hand does not bind again.
+pub(super) async fn check_replacement(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    node: &str,
+    size: u64,
+) -> Result<(), StepError> {
+    let named = cluster.for_node(node).storage.storage_class_name.as_deref();
+    match missing_source(context, named, size).await {
+        Ok(None) => Ok(()),
+        Ok(Some(why)) => Err(StepError::NoVolume {
+            node: node.to_owned(),
+            why,
+        }),
+        // A hand-written role for an earlier version allows no listing, and must not stop repairs.
+        Err(error) if error.is_forbidden() => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn missing_source(
+    context: &Context,
+    named: Option<&str>,
+    size: u64,
+) -> Result<Option<String>, ApiError> {
+    let class = match named {
+        Some(name) => storage_class(context, name).await?,
+        None => default_class(context).await?,
+    };
+    if class
+        .as_ref()
+        .is_some_and(|it| it.provisioner != NO_PROVISIONER)
+    {
+        return Ok(None);
+    }
+    let found = class.map(|class| class.name_any());
+    let name = found.as_deref().or(named).unwrap_or_default();
+    if has_available_volume(context, name, size).await? {
+        return Ok(None);
+    }
+    let problem = match (&found, named) {
+        (Some(name), _) => format!("StorageClass {name} has no provisioner"),
+        (None, Some(name)) => format!("StorageClass {name} does not exist"),
+        (None, None) => "there is no default StorageClass".to_owned(),
+    };
+    Ok(Some(format!(
+        "{problem}, and no PersistentVolume of {} MiB is available for it: create either",
+        size.div_ceil(1 << 20)
+    )))
+}
+
+/// Of several default classes, Kubernetes uses the newest.
+async fn default_class(context: &Context) -> Result<Option<StorageClass>, ApiError> {
+    let classes: Api<StorageClass> = Api::all(context.client.clone());
+    let params = ListParams::default();
+    let all = call_api(BACKGROUND, "list StorageClasses", classes.list(&params)).await?;
+    let defaults = all.items.into_iter().filter(|class| {
+        let mut marks = DEFAULT_CLASS
+            .iter()
+            .filter_map(|it| class.annotations().get(*it));
+        marks.any(|value| value == "true")
+    });
+    Ok(defaults.max_by_key(ResourceExt::creation_timestamp))
+}
+
+async fn has_available_volume(context: &Context, class: &str, size: u64) -> Result<bool, ApiError> {
+    let volumes: Api<PersistentVolume> = Api::all(context.client.clone());
+    let fits = |volume: &PersistentVolume| {
+        let (spec, status) = (volume.spec.as_ref()?, volume.status.as_ref()?);
+        Some(
+            status.phase.as_deref()? == "Available"
+                && spec.storage_class_name.as_deref().unwrap_or_default() == class
+                && bytes(spec.capacity.as_ref()?.get("storage")?)? >= size,
+        )
+    };
+    let mut params = ListParams::default().limit(VOLUMES_PER_PAGE);
+    for _ in 0..VOLUME_PAGES_MAX {
+        let page = call_api(BACKGROUND, "list PersistentVolumes", volumes.list(&params)).await?;
+        if page.items.iter().any(|volume| fits(volume) == Some(true)) {
+            return Ok(true);
+        }
+        match page.metadata.continue_.filter(|next| !next.is_empty()) {
+            Some(next) => params = params.continue_token(&next),
+            None => break,
+        }
+    }
+    Ok(false)
+}
+
+#[cfg(test)]
+mod tests;

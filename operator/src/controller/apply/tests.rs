@@ -10,6 +10,7 @@ use standby_operator_core::reconciler::{Endpoint, RecordError, ViewRecord, prepa
 use standby_operator_core::resources::endpoint_slice::Family;
 use standby_operator_core::resources::pki::{Authority, Subject, extra_names};
 use standby_operator_core::resources::secret;
+use standby_operator_core::spec::last_healthy::Revision;
 
 use super::{StepError, actions, endpoints, pki, storage, view};
 use crate::context::Context;
@@ -278,6 +279,7 @@ async fn pvc_needed_by_the_live_view_is_not_deleted() {
     let delete = Action::DeletePvc {
         node: "db-2".into(),
         uid: "pvc-2".into(),
+        replacement_bytes: None,
     };
     let run = tokio::spawn(async move { execute(&context, &[delete]).await });
     let (method, _) = serve(&mut server, 200, stored(&healthy(), "41")).await;
@@ -292,6 +294,7 @@ async fn pvc_deletion_is_conditional_on_its_uid() {
     let delete = Action::DeletePvc {
         node: "db-3".into(),
         uid: "pvc-3".into(),
+        replacement_bytes: None,
     };
     let run = tokio::spawn(async move { execute(&context, &[delete]).await });
     serve(&mut server, 200, stored(&healthy(), "41")).await;
@@ -308,7 +311,11 @@ async fn without_a_view_only_a_pvc_that_is_still_unbound_is_deleted() {
     for volume in [None, Some("pv-3")] {
         let (context, mut server) = context();
         let (node, uid) = ("db-3".into(), "pvc-3".into());
-        let delete = Action::DeletePvc { node, uid };
+        let delete = Action::DeletePvc {
+            node,
+            uid,
+            replacement_bytes: None,
+        };
         let run = tokio::spawn(async move { execute(&context, &[delete]).await });
         serve(&mut server, 404, failure(404, "NotFound")).await;
         let pvc = json!({"metadata": {"resourceVersion": "7"}, "spec": {"volumeName": volume}});
@@ -392,7 +399,10 @@ async fn foreign_pvc_is_neither_modified_nor_mounted() {
             node: node(),
             bytes: 1 << 30,
         },
-        Action::CreatePod { node: node() },
+        Action::CreatePod {
+            node: node(),
+            revision: Revision::Desired,
+        },
     ];
     let run = tokio::spawn(async move { execute(&context, &make).await });
     let (method, _) = serve(&mut server, 409, failure(409, "AlreadyExists")).await;
@@ -450,7 +460,10 @@ async fn foreign_pod_is_not_adopted() {
     for (label, ours) in [("app", false), ("standby.dev/cluster", true)] {
         let (context, mut server) = context();
         let node = "db-1".to_owned();
-        let make = Action::CreatePod { node };
+        let make = Action::CreatePod {
+            node,
+            revision: Revision::Desired,
+        };
         let run = tokio::spawn(async move { execute(&context, &[make]).await });
         serve_certificates(&mut server, "db-1").await;
         let (method, _) = serve(&mut server, 409, failure(409, "AlreadyExists")).await;

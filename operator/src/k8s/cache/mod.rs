@@ -22,6 +22,7 @@ use kube::{Client, Resource, ResourceExt};
 use standby_api::names;
 use standby_api::v1alpha1::{Interface, StandbyCluster, StandbyView};
 use standby_core::View;
+use standby_operator_core::reconciler::fleet::Standing;
 use standby_operator_core::resources::endpoint_slice::{self, Family};
 use standby_operator_core::resources::service::{self, Access};
 use tokio::sync::broadcast;
@@ -177,6 +178,15 @@ impl Caches {
         let mut keys: Vec<Key> = self.clusters.all().map(|it| key_of(&*it)).collect();
         keys.retain(|key| self.synced.is_synced(&key.namespace));
         keys
+    }
+
+    /// The clusters in fully synced namespaces that take part in the upgrade to `image`.
+    #[must_use]
+    pub fn standings(&self, image: &str) -> Vec<Standing> {
+        let all = self.clusters.all();
+        all.filter(|it| self.synced.is_synced(&key_of(&**it).namespace))
+            .filter_map(|it| Standing::of(it.0.as_ref().ok()?, image))
+            .collect()
     }
 
     /// The number of clusters.

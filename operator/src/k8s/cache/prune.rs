@@ -17,6 +17,7 @@ use serde::de::DeserializeOwned;
 use standby_api::names;
 use standby_api::v1alpha1::{StandbyCluster, StandbyView};
 use standby_operator_core::resources::endpoint_slice::{self, Family};
+use standby_operator_core::resources::pod::CONTAINER;
 use standby_operator_core::resources::service::Access;
 
 /// An object that can be cached.
@@ -54,6 +55,9 @@ impl Prune for Pod {
             all.filter(|it| it.effect.as_deref() != Some("NoExecute"))
                 .collect()
         };
+        let mut containers = self.spec.iter_mut().flat_map(|spec| &mut spec.containers);
+        let node = containers.find(|it| it.name == CONTAINER);
+        let image = node.and_then(|it| it.image.take());
         self.spec = self.spec.take().map(|spec| PodSpec {
             node_name: spec.node_name,
             tolerations: spec.tolerations.map(for_scheduling).map(shrink),
@@ -68,6 +72,14 @@ impl Prune for Pod {
                 .map(|all| all.into_iter().map(container_state).collect()),
             ..PodStatus::default()
         });
+        // The status has a place for the spec's image, where a `Container` would take a kilobyte.
+        let statuses = self
+            .status
+            .iter_mut()
+            .flat_map(|it| &mut it.container_statuses);
+        if let Some(node) = statuses.flatten().find(|it| it.name == CONTAINER) {
+            node.image = image.unwrap_or_default();
+        }
     }
 }
 

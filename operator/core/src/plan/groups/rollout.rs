@@ -61,14 +61,19 @@ impl Planner<'_> {
             // A silent member that is still in the Service may be partitioned.
             let may_work = due.may_recover || group.is_serving(name);
             let is_silent = observation.live_by_name(name).is_none();
-            !(is_silent && may_work) && group.blocker(name).is_none()
+            let is_held = due.hold.is_some() && !due.is_dead();
+            !(is_held || is_silent && may_work) && group.blocker(name).is_none()
         };
         if let Some((name, due)) = queue.iter().find(may_go) {
-            return self.plan.act(Action::delete_pod(name, due.pod), due.why());
+            let replace = Action::replace_pod(name, due.pod, due.replacement(due.is_dead()));
+            return self.plan.act(replace, due.why());
         }
         let why = match queue.first().map(|(name, _)| group.blocker(name)) {
             None => "waiting for the next maintenance window".to_owned(),
-            Some(None) => "waiting for the next pod to report".to_owned(),
+            Some(None) => match queue.iter().find_map(|(_, due)| due.hold.as_ref()) {
+                Some(hold) => format!("waiting: {}", hold.why()),
+                None => "waiting for the next pod to report".to_owned(),
+            },
             Some(Some(member)) => {
                 self.warn_if_group_rollout_stopped(group, member);
                 format!("waiting for {}: {}", member.name, member.why)

@@ -21,7 +21,7 @@ pub const LAYOUT_VERSION: u32 = 1;
 ///
 /// The hash covers what the user set, not the finished pod, and omits fields left at their default.
 /// Changing a default or adding a field therefore restarts no pod unless [`LAYOUT_VERSION`] is
-/// raised.
+/// raised. A field that is added here also belongs in [`last_healthy`](crate::spec::last_healthy).
 #[must_use]
 pub fn built_from(cluster: &ValidatedCluster) -> String {
     let mut parts = cluster.interface_options.hashed.clone();
@@ -80,7 +80,9 @@ pub fn built_from(cluster: &ValidatedCluster) -> String {
     set("podTemplate", cluster.pod_template.hashed());
     set("serverSecret", json!(certificates.server_secret));
     set("clientCaSecret", json!(certificates.client_ca_secret));
-    format!("{LAYOUT_VERSION}-{}", hash(&parts))
+    let hash = format!("{LAYOUT_VERSION}-{}", hash(&parts));
+    let alias = cluster.history.hash_aliases.get(&hash);
+    alias.cloned().unwrap_or(hash)
 }
 
 fn unless_default<T: PartialEq + serde::Serialize>(value: &T, default: &T) -> Value {

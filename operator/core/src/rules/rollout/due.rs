@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use super::trial::{self, Hold};
 use crate::limits;
-use crate::model::{NodeFacts, Observation, PodFacts, PvcFacts};
+use crate::model::{NodeFacts, Observation, PodFacts, PvcFacts, Replacement};
+use crate::spec::last_healthy::Revision;
 
 /// Why a pod must be replaced, most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,6 +40,10 @@ pub(crate) struct Due<'a> {
     pub(super) update_blocked: bool,
     /// The kubelet will restart the container, and a replacement pod might do worse.
     pub may_recover: bool,
+    /// Why the pod keeps its older spec for now.
+    pub hold: Option<Hold>,
+    /// The spec of its replacement.
+    revision: Revision,
 }
 
 impl Due<'_> {
@@ -53,6 +59,14 @@ impl Due<'_> {
             Cause::ResizePending => {
                 format!("the volume of {name} was expanded and must be remounted")
             }
+        }
+    }
+
+    /// The pod that is to follow. `is_broken` means that losing the current one costs nothing.
+    pub(crate) fn replacement(&self, is_broken: bool) -> Replacement {
+        Replacement {
+            revision: self.revision,
+            dry_run: !is_broken,
         }
     }
 
@@ -94,11 +108,12 @@ pub(crate) fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due
     }
     let outdated = is_outdated(observation, name);
     let resize_pending = pvc.is_some_and(|pvc| needs_remount(observation, pvc, pod));
+    let hold = trial::hold(observation, name).filter(|_| outdated);
     let cause = if requested {
         Cause::Requested
     } else if pod.cordoned {
         Cause::Cordoned
-    } else if outdated {
+    } else if outdated && !(resize_pending && hold.is_some()) {
         Cause::Outdated
     } else if resize_pending {
         Cause::ResizePending
@@ -109,6 +124,16 @@ pub(crate) fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due
     // that host and its volume from being removed.
     let role_only = cause == Cause::Cordoned && !may_leave_host(observation, facts);
     let just_exited = pod.container.exited && pod.waiting_reason.is_empty();
+    let fallback = trial::fallback(observation, name).filter(|_| outdated);
+    let takes_current_spec = match (cause, &hold) {
+        _ if fallback.is_none() => true,
+        (Cause::Cordoned | Cause::ResizePending, _) => false,
+        (Cause::Requested, Some(Hold::RolledBack | Hold::ClusterFirst)) | (_, None) => true,
+        (_, Some(hold)) => is_not_running(facts) && !hold.applies_to_broken_pods(),
+    };
+    // The planner gives such a pod time to start before it tries the current spec.
+    let has_healthy_spec =
+        cause == Cause::Outdated && fallback.is_some() && pod.built_from.as_ref() == fallback;
     Some(Due {
         name,
         facts,
@@ -116,10 +141,17 @@ pub(crate) fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due
         cause,
         role_only,
         update_blocked: role_only && (outdated || resize_pending),
-        may_recover: !requested
-            && !pod.finished
-            && pod.container.has_started()
-            && (just_exited || updated_pod_is_failing(observation, name)),
+        may_recover: (has_healthy_spec && is_not_running(facts))
+            || (!requested
+                && !pod.finished
+                && pod.container.has_started()
+                && (just_exited || updated_pod_is_failing(observation, name))),
+        hold: hold.filter(|_| cause == Cause::Outdated),
+        revision: if takes_current_spec {
+            Revision::Desired
+        } else {
+            Revision::LastHealthy
+        },
     })
 }
 
@@ -163,7 +195,7 @@ fn needs_remount(observation: &Observation, pvc: &PvcFacts, pod: &PodFacts) -> b
 }
 
 /// Whether Kubernetes and the operator agree that no process runs in the pod.
-pub(super) fn is_not_running(facts: &NodeFacts) -> bool {
+pub(crate) fn is_not_running(facts: &NodeFacts) -> bool {
     facts.live().is_none()
         && facts
             .active_pod()

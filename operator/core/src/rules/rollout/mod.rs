@@ -8,10 +8,11 @@
 mod availability;
 mod due;
 mod step;
+pub(crate) mod trial;
 mod volumes;
 
 pub(crate) use availability::{check_may_disrupt, check_others_stable, min_available};
-pub(crate) use due::{Due, due, is_due, is_outdated};
+pub(crate) use due::{Due, due, is_due, is_not_running, is_outdated};
 pub use step::RolloutStep;
 pub(crate) use step::{demotion_reason, leaving_reason, next_step, standby_leaving_reason};
-pub(crate) use volumes::{check_class_change, in_other_class};
+pub(crate) use volumes::{check_class_change, check_data_fits, in_other_class};

@@ -4,6 +4,7 @@ use standby_core::View;
 
 use super::availability::Serving;
 use super::due::{Cause, Due, due, is_due};
+use super::trial::Hold;
 use super::volumes;
 use crate::model::Observation;
 use crate::spec::policy::MayMove;
@@ -27,8 +28,6 @@ pub enum RolloutStep {
     Replace {
         /// The node name.
         node: String,
-        /// The UID of the pod to delete.
-        uid: String,
         /// The pod is not working, so deleting it disrupts nothing.
         dead: bool,
         /// The number of pods left to replace, including this one.
@@ -85,7 +84,6 @@ impl RolloutStep {
     fn replacement(due: &Due<'_>, dead: bool, left: usize) -> Self {
         Self::Replace {
             node: due.name.to_owned(),
-            uid: due.pod.uid.clone(),
             dead,
             left,
             why: due.why(),
@@ -133,6 +131,15 @@ pub(crate) fn next_step(observation: &Observation) -> RolloutStep {
     let Some(serving) = Serving::of(observation) else {
         return RolloutStep::waiting(left, None, "the primary is not in its role".into());
     };
+    let hold = queue.iter().find_map(|due| due.hold.clone());
+    queue.retain(|due| due.hold.is_none());
+    if let Some(hold) = hold.filter(|_| queue.is_empty()) {
+        let on = match &hold {
+            Hold::Trial { node, .. } => Some(node.as_str()),
+            Hold::RolledBack | Hold::ClusterFirst => None,
+        };
+        return RolloutStep::waiting(left, on, hold.why());
+    }
     let mut unstable = wanted
         .iter()
         .filter_map(|name| Some((name, serving.check_stable(name).err()?)));

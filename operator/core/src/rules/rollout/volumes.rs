@@ -3,9 +3,10 @@
 
 use std::cmp::Reverse;
 
-use standby_api::NodeRole;
+use standby_api::{Interface, NodeRole};
 
 use super::availability::check_others_stable;
+use crate::limits::VOLUME_HEADROOM_BYTES;
 use crate::model::{NodeFacts, Observation, role_in};
 use crate::rules::repair::{self, Delay};
 use crate::spec::policy::MayMove;
@@ -68,11 +69,79 @@ pub(crate) fn check_class_change(observation: &Observation, name: &str) -> Resul
         return Err(Delay::Waiting(format!("{damaged} must be repaired first")));
     }
     repair::check_redundant(observation, name)?;
+    check_data_fits(observation, name)?;
+    check_moved_volumes(observation)?;
     check_others_stable(observation, name).map_err(Delay::Waiting)?;
     if cluster.policy.may_move(observation.wall) != MayMove::Yes {
         return Err(Delay::Waiting("no maintenance window is open".into()));
     }
     Ok(())
+}
+
+/// Checks that the volume that would replace that of `name` holds the data, with space for writes.
+pub(crate) fn check_data_fits(observation: &Observation, name: &str) -> Result<(), Delay> {
+    let desired = observation.cluster.desired_for(name);
+    let bytes = observation.new_volume_bytes(desired, Some(name));
+    let Some(facts) = observation.any_node(name) else {
+        return Ok(());
+    };
+    let (Some(pvc), Some(own)) = (&facts.pvc, &facts.report) else {
+        return Ok(());
+    };
+    // A class may provide more than the PVC asks for, and the next one may not.
+    let is_same_class = !pvc.lacks_class(desired.storage_class.as_deref());
+    if bytes >= own.disk_total_bytes || (is_same_class && bytes >= pvc.reached_bytes()) {
+        return Ok(());
+    }
+    let source = observation.live_primary().unwrap_or(own);
+    // What a shared file system has in use says nothing about the database.
+    let is_shared = own.disk_total_bytes / 2 > pvc.requested_bytes.max(pvc.capacity_bytes);
+    let used = (!is_shared).then(|| own.disk_total_bytes.saturating_sub(own.disk_free_bytes));
+    let reported = Some(source.storage.data_bytes).filter(|bytes| *bytes > 0);
+    let needed = match desired.interface {
+        // The default quota is half of what the headroom leaves.
+        Interface::Etcd => reported.or(used).map(|bytes| bytes.saturating_mul(2)),
+        // The reported size lacks the blobs.
+        Interface::Zeo => used.or(reported),
+    };
+    let needed = needed.ok_or_else(|| {
+        Delay::Blocked(format!(
+            "the image of {} does not report the size of the data: update it first",
+            source.node.name
+        ))
+    })?;
+    // A tenth is for the file system's own use, and for the writes until the move is done.
+    let needed = needed.saturating_add(VOLUME_HEADROOM_BYTES);
+    let needed = needed.saturating_add(needed / 10).min(own.disk_total_bytes);
+    if bytes >= needed {
+        return Ok(());
+    }
+    Err(Delay::Blocked(format!(
+        "the data needs a volume of {} MiB, but the new one of {name} would have {} MiB: raise \
+         storage.size",
+        needed.div_ceil(1 << 20),
+        bytes >> 20
+    )))
+}
+
+/// Checks that no volume of the new class has turned out too small.
+fn check_moved_volumes(observation: &Observation) -> Result<(), Delay> {
+    let shortage = observation.nodes.iter().find_map(|(name, facts)| {
+        let class = observation
+            .cluster
+            .desired_for(name)
+            .storage_class
+            .as_deref();
+        facts.pvc.as_ref().filter(|pvc| !pvc.lacks_class(class))?;
+        facts
+            .live()?
+            .lacks_space_unlike(observation.live_primary()?)
+    });
+    shortage.map_or(Ok(()), |why| {
+        Err(Delay::Blocked(format!(
+            "{why}: raise storage.size, or change storageClassName back"
+        )))
+    })
 }
 
 /// Why the node `name` must leave its role now for a new volume, if it must.

@@ -7,6 +7,8 @@ use k8s_openapi::api::core::v1::Secret;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use standby_api::v1alpha1::reasons::EventReason;
+use standby_operator_core::model::Replacement;
+use standby_operator_core::spec::last_healthy::Revision;
 
 use super::*;
 use crate::test_support::{cluster, context, context_of, failure, key, mock_client, serve};
@@ -60,7 +62,10 @@ fn work(actions: impl IntoIterator<Item = Action>) -> Work {
 }
 
 fn create_pod(node: &str) -> Action {
-    Action::CreatePod { node: node.into() }
+    Action::CreatePod {
+        node: node.into(),
+        revision: Revision::Desired,
+    }
 }
 
 fn holds(store: &ObjectStore, path: &str) -> bool {
@@ -186,4 +191,24 @@ async fn new_ca_reloads_the_identity_and_marks_certificates_outdated() {
     };
     let done = run(&context, &key(), next).await;
     assert!(!done.certificates_outdated, "the identity is unchanged");
+}
+
+#[tokio::test]
+async fn a_refused_dry_run_is_reported_without_failing_the_batch() {
+    for (rejected, is_refused) in [("/pods/db-1", true), ("nothing", false)] {
+        let (context, _) = storing_context(rejected);
+        let replace = Action::DeletePod {
+            node: "db-1".into(),
+            uid: "u1".into(),
+            force: false,
+            replacement: Some(Replacement {
+                revision: Revision::Desired,
+                dry_run: true,
+            }),
+        };
+        let done = run(&context, &key(), work([replace])).await;
+        let (writer, refusal) = &done.outcomes.0[0];
+        assert_eq!((*writer, refusal.is_some()), (Writer::PodCheck, is_refused));
+        assert_eq!((done.failed, done.events.len()), (None, is_refused.into()));
+    }
 }

@@ -4,13 +4,15 @@ use http::Method;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use parking_lot::Mutex;
 use serde_json::Value;
+use standby_operator_core::model::{Action, PlannedAction, Replacement};
 use tokio_util::sync::CancellationToken;
 
 use super::*;
+use crate::controller::apply::actions::actions;
 use crate::http::Readiness;
 use crate::k8s::cache::Caches;
 use crate::k8s::cache::view_watermark::ViewWatermarks;
-use crate::test_support::{cluster, context_of, failure, mock_client};
+use crate::test_support::{cluster, context, context_of, failure, mock_client};
 
 const ZONE: &str = "topology.gke.io/zone";
 const HOSTNAME: &str = "kubernetes.io/hostname";
@@ -77,7 +79,7 @@ async fn attempts(admit: fn(&Value) -> u16) -> (Result<(), String>, Vec<(bool, b
     let (context, writes) = api(ZONE, admit).await;
     let mut cluster = cluster();
     cluster.default_requests = [("cpu".to_owned(), Quantity("100m".into()))].into();
-    let result = create(&context, &cluster, "db-1").await;
+    let result = create(&context, &cluster, "db-1", Revision::Desired).await;
     let writes = writes.lock();
     for pod in writes.iter() {
         // Without this annotation, the planner would replace a pending pod again and again.
@@ -124,5 +126,71 @@ async fn only_a_pod_with_a_movable_volume_is_safe_to_evict() {
         let annotations = json!({ANNOTATION_SAFE_TO_EVICT: expected});
         let patch = json!({"metadata": {"uid": "u1", "annotations": annotations}});
         assert_eq!(*writes.lock(), [patch]);
+    }
+}
+
+#[tokio::test]
+async fn a_working_pod_is_deleted_only_if_its_replacement_passes_a_dry_run() {
+    for (code, message, expected) in [
+        (409, "AlreadyExists", ""),
+        (
+            403,
+            "pods is forbidden: exceeded quota: all, used: pods=3",
+            "",
+        ),
+        (403, "serviceaccount not found", "pod db-1 is kept, because"),
+        (500, "failed calling webhook", "as a dry run"),
+    ] {
+        let calls = Arc::new(Mutex::new(Vec::new()));
+        let log = calls.clone();
+        let client = mock_client(move |method, uri, _| {
+            log.lock().push(method.clone());
+            if *method != Method::POST {
+                return Some((404, failure(404, "NotFound")));
+            }
+            assert!(uri.contains("dryRun=All"), "{uri}");
+            Some((code, failure(code, message)))
+        });
+        let action = Action::DeletePod {
+            node: "db-1".into(),
+            uid: "u1".into(),
+            force: false,
+            replacement: Some(Replacement {
+                revision: Revision::Desired,
+                dry_run: true,
+            }),
+        };
+        let (context, why) = (context_of(client, context().0.caches), String::new());
+        let result = actions(&context, &cluster(), &[PlannedAction { action, why }]).await;
+        let error = result.err().map(|it| it.to_string()).unwrap_or_default();
+        assert!(error.contains(expected), "{error}");
+        let is_deleted = calls.lock().contains(&Method::DELETE);
+        assert_eq!(is_deleted, expected.is_empty(), "{message}");
+    }
+}
+
+#[tokio::test]
+async fn a_refused_pod_is_created_from_the_other_spec() {
+    let image = |pod: &Value| pod["spec"]["containers"][0]["image"].clone();
+    for (revision, desired, healthy) in [
+        (Revision::Desired, "refused", "good"),
+        (Revision::LastHealthy, "good", "refused"),
+    ] {
+        let admit = |pod: &Value| {
+            if pod.to_string().contains("refused") {
+                403
+            } else {
+                200
+            }
+        };
+        let (context, writes) = api(ZONE, admit).await;
+        let (mut current, mut old) = (cluster(), cluster());
+        (current.image, old.image) = (desired.into(), healthy.into());
+        current.history.last_healthy = Some(Box::new(old));
+        create(&context, &current, "db-1", revision).await.unwrap();
+        let mut images: Vec<Value> = writes.lock().iter().map(image).collect();
+        images.dedup();
+        // The first good one is a dry run.
+        assert_eq!(images, ["refused", "good", "refused", "good"]);
     }
 }

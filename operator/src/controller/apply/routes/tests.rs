@@ -79,3 +79,20 @@ async fn an_older_role_is_named_and_nothing_is_written() {
         "{error}"
     );
 }
+
+#[tokio::test]
+async fn relays_keep_the_last_healthy_image_unless_they_already_have_the_newest() {
+    let with_image = |image: &str| ValidatedCluster {
+        image: image.into(),
+        ..with_relay()
+    };
+    let mut on_trial = with_image("new");
+    on_trial.history.last_healthy = Some(Box::new(with_image("old")));
+    for running in ["old", "new"] {
+        let (context, store) = storing_context(&[]);
+        relay(&context, &with_image(running)).await.unwrap();
+        relay(&context, &on_trial).await.unwrap();
+        let pod = store.lock()["daemonsets/db-relay"]["spec"]["template"].clone();
+        assert_eq!(pod["spec"]["containers"][0]["image"], running);
+    }
+}

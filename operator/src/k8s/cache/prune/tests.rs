@@ -16,14 +16,15 @@ fn pod_keeps_its_host_and_scheduling_tolerations() {
 }
 
 #[test]
-fn pod_keeps_the_state_of_its_containers() {
-    let kept = json!({"name": "node", "containerID": "containerd://2", "image": "", "imageID": "",
+fn pod_keeps_the_state_of_its_containers_and_the_image_of_its_spec() {
+    let kept = json!({"name": "node", "containerID": "containerd://2", "image": "node:1", "imageID": "",
         "ready": true, "restartCount": 1, "state": {"running": {}},
         "lastState": {"terminated": {"exitCode": 1, "containerID": "containerd://1"}}});
     let mut reported = kept.clone();
     reported["image"] = json!("standby-node:dev");
     reported["allocatedResources"] = json!({"cpu": "100m"});
-    let pod = json!({"status": {"containerStatuses": [reported]}});
+    let pod = json!({"spec": {"containers": [{"name": "node", "image": "node:1"}]},
+        "status": {"containerStatuses": [reported]}});
     let mut pod: Pod = serde_json::from_value(pod).expect("a pod");
     pod.prune();
     assert_eq!(json!(pod.status), json!({"containerStatuses": [kept]}));

@@ -1,0 +1,110 @@
+//! The last healthy pod spec: what the status preserves, and what is derived from existing pods.
+
+use k8s_openapi::api::core::v1::Pod;
+use serde_json::{Value, json};
+use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus};
+use standby_operator_core::model::{Action, cluster_facts};
+use standby_operator_core::reconciler::Effect;
+use standby_operator_core::resources::pod::{built_from, pod};
+use standby_operator_core::spec::last_healthy::Revision;
+use standby_operator_core::spec::validate::{Settings, ValidatedCluster, validate};
+
+use super::driver::{Driver, resource, valid_spec};
+use crate::support::{ObservationExt, healthy_view};
+
+fn validated(resource: &StandbyCluster, image: &str) -> ValidatedCluster {
+    let settings = Settings {
+        node_image: image.into(),
+        operator_namespace: "operators".into(),
+        version: "0.1.0".into(),
+        ..Settings::default()
+    };
+    validate(resource, &settings, None).expect("a valid spec")
+}
+
+/// A new leader, whose node image is `node:1`, after its first pass over pods with this hash and image.
+fn first_pass(
+    resource: &StandbyCluster,
+    hash: &str,
+    image: &str,
+) -> (Driver, StandbyClusterStatus) {
+    let mut driver = Driver::without_spec();
+    driver.load(resource, None);
+    let cluster = driver.reconciler.spec().cluster().expect("a spec");
+    driver.world.cluster.desired = cluster_facts(cluster, resource).desired;
+    driver.world.cluster.desired.level = 0;
+    for serial in 1..=3 {
+        let pod = driver.world.pod_of(serial);
+        (pod.built_from, pod.image) = (Some(hash.into()), Some(image.into()));
+    }
+    driver.start();
+    driver.view_read(&healthy_view(), "41");
+    let round = driver.effects.iter().find_map(|effect| match effect {
+        Effect::Planned(round) => Some(round.clone()),
+        _ => None,
+    });
+    let moment = driver.moment();
+    let status = driver
+        .reconciler
+        .update_status(&round.expect("a plan"), moment);
+    (driver, status)
+}
+
+fn recreated_pod(driver: &Driver) -> Pod {
+    let cluster = driver.reconciler.spec().cluster().expect("a spec");
+    pod(cluster.at(Revision::LastHealthy), "db-2", None)
+}
+
+#[test]
+fn a_new_leader_builds_the_last_healthy_pod_from_the_status() {
+    let samples = [
+        include_str!("../../../../docs/samples/full.yaml"),
+        include_str!("../../../../docs/samples/zeo.yaml"),
+    ];
+    for sample in samples {
+        let mut spec = serde_yaml::from_str::<Value>(sample).expect("YAML")["spec"].take();
+        spec["tls"]["serverSecret"] = json!({"name": "server"});
+        spec["tls"]["clientCaSecret"] = json!({"name": "clients"});
+        spec["reads"] = json!("Confirmed");
+        spec.as_object_mut().expect("an object").remove("replicaOf");
+        let old = resource("c0ffee", &spec);
+        let healthy = validated(&old, "node:1");
+        let (_, status) = first_pass(&old, &built_from(&healthy), "node:1");
+
+        let wrong = json!({"interface": spec["interface"].as_str().unwrap_or("Etcd"),
+            "storage": {"size": "1Gi"}, "image": "wrong", "feed": spec["feed"]});
+        let mut new = resource("c0ffee", &wrong);
+        new.status = serde_json::from_value(json!(status)).expect("a status");
+        let (driver, _) = first_pass(&new, &built_from(&healthy), "node:1");
+        assert_eq!(recreated_pod(&driver), pod(&healthy, "db-2", None));
+    }
+}
+
+#[test]
+fn pods_of_an_earlier_release_keep_their_image_until_the_cluster_has_a_slot() {
+    let resource = resource("c0ffee", &valid_spec());
+    // The image that the pods were created with, what a webhook made of it, and what is recorded.
+    for (created, rewritten, recorded) in [
+        ("node:1", "mirror/node:1", "node:1"),
+        ("node:0", "node:0", "node:0"),
+        ("node:0", "mirror:5000/node:0@sha256:aa", "node:0"),
+        ("old:0", "mirror/old@sha256:aa", "mirror/old@sha256:aa"),
+    ] {
+        let hash = built_from(&validated(&resource, created));
+        let (driver, status) = first_pass(&resource, &hash, rewritten);
+        let mut actions = driver.offered.iter().flatten();
+        assert!(
+            !actions.any(|it| matches!(it.action, Action::DeletePod { .. })),
+            "{created}"
+        );
+        let pod = json!(recreated_pod(&driver));
+        assert_eq!(pod["spec"]["containers"][0]["image"], recorded);
+        assert_eq!(
+            pod["metadata"]["annotations"]["standby.dev/built-from"],
+            hash
+        );
+        let upgrade = status.rollout.expect("a rollout status").upgrade;
+        assert_eq!(upgrade.is_some(), created != "node:1");
+        assert_eq!(driver.reconciler.awaits_slot(), created != "node:1");
+    }
+}

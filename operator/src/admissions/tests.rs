@@ -1,0 +1,22 @@
+use super::*;
+
+#[test]
+fn a_slot_is_taken_before_the_cache_shows_it() {
+    let (admissions, settings) = (Admissions::default(), Settings::default());
+    let fleet = |first| {
+        let standing = |(name, state): (&str, _)| Standing {
+            wave: 0,
+            name: name.to_owned(),
+            state,
+        };
+        move || {
+            [("a", first), ("b", UpgradeState::Waiting)]
+                .map(standing)
+                .into()
+        }
+    };
+    let (deferred, waiting) = (fleet(UpgradeState::Deferred), fleet(UpgradeState::Waiting));
+    assert_eq!(admissions.request("b", deferred, &settings), Ok(()));
+    let verdict = admissions.request("a", waiting, &settings);
+    assert_eq!(verdict, Err("b tries the image first".to_owned()));
+}
