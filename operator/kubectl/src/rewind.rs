@@ -220,7 +220,7 @@ impl<'a> Run<'a> {
 
     async fn etcd(&self) -> Result<(Report, Option<PathBuf>)> {
         let mut etcd = self.etcd_client(self.cluster).await?;
-        etcd.identity = cluster.uid();
+        etcd.identity = self.cluster.uid();
         etcd.skips_conflicts = self.args.skip_conflicts;
         let plan = self.plan(&mut etcd).await?;
         let (due, given) = (plan.file().map(Path::to_owned), saved(self.args));

@@ -12,6 +12,7 @@ use crate::limits::SILENCE_TIMEOUT;
 use crate::{Error, Primary, Result};
 
 /// A primary's history, including the commits and packs that were queued.
+#[expect(clippy::struct_excessive_bools, reason = "the fields of a reply")]
 pub(super) struct Status {
     pub last: Tid,
     packed: Tid,

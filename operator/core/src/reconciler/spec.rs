@@ -164,7 +164,7 @@ impl ActiveSpec {
             && resource.spec.deletion_protection
         {
             valid.protected = true;
-            self.apply_role();
+            self.derive();
         }
         let consequence = if self.partial {
             "until this is fixed, the operator only fails over and recreates missing pods"
