@@ -11,7 +11,7 @@ use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ClientOptions, ObjectStore, RetryConfig};
-use standby_control::archive::{BUCKET_NOT_FOUND, INVALID_CONFIGURATION};
+use standby_control::archive::{BUCKET_NOT_FOUND, INVALID_CONFIGURATION, STORE_UNREACHABLE};
 
 use super::options::{
     AWS_KEY_ID, AWS_SECRET, AWS_TOKEN, AZURE_ACCOUNT, AZURE_KEY, AZURE_SAS, Addressing, Checksum,
@@ -81,8 +81,19 @@ pub(super) fn build(
     Ok((client?, prefix, None))
 }
 
-/// The directory must exist, so that an archive does not fill the disk below a missing mount.
+/// Opens a directory on a thread of its own, which a hung mount never releases.
 fn directory(path: &std::path::Path) -> Result<Client> {
+    let ((sender, opened), owned) = (std::sync::mpsc::channel(), path.to_owned());
+    std::thread::spawn(move || sender.send(open_directory(&owned)).is_ok());
+    let limit = Duration::from_millis(REQUEST_TIMEOUT_MS);
+    opened.recv_timeout(limit).unwrap_or_else(|_| {
+        let message = format!("the directory {} does not respond", path.display());
+        Err(Error::new(STORE_UNREACHABLE, message))
+    })
+}
+
+/// The directory must exist, so that an archive does not fill the disk below a missing mount.
+fn open_directory(path: &std::path::Path) -> Result<Client> {
     if !path.is_dir() {
         let message = format!("the directory {} does not exist", path.display());
         return Err(Error::new(BUCKET_NOT_FOUND, message));

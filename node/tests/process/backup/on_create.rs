@@ -8,10 +8,10 @@ use standby_control::archive::{
     ACCESS_DENIED, ARCHIVE_DAMAGED, ARCHIVE_NOT_FOUND, BUCKET_NOT_FOUND, NO_ARCHIVE, RESTORED,
     STORE_UNREACHABLE, VERIFIED, WRONG_KEY,
 };
-use standby_testkit::Tmpfs;
+use standby_testkit::{ClusterSpec, LoopbackCluster, Tmpfs};
 
 use super::bucket::{Bucket, archived, eventually, start_on};
-use crate::support::{assert_holds, client, create_all};
+use crate::support::{assert_holds, binary, client, create_all};
 use crate::workload::Workload;
 
 /// As the operator passes them.
@@ -61,9 +61,16 @@ async fn only_a_store_without_an_archive_leaves_the_volume_empty<W: Workload>() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_archiver_reports_an_archive_that_its_cluster_does_not_descend_from() {
     let bucket = Bucket::new();
-    drop(archived::<Client>(&bucket, 1, &[]).await);
-    let [own, earlier] = ["bucket/loopback", "bucket/earlier"].map(|it| bucket.scratch(it));
-    fs::rename(own, earlier).expect("rename");
+    let spec = ClusterSpec {
+        nodes: 1,
+        ..ClusterSpec::default()
+    };
+    let earlier = LoopbackCluster::start_as(binary(), "earlier", spec).await;
+    let mut earlier = earlier.expect("start");
+    earlier.enable_backups().await.expect("push");
+    let archiver = bucket.archiver(&earlier, &[]).await;
+    archiver.catch_up(&earlier).await.expect("a base backup");
+    drop((archiver, earlier));
 
     let (cluster, archiver, _) = archived::<Client>(&bucket, 1, &[]).await;
     let report = archiver.catch_up(&cluster).await.expect("archived");

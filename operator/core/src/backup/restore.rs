@@ -59,7 +59,7 @@ impl<'a> Inputs<'a> {
 
     /// The archiver of a deleted cluster with this name uploads its last writes while it terminates.
     fn awaits_earlier_archiver(self) -> bool {
-        self.pod(Task::Archive).is_some()
+        self.pod(Task::Archive).is_some_and(|pod| !pod.finished)
     }
 }
 
@@ -225,8 +225,8 @@ fn success(inputs: Inputs<'_>, exit: &Exit, fallback: Option<&RestoreFallback>) 
 fn failure(inputs: Inputs<'_>, exit: &Exit) -> State {
     let is_own = inputs.own_archive().is_some() && !restore::falls_back(inputs.context());
     if is_own && exit.reason == Reason::ArchiveAmbiguous.as_str() {
-        let fix = "backup.onCreate cannot choose: create the cluster again without it, and with \
-                   spec.bootstrap.restore.clusterId";
+        let fix = "backup.onCreate cannot choose: delete the cluster and its unfilled PVC, and create \
+                   it again without it, and with spec.bootstrap.restore.clusterId";
         return State::fails(Reason::ArchiveAmbiguous, format!("{fix}; {}", exit.message));
     }
     // A process that the kernel killed has had no chance to name the cause.

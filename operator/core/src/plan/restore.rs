@@ -19,9 +19,12 @@ impl Planner<'_> {
             }
             return facts.pod.is_none();
         }
+        self.apply_deletion_policy(name, facts);
         if let Some(pod) = facts.active_pod() {
-            let why = "its volume must be filled first";
-            self.plan.act(Action::delete_pod(name, pod), why);
+            if !pod.may_be_restoring() {
+                let why = "its volume must be filled first";
+                self.plan.act(Action::delete_pod(name, pod), why);
+            }
         } else if facts.pod.is_some() {
             self.await_termination(name, facts);
         } else if facts.pvc.is_none() {

@@ -37,9 +37,15 @@ pub(crate) fn falls_back(ctx: Context<'_>) -> bool {
 /// may have its data, so the record no longer counts.
 pub(crate) fn starts_empty(ctx: Context<'_>) -> bool {
     let bootstrap = ctx.observation.cluster.bootstrap.as_ref();
-    bootstrap.is_some_and(|it| it.falls_back_to_empty)
-        && falls_back(ctx)
-        && first_node(ctx).is_some()
+    bootstrap.is_some_and(|it| it.falls_back_to_empty) && falls_back(ctx) && !had_view(ctx)
+}
+
+fn had_view(ctx: Context<'_>) -> bool {
+    let observation = ctx.observation;
+    (observation.cluster.bootstrap.as_ref()).is_some_and(|it| it.had_view)
+        || matches!(observation.recorded, Recorded::View(_))
+        || observation.last_reports().any(|it| it.view.is_some())
+        || ctx.tracker.recorded_above(observation, Epoch(0)).is_some()
 }
 
 /// The node to restore into, unless the cluster may have newer data than the backup: it has had a
@@ -47,18 +53,14 @@ pub(crate) fn starts_empty(ctx: Context<'_>) -> bool {
 pub(crate) fn first_node(ctx: Context<'_>) -> Option<(&str, Option<&NodeFacts>)> {
     let observation = ctx.observation;
     let cluster = &observation.cluster;
-    let (bootstrap, first) = (cluster.bootstrap.as_ref()?, cluster.wanted.first()?);
-    let had_view = bootstrap.had_view
-        || matches!(observation.recorded, Recorded::View(_))
-        || observation.last_reports().any(|it| it.view.is_some())
-        || ctx.tracker.recorded_above(observation, Epoch(0)).is_some();
+    let first = cluster.bootstrap.as_ref().and(cluster.wanted.first())?;
     let is_adopted = |(name, facts): (&String, &NodeFacts)| {
         let is_kept = facts.pvc.as_ref().is_some_and(|pvc| !pvc.deleting);
         // A failed restore leaves only the first PVC behind, and a restore spares a used volume.
         name != first && is_kept && !facts.pvc_created_for_cluster
     };
     let may_restore =
-        !had_view && !cluster.sites.is_replica() && !observation.nodes.iter().any(is_adopted);
+        !had_view(ctx) && !cluster.sites.is_replica() && !observation.nodes.iter().any(is_adopted);
     may_restore.then(|| (first.as_str(), observation.node(first)))
 }
 

@@ -100,6 +100,8 @@ fn identity(
         // An empty cluster must not take the ID of the history that a `Never` group retains.
         .filter(|pvc| is_candidate_pvc(cluster, pvc))
         .filter(|pvc| ours(owner(&***pvc)))
+        // An ID that is adopted without its data could not restore its own archive.
+        .filter(|pvc| pvc.metadata.deletion_timestamp.is_none() || owner(&***pvc) == Some(uid))
         .filter_map(|pvc| pvc.annotations().get(names::ANNOTATION_CLUSTER_ID).cloned())
         .collect();
     ids.sort();
