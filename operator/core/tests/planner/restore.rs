@@ -4,11 +4,13 @@
 use standby_api::names;
 use standby_api::reasons::Phase;
 use standby_core::{Epoch, Index, Position, View};
-use standby_operator_core::model::{Action, BootstrapFacts, NodeFacts, Observation, Recorded};
+use standby_operator_core::model::{
+    Action, BootstrapFacts, Container, NodeFacts, Observation, Recorded,
+};
 use standby_operator_core::plan::Plan;
 
 use super::{Change, planned, steady_plan};
-use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed};
+use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed, pod};
 
 /// The restore has filled the PVC of `db-1`, and all nodes report.
 fn restored() -> Observation {
@@ -146,4 +148,39 @@ fn cluster_that_may_have_newer_data_replaces_the_first_node_as_usual() {
         let changes = changes(&planned(&observation));
         assert_eq!(changes[..2], ["create PVC db-1", "create pod db-1"]);
     }
+}
+
+#[test]
+fn pod_that_a_backup_tool_may_be_filling_is_not_deleted() {
+    let mut observation = restoring();
+    observation.node_of(1).pod = Some(pod(1));
+    observation.pod_of(1).container = Container::default();
+    assert_eq!(changes(&planned(&observation)), ["delete pod db-1"]);
+    observation.pod_of(1).adopted = true;
+    assert_eq!(changes(&planned(&observation)), [""; 0]);
+}
+
+#[test]
+fn cluster_without_an_archive_starts_empty_on_adopted_volumes() {
+    let mut observation = restored();
+    observation.report_of(1).last = Position::START;
+    (1..=3).for_each(|serial| observation.node_of(serial).pvc_created_for_cluster = false);
+    *bootstrap(&mut observation) = BootstrapFacts {
+        fallback_pvc: Some("pvc-1".into()),
+        falls_back_to_empty: true,
+        ..BootstrapFacts::default()
+    };
+    let plan = steady_plan(&observation);
+    assert!(plan.view_to_record().is_some(), "{plan}");
+    bootstrap(&mut observation).had_view = true;
+    assert!(steady_plan(&observation).view_to_record().is_none());
+}
+
+#[test]
+fn lifted_protection_applies_to_the_volume_that_is_being_filled() {
+    let mut observation = restoring();
+    (observation.cluster.protected, observation.pvc_of(1).owned) = (true, false);
+    assert_eq!(changes(&planned(&observation)), [""; 0]);
+    observation.cluster.protected = false;
+    assert_eq!(changes(&planned(&observation)), ["own PVC db-1"]);
 }
