@@ -133,6 +133,8 @@ pub const POD_FAILING_MS: u64 = 60_000;
 /// How long writes must have waited before a pod under trial gets the last healthy spec back. A
 /// failover or a change of the standby takes less.
 pub const TRIAL_OUTAGE_MS: u64 = 10_000;
+/// How long writes wait for a running container whose spec has been rolled back before.
+pub const TRIAL_RETRY_MS: u64 = 1_800_000;
 /// How often the replacement of a working pod or volume is checked again after a refusal.
 pub const REPLACEMENT_CHECK_MS: u64 = 30_000;
 /// How long a cluster may be not `Ready` before its upgrade counts as stopped, or as deferred if it has

@@ -182,6 +182,23 @@ impl Action {
         }
     }
 
+    /// The UID of the working pod or PVC that this deletes only if its successor can be had.
+    pub(crate) fn checked_uid(&self) -> Option<&str> {
+        match self {
+            Self::DeletePod {
+                uid,
+                replacement: Some(Replacement { dry_run: true, .. }),
+                ..
+            }
+            | Self::DeletePvc {
+                uid,
+                replacement_bytes: Some(_),
+                ..
+            } => Some(uid),
+            _ => None,
+        }
+    }
+
     /// Whether this only recreates the pod of a node that already has a PVC. That is done even
     /// under an invalid spec, because the cluster may need the node.
     #[must_use]

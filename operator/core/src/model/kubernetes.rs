@@ -100,6 +100,12 @@ impl PodFacts {
         self.adopted && !self.finished && !self.container.has_started()
     }
 
+    /// Whether Kubernetes names an error that keeps the pod from running. A pod with an init
+    /// container is `PodInitializing` throughout a normal start.
+    pub(crate) fn waits_on_error(&self) -> bool {
+        !self.waiting_reason.is_empty() && !self.waiting_reason.starts_with("PodInitializing")
+    }
+
     /// Whether the scheduler has tried to place the pod and found no host.
     pub(crate) fn is_unschedulable(&self) -> bool {
         self.host.is_none() && !self.waiting_reason.is_empty()

@@ -7,7 +7,7 @@ use standby_api::DataLoss;
 use standby_core::detect::Loss;
 use standby_core::{Micros, NodeId, View};
 
-use super::cluster::{ClusterFacts, DesiredResources, GroupFacts};
+use super::cluster::{ClusterFacts, DesiredResources, GroupFacts, GroupName};
 use super::feed::Subscription;
 use super::kubernetes::{HostFacts, PodFacts, PvcFacts};
 use super::report::NodeReport;
@@ -105,6 +105,11 @@ impl NodeFacts {
     #[must_use]
     pub fn holds_deleted_pvc(&self) -> bool {
         self.pod.is_some() && self.pvc.as_ref().is_some_and(|pvc| pvc.deleting)
+    }
+
+    /// Whether the pod's host, or the host that the volume is bound to, is down.
+    pub(crate) fn is_host_down(&self) -> bool {
+        self.host.is_down() || (self.pvc.as_ref()).is_some_and(|pvc| pvc.volume_host.is_down())
     }
 
     /// How long the pod's host, or the host that the volume is bound to, has been down. Zero if
@@ -224,7 +229,7 @@ impl Observation {
 
     /// The size of a new volume, once that of the node `replaced` is gone. It also follows volumes
     /// that were expanded by hand, but not into another storage class, which may be meant to shrink
-    /// them.
+    /// them. Above `storage.maxSize`, a size that only some have reached may not be available.
     #[must_use]
     pub fn new_volume_bytes(&self, desired: &DesiredResources, replaced: Option<&str>) -> u64 {
         let others = self.all_nodes();
@@ -238,7 +243,24 @@ impl Observation {
                 Some(bytes)
             }
         });
-        grown.fold(desired.storage_bytes, u64::max)
+        let groups = self.cluster.groups.iter();
+        let groups = groups
+            .filter(|it| it.name == GroupName::Own || std::ptr::eq(&raw const it.desired, desired));
+        let peers = groups.map(|it| &it.members).chain([&self.cluster.wanted]);
+        let common = peers.filter_map(|names| self.smallest_volume_bytes(names, replaced));
+        let cap = common.chain(desired.storage_max_bytes).max().unwrap_or(0);
+        grown.fold(desired.storage_bytes, |bytes, it| bytes.max(it.min(cap)))
+    }
+
+    /// The size that all volumes of `names` have reached, apart from those that are to be replaced.
+    fn smallest_volume_bytes(&self, names: &[String], replaced: Option<&str>) -> Option<u64> {
+        let others = names.iter().filter(|name| Some(name.as_str()) != replaced);
+        let sizes = others.filter_map(|name| {
+            let pvc = self.any_node(name)?.pvc.as_ref()?;
+            let class = self.cluster.desired_for(name).storage_class.as_deref();
+            Some(pvc.reached_bytes()).filter(|bytes| *bytes > 0 && !pvc.lacks_class(class))
+        });
+        sizes.min()
     }
 
     /// The node with this pod name, whether or not it may take over.

@@ -112,11 +112,13 @@ impl Planner<'_> {
                 *bytes = whole.new_volume_bytes(&group.desired, None);
             }
         }
-        // The endpoint goes before the pod does.
+        // The endpoint goes before the pod does, unless that will probably stay again.
+        let is_refused = |uid: &str| ctx.tracker.refusals.group_check(uid).is_some();
         if !whole.cluster.requests.paused {
             for member in &mut planned.members {
                 member.serving &= !plan.actions.iter().any(|it| {
                     matches!(&it.action, Action::DeletePod { node, .. } if *node == member.name)
+                        && !it.action.checked_uid().is_some_and(is_refused)
                 });
             }
         }

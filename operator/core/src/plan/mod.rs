@@ -76,6 +76,6 @@ pub fn plan(observation: &Observation, tracker: &mut Tracker, now: Micros) -> Pl
     plan.healthy_nodes = trial::healthy_with_current_spec(observation)
         .cloned()
         .collect();
-    plan.failed_trials = tracker.trials.record(observation, &plan.actions);
+    plan.failed_trials = tracker.trials.record(observation, &plan.actions, now);
     plan
 }

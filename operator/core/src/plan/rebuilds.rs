@@ -174,7 +174,12 @@ impl Planner<'_> {
         };
         self.check_may_rebuild(name).map_err(Delay::Waiting)?;
         self.drop_if_pending_standby(name)?;
-        let refusal = self.refused_check(Writer::VolumeCheck);
+        let refusals = &self.ctx.tracker.refusals;
+        let refusal = self.refused_check(if observation.is_never_promoted(name) {
+            refusals.group_check(&pvc.uid)
+        } else {
+            refusals.get(Writer::VolumeCheck)
+        });
         if refusal.as_ref().is_none_or(|(_, is_due)| *is_due) {
             let desired = observation.cluster.desired_for(name);
             let delete = Action::DeletePvc {

@@ -18,7 +18,8 @@ impl Planner<'_> {
         if let RolloutStep::Replace {
             dead: false, left, ..
         } = step
-            && let Some((why, false)) = self.refused_check(Writer::PodCheck)
+            && let Some((why, false)) =
+                self.refused_check(self.ctx.tracker.refusals.get(Writer::PodCheck))
         {
             step = RolloutStep::Waiting {
                 left,

@@ -21,6 +21,7 @@ impl Planner<'_> {
             && let Some((since, why)) = broken_since(self.ctx, name, facts, pod)
             && self.wait_since(since, limits::POD_STUCK_MS)
             && !self.plan.deletes_a_pod()
+            && !self.awaits_trial_pod(name)
         {
             let action = match rollout::due(self.ctx.observation, name) {
                 Some(due) => Action::replace_pod(name, pod, due.replacement(true)),
@@ -122,7 +123,7 @@ fn crash_looping_since(
 
 /// When the pod last reported, or else when it was first seen. Time during which its host was down
 /// does not count, so the pod gets a chance to start afterward.
-fn silent_since(facts: &NodeFacts, pod: &PodFacts) -> Micros {
+pub(super) fn silent_since(facts: &NodeFacts, pod: &PodFacts) -> Micros {
     let last_report = facts
         .report
         .as_ref()

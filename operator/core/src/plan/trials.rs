@@ -6,19 +6,20 @@
 use standby_core::Micros;
 
 use super::planner::Planner;
+use super::stuck_pods::silent_since;
 use crate::health::connectivity::primary_reaches;
 use crate::limits;
 use crate::model::{Action, NodeFacts, PodFacts, Recorded, Replacement};
 use crate::rules::rollout::{self, trial};
 use crate::spec::last_healthy::Revision;
-use crate::tracker::Writer;
+use crate::tracker::Refusal;
 
 /// How long a pod gets to start. One without an error may be attaching a volume or replaying a log.
 fn start_timeout_ms(pod: &PodFacts) -> u64 {
-    if pod.waiting_reason.is_empty() && !pod.container.exited {
-        limits::POD_STUCK_MS
-    } else {
+    if pod.waits_on_error() || pod.container.exited {
         limits::POD_FAILING_MS
+    } else {
+        limits::POD_STUCK_MS
     }
 }
 
@@ -74,7 +75,16 @@ impl Planner<'_> {
             && is_failing
             && !pod.cordoned
             && !hold.is_some_and(|hold| hold.applies_to_broken_pods())
-            && self.wait_since(pod.since.max(pod.host_ready_since), timeout_ms)
+            && self.wait_since(silent_since(facts, pod), timeout_ms)
+            && !self.awaits_trial_pod(name)
+    }
+
+    /// Whether another node is about to get the pod under trial. A second replacement would take the
+    /// trial from it, and it would return with the last healthy spec.
+    pub(super) fn awaits_trial_pod(&mut self, name: &str) -> bool {
+        let (observation, trials) = (self.ctx.observation, &self.ctx.tracker.trials);
+        let since = trials.without_pod_since(observation, name);
+        since.is_some_and(|since| !self.wait_since(since, limits::POD_STUCK_MS))
     }
 
     /// Whether writes have been waiting while the pod under trial has had its time to join.
@@ -84,26 +94,31 @@ impl Planner<'_> {
             || (facts.live().is_some() && observation.live_primary().is_none())
             || (facts.live().is_some()
                 && observation.view().is_some_and(|it| it.primary.name == name));
-        // After a rollback, the next attempt is not cut short, or a slow start could never succeed.
+        // After a rollback, the next attempt gets longer, or a slow start could never succeed.
         let container = &pod.container;
         let is_starting_again = observation.cluster.desired_for(name).rolled_back
             && container.running.is_some()
             && container.terminated.is_empty()
             && facts.live().is_none();
+        let timeout_ms = if is_starting_again {
+            limits::TRIAL_RETRY_MS
+        } else {
+            start_timeout_ms(pod)
+        };
         let outage = match &observation.recorded {
-            _ if has_joined || is_starting_again || facts.never_promoted => None,
+            _ if has_joined || facts.never_promoted => None,
             Recorded::Unknown => None,
             Recorded::Absent => Some(pod.since),
             Recorded::View(view) => (timers.primary_failed.started_at())
                 .or(timers.standby_missing.started_at().filter(|_| !view.alone)),
         };
         outage.is_some_and(|since| self.wait_since(since, limits::TRIAL_OUTAGE_MS))
-            && self.wait_since(pod.since.max(pod.host_ready_since), start_timeout_ms(pod))
+            && self.wait_since(pod.since.max(pod.host_ready_since), timeout_ms)
     }
 
     /// The refusal of the last check of a replacement, and whether the check is due again.
-    pub(super) fn refused_check(&mut self, check: Writer) -> Option<(String, bool)> {
-        let refusal = self.ctx.tracker.refusals.get(check)?;
+    pub(super) fn refused_check(&mut self, refusal: Option<&Refusal>) -> Option<(String, bool)> {
+        let refusal = refusal?;
         let is_due = self.wait_since(refusal.last, limits::REPLACEMENT_CHECK_MS);
         Some((refusal.message.clone(), is_due))
     }

@@ -52,7 +52,10 @@ impl PodSpecs {
                 spec.history.awaited_image = Some((image, architecture));
             }
             let Some(entry) = self.of(spec) else { return };
-            spec.history.hash_aliases.clone_from(&entry.hash_aliases);
+            // An alias may hide a pending edit, which only the upgrade would roll out.
+            if kept.is_some() {
+                spec.history.hash_aliases.clone_from(&entry.hash_aliases);
+            }
             let hash = built_from(spec);
             let healthy = spec
                 .with_pod_spec(entry)
@@ -102,7 +105,7 @@ impl PodSpecs {
                 match old {
                     Some(old) if old.image == new.image => {
                         new.previous_image.clone_from(&old.previous_image);
-                        new.hash_aliases.clone_from(&old.hash_aliases);
+                        new.hash_aliases.clone_from(&spec.history.hash_aliases);
                     }
                     _ => new.previous_image = old.map(|old| old.image.clone()),
                 }

@@ -57,6 +57,7 @@ fn has_lasted(since: &Time, limit: Micros, wall: Timestamp) -> bool {
 }
 
 /// Groups that never take over do not count, because a partitioned one would keep the slot for good.
+/// So would a pod that its volume ties to a cordoned host.
 fn are_pods_updated(observation: &Observation) -> bool {
     let cluster = &observation.cluster;
     let own = observation.all_nodes();
@@ -64,14 +65,23 @@ fn are_pods_updated(observation: &Observation) -> bool {
         observation.wanted(name) || cluster.group_name_of(name) == GroupName::Own
     })
     .filter_map(|(name, facts)| Some((name, facts.pod.as_ref()?)))
+    .filter(|(_, pod)| !pod.cordoned)
     .all(|(name, pod)| pod.built_from.as_ref() == Some(&cluster.desired_for(name).built_from))
+}
+
+fn are_all_pods_cordoned(observation: &Observation) -> bool {
+    let own = observation
+        .all_nodes()
+        .filter(|(name, _)| observation.cluster.group_name_of(name) == GroupName::Own);
+    let mut pods = own.filter_map(|(_, facts)| facts.pod.as_ref()).peekable();
+    pods.peek().is_some() && pods.all(|pod| pod.cordoned)
 }
 
 /// Whether a pod has a working host, but its container fails.
 fn has_failing_pod(observation: &Observation) -> bool {
     let fails = |facts: &NodeFacts| {
         let pod = facts.active_pod().filter(|_| !facts.host.is_down());
-        pod.is_some_and(|pod| pod.host.is_some() && !pod.waiting_reason.is_empty())
+        pod.is_some_and(|pod| pod.host.is_some() && pod.waits_on_error())
     };
     observation.all_nodes().any(|(_, facts)| fails(facts))
 }
@@ -84,6 +94,7 @@ impl Reconciler {
         let awaited = self
             .spec
             .cluster()
+            .filter(|it| it.history.last_healthy.is_none())
             .and_then(|it| it.history.awaited_image.as_ref());
         let ready = self.status.as_ref().and_then(ready_condition);
         awaited.is_some_and(|(image, _)| self.upgrade.state(image, true) == Some(State::Waiting))
@@ -161,7 +172,15 @@ impl Reconciler {
         let state = self.upgrade.state(image, is_behind);
         Some(match state {
             Some(State::Updating | State::Stopped | State::Soaking) => {
-                let refusal = self.tracker.refusals.get(Writer::PodCheck);
+                let refusals = &self.tracker.refusals;
+                // The nodes of a replica cluster are checked like a group's.
+                let refusal = refusals.get(Writer::PodCheck).or_else(|| {
+                    let mut own = observation
+                        .replicas
+                        .iter()
+                        .filter(|(name, _)| cluster.group_name_of(name) == GroupName::Own);
+                    own.find_map(|(_, facts)| refusals.group_check(&facts.pod.as_ref()?.uid))
+                });
                 if is_ready && !is_behind && are_pods_updated(observation) {
                     self.soak(state == Some(State::Soaking), wall)
                 } else if cluster.desired.rolled_back {
@@ -188,6 +207,11 @@ impl Reconciler {
             }
             _ => match suspension {
                 Some(why) => (State::Deferred, why),
+                // Its failure would be blamed on the image, and stop the other clusters.
+                None if cluster.desired.last_healthy.is_some() => {
+                    let why = "no pod has become healthy with the last change of its spec";
+                    (State::Deferred, why.to_owned())
+                }
                 None if is_unready_for(limits::UPGRADE_UNREADY_MS) => (State::Deferred, unready()),
                 None if !is_ready => (State::Waiting, "the cluster is not Ready".to_owned()),
                 None => {
@@ -224,6 +248,8 @@ impl Reconciler {
             Some("the cluster is paused, or its spec is invalid")
         } else if cluster.hibernated {
             Some("the cluster is hibernated")
+        } else if are_all_pods_cordoned(&round.observation) {
+            Some("all of its pods are on cordoned hosts")
         } else {
             (cluster.policy.may_move(wall) != MayMove::Yes)
                 .then_some("no maintenance window is open")

@@ -9,7 +9,6 @@ use super::fields::{saturating_i32, saturating_i64, truncate_text};
 use super::inputs::Inputs;
 use crate::model::GroupName;
 use crate::plan::{GroupPlan, Member};
-use crate::tracker::Writer;
 
 /// The groups that have a row, once each: a name can be both in the spec and being removed.
 fn listed(inputs: Inputs<'_>) -> Vec<&GroupPlan> {
@@ -75,7 +74,7 @@ pub(super) fn condition(inputs: Inputs<'_>) -> Option<Condition> {
     let groups = listed(inputs);
     let worst = groups.iter().map(|group| group.state).max()?;
     let kind = names::CONDITION_GROUPS_IN_SYNC;
-    if let Some(refusal) = inputs.tracker.refusals.get(Writer::Groups) {
+    if let Some(refusal) = inputs.tracker.refusals.of_groups() {
         let reason = ConditionReason::ObjectRefused.as_str();
         return Some(build_condition(
             inputs,

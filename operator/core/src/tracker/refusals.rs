@@ -70,10 +70,24 @@ pub(crate) struct Refusal {
     pub last: Micros,
 }
 
+impl Refusal {
+    fn after(known: Option<&Self>, impact: Impact, message: String, now: Micros) -> Self {
+        Self {
+            impact,
+            message,
+            since: known.map_or(now, |known| known.since),
+            last: now,
+        }
+    }
+}
+
 /// The current refusal of each step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Refusals {
     by_writer: BTreeMap<Writer, Refusal>,
+    /// The refused checks of nodes that never take over, by the UID of the pod or PVC that stays, so
+    /// that one group delays no other.
+    group_checks: BTreeMap<String, Refusal>,
     /// The generation of the spec that was last observed.
     generation: i64,
 }
@@ -81,14 +95,27 @@ pub struct Refusals {
 impl Refusals {
     /// Records that a step was refused in a way that a retry will not fix.
     pub fn refused(&mut self, writer: Writer, impact: Impact, message: String, now: Micros) {
-        let since = self.get(writer).map_or(now, |known| known.since);
-        let refusal = Refusal {
-            impact,
-            message,
-            since,
-            last: now,
-        };
+        let refusal = Refusal::after(self.get(writer), impact, message, now);
         self.by_writer.insert(writer, refusal);
+    }
+
+    /// Records that the pod or PVC `uid` of a group stays, because its successor cannot be had.
+    pub(crate) fn group_check_refused(&mut self, uid: &str, message: String, now: Micros) {
+        let refusal = Refusal::after(self.group_check(uid), Impact::Indirect, message, now);
+        self.group_checks.insert(uid.to_owned(), refusal);
+    }
+
+    pub(crate) fn clear_group_check(&mut self, uid: &str) {
+        self.group_checks.remove(uid);
+    }
+
+    pub(crate) fn group_check(&self, uid: &str) -> Option<&Refusal> {
+        self.group_checks.get(uid)
+    }
+
+    /// Any refusal that concerns a group.
+    pub(crate) fn of_groups(&self) -> Option<&Refusal> {
+        (self.group_checks.values().next()).or_else(|| self.get(Writer::Groups))
     }
 
     /// Records that a step succeeded or has nothing left to write.
@@ -100,10 +127,11 @@ impl Refusals {
     pub(super) fn expire_checks(&mut self, generation: i64, now: Micros) {
         let is_same_spec = std::mem::replace(&mut self.generation, generation) == generation;
         let limit = Micros::from_millis(2 * limits::REPLACEMENT_CHECK_MS);
+        let is_current = |refusal: &Refusal| is_same_spec && now.since(refusal.last) < limit;
         self.by_writer.retain(|writer, refusal| {
-            !matches!(writer, Writer::PodCheck | Writer::VolumeCheck)
-                || (is_same_spec && now.since(refusal.last) < limit)
+            !matches!(writer, Writer::PodCheck | Writer::VolumeCheck) || is_current(refusal)
         });
+        self.group_checks.retain(|_, refusal| is_current(refusal));
     }
 
     pub(crate) fn get(&self, writer: Writer) -> Option<&Refusal> {
@@ -121,12 +149,14 @@ impl Refusals {
     pub(crate) fn worst(&self, with_groups: bool) -> Option<&Refusal> {
         self.by_writer
             .iter()
-            .filter(|(writer, _)| match writer {
-                Writer::Groups => with_groups,
-                Writer::Route(_) | Writer::RouteSlices(_) => false,
-                _ => true,
+            .filter(|(writer, _)| {
+                !matches!(
+                    writer,
+                    Writer::Groups | Writer::Route(_) | Writer::RouteSlices(_)
+                )
             })
             .map(|(_, refusal)| refusal)
+            .chain(self.of_groups().filter(|_| with_groups))
             .min_by_key(|refusal| Reverse(refusal.impact))
     }
 }

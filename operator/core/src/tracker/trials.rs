@@ -5,12 +5,15 @@
 
 use std::collections::BTreeMap;
 
+use standby_core::Micros;
+
 use crate::model::{Action, GroupName, Observation, PlannedAction};
 use crate::spec::last_healthy::Revision;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Trial {
     node: String,
+    since: Micros,
     /// The hash of the spec under trial.
     built_from: String,
     /// The UID of the pod that made way.
@@ -40,7 +43,11 @@ impl Trial {
 pub(crate) struct Trials(BTreeMap<GroupName, Trial>);
 
 fn scope(observation: &Observation, node: &str) -> GroupName {
-    if observation.is_never_promoted(node) {
+    // A group is planned on an observation in which its members are not set apart.
+    let is_member = observation
+        .node(node)
+        .is_some_and(|it| it.never_promoted && it.pod.is_some());
+    if is_member || observation.is_never_promoted(node) {
         observation.cluster.group_name_of(node)
     } else {
         GroupName::Own
@@ -61,10 +68,12 @@ impl Trials {
         for (name, facts) in observation.all_nodes() {
             if let Some(hash) = untried(name)
                 && !observation.cluster.desired_for(name).rolled_back
-                && (facts.active_pod()).is_some_and(|pod| pod.built_from.as_ref() == Some(hash))
+                && let Some(pod) = facts.active_pod()
+                && pod.built_from.as_ref() == Some(hash)
             {
                 self.0.entry(scope(observation, name)).or_insert(Trial {
                     node: name.clone(),
+                    since: pod.since,
                     built_from: hash.clone(),
                     replaced: None,
                     is_conclusive: true,
@@ -81,6 +90,18 @@ impl Trials {
             .any(|trial| trial.node == node && !trial.is_over)
     }
 
+    /// When the trial that `node` depends on began, if its pod is yet to come and its host is up.
+    pub(crate) fn without_pod_since(
+        &self,
+        observation: &Observation,
+        node: &str,
+    ) -> Option<Micros> {
+        let trial = self.0.get(&scope(observation, node))?;
+        let facts = observation.any_node(&trial.node)?;
+        let is_coming = !trial.is_over && facts.active_pod().is_none() && !facts.is_host_down();
+        is_coming.then_some(trial.since)
+    }
+
     /// Whether a trial has ended, and no plan has reported that yet.
     pub(crate) fn has_ended(&self, observation: &Observation) -> bool {
         self.0.values().any(|trial| trial.has_ended(observation))
@@ -92,6 +113,7 @@ impl Trials {
         &mut self,
         observation: &Observation,
         actions: &[PlannedAction],
+        now: Micros,
     ) -> Vec<String> {
         let ended = self
             .0
@@ -118,6 +140,7 @@ impl Trials {
             } else if desired.last_healthy.is_some() && !self.includes(node) {
                 let trial = Trial {
                     node: node.clone(),
+                    since: now,
                     built_from: desired.built_from.clone(),
                     replaced: Some(uid.clone()),
                     is_conclusive: replacement.dry_run,

@@ -24,6 +24,7 @@ mod space;
 mod standby;
 mod switchover;
 mod takeover_grace;
+mod trials;
 mod two_standbys;
 mod view_recovery;
 mod volume_discard;

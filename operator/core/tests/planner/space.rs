@@ -110,6 +110,21 @@ fn an_expansion_that_was_never_fulfilled_does_not_spread() {
     assert_eq!(sizes(&observation), [50; 3]);
 }
 
+#[test]
+fn a_new_volume_exceeds_the_size_only_as_far_as_all_others_do() {
+    let mut observation = with_volumes(10 * GIB);
+    let mut retained = observation.node_of(1).clone();
+    let pvc = retained.pvc.as_mut().unwrap();
+    (pvc.requested_bytes, pvc.capacity_bytes) = (500 * GIB, 500 * GIB);
+    observation.replicas.insert("db-eu-1".into(), retained);
+    for (serial, size, expected) in [(1, 100, 10), (2, 50, 50)] {
+        let pvc = observation.pvc_of(serial);
+        (pvc.requested_bytes, pvc.capacity_bytes) = (size * GIB, size * GIB);
+        let bytes = observation.new_volume_bytes(&observation.cluster.desired, Some("db-3"));
+        assert_eq!(bytes / GIB, expected);
+    }
+}
+
 fn changing_class(size: u64) -> Observation {
     let mut observation = with_volumes(size);
     let desired = &mut observation.cluster.desired;

@@ -1,5 +1,7 @@
 //! When the batches of routes, groups and backups start.
 
+use std::sync::Arc;
+
 use k8s_openapi::api::core::v1::Service;
 use serde_json::json;
 use standby_api::v1alpha1::reasons::EventReason;
@@ -10,10 +12,10 @@ use standby_operator_core::reconciler::background::{
     WriteResult,
 };
 use standby_operator_core::reconciler::limits::{CACHE_LAG_MS, REAPPLY_DRIFT_MIN_MS, RETRY_MIN_MS};
-use standby_operator_core::reconciler::{CachedSlices, Round};
+use standby_operator_core::reconciler::{CachedSlices, Effect, Round};
 
 use super::driver::{Driver, resource};
-use crate::support::ObservationExt;
+use crate::support::{GroupExt, ObservationExt, damaged, healthy_view, observed_with_group};
 
 const ALL: [&str; 5] = ["Forwarding", "NodeNames", "Relay", "Groups", "Backups"];
 
@@ -91,7 +93,7 @@ fn finish(driver: &mut Driver, batches: Vec<Batch>, result: &WriteResult) -> Vec
                 .into_iter()
                 .map(|it| (it, result.clone()))
                 .collect(),
-            actions: (batch.actions, Ok(())),
+            actions: (batch.actions, result.clone()),
             removals: Vec::new(),
         }),
         Batch::Backups(actions) => BatchDone::Backups(BackupsDone {
@@ -167,4 +169,60 @@ fn a_pause_stops_every_lane() {
     let driver = &mut with_every_lane();
     driver.world.cluster.requests.paused = true;
     assert!(schedule(driver, &[]).batches.is_empty());
+}
+
+/// Runs a pass in which every write is refused. Returns its round, its status, and whether it deletes.
+fn refused_pass(driver: &mut Driver) -> (Arc<Round>, String, bool) {
+    for facts in driver.world.nodes.values_mut() {
+        facts.report.as_mut().expect("a report").at = driver.now;
+    }
+    driver.start();
+    if matches!(driver.effects.last(), Some(Effect::ReadView(_))) {
+        driver.view_read(&healthy_view(), "41");
+    }
+    let round = driver.effects.iter().find_map(|effect| match effect {
+        Effect::Planned(round) => Some(round.clone()),
+        _ => None,
+    });
+    let (round, actions) = (
+        round.expect("a plan"),
+        driver.offered.take().expect("actions"),
+    );
+    let deletes = actions
+        .iter()
+        .any(|it| it.action.to_string().starts_with("delete"));
+    let (facts, moment) = (BackupFacts::default(), driver.moment());
+    let schedule =
+        (driver.reconciler).schedule_background(&round, actions, &Modified(&[]), facts, moment);
+    let event = Event::new(EventReason::ObjectRefused, "denied".to_owned());
+    finish(driver, schedule.batches, &Err(WriteError::Refused(event)));
+    (round, json!(schedule.status).to_string(), deletes)
+}
+
+#[test]
+fn a_refused_check_of_a_group_is_repeated_slowly_and_its_member_keeps_serving() {
+    for is_repair in [false, true] {
+        let (driver, mut world) = (&mut Driver::steady(), observed_with_group());
+        if is_repair {
+            world.member_report(3).storage.scrub = Some(damaged("d1"));
+            for facts in world.nodes.values_mut() {
+                let report = facts.report.as_mut().expect("a report");
+                report.storage.scrub.get_or_insert_default().answered = vec!["repair-d1".into()];
+            }
+        } else {
+            world.cluster.groups[0].desired.built_from = "refused".into();
+        }
+        world.nodes.append(&mut world.replicas);
+        driver.world = world;
+        let (round, _, deletes) = refused_pass(driver);
+        assert!(deletes, "{}", round.plan);
+        for (after_ms, is_checked) in [(1_000, false), (1_000, false), (28_000, true)] {
+            driver.advance(after_ms);
+            let (round, status, deletes) = refused_pass(driver);
+            assert_eq!(deletes, is_checked, "{}", round.plan);
+            assert!(status.contains("denied"), "{status}");
+            assert_eq!(status.contains("RepairBlocked"), is_repair, "{status}");
+            assert!(is_repair || round.plan.groups[0].members.iter().all(|it| it.serving));
+        }
+    }
 }

@@ -39,15 +39,24 @@ fn first_pass(
     }
     driver.start();
     driver.view_read(&healthy_view(), "41");
+    let status = status_after_pass(&mut driver);
+    (driver, status)
+}
+
+fn status_after_pass(driver: &mut Driver) -> StandbyClusterStatus {
     let round = driver.effects.iter().find_map(|effect| match effect {
         Effect::Planned(round) => Some(round.clone()),
         _ => None,
     });
     let moment = driver.moment();
-    let status = driver
+    driver
         .reconciler
-        .update_status(&round.expect("a plan"), moment);
-    (driver, status)
+        .update_status(&round.expect("a plan"), moment)
+}
+
+fn upgrade_state(status: StandbyClusterStatus) -> String {
+    let upgrade = status.rollout.and_then(|it| it.upgrade);
+    upgrade.expect("an upgrade").state
 }
 
 fn recreated_pod(driver: &Driver) -> Pod {
@@ -106,5 +115,50 @@ fn pods_of_an_earlier_release_keep_their_image_until_the_cluster_has_a_slot() {
         let upgrade = status.rollout.expect("a rollout status").upgrade;
         assert_eq!(upgrade.is_some(), created != "node:1");
         assert_eq!(driver.reconciler.awaits_slot(), created != "node:1");
+    }
+}
+
+#[test]
+fn an_edit_that_was_pending_at_the_upgrade_is_rolled_out_with_the_old_image_too() {
+    let mut spec = valid_spec();
+    let (mut driver, _) = first_pass(&resource("c0ffee", &spec), "1-older", "node:0");
+    spec["image"] = json!("node:0");
+    driver.load(&resource("c0ffee", &spec), None);
+    let cluster = driver.reconciler.spec().cluster().expect("a spec");
+    assert_ne!(built_from(cluster), "1-older");
+    assert_eq!(built_from(cluster.at(Revision::LastHealthy)), "1-older");
+}
+
+#[test]
+fn a_cluster_with_an_untried_edit_takes_no_slot() {
+    let mut spec = valid_spec();
+    let old = resource("c0ffee", &spec);
+    let hash = built_from(&validated(&old, "node:0"));
+    let (_, status) = first_pass(&old, &hash, "node:0");
+    spec["imagePullPolicy"] = json!("Never");
+    let mut edited = resource("c0ffee", &spec);
+    edited.status = Some(status);
+    let (driver, status) = first_pass(&edited, &hash, "node:0");
+    assert_eq!(upgrade_state(status), "Deferred");
+    assert!(!driver.reconciler.awaits_slot());
+}
+
+#[test]
+fn pods_on_cordoned_hosts_do_not_keep_the_slot() {
+    let resource = resource("c0ffee", &valid_spec());
+    let [old, new] = ["node:0", "node:1"].map(|image| built_from(&validated(&resource, image)));
+    for (updated, state) in [(2, "Soaking"), (0, "Deferred")] {
+        let (mut driver, _) = first_pass(&resource, &old, "node:0");
+        let wall = driver.moment().wall;
+        driver.reconciler.on_admission(Ok(()), wall);
+        let world = &mut driver.world;
+        world.cluster.desired.built_from.clone_from(&new);
+        (1..=updated).for_each(|serial| world.pod_of(serial).built_from = Some(new.clone()));
+        for serial in updated + 1..=3 {
+            world.pod_of(serial).cordoned = true;
+            world.pvc_of(serial).bound_to_host = Some(format!("host-{serial}"));
+        }
+        driver.start();
+        assert_eq!(upgrade_state(status_after_pass(&mut driver)), state);
     }
 }

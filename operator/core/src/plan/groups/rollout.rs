@@ -66,7 +66,14 @@ impl Planner<'_> {
         };
         if let Some((name, due)) = queue.iter().find(may_go) {
             let replace = Action::replace_pod(name, due.pod, due.replacement(due.is_dead()));
-            return self.plan.act(replace, due.why());
+            let refusals = &self.ctx.tracker.refusals;
+            let refusal = replace
+                .checked_uid()
+                .and_then(|it| refusals.group_check(it));
+            return match self.refused_check(refusal) {
+                Some((why, false)) => self.plan.defer(what, format!("waiting: {why}")),
+                _ => self.plan.act(replace, due.why()),
+            };
         }
         let why = match queue.first().map(|(name, _)| group.blocker(name)) {
             None => "waiting for the next maintenance window".to_owned(),

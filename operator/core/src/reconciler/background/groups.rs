@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use standby_core::Micros;
 
-use super::inputs::{Inputs, WriteResult, record};
+use super::inputs::{Inputs, WriteError, WriteResult, record};
 use super::work::BackgroundWork;
 use crate::model::{Event, PlannedAction};
 use crate::reconciler::endpoint::endpoint_targets;
@@ -91,6 +91,17 @@ impl GroupLane {
         let results = writes.chain([&acted]).chain(&done.removals);
         let succeeded = results.clone().all(Result::is_ok);
         let events = record(refusals, Writer::Groups, results, now);
+        // Only the first failure is known. An object whose check has passed is gone, so it does no harm
+        // to blame that one too.
+        for uid in actions.iter().filter_map(|it| it.action.checked_uid()) {
+            match &acted {
+                Ok(()) => refusals.clear_group_check(uid),
+                Err(WriteError::Refused(event)) => {
+                    refusals.group_check_refused(uid, event.message.clone(), now);
+                }
+                Err(WriteError::Transient) => {}
+            }
+        }
         let executed = if acted.is_ok() { actions } else { Vec::new() };
         self.batches.finish(succeeded, executed, now);
         if done.removals.iter().any(Result::is_ok) {

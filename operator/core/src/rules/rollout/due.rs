@@ -171,10 +171,9 @@ fn may_leave_host(observation: &Observation, facts: &NodeFacts) -> bool {
 fn updated_pod_is_failing(observation: &Observation, name: &str) -> bool {
     let is_failing = |other: &str, facts: &NodeFacts| {
         let current = Some(&observation.cluster.desired_for(other).built_from);
-        let volume_host = facts.pvc.as_ref().map_or(facts.host, |pvc| pvc.volume_host);
         let pod = facts.active_pod().filter(|_| facts.is_active());
         let is_updated = pod.is_some_and(|pod| pod.built_from.as_ref() == current);
-        is_updated && facts.live().is_none() && !facts.host.is_down() && !volume_host.is_down()
+        is_updated && facts.live().is_none() && !facts.is_host_down()
     };
     observation
         .nodes

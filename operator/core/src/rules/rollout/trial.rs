@@ -95,7 +95,9 @@ pub(crate) fn is_under_trial(observation: &Observation, name: &str, facts: &Node
 pub(crate) fn hold(observation: &Observation, name: &str) -> Option<Hold> {
     fallback(observation, name)?;
     let cluster = &observation.cluster;
+    // A pod that is lost with its host says nothing about its spec.
     let others = observation.nodes.iter();
+    let others = others.filter(|(_, facts)| facts.live().is_some() || !facts.is_host_down());
     let trial = others
         .filter(|(other, facts)| *other != name && is_under_trial(observation, other, facts))
         .min_by_key(|(_, facts)| facts.live().is_some());
