@@ -220,7 +220,8 @@ async fn random_histories_equal_their_target_and_clients_get_one_invalidation() 
         );
         assert_eq!(rewind(&link, target).await.expect("repeat").after, None);
         if round % 3 == 0 {
-            rewind(&link, tid.previous()).await.expect("undo");
+            let undo = zeo::rewind(at(&link), Source::Before(tid.0), APPLY);
+            undo.await.expect("undo");
             assert!(site.state().await.0 == before, "round {round}");
         }
     }
