@@ -67,6 +67,49 @@ pub fn object_record(bytes: &[u8]) {
     assert!(resolved.is_none_or(|resolved| record::is_length(&resolved)));
 }
 
+/// Separates the old, committed and new revision in the input of [`leaf_merge`].
+pub const SEPARATOR: &[u8] = b"|";
+
+/// Each revision is tried as a record, and as the keys and values of a bucket.
+pub fn leaf_merge(bytes: &[u8]) {
+    let mut parts = bytes.splitn(3, |byte| [*byte] == SEPARATOR);
+    let old = parts.next().unwrap_or_default();
+    let parts = [
+        old,
+        parts.next().unwrap_or(old),
+        parts.next().unwrap_or(old),
+    ];
+    merged_leaf(parts);
+    let class = b"\x80\x03cBTrees.OOBTree\nOOBucket\nq\0.\x80\x03(";
+    let buckets = parts.map(|items| [class, items, b"t\x85."].concat());
+    merged_leaf(buckets.each_ref().map(Vec::as_slice));
+}
+
+/// A merge stays within its reservation, keeps the class, invents no reference, and can be read again.
+fn merged_leaf([old, committed, new]: [&[u8]; 3]) {
+    let mut reserved = 0;
+    let Some(merged) = record::resolve_leaf(old, committed, new, |bytes| {
+        reserved += bytes;
+        true
+    }) else {
+        return;
+    };
+    let pickles = record::decompress(&merged).expect("it inflates");
+    assert!(pickles.len() <= reserved);
+    assert!(record::is_btrees(new) && record::is_btrees(&merged));
+    assert_eq!(record::class_name(&merged), record::class_name(new));
+    let mut known = Vec::new();
+    let sides = [committed, new].map(|side| record::references(side, |oid| known.push(oid)));
+    if sides.iter().all(Result::is_ok) {
+        record::references(&merged, |oid| assert!(known.contains(&oid))).expect("it is readable");
+    }
+    // It may be declined, because all of its values are compared now.
+    if let Some(again) = record::resolve_leaf(&merged, &merged, &merged, |_| true) {
+        let third = record::resolve_leaf(&again, &again, &again, |_| true);
+        assert!(third.is_none_or(|third| third == again));
+    }
+}
+
 /// All transactions of a `Data.fs`.
 pub fn read_all(file: &[u8]) -> Result<Vec<(Transaction, Vec<Record>)>, FileError> {
     let mut reader = Reader::new(Cursor::new(file))?;

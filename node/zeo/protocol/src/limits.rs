@@ -33,6 +33,21 @@ pub(crate) const CLASS_BYTES_MAX: usize = 4096;
 /// The most entries in each of the reference scanner's stack, marks and memo.
 pub const SCAN_ENTRIES_MAX: usize = 1 << 24;
 
+/// The largest BTrees leaf that the server merges, without compression.
+pub const LEAF_BYTES_MAX: usize = 256 << 10;
+
+/// An upper bound of the memory that a merge takes for each operation of its pickles.
+pub(crate) const LEAF_OPERATION_BYTES: usize = 160;
+
+/// An upper bound of the memory of a zlib stream.
+pub(crate) const ZLIB_STATE_BYTES: usize = 512 << 10;
+
+/// How many times the size of its records a merge may compare.
+pub(crate) const COMPARED_BYTES_FACTOR: usize = 16;
+
+/// The longest operation that is read as a key or a typed value: 128 bits, in decimal.
+pub(crate) const NUMBER_BYTES_MAX: usize = 48;
+
 /// The least room that is reserved for the rest of an incomplete message.
 pub(crate) const READ_BYTES_MIN: usize = 64 << 10;
 

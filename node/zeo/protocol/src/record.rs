@@ -1,5 +1,6 @@
 //! Object records: a pickle of the class followed by a pickle of the state.
 
+mod leaf;
 mod scan;
 
 use std::borrow::Cow;
@@ -7,6 +8,7 @@ use std::io::Read;
 
 use bytes::{Bytes, BytesMut};
 
+pub use self::leaf::{is_btrees, resolve_leaf};
 use crate::limits::{CLASS_BYTES_MAX, INFLATED_BYTES_MAX};
 use crate::pickle::{Op, Ops};
 use crate::{Encoding, Oid, RecordError};

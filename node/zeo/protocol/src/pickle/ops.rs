@@ -9,7 +9,7 @@ use crate::{DecodeError, Value};
 const PROTOCOL_MAX: u8 = 5;
 
 /// The Python type of a string.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Text {
     Bytes,
     Str,

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use standby_zeo_protocol::{Decoder, Encoding, Value};
 
-use crate::{ENCODINGS, cases, checks, datafs, dump, extensions, records, unpickle};
+use crate::{ENCODINGS, cases, checks, datafs, dump, extensions, merges, records, unpickle};
 
 /// Complete operations, so that sequences get past the tokenizer.
 const OPERATIONS: &[&[u8]] = &[
@@ -90,6 +90,19 @@ fn documents() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![mutated(samples), operations(), vec(any::<u8>(), 0..40)]
 }
 
+fn leaves() -> impl Strategy<Value = Vec<u8>> {
+    let old = &b"K\x01]q\x01(C\x0812345678h\0\x86Qcdatetime\ndate\nC\x04abcd\x85ReK\x05h\x01"[..];
+    let items = [
+        old,
+        &[old, b"K\x06N"].concat(),
+        &[old, b"K\x07G12345678"].concat(),
+    ];
+    let samples = [items.map(merges::bucket), items.map(<[u8]>::to_vec)];
+    let samples = samples.map(|parts| parts.join(checks::SEPARATOR)).to_vec();
+    let value = vec(select(OPERATIONS), 0..8).prop_map(|ops| [b"K\x01N", &*ops.concat()].concat());
+    prop_oneof![mutated(samples), value]
+}
+
 fn values() -> impl Strategy<Value = Value> {
     let leaves = prop_oneof![
         Just(Value::None),
@@ -131,6 +144,11 @@ proptest! {
         records::compress(records::LEGACY),
     ])]) {
         checks::object_record(&bytes);
+    }
+
+    #[test]
+    fn leaf_merges(bytes in leaves()) {
+        checks::leaf_merge(&bytes);
     }
 
     #[test]

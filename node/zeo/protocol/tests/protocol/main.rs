@@ -5,6 +5,7 @@ mod checks;
 mod datafs;
 mod decoders;
 mod extensions;
+mod merges;
 mod messages;
 mod python;
 mod records;

@@ -160,15 +160,15 @@ def timestamp(seconds: float) -> tuple[bytes, float]:
     return stamp.raw(), stamp.timeTime()
 
 
-def main() -> None:
+def serve(functions: dict[str, Any]) -> None:
     """Answers calls until the input ends."""
     while prefix := sys.stdin.buffer.read(4):
         message = sys.stdin.buffer.read(struct.unpack(">I", prefix)[0])
         message_id, _, name, args = marshal.pickle_decode(message)
-        reply = marshal.encode(message_id, 0, ".reply", globals()[name](*args))
+        reply = marshal.encode(message_id, 0, ".reply", functions[name](*args))
         sys.stdout.buffer.write(struct.pack(">I", len(reply)) + reply)
         sys.stdout.buffer.flush()
 
 
 if __name__ == "__main__":
-    main()
+    serve(globals())

@@ -12,15 +12,18 @@ use standby_zeo_protocol::{Decoder, Encode, Encoding, Message, Tid, Value, recor
 use crate::records::references;
 use crate::{ENCODINGS, cases, dump, unpickle};
 
-const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/protocol/oracle.py");
+const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/protocol");
 
-struct Oracle(RefCell<Child>);
+pub struct Oracle(RefCell<Child>);
 
 impl Oracle {
     fn start() -> Self {
-        let mut python = Venv::zeo().expect("ZEO is installed").python();
-        let child = python
-            .arg(SCRIPT)
+        Self::running(&Venv::zeo().expect("ZEO is installed"), "oracle.py")
+    }
+
+    pub fn running(venv: &Venv, script: &str) -> Self {
+        let child = (venv.python())
+            .arg(format!("{SCRIPTS}/{script}"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn();
@@ -28,7 +31,7 @@ impl Oracle {
     }
 
     /// Calls a function of the script, which returns a tuple.
-    fn call<const N: usize>(&self, function: &str, args: impl Encode) -> [Value; N] {
+    pub fn call<const N: usize>(&self, function: &str, args: impl Encode) -> [Value; N] {
         let mut request = BytesMut::new();
         Encoding::Pickle.request(&mut request, 1, function, args);
         let mut child = self.0.borrow_mut();
@@ -60,7 +63,7 @@ impl Drop for Oracle {
     }
 }
 
-fn bytes(value: &Value) -> &Bytes {
+pub fn bytes(value: &Value) -> &Bytes {
     value.as_bytes().expect("it is bytes")
 }
 
