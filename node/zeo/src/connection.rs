@@ -12,6 +12,7 @@ mod iterators;
 mod link;
 mod listings;
 mod loads;
+mod merge;
 mod output;
 mod session;
 mod top;

@@ -32,6 +32,8 @@ pub const VOTES_MAX: u32 = 9;
 pub const CONFLICTS_MAX: usize = 100_000;
 /// The size of the records in those conflicts, unless there is only one.
 pub const CONFLICT_BYTES_MAX: usize = 64 * MIB;
+/// A transaction that writes more objects merges its conflicts before it takes the commit lock.
+pub const LOCKED_MERGES_MAX: usize = 256;
 /// How long the commit lock is kept for a client that is expected to vote. After a vote with
 /// conflicts, it is multiplied by the number of votes.
 pub const LOCK_KEPT: Duration = Duration::from_secs(1);

@@ -20,6 +20,8 @@ pub(crate) struct Metrics {
     pub(crate) aborts: IntCounter,
     pub(crate) conflicts: IntCounter,
     pub(crate) conflicts_resolved: IntCounter,
+    pub(crate) btrees_merged: IntCounter,
+    pub(crate) btrees_declined: IntCounter,
     pub(crate) transactions: IntGauge,
     pub(crate) timeouts: IntCounter,
     pub(crate) lock_wait: Histogram,
@@ -55,6 +57,14 @@ impl Metrics {
             conflicts_resolved: counter(
                 "standby_zeo_conflicts_resolved_total",
                 "Resolved conflicts.",
+            )?,
+            btrees_merged: counter(
+                "standby_zeo_btrees_merged_total",
+                "Conflicts on BTrees that the server merged.",
+            )?,
+            btrees_declined: counter(
+                "standby_zeo_btrees_declined_total",
+                "Conflicts on BTrees that the server tried to merge, and left to the client.",
             )?,
             transactions: add(registry, transactions)?,
             timeouts: counter(

@@ -37,6 +37,12 @@ pub struct ServerOptions {
           value_name = "DURATION", default_value = "300s", value_parser = duration)]
     pub transaction_timeout: Duration,
 
+    /// Whether the server merges conflicting changes of BTrees buckets and sets. If false, clients
+    /// merge them, which holds up other commits.
+    #[arg(long = "zeo-merge-btrees", env = "STANDBY_ZEO_MERGE_BTREES", value_name = "BOOL",
+          default_value_t = true, action = ArgAction::Set)]
+    pub merge_btrees: bool,
+
     /// Whether a pack removes unreachable objects. Set to false if other databases refer to this one.
     #[arg(long = "zeo-pack-gc", env = "STANDBY_ZEO_PACK_GC", value_name = "BOOL",
           default_value_t = true, action = ArgAction::Set)]
@@ -118,6 +124,7 @@ impl Default for ServerOptions {
             encoding: WireEncoding::Pickle,
             storage: "1".to_owned(),
             transaction_timeout: Duration::from_mins(5),
+            merge_btrees: true,
             pack_gc: true,
             pack_allow_dangling_references: false,
             pack_schedule: None,

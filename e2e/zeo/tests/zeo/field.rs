@@ -34,6 +34,11 @@ fn a_500_mb_transaction_commits_next_to_small_ones() {
     scenario.flags(&["--memory-limit=256Mi"]).run();
 }
 
+#[test]
+fn concurrent_changes_of_a_catalog_are_merged_in_the_server() {
+    Scenario::new("catalog.merged_in_the_server", 2).run();
+}
+
 /// <https://github.com/zodb/relstorage/issues/325>
 #[test]
 fn packing_under_writes_keeps_every_reachable_object() {

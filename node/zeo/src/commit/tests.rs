@@ -428,3 +428,27 @@ fn a_vote_repeats_under_the_lock_only_the_lookups_that_a_commit_has_changed() {
         assert_eq!(advance(vote, transaction, coordinator, committed), step);
     }
 }
+
+#[test]
+fn a_merge_before_the_lock_does_not_hide_a_commit_that_was_delivered_meanwhile() {
+    let live = |tid| {
+        Some(Current {
+            tid,
+            deleted: false,
+        })
+    };
+    let mut transaction = storing(X, STALE.read);
+    assert_eq!(transaction.known_conflicts(), []);
+    transaction.set_current(X, live(LAST));
+    assert_eq!(transaction.known_conflicts(), [STALE]);
+    transaction.forget(&[X]);
+    transaction.store_merged(&STALE, Bytes::new()).unwrap();
+    assert_eq!(transaction.pending(), [X]);
+    transaction.set_current(X, live(LAST.next()));
+    let next = Conflict {
+        oid: X,
+        committed: LAST.next(),
+        read: LAST,
+    };
+    assert_eq!(transaction.conflicts(), Ok(vec![next]));
+}

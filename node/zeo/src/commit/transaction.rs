@@ -297,9 +297,7 @@ impl Transaction {
                 committed,
                 read,
             };
-            // A merge needs three states, and would not cover a blob's content.
-            let mergeable = !current.deleted && read != Tid::ZERO && self.blob(oid).is_none();
-            let size = write.size.filter(|_| mergeable);
+            let size = write.size.filter(|_| self.can_merge(&conflict, current));
             bytes += size.ok_or(Refusal::Conflict(conflict))? as usize;
             let too_large = bytes > CONFLICT_BYTES_MAX && !conflicts.is_empty();
             if too_large || conflicts.len() == CONFLICTS_MAX {
@@ -308,6 +306,38 @@ impl Transaction {
             conflicts.push(conflict);
         }
         Ok(conflicts)
+    }
+
+    /// The conflicts that the lookups so far show, and that may be resolvable. Without the lock
+    /// there may be more.
+    pub(crate) fn known_conflicts(&self) -> Vec<Conflict> {
+        let conflict = |(&oid, write): (&Oid, &Write)| {
+            let Lookup::Found(current) = write.lookup else {
+                return None;
+            };
+            let conflict = Conflict {
+                oid,
+                committed: current.tid,
+                read: write.serial.filter(|read| *read != current.tid)?,
+            };
+            (write.size.is_some() && self.can_merge(&conflict, current)).then_some(conflict)
+        };
+        self.writes.iter().filter_map(conflict).collect()
+    }
+
+    /// A merge needs three states, and would not cover a blob's content.
+    fn can_merge(&self, conflict: &Conflict, current: Current) -> bool {
+        !current.deleted && conflict.read != Tid::ZERO && self.blob(conflict.oid).is_none()
+    }
+
+    /// Replaces an object's change by its merge with the committed revision.
+    ///
+    /// The lookup stays as it is. If a later commit has discarded it, the vote finds the next conflict.
+    pub(crate) fn store_merged(&mut self, conflict: &Conflict, data: Bytes) -> Result<(), Refusal> {
+        let lookup = self.writes.get(&conflict.oid).map(|write| write.lookup);
+        self.store(conflict.oid, conflict.committed, data)?;
+        self.set_lookup(conflict.oid, lookup.unwrap_or(Lookup::Pending));
+        Ok(())
     }
 
     /// Resolves a conflict on a `BTrees.Length`, given its three states. Returns false for any other
@@ -319,19 +349,8 @@ impl Transaction {
         committed: &[u8],
         new: &[u8],
     ) -> bool {
-        let (oid, tid) = (conflict.oid, conflict.committed);
-        let resolved = record::resolve_length(old, committed, new)
-            .is_some_and(|merged| self.store(oid, tid, merged).is_ok());
-        if resolved {
-            self.set_current(
-                oid,
-                Some(Current {
-                    tid,
-                    deleted: false,
-                }),
-            );
-        }
-        resolved
+        record::resolve_length(old, committed, new)
+            .is_some_and(|merged| self.store_merged(conflict, merged).is_ok())
     }
 
     /// Counts a vote, and returns whether the client would send another one.

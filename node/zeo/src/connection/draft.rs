@@ -1,13 +1,14 @@
 //! An open transaction's data: stages it through the log, and reads it back.
 
 use std::mem;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use standby_zeo_protocol::{Oid, Tid};
 use standby_zeo_store::limits::PIECE_BYTES;
-use standby_zeo_store::{Command, Metadata, StageId};
+use standby_zeo_store::{Command, Metadata, Reader, StageId};
 use tokio::io::AsyncReadExt as _;
 
 use super::Outcome;
@@ -27,6 +28,30 @@ struct Upload {
     size: u64,
 }
 
+/// An object's new data: an applied range of the stage, followed by bytes that were not staged yet.
+pub(super) struct NewData {
+    stage: StageId,
+    staged: Range<u64>,
+    buffered: Bytes,
+}
+
+impl NewData {
+    pub(super) fn size(&self) -> usize {
+        let staged = usize::try_from(self.staged.end - self.staged.start);
+        staged.map_or(usize::MAX, |staged| staged + self.buffered.len())
+    }
+
+    /// May wait for the disk.
+    pub(super) fn read(&self, reader: &Reader) -> Outcome<Bytes> {
+        if self.staged.is_empty() {
+            return Ok(self.buffered.clone());
+        }
+        let size = self.size() - self.buffered.len();
+        let staged = reader.read_stage(self.stage, self.staged.start, size)?;
+        Ok([staged, self.buffered.clone()].concat().into())
+    }
+}
+
 /// Dropping a draft drops its stages.
 pub(super) struct Draft {
     pub(super) transaction: Transaction,
@@ -38,6 +63,8 @@ pub(super) struct Draft {
     pub(super) conflicts: u64,
     /// The conflicts that the last vote handed to the client, with their classes.
     pub(super) merging: Vec<(Conflict, Option<String>)>,
+    /// The conflicts that the server has tried to merge before the lock, in ascending order of oids.
+    pub(super) declined: Vec<Conflict>,
     term: Arc<Term>,
     upload: Option<Upload>,
     /// The staged bytes that are known to be applied, and so readable.
@@ -65,6 +92,7 @@ impl Draft {
             resolved: Vec::new(),
             conflicts: 0,
             merging: Vec::new(),
+            declined: Vec::new(),
             term,
             upload: None,
             flushed: 0,
@@ -123,21 +151,28 @@ impl Draft {
 
     /// The object's new data; `None` if the transaction deletes it or does not write it.
     pub(super) async fn data(&mut self, shared: &Shared, oid: Oid) -> Outcome<Option<Bytes>> {
-        let Some((stage, range, buffered)) = self.transaction.locate(oid) else {
+        match self.locate(oid).await? {
+            Some(data) if data.staged.is_empty() => Ok(Some(data.buffered)),
+            Some(data) => shared.read(move |reader| data.read(reader).map(Some)).await,
+            None => Ok(None),
+        }
+    }
+
+    /// Like [`Draft::data`], but leaves the reading to the caller.
+    pub(super) async fn locate(&mut self, oid: Oid) -> Outcome<Option<NewData>> {
+        let Some((stage, staged, buffered)) = self.transaction.locate(oid) else {
             return Ok(None);
         };
-        if range.is_empty() {
-            return Ok(Some(Bytes::copy_from_slice(buffered)));
-        }
-        if self.flushed < range.end {
+        let buffered = Bytes::copy_from_slice(buffered);
+        if !staged.is_empty() && self.flushed < staged.end {
             self.term.writer.flush().await?;
             self.flushed = self.transaction.staged();
         }
-        let size = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
-        let staged = shared
-            .read(move |reader| Ok(reader.read_stage(stage, range.start, size)?))
-            .await?;
-        Ok(Some([&staged[..], buffered].concat().into()))
+        Ok(Some(NewData {
+            stage,
+            staged,
+            buffered,
+        }))
     }
 
     /// The first conflict that the client has not merged. ZEO gives up at that one.

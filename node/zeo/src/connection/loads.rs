@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use standby_zeo_protocol::{Oid, Tid, Value};
 use standby_zeo_store::{Load, Reader, Revision, StoreError};
 
@@ -12,7 +11,6 @@ use super::undo::PENDING_SERIAL;
 use super::{Connection, Outcome, Reply};
 use crate::errors::{missing_object, value_error};
 use crate::limits::MESSAGE_OVERHEAD_BYTES;
-use crate::shared::Shared;
 
 /// A load that waits for a blocking thread, together with those that follow it.
 pub(super) struct QueuedLoad {
@@ -140,18 +138,6 @@ impl Connection {
         });
         Ok(None)
     }
-}
-
-/// The data of an exact revision; `None` if it does not exist or is a deletion.
-pub(super) async fn revision_data(shared: &Shared, oid: Oid, tid: Tid) -> Outcome<Option<Bytes>> {
-    if let Some(Load::Found { data, start, .. }) =
-        shared.reader.try_load_before(oid, tid.next(), Tid::MAX)
-        && start == tid
-    {
-        return Ok(Some(data));
-    }
-    let read = move |reader: &Reader| Ok(reader.record(oid, tid)?.and_then(|record| record.data));
-    shared.read(read).await
 }
 
 /// The size of the data that `oid` has at `tid`.

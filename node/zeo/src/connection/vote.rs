@@ -10,7 +10,6 @@ use tokio::time::Instant;
 
 use super::arguments::Arguments;
 use super::draft::{Draft, interleaved_blobs};
-use super::loads::revision_data;
 use super::writes::{Open, Phase};
 use super::{Connection, Outcome, Reply};
 use crate::commit::{Conflict, Current, Refusal, Step};
@@ -69,6 +68,7 @@ impl Connection {
             match participant.advance(&mut draft.vote, &mut draft.transaction, delivered, seen) {
                 Ok(Step::Prepare(oids)) => {
                     self.look_up(&oids, true).await?;
+                    self.merge_before_lock().await?;
                     self.draft()?.claim_space().await?;
                     since = Instant::now();
                 }
@@ -146,29 +146,20 @@ impl Connection {
         Ok(())
     }
 
-    /// Resolves the conflicts on counters. Returns the requests for the client to merge the others.
+    /// Merges what the server can. Returns the requests for the client to merge the rest.
     async fn resolve(&mut self, conflicts: Vec<Conflict>) -> Outcome<Vec<Value>> {
         let mut requests = Vec::new();
         if conflicts.is_empty() {
             return Ok(requests);
         }
+        self.merge_under_lock(&conflicts).await?;
         let shared = Arc::clone(&self.shared);
         let draft = self.draft()?;
         draft.conflicts += conflicts.len() as u64;
         draft.merging.clear();
         for conflict in conflicts {
-            let oid = conflict.oid;
-            let new = draft.data(&shared, oid).await?.unwrap_or_default();
-            if record::is_length(&new)
-                && let Some(old) = revision_data(&shared, oid, conflict.read).await?
-                && let Some(committed) = revision_data(&shared, oid, conflict.committed).await?
-                && draft
-                    .transaction
-                    .resolve_length(&conflict, &old, &committed, &new)
-            {
-                draft.resolved.push(oid);
-                draft.stage_pieces().await?;
-            } else {
+            if draft.transaction.serial(conflict.oid) == Some(conflict.read) {
+                let new = draft.data(&shared, conflict.oid).await?.unwrap_or_default();
                 draft.merging.push((conflict, record::class_name(&new)));
                 requests.push(merge_request(&conflict, new));
             }

@@ -6,6 +6,7 @@ mod bad_input;
 mod commits;
 mod harness;
 mod memory;
+mod merges;
 mod pack;
 mod roles;
 mod space;
