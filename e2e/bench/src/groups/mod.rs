@@ -3,7 +3,7 @@
 
 mod lag;
 mod nodes;
-mod proxy;
+pub(crate) mod proxy;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

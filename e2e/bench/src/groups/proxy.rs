@@ -14,6 +14,8 @@ use standby_e2e::error::{Error, Result};
 const CHUNK_BYTES: usize = 64 << 10;
 /// The reads in flight in one direction. Beyond that, the sender sees a full TCP window.
 const CHUNKS_IN_FLIGHT: usize = 16_384;
+/// A shorter delay takes a thread, because the runtime's timers add up to 2 ms.
+const COARSE_DELAY: Duration = Duration::from_millis(2);
 
 /// A running proxy. Dropping it closes its connections.
 pub struct DelayingProxy {
@@ -74,7 +76,12 @@ async fn forward(
     };
     let write = async {
         while let Some((due, bytes)) = in_flight.recv().await {
-            sleep_until(due).await;
+            if delay < COARSE_DELAY {
+                let sleep = move || std::thread::sleep(due - Instant::now());
+                tokio::task::spawn_blocking(sleep).await?;
+            } else {
+                sleep_until(due).await;
+            }
             to.write_all(&bytes).await?;
         }
         to.shutdown().await

@@ -5,6 +5,7 @@
     reason = "counts and sizes are far below 2^52"
 )]
 
+mod catalog;
 mod counter;
 mod kubernetes;
 mod load;
@@ -32,9 +33,15 @@ use standby_e2e::error::{Error, Result, ensure};
 use standby_e2e::progress::Progress;
 
 /// The parts that are repeated in the report's `ratios`.
-const RATIOS: [&str; 3] = ["load-8", "commit-1", "commit-8"];
+const RATIOS: [&str; 5] = [
+    "load-8",
+    "commit-1",
+    "commit-8",
+    "catalog",
+    "catalog-rebuild",
+];
 
-const PARTS: [(&str, Part); 16] = [
+const PARTS: [(&str, Part); 18] = [
     ("python-add", Part::Shootout("add")),
     ("python-update", Part::Shootout("update")),
     ("python-cold", Part::Shootout("cold")),
@@ -46,6 +53,8 @@ const PARTS: [(&str, Part); 16] = [
     ("commit-1", Part::Throughput(Mix::Commits { clients: 1 })),
     ("commit-8", Part::Throughput(Mix::Commits { clients: 8 })),
     ("counter", Part::Counter),
+    ("catalog", Part::Catalog(catalog::Load::Index)),
+    ("catalog-rebuild", Part::Catalog(catalog::Load::Rebuild)),
     ("start-2m", Part::Start { records: 2_000_000 }),
     (
         "start-20m",
@@ -70,6 +79,7 @@ enum Part {
     /// A load of `shootout.py`.
     Shootout(&'static str),
     Counter,
+    Catalog(catalog::Load),
     Start {
         records: u64,
     },
@@ -246,6 +256,7 @@ async fn measure(part: Part, setup: &Setup<'_>) -> Result<Value> {
                 .map_err(failed("run the Python clients"))?,
         ),
         Part::Counter => to_value(counter::measure(setup).await?),
+        Part::Catalog(load) => to_value(catalog::measure(setup, load).await?),
         Part::Start { records } => to_value(start::measure(setup, setup.scaled(records)).await?),
         Part::LargeTransaction => to_value(maintenance::large_transaction(setup).await?),
         Part::Pack => to_value(maintenance::pack(setup).await?),
