@@ -37,6 +37,14 @@ pub struct ZeoOptions {
     /// revisions, which leaves holes in that node's history; undo does not reach past them.
     #[serde(default)]
     pub recovery: ZeoRecovery,
+    /// Whether the primary merges conflicting changes of BTrees buckets and sets. If false, clients
+    /// merge them, which holds up other commits. True if unset.
+    #[serde(
+        default,
+        rename = "mergeBTrees",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub merge_btrees: Option<bool>,
     /// Packing, which removes old revisions and unreachable objects.
     #[serde(default)]
     pub pack: ZeoPack,
@@ -96,6 +104,7 @@ impl Default for ZeoOptions {
             storage_name: storage_name_default(),
             transaction_timeout: transaction_timeout_default(),
             recovery: ZeoRecovery::default(),
+            merge_btrees: None,
             pack: ZeoPack::default(),
         }
     }

@@ -1790,6 +1790,9 @@ spec:
                     - Pickle
                     - Msgpack
                     type: string
+                  mergeBTrees:
+                    description: Whether the primary merges conflicting changes of BTrees buckets and sets. If false, clients merge them, which holds up other commits. True if unset.
+                    type: boolean
                   pack:
                     default:
                       garbageCollection: true

@@ -56,6 +56,7 @@ fn every_setting_becomes_a_flag() {
         "storageName": "main",
         "transactionTimeout": "1m30.5s",
         "recovery": "Fast",
+        "mergeBTrees": false,
         "pack": { "schedule": " 0  3 * * SAT", "keepDays": 0, "garbageCollection": false },
     })));
     let expected = [
@@ -64,6 +65,7 @@ fn every_setting_becomes_a_flag() {
         "--zeo-pack-gc=false",
         "--zeo-storage=main",
         "--zeo-transaction-timeout=91s",
+        "--zeo-merge-btrees=false",
         "--zeo-pack-schedule=0 3 * * SAT",
         "--zeo-pack-keep-days=0",
     ];
@@ -93,6 +95,7 @@ fn pods_restart_only_for_a_setting_that_changes_their_flags() {
     for same in [
         json!({}),
         json!({ "transactionTimeout": "5m" }),
+        json!({ "mergeBTrees": true }),
         json!({ "pack": { "keepDays": 1 } }),
     ] {
         assert_eq!(hash(&same), plain, "{same} restarts pods");

@@ -54,7 +54,10 @@ fn flags(given: &ZeoOptions, errors: &mut Vec<Invalid>) -> Vec<String> {
     ] {
         flags.extend(flag.map_err(|error| errors.push(error)));
     }
-    // Only if set, because older images do not know the flag.
+    // Only if set, because older images do not know the flags.
+    if given.merge_btrees == Some(false) {
+        flags.push("--zeo-merge-btrees=false".to_owned());
+    }
     if given.pack.allow_dangling_references {
         flags.push("--zeo-pack-allow-dangling-references=true".to_owned());
     }
