@@ -95,7 +95,7 @@ fn table(fields: &[Field<'_>], with_defaults: bool) -> Vec<String> {
             &format!("`{}`", field.path),
             &type_name(field.schema),
             &default(field),
-            text(&field.schema["description"]),
+            &text(&field.schema["description"]).replace('\n', " "),
         )
     }));
     rows

@@ -752,7 +752,7 @@ spec:
                     properties:
                       heartbeatIntervalMs:
                         default: 250
-                        description: Interval between heartbeats among the operator and the nodes, in milliseconds.
+                        description: Interval between heartbeats from the operator to each node, in milliseconds. Between nodes, the interval is fixed.
                         format: int64
                         maximum: 5000.0
                         minimum: 20.0
@@ -965,6 +965,12 @@ spec:
                 default: {}
                 description: When planned disruptions may happen.
                 properties:
+                  wave:
+                    description: The order in which clusters take a new node image from the operator, lowest first. Defaults to 0.
+                    format: int32
+                    maximum: 1000.0
+                    minimum: 0.0
+                    type: integer
                   windows:
                     description: Maintenance windows. If empty, maintenance may happen at any time.
                     items:
@@ -2545,6 +2551,67 @@ spec:
                 description: ID of the cluster whose backup this one was restored from.
                 maxLength: 64
                 type: string
+              rollout:
+                description: The last healthy pod specs, and the progress of an upgrade.
+                properties:
+                  lastHealthy:
+                    description: The last pod spec on which a node became healthy, for the cluster and for each replica group. Every new pod but the one under trial is built from it.
+                    items:
+                      description: A pod spec on which a node became healthy.
+                      properties:
+                        architecture:
+                          description: The only CPU architecture that the image runs on.
+                          type: string
+                        group:
+                          description: The replica group. Unset for the cluster's own nodes.
+                          type: string
+                        hashAliases:
+                          additionalProperties:
+                            type: string
+                          description: 'For an entry that was derived from a running pod: its hash, and that pod''s if it differs.'
+                          type: object
+                        image:
+                          description: The node image.
+                          type: string
+                        previousImage:
+                          description: The healthy image before it. A return to that one waits for no other cluster.
+                          type: string
+                        rolledBack:
+                          description: The hash of a newer spec whose first pod was replaced by one of this spec again.
+                          type: string
+                        spec:
+                          description: The fields of the spec that affect pods.
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                      required:
+                      - image
+                      - spec
+                      type: object
+                    maxItems: 16
+                    type: array
+                  upgrade:
+                    description: The cluster's progress toward the operator's node image. Unset with spec.image.
+                    properties:
+                      image:
+                        description: The operator's node image.
+                        type: string
+                      message:
+                        description: What the cluster waits for.
+                        type: string
+                      since:
+                        description: When the state began.
+                        format: date-time
+                        type: string
+                      state:
+                        description: Waiting, Deferred, Repairing, Updating, Stopped, Soaking or Complete.
+                        type: string
+                    required:
+                    - image
+                    - message
+                    - since
+                    - state
+                    type: object
+                type: object
               scrubs:
                 description: The scrubs of each node that has begun one, including the nodes of replica groups.
                 items:

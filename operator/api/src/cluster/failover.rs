@@ -26,7 +26,8 @@ pub enum FailoverMode {
         .message("silenceMinMs must be at least twice heartbeatIntervalMs")
 )]
 pub struct Detection {
-    /// Interval between heartbeats among the operator and the nodes, in milliseconds.
+    /// Interval between heartbeats from the operator to each node, in milliseconds. Between nodes, the
+    /// interval is fixed.
     #[serde(default = "heartbeat_interval_ms_default")]
     #[schemars(range(min = 20, max = 5_000))]
     pub heartbeat_interval_ms: i64,
