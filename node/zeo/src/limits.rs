@@ -34,6 +34,10 @@ pub const CONFLICTS_MAX: usize = 100_000;
 pub const CONFLICT_BYTES_MAX: usize = 64 * MIB;
 /// A transaction that writes more objects merges its conflicts before it takes the commit lock.
 pub const LOCKED_MERGES_MAX: usize = 256;
+/// How long a vote merges under the commit lock. It leaves the remaining conflicts to the client.
+pub const LOCKED_MERGE_TIME: Duration = Duration::from_secs(10);
+/// How long one batch of merges keeps its thread.
+pub const MERGE_BATCH_TIME: Duration = Duration::from_millis(50);
 /// How long the commit lock is kept for a client that is expected to vote. After a vote with
 /// conflicts, it is multiplied by the number of votes.
 pub const LOCK_KEPT: Duration = Duration::from_secs(1);

@@ -322,7 +322,8 @@ impl Transaction {
             };
             (write.size.is_some() && self.can_merge(&conflict, current)).then_some(conflict)
         };
-        self.writes.iter().filter_map(conflict).collect()
+        let conflicts = self.writes.iter().filter_map(conflict);
+        conflicts.take(CONFLICTS_MAX).collect()
     }
 
     /// A merge needs three states, and would not cover a blob's content.

@@ -4,6 +4,7 @@
 //! lock, so under the lock it only merges again what others have changed meanwhile.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use standby_interface::budget::{Priority, Reservation};
@@ -15,7 +16,10 @@ use super::draft::NewData;
 use super::loads::size;
 use super::{Connection, Outcome};
 use crate::commit::Conflict;
-use crate::limits::{BATCH_BYTES, BATCH_ITEMS, LOCKED_MERGES_MAX, UNRESERVED_BYTES};
+use crate::limits::{
+    BATCH_BYTES, BATCH_ITEMS, LOCKED_MERGE_TIME, LOCKED_MERGES_MAX, MERGE_BATCH_TIME,
+    UNRESERVED_BYTES,
+};
 use crate::shared::Shared;
 
 impl Connection {
@@ -50,8 +54,8 @@ impl Connection {
             !found.is_ok_and(|at| declined[at] == *conflict)
         };
         let conflicts: Vec<_> = conflicts.iter().copied().filter(is_new).collect();
-        let mut rest = &conflicts[..];
-        while !rest.is_empty() {
+        let (mut rest, start) = (&conflicts[..], Instant::now());
+        while !rest.is_empty() && start.elapsed() < LOCKED_MERGE_TIME {
             rest = &rest[self.merge_batch(rest).await?..];
         }
         let draft = self.draft()?;
@@ -109,7 +113,7 @@ struct Batch {
 
 impl Batch {
     fn run(&mut self, reader: &Reader, inputs: Vec<(Conflict, Option<NewData>)>) -> Outcome {
-        let limit = self.bytes + BATCH_BYTES;
+        let (limit, start) = (self.bytes + BATCH_BYTES, Instant::now());
         for (conflict, new) in inputs {
             let merged = match new {
                 Some(new) => self.merge(reader, &conflict, &new.read(reader)?)?,
@@ -117,7 +121,8 @@ impl Batch {
             };
             self.bytes += merged.as_ref().map_or(0, Bytes::len);
             self.results.push(merged);
-            if self.bytes >= limit {
+            // Compressed records take far longer than their size suggests.
+            if self.bytes >= limit || start.elapsed() >= MERGE_BATCH_TIME {
                 break;
             }
         }
