@@ -188,10 +188,14 @@ pub fn storing_context(existing: &[(&str, Value)]) -> (Context, Store) {
     let objects = existing.iter().map(|(at, it)| ((*at).into(), it.clone()));
     let store = Store::new(Mutex::new(objects.collect()));
     let all = store.clone();
-    let client = mock_client(move |method, uri, sent| {
+    let client = mock_client(move |method, uri, mut sent| {
         let path = uri.split('?').next()?.split_once("/shop/")?.1.to_owned();
         let mut all = all.lock();
         if method == Method::PATCH {
+            // In a merge patch, null removes the label.
+            if let Some(Value::Object(labels)) = sent.pointer_mut("/metadata/labels") {
+                labels.retain(|_, value| !value.is_null());
+            }
             all.insert(path.clone(), sent);
         }
         let found = match *method {
