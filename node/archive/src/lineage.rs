@@ -142,7 +142,7 @@ pub(crate) fn unrelated<'a>(clusters: &'a Clusters, mut related: BTreeSet<&'a st
     }
     let damaged = clusters.damaged.iter().map(|(id, _)| id);
     let all = damaged.chain(clusters.intact.iter().map(|(id, _)| id));
-    // An ID ends up in a command that the user is told to run.
+    // An ID ends up in a command that a message suggests.
     let is_id = |id: &str| {
         id.chars()
             .all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))

@@ -20,12 +20,12 @@ struct Trial {
     replaced: Option<String>,
     /// That pod worked, so a failure is the spec's fault.
     is_conclusive: bool,
-    /// The pod is being put back. The entry stays until that shows, or the pod would be adopted.
+    /// The pod is being rolled back. The entry stays until that shows, or the pod would be adopted.
     is_over: bool,
 }
 
 impl Trial {
-    /// Whether the node has a new pod of another spec: it was put back, or the API server accepted only
+    /// Whether the node has a new pod of another spec: it was rolled back, or the API server accepted only
     /// that one.
     fn has_ended(&self, observation: &Observation) -> bool {
         let pod = observation
