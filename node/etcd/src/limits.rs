@@ -110,6 +110,15 @@ pub const DISK_BYTES_EVERY_GROUPS: u32 = 64;
 pub const RECLAIM_MIN_BYTES: u64 = 8 * 1024 * 1024;
 /// Maximum number of running or queued merges. They run one at a time.
 pub const RECLAIMS_MAX: usize = 3;
+/// The disk space that dead data must leave beyond a merge's output: the merge's own reserve, and
+/// one log segment.
+pub const RECLAIM_RESERVE_BYTES: u64 = 320 * 1024 * 1024;
+/// What a record counts toward the quota beyond its encoding: its revision and its checksum.
+pub const QUOTA_RECORD_BYTES: u64 = 21;
+/// What a lease counts toward the quota.
+pub const QUOTA_LEASE_BYTES: u64 = 32;
+/// Maximum number of records whose sizes are encoded together.
+pub const SIZES_PER_CHUNK: usize = 64;
 /// Target size of a snapshot chunk.
 pub const SNAPSHOT_CHUNK_BYTES: usize = 256 * 1024;
 /// Maximum number of records that a chunk names as already held by the receiver. Part of snapshot

@@ -70,13 +70,13 @@ pub(crate) fn register<R: Replication<Outcome>>(node: &Node<R>, registry: &Regis
     })?;
     gauge(
         "etcd_mvcc_db_total_size_in_bytes",
-        "Size of the database, as the quota counts it.",
+        "Size of the database's files.",
         |node| node.view().disk_bytes(),
     )?;
     gauge(
         "etcd_mvcc_db_total_size_in_use_in_bytes",
-        "Equal to the total size, because no defragmentation is needed.",
-        |node| node.view().disk_bytes(),
+        "Size of the data that is not compacted, which the quota limits.",
+        |node| node.view().retained_bytes(),
     )?;
     gauge(
         "etcd_server_quota_backend_bytes",

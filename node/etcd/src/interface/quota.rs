@@ -61,7 +61,7 @@ pub(super) async fn watch_quota(node: Node<Log>, host: Arc<dyn Host>, follows_di
         if follows_disk {
             let quota_bytes = Quota::HalfDisk.bytes(host.disk_bytes());
             node.set_quota(quota_bytes);
-            let percent = node.view().disk_bytes().saturating_mul(100) / quota_bytes.max(1);
+            let percent = node.view().counted_bytes().saturating_mul(100) / quota_bytes.max(1);
             let can_grow = quota_bytes < DEFAULT_QUOTA_BYTES;
             let percent = if can_grow { percent } else { 0 };
             host.set_quota_used(u32::try_from(percent).unwrap_or(u32::MAX));
@@ -72,7 +72,7 @@ pub(super) async fn watch_quota(node: Node<Log>, host: Arc<dyn Host>, follows_di
             node.view().reclaim_if_due();
         }
         if host.set_quota_reached(reached) != reached {
-            let (quota_bytes, state_bytes) = (node.quota_bytes(), node.view().disk_bytes());
+            let (quota_bytes, state_bytes) = (node.quota_bytes(), node.view().counted_bytes());
             if reached {
                 tracing::warn!(
                     quota_bytes,

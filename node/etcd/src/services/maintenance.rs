@@ -121,7 +121,7 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
             raft_term: role.epoch.0,
             raft_applied_index: view.applied().index.0,
             errors,
-            db_size_in_use: size,
+            db_size_in_use: i64::try_from(view.retained_bytes()).unwrap_or(i64::MAX),
             is_learner: !role.role.is_primary() && !self.node.forwards(),
             storage_version: ETCD_CLUSTER_VERSION.to_owned(),
             db_size_quota: quota,

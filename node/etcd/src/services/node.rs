@@ -340,7 +340,7 @@ impl<R: Replication<Outcome>> Node<R> {
     /// Whether `cost_bytes` more would exceed the quota on disk.
     pub fn exceeds_quota(&self, cost_bytes: u64) -> bool {
         let quota = self.quota_bytes();
-        quota.is_some_and(|quota| self.view().disk_bytes() + cost_bytes >= quota)
+        quota.is_some_and(|quota| self.view().counted_bytes() + cost_bytes >= quota)
     }
 
     /// Checks the quota, and reserves memory for a write. Hold the result until it is applied.

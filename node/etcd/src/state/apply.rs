@@ -84,7 +84,7 @@ impl EtcdState {
             .write(std::mem::take(batch))
             .map_err(storage)?;
         if group.swept {
-            self.shared.reclaim_if_due();
+            self.shared.record_sweep();
         }
         if self.head.compacted != before.compacted {
             // Start the sweep only now: until the group is published, readers are below the
@@ -259,6 +259,11 @@ impl EtcdState {
                     let swept = records::encode_number(revision);
                     group.batch.put(records::META_SWEPT, swept);
                     group.swept = true;
+                }
+            }
+            if let Some(sizes) = &mut core.sizes {
+                for rev in &dropped {
+                    sizes.remove(*rev);
                 }
             }
         }

@@ -14,6 +14,7 @@ use super::index::{Key, KeyIndex, Rev};
 use super::leases::Leases;
 use super::record_cache::RecordCache;
 use super::records;
+use super::sizes::Sizes;
 use super::space::Space;
 use crate::auth::Published;
 use crate::error::EtcdError;
@@ -41,6 +42,8 @@ pub(crate) struct Core {
     pub alarms: Alarms,
     pub mirroring: Option<Mirroring>,
     pub cache: RecordCache,
+    /// `None` once the engine is known to count its retained bytes.
+    pub sizes: Option<Sizes>,
     /// The newest revision that readers may see. Everything up to it is in the engine.
     pub readable: i64,
     /// The applied position that corresponds to `readable`.
@@ -64,6 +67,7 @@ impl Core {
             alarms: Alarms::default(),
             mirroring: None,
             cache: RecordCache::default(),
+            sizes: Some(Sizes::default()),
             readable: FIRST_REVISION,
             applied: Position::START,
             compacted: NOT_COMPACTED,

@@ -81,6 +81,10 @@ impl Leases {
         self.by_id.contains_key(&id)
     }
 
+    pub fn count(&self) -> usize {
+        self.by_id.len()
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = (i64, &LeaseInfo)> {
         self.by_id.iter().map(|(id, lease)| (*id, lease))
     }

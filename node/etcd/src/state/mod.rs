@@ -26,6 +26,7 @@ mod record_cache;
 mod records;
 mod responses;
 mod salvage;
+mod sizes;
 mod snapshot;
 mod space;
 mod txn;
@@ -147,7 +148,7 @@ impl EtcdState {
         let (core, head) = open::load(&*engine)?;
         memory.set_state(core.footprint(), head.is_fully_compacted());
         let applied = core.applied;
-        let space = Space::new(engine.disk_bytes());
+        let space = Space::new();
         let history = AtomicU64::new(open::history(&*engine)?);
         let restore = snapshot::Restore::load(&*engine);
         let auth = open::auth(&*engine)?;
@@ -161,6 +162,7 @@ impl EtcdState {
             auth: Published::default(),
         });
         shared.auth.set(&auth);
+        shared.refresh_size();
         Ok(Self {
             shared,
             head,
@@ -313,11 +315,7 @@ impl EtcdState {
         }
         let history = open::history(&*self.shared.engine)?;
         self.shared.history.store(history, Ordering::Relaxed);
-        if resumed {
-            self.shared.forget_merged_size();
-        } else {
-            self.shared.record_merged_size();
-        }
+        self.shared.record_restore(resumed);
         if let Some(sink) = &self.sink {
             sink.restored(head.revision);
         }

@@ -13,14 +13,23 @@ use super::core::Core;
 use super::index::{Change, KeyIndex, LoadBatch};
 use super::leases::Leases;
 use super::records::{self, Metadata};
+use super::sizes::Sizes;
 use super::{storage, undecodable};
 use crate::limits::{INDEX_LOAD_BYTES, INDEX_LOAD_DIVISOR};
 
 /// Builds the index, and attaches keys to the leases, which must be loaded already.
 pub(super) fn index(engine: &dyn Engine, core: &mut Core) -> Result<(), MachineError> {
     let (from, to) = (&[records::RECORD][..], &[records::RECORD + 1][..]);
+    let (from, to) = (Bound::Included(from), Bound::Excluded(to));
+    let pairs = if engine.retained_bytes().is_some() {
+        core.sizes = None;
+        engine.summaries(from, to)
+    } else {
+        engine.range(from, to)
+    };
     let mut reader = Reader {
-        pairs: engine.summaries(Bound::Included(from), Bound::Excluded(to)),
+        pairs,
+        sizes: core.sizes.as_mut(),
         leases: &mut core.leases,
         position: core.applied,
         newest: core.readable,
@@ -52,6 +61,7 @@ fn batch_bytes(index: &KeyIndex) -> usize {
 
 struct Reader<'a> {
     pairs: PairIter<'a>,
+    sizes: Option<&'a mut Sizes>,
     leases: &'a mut Leases,
     /// The applied position, for errors.
     position: Position,
@@ -71,6 +81,9 @@ impl Reader<'_> {
             let (key, record) = pair.map_err(storage)?;
             let change = self.decode(&key, &record, &mut kv);
             let change = change.map_err(|reason| undecodable(self.position, reason))?;
+            if let Some(sizes) = &mut self.sizes {
+                sizes.push(change.rev, record.len());
+            }
             batch.push(&kv.key, change);
             let lease = if kv.version == 0 { 0 } else { kv.lease };
             self.leases.bind(&kv.key, lease);

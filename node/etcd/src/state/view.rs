@@ -93,6 +93,18 @@ impl ReadView {
         self.shared.space.used()
     }
 
+    /// The part of that which no compaction has deleted.
+    #[must_use]
+    pub fn retained_bytes(&self) -> u64 {
+        self.shared.space.retained()
+    }
+
+    /// The size that counts toward the quota.
+    #[must_use]
+    pub fn counted_bytes(&self) -> u64 {
+        self.shared.space.counted()
+    }
+
     /// How the process's memory is divided and used.
     #[must_use]
     pub fn memory(&self) -> &Memory {

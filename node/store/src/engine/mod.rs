@@ -164,6 +164,12 @@ pub trait Engine: Send + Sync + 'static {
     /// Bytes used on disk, including deleted pairs whose space has not been reclaimed.
     fn disk_bytes(&self) -> u64;
 
+    /// The size of the records that are not deleted, if the engine knows it. Such an engine reclaims
+    /// the space of the others by itself.
+    fn retained_bytes(&self) -> Option<u64> {
+        None
+    }
+
     /// Free bytes on the disk.
     fn free_bytes(&self) -> u64;
 

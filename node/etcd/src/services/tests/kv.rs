@@ -192,7 +192,7 @@ async fn nested_transactions_share_the_operation_limit() {
 
 #[tokio::test]
 async fn only_writes_that_free_space_succeed_over_quota() {
-    let fixture = Fixture::with_quota(Some(10));
+    let fixture = Fixture::with_quota(Some(1));
     let no_space = "etcdserver: mvcc: database space exceeded";
     assert_eq!(rejection(fixture.put(put("a", "1")).await).1, no_space);
     assert_eq!(rejection(fixture.grant(0, 10).await).1, no_space);
@@ -302,7 +302,7 @@ async fn ignore_value_put_counts_the_current_value_against_limits() {
     );
     fixture
         .node
-        .set_quota(fixture.node.view().disk_bytes() + 10_000);
+        .set_quota(fixture.node.view().counted_bytes() + 10_000);
     assert_eq!(
         rejection(fixture.put(keep("a")).await).0,
         Code::ResourceExhausted

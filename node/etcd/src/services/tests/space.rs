@@ -90,9 +90,33 @@ async fn pending_reclaim_runs_after_a_restart() {
     let before = Fixture::on(Machine::on(Arc::clone(&engine)), None);
     compact(&before, true).await;
     assert!(!before.node.view().is_sweeping());
-    // A quota below the size, so that even the smallest write is refused.
     let quota = engine.disk_bytes() - (1 << 20);
     let after = Fixture::on(Machine::on(engine), Some(quota));
-    assert!(after.node.is_out_of_space());
-    await_space(&after).await;
+    assert!(!after.node.is_out_of_space());
+    let start = Instant::now();
+    while after.node.view().disk_bytes() > 1 << 20 {
+        assert!(start.elapsed() < LIMIT, "no space was reclaimed");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+#[tokio::test]
+async fn compacted_data_does_not_count_toward_the_quota() {
+    let (_dir, fixture) = full().await;
+    let value = "x".repeat(VALUE_BYTES);
+    // Each round leaves two thirds of the quota for the next one, without time for a merge.
+    for _ in 0..4 {
+        compact(&fixture, true).await;
+        for _ in 0..QUOTA_BYTES * 2 / 3 / VALUE_BYTES as u64 {
+            fixture.put(put("a", &value)).await.unwrap();
+        }
+    }
+    compact(&fixture, true).await;
+    let maintenance = MaintenanceService::new(fixture.node.clone());
+    let status = maintenance.status(Request::new(StatusRequest {})).await;
+    let in_use = usize::try_from(status.unwrap().into_inner().db_size_in_use).unwrap();
+    assert!(
+        (VALUE_BYTES..VALUE_BYTES + 100).contains(&in_use),
+        "{in_use}"
+    );
 }

@@ -19,3 +19,18 @@ fn merge_is_due_once_the_largest_request_no_longer_fits() {
     assert!(merge_is_worthwhile(full, full, || quota));
     assert!(!merge_is_worthwhile(full - MIB, full - MIB, || quota));
 }
+
+#[test]
+fn dead_data_counts_only_if_it_takes_the_space_of_a_merge() {
+    let capacity = |mib| mib * MIB + RECLAIM_RESERVE_BYTES;
+    let counted =
+        |used_mib, mib| counted_until_merge(used_mib * MIB, 60 * MIB, 100 * MIB, capacity(mib));
+    assert_eq!(counted(150, 1_000), 60 * MIB);
+    assert_eq!(counted(139, 200), 99 * MIB);
+    assert_eq!(counted(140, 200), 100 * MIB, "the merge just fits");
+    assert_eq!(
+        counted(90, 120),
+        90 * MIB,
+        "the disk is below the quota's needs"
+    );
+}
