@@ -15,6 +15,8 @@ spec:
   # deletionProtection: true
   # true deletes the pods and keeps the volumes and the view.
   hibernated: false
+  # Converts an etcd cluster of an earlier version to segments. That rules out a rollback.
+  formatLevel: 5
   # Without a synchronous standby, writes wait (Strict) or the primary continues alone (Available).
   durability: Strict
   # Confirmed checks with the standby on every linearizable read. Use it on virtual machines that get paused.

@@ -9,16 +9,15 @@ mod support;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use etcd_client::{
     Client, Compare, CompareOp, ConnectOptions, DeleteOptions, LeaseGrantOptions, Permission,
     PutOptions, Txn, TxnOp,
 };
 use standby_control::v1::MirrorGoal;
 use standby_testkit::{ClusterSpec, Interface, LoopbackCluster};
-use support::{Build, FOLLOWER, Node, PASSWORD, STANDALONE, hints, output};
+use support::{Build, FOLLOWER, Node, PASSWORD, STANDALONE, output};
 use tempfile::TempDir;
 
 /// The longest TTL that etcd allows, so that no lease ever expires in a test.
@@ -94,10 +93,7 @@ async fn write_fixture(build: Build<'_>, fixture: &Path) -> Result<()> {
     let scratch = Scratch::new()?;
     let node = Node::start(build, &scratch.data_dir)?;
     match build.interface {
-        Interface::Etcd => {
-            write_history(&mut node.client().await?).await?;
-            wait_for_hint(&scratch.data_dir).await?;
-        }
+        Interface::Etcd => write_history(&mut node.client().await?).await?,
         Interface::Zeo => drop(node.run_zeo_client("write_history")?),
     }
     build.archive(&node, &scratch.backups).await?;
@@ -168,15 +164,6 @@ async fn write_migrated_fixture(build: Build<'_>, fixture: &Path) -> Result<()> 
     scratch.finish(&expected, fixture)
 }
 
-async fn wait_for_hint(data_dir: &Path) -> Result<()> {
-    let deadline = Instant::now() + Duration::from_mins(1);
-    while hints(data_dir)?.is_empty() {
-        ensure!(Instant::now() < deadline, "the node wrote no hint file");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    Ok(())
-}
-
 async fn write_history(client: &mut Client) -> Result<()> {
     for name in ["root", "reader"] {
         client.user_add(name, PASSWORD, None).await?;
@@ -189,7 +176,7 @@ async fn write_history(client: &mut Client) -> Result<()> {
     client.put("flushed", "old", None).await?;
     client.put("flushed", "new", None).await?;
     put_with_lease(client, "leased/kept", 1).await?;
-    // Makes the engine flush the keys above to tables. The compaction below hides the filler.
+    // Makes the engine seal the segment with the keys above. The compaction below hides the filler.
     for _ in 0..20 {
         client.put("filler", vec![b'x'; 1 << 20], None).await?;
     }

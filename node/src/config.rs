@@ -17,7 +17,7 @@ use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, ValueEnum};
 use standby_control::{FEED_PORT, PROBE_PORT};
 use standby_interface::limits::MEMORY_MIN_BYTES;
 use standby_interface::units::parse_size;
-use standby_interface::{InterfaceOptions, ListenAddress, cgroup_memory_limit};
+use standby_interface::{InterfaceOptions, LEVEL_MAX, ListenAddress, cgroup_memory_limit};
 use standby_store::limits::SEGMENT_MAX_BYTES;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
@@ -152,6 +152,13 @@ pub struct Config {
     /// between restarts. Default: 64 MiB.
     #[arg(long, env = "STANDBY_LOG_SEGMENT_BYTES", value_name = "BYTES", value_parser = segment_bytes)]
     pub log_segment_bytes: Option<u64>,
+
+    /// Raise a standalone node's format level to this. Level 5 converts etcd's data to segments in
+    /// the background, after which versions up to 0.2.0 cannot open it. Default: 5 for a new etcd
+    /// database, and otherwise unchanged.
+    #[arg(long, env = "STANDBY_FORMAT_LEVEL", value_name = "LEVEL", requires = "standalone",
+          value_parser = clap::value_parser!(u32).range(1..=i64::from(LEVEL_MAX)))]
+    pub format_level: Option<u32>,
 
     /// The memory that the node must stay within, such as 2Gi; at least 128Mi. Caches and queues are
     /// sized for it, and etcd refuses writes before its key index outgrows it. Default: the cgroup's

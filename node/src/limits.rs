@@ -115,6 +115,8 @@ pub const DISK_RESERVE_MIN_BYTES: u64 = 96 << 20;
 pub const DISK_MIN_BYTES: u64 = 448 << 20;
 /// Applying pauses below this much free space, because running out inside the engine takes a restart.
 pub const APPLY_MIN_FREE_BYTES: u64 = 40 << 20;
+/// With this much free space at the last poll, applying does not check it again.
+pub const DISK_AMPLE_BYTES: u64 = 4 << 30;
 /// Free space needed for a checkpoint. It writes little, but fails on a completely full disk.
 pub const CHECKPOINT_MIN_FREE_BYTES: u64 = 8 << 20;
 /// How long to wait for disk space for already accepted work before the process exits.

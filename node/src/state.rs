@@ -11,7 +11,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use standby_core::Position;
 use standby_interface::{DamageHandler, Interface, MachineError, StateDir, StateMachine as _};
-use standby_store::engine::{Engine, EngineError, FjallEngine, FjallOptions};
+use standby_store::engine::{DamageHook, Engine, EngineError, FjallEngine, FjallOptions};
 use standby_store::volume::Volume;
 
 pub(crate) use self::checked::tolerate_damage_on_this_thread;
@@ -176,8 +176,9 @@ impl StateDir for Directory {
         path: &Path,
         options: &FjallOptions,
     ) -> Result<Arc<dyn Engine>, MachineError> {
+        let policy = Arc::clone(&self.policy);
         let options = FjallOptions {
-            is_only_copy: self.is_only_copy,
+            on_damage: Some(DamageHook(Arc::new(move |error| policy.report(error)))),
             ..options.clone()
         };
         let opened = FjallEngine::open(path, &options);

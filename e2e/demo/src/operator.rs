@@ -225,6 +225,7 @@ impl Operator {
                 previous_primary_stopped: commands.previous_stopped,
                 peers: commands.peers.iter().map(peer).collect(),
                 level: commands.level.unwrap_or_default(),
+                may_convert: commands.may_convert.as_ref() == Some(name),
                 ..v1::PushView::default()
             };
             stream.set_commands(commands.for_node(name, Arc::new(push)));

@@ -113,6 +113,8 @@ pub const RECLAIMS_MAX: usize = 3;
 /// The disk space that dead data must leave beyond a merge's output: the merge's own reserve, and
 /// one log segment.
 pub const RECLAIM_RESERVE_BYTES: u64 = 320 * 1024 * 1024;
+/// Delay before a failed conversion to segments is tried again.
+pub const CONVERSION_RETRY_MS: u64 = 5 * 60_000;
 /// What a record counts toward the quota beyond its encoding: its revision and its checksum.
 pub const QUOTA_RECORD_BYTES: u64 = 21;
 /// What a lease counts toward the quota.
@@ -439,7 +441,7 @@ pub const BACKLOG_CHUNK_BYTES: usize = 4 << 10;
 pub const MEMORY_CACHE_DIVISOR: u64 = 32;
 /// Upper bound of the engine's block cache. The page cache holds the same blocks.
 pub const MEMORY_BLOCK_CACHE_MAX_BYTES: u64 = 1 << 30;
-/// A memtable gets at most the limit divided by this. Several exist during a flush.
+/// A memtable or a segment gets at most the limit divided by this. Several can wait for the disk.
 pub const MEMORY_MEMTABLE_DIVISOR: u64 = 64;
 /// Requests in flight get the limit divided by this.
 pub const MEMORY_REQUESTS_DIVISOR: u64 = 8;

@@ -186,12 +186,14 @@ impl Memory {
         self.limit.map_or(u64::MAX, |limit| limit / divisor)
     }
 
-    /// Fits the engine's cache and memtables to the limit.
+    /// Fits the engine's cache, memtables and unsynced segments to the limit.
     pub(crate) fn size_engine(&self, options: &FjallOptions) -> FjallOptions {
         let cache = |limit| MEMORY_BLOCK_CACHE_MAX_BYTES.min(limit / MEMORY_CACHE_DIVISOR);
+        let share = self.share(MEMORY_MEMTABLE_DIVISOR);
         FjallOptions {
             cache_bytes: self.limit.map_or(options.cache_bytes, cache),
-            memtable_bytes: (options.memtable_bytes).min(self.share(MEMORY_MEMTABLE_DIVISOR)),
+            memtable_bytes: options.memtable_bytes.min(share),
+            segment_bytes: options.segment_bytes.min(share),
             ..options.clone()
         }
     }

@@ -67,6 +67,18 @@ pub struct Jump {
     pub entries: u64,
 }
 
+/// Where a state is in changing its files to the layout of format level 5.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Conversion {
+    /// It has that layout, or cannot convert now.
+    #[default]
+    None,
+    /// It would start if it were allowed to.
+    Waiting,
+    /// It is converting in the background.
+    Running,
+}
+
 /// A deterministic state machine over the commit log. It receives only committed entries, once each
 /// and in order, so nothing applied is ever undone (V6). Timestamps, identifiers and random values
 /// are chosen on the primary and carried in the payload.
@@ -94,6 +106,12 @@ pub trait StateMachine: Send + 'static {
     /// any to look at. It lets a node finish such work when no entries arrive.
     fn clean_up(&mut self) -> Result<bool, MachineError> {
         Ok(false)
+    }
+
+    /// Moves the state toward the layout of format level 5, which must be stored. An empty state
+    /// converts at once, and any other only if it `may_start`. Call it again to follow the progress.
+    fn convert(&mut self, _may_start: bool) -> Conversion {
+        Conversion::None
     }
 
     /// Makes the applied state durable and returns its position. The log may be released up to

@@ -13,9 +13,11 @@ pub const LEVEL_2: u32 = 2;
 pub const LEVEL_3: u32 = 3;
 /// The format level of a forced cutover.
 pub const LEVEL_4: u32 = 4;
+/// The format level at which etcd's records are stored in segments.
+pub const LEVEL_5: u32 = 5;
 /// The highest format level that this build can read. Raise it with every new entry kind, command
 /// or snapshot part, and write those only once [`Replication::level`] has reached it.
-pub const LEVEL_MAX: u32 = LEVEL_4;
+pub const LEVEL_MAX: u32 = LEVEL_5;
 
 /// A node's current role, as it affects clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

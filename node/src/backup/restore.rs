@@ -10,7 +10,7 @@ use standby_archive::replay::machine_error;
 use standby_archive::{Catalog, Error, Result, Store, target};
 use standby_control::archive::{INVALID_SNAPSHOT, NO_ARCHIVE, RESTORED, VOLUME_ERROR};
 use standby_core::{ClusterId, Epoch, Index, Position};
-use standby_interface::{Interface, Jump, LEVEL_2, LEVEL_3, MachineError, Rebase, StateMachine};
+use standby_interface::{Interface, Jump, LEVEL_5, MachineError, Rebase, StateMachine};
 use standby_store::engine::FjallEngine;
 use standby_store::volume::{Restore, Volume};
 
@@ -89,7 +89,7 @@ async fn restore<I: Interface>(
         .rebase(rebase)
         .map_err(|error| machine_error(&error))?;
     let finished = Restore::Finished {
-        level: if options.follow { LEVEL_3 } else { LEVEL_2 },
+        level: options.level(),
         source: filled.cluster_id.clone(),
     };
     volume.store_restore(&finished).map_err(volume_error)?;
@@ -162,9 +162,18 @@ fn leave_empty(store: &Store, volume: &mut Volume) -> Result<Outcome> {
 }
 
 /// Discards what an earlier attempt has left.
-fn empty_state<I: Interface>(volume: &Volume, flags: &I::Options) -> Result<(I, I::Machine)> {
+fn empty_state<I: Interface>(
+    options: &Options,
+    volume: &Volume,
+    flags: &I::Options,
+) -> Result<(I, I::Machine)> {
     FjallEngine::destroy(&volume.engine_dir()).map_err(volume_error)?;
-    open_state::<I>(volume, flags)
+    let (interface, mut machine) = open_state::<I>(volume, flags)?;
+    // No node opens the volume before the restore has stored its level.
+    if options.level() >= LEVEL_5 {
+        machine.convert(true);
+    }
+    Ok((interface, machine))
 }
 
 /// Fills a state from a snapshot file or an archive.
@@ -176,7 +185,7 @@ async fn fill<I: Interface>(
     let Some(path) = &options.etcd_snapshot else {
         return archived::fill::<I>(options, volume, flags).await;
     };
-    let (interface, mut machine) = empty_state::<I>(volume, flags)?;
+    let (interface, mut machine) = empty_state::<I>(options, volume, flags)?;
     let filled = import(options, path, &interface, &mut machine).await?;
     Ok((machine, filled))
 }
@@ -187,7 +196,7 @@ async fn copy_running(
     volume: &Volume,
     flags: &EtcdOptions,
 ) -> Result<(<Etcd as Interface>::Machine, Filled)> {
-    let (etcd, mut machine) = empty_state::<Etcd>(volume, flags)?;
+    let (etcd, mut machine) = empty_state::<Etcd>(options, volume, flags)?;
     let bootstrap = standby_mirror::Bootstrap {
         source: &options.source,
         dir: &options.data_dir,

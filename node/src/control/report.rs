@@ -7,7 +7,7 @@ use standby_core::Epoch;
 use standby_core::replica::{
     LinkState, PeerStatus, PrimaryLink, RefusalReason, RoleKind, Status as CoreStatus,
 };
-use standby_interface::ZeoStatus;
+use standby_interface::{Conversion, ZeoStatus};
 use standby_store::log::LogReader;
 
 use super::Session;
@@ -30,7 +30,7 @@ impl Session {
         let if_long = |ms: u64| if ms >= STALL_REPORT_MS { ms } else { 0 };
         let memory = &self.shared.memory;
         let memory_full = memory.full.load(Ordering::Relaxed);
-        let inodes = *self.shared.inodes.lock();
+        let (inodes, conversion) = (*self.shared.inodes.lock(), *self.shared.conversion.lock());
         let (refusal, peers) = (status.refusal.as_ref(), status.peers.iter());
         v1::Report {
             answers,
@@ -87,6 +87,8 @@ impl Session {
             scrub: Some(self.shared.scrub.report.lock().clone()),
             quota_used_percent: self.shared.quota_used_percent.load(Ordering::Relaxed),
             data_bytes: number(&self.shared.state_disk_bytes),
+            awaits_conversion: conversion == Conversion::Waiting,
+            converting: conversion == Conversion::Running,
             has_holes: self.shared.has_holes.load(Ordering::Relaxed),
             refused: String::new(),
             feed: super::feed::report(&self.shared),

@@ -17,7 +17,7 @@ use std::vec;
 
 use crossbeam_channel::Sender;
 use standby_core::{Entry, Index, Position};
-use standby_interface::{MachineError, ReplicationError, SnapshotSource, StateMachine};
+use standby_interface::{LEVEL_5, MachineError, ReplicationError, SnapshotSource, StateMachine};
 use standby_store::log::LogReader;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::UnboundedSender;
@@ -29,8 +29,8 @@ use super::{Closed, Command, Jobs, LogJob, Notification, PeerLink, Shared, fatal
 use crate::disk_watch::{may_apply, may_checkpoint, refresh_free_space, restart};
 use crate::limits::{
     APPLY_BATCH_BYTES, APPLY_BATCH_ENTRIES, APPLY_DELAY_MS, CHECKPOINT_EVERY_BYTES,
-    CHECKPOINT_EVERY_MS, CHECKPOINT_POLL_MS, CLEANUP_POLL_MS, CLEANUP_STEP_MS, DISK_CHECK_MS,
-    DISK_SPACE_TIMEOUT_MS, RESPONSE_BATCH_MIN,
+    CHECKPOINT_EVERY_MS, CHECKPOINT_POLL_MS, CLEANUP_POLL_MS, CLEANUP_STEP_MS, DISK_AMPLE_BYTES,
+    DISK_CHECK_MS, DISK_SPACE_TIMEOUT_MS, RESPONSE_BATCH_MIN,
 };
 use crate::state::exit_unwritable;
 
@@ -145,7 +145,12 @@ impl<M: StateMachine> ApplyThread<M> {
             let wait = wake
                 .min(cleanup_due)
                 .saturating_duration_since(Instant::now());
-            match self.jobs.next_within(wait) {
+            let job = self.jobs.next_within(wait);
+            // An empty state converts at no cost, but only before its first entry.
+            if self.machine.applied() == Position::START {
+                self.convert();
+            }
+            match job {
                 Ok(Some(ApplyJob::Apply {
                     through,
                     awaited: false,
@@ -210,6 +215,7 @@ impl<M: StateMachine> ApplyThread<M> {
     fn clean_up(&mut self, snapshots: &Snapshots) -> Instant {
         let mut pause_ms = CLEANUP_POLL_MS;
         if !snapshots.is_restoring() && may_apply(&self.shared) {
+            self.convert();
             self.shared.applying.start();
             let worked = self.machine.clean_up();
             self.shared.applying.stop();
@@ -218,6 +224,19 @@ impl<M: StateMachine> ApplyThread<M> {
             }
         }
         Instant::now() + Duration::from_millis(pause_ms)
+    }
+
+    /// Lets the state change its layout once the format level allows it, and reports the progress.
+    fn convert(&mut self) {
+        let shared = &self.shared;
+        if shared.level() < LEVEL_5 {
+            return;
+        }
+        let may_start = shared.standalone || shared.may_convert.load(Ordering::Relaxed);
+        let conversion = self.machine.convert(may_start);
+        if std::mem::replace(&mut *shared.conversion.lock(), conversion) != conversion {
+            self.notify(Notification::ReportNow);
+        }
     }
 
     fn close(&mut self, done: &Sender<()>) {
@@ -243,7 +262,9 @@ impl<M: StateMachine> ApplyThread<M> {
                 "the log contains the committed, unapplied index {from}"
             );
             // Another writer may have filled the disk since the last poll.
-            refresh_free_space(&self.shared);
+            if self.shared.disk_free.load(Ordering::Relaxed) < DISK_AMPLE_BYTES {
+                refresh_free_space(&self.shared);
+            }
             if !may_apply(&self.shared) {
                 // The log is released only up to the checkpoint, and that may be the only space to
                 // gain.

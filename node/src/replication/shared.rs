@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 use standby_core::{Epoch, Index, Micros};
-use standby_interface::ZeoStatus;
+use standby_interface::{Conversion, ZeoStatus};
 use standby_store::disk::Inodes;
 use standby_store::limits::FRAME_PAYLOAD_MAX_BYTES;
 use standby_store::volume::FIRST_LEVEL;
@@ -155,6 +155,10 @@ pub struct Shared {
     level: watch::Sender<u32>,
     /// The format level that each waiting client call needs.
     pub(super) wanted_levels: Mutex<Vec<u32>>,
+    /// Whether it is this node's turn to convert its state.
+    pub may_convert: AtomicBool,
+    /// How far that conversion is.
+    pub conversion: Mutex<Conversion>,
     /// The node has no operator and no peers.
     pub standalone: bool,
     /// The largest payload that the log takes. Small segments lower it.
@@ -223,6 +227,8 @@ impl Shared {
             capabilities: Capabilities::own(),
             level: watch::Sender::new(FIRST_LEVEL),
             wanted_levels: Mutex::default(),
+            may_convert: AtomicBool::new(false),
+            conversion: Mutex::default(),
             standalone: false,
             payload_max_bytes: FRAME_PAYLOAD_MAX_BYTES,
             has_holes: AtomicBool::new(false),

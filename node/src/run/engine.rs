@@ -7,13 +7,13 @@ use std::sync::atomic::Ordering;
 use anyhow::Context as _;
 use standby_core::replica::{Replica, Start, Timing};
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
-use standby_interface::{Interface, OutcomeOf, Role, RoleInfo, StateMachine};
+use standby_interface::{Interface, LEVEL_5, OutcomeOf, Role, RoleInfo, StateMachine};
 use standby_store::log::{Log, LogOptions, LogReader, LogWriter, Recovered};
 use standby_store::volume::{StoredView, Volume};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 
-use crate::config::{Config, Reads, STANDALONE_CLUSTER};
+use crate::config::{Config, InterfaceName, Reads, STANDALONE_CLUSTER};
 use crate::disk_watch::{self, retry_while_disk_full};
 use crate::limits::{LOG_RETAIN_BYTES, LOG_RETAIN_DISK_DIVISOR};
 use crate::peers::dialer;
@@ -137,6 +137,12 @@ fn open_volume(config: &Config, interface: &str) -> anyhow::Result<(Volume, Clus
     let cluster_id = ClusterId(cluster_id.unwrap_or_else(|| STANDALONE_CLUSTER.to_owned()));
     volume.bind(&cluster_id).context("--cluster-id")?;
     volume.ensure_view_durable()?;
+    if config.standalone {
+        // The next view stores it. Until then, only `level` may be used.
+        let is_new = !volume.identity().view_stored && !volume.engine_dir().exists();
+        let default = (is_new && config.interface == InterfaceName::Etcd).then_some(LEVEL_5);
+        volume.raise_level(config.format_level.or(default).unwrap_or(level));
+    }
     Ok((volume, cluster_id, level))
 }
 

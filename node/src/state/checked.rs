@@ -103,6 +103,20 @@ impl Checked {
         Ok(())
     }
 
+    /// Repeats `rewrite` if it lacks space that the log can give up.
+    fn with_log_space(
+        &self,
+        rewrite: impl Fn() -> Result<Reclaimed, EngineError>,
+    ) -> Result<Reclaimed, EngineError> {
+        match rewrite()? {
+            Reclaimed::InsufficientSpace {
+                needed_bytes,
+                free_bytes,
+            } if self.reclaim_log_space(needed_bytes.saturating_sub(free_bytes)) => rewrite(),
+            outcome => Ok(outcome),
+        }
+    }
+
     /// Asks the log to release what it retains for returning nodes, if that would be enough, and
     /// returns whether space was freed. Those nodes then resync from a snapshot, and a running
     /// resync starts over.
@@ -217,23 +231,28 @@ impl Engine for Checked {
         self.engine.disk_bytes()
     }
 
+    fn retained_bytes(&self) -> Option<u64> {
+        self.engine.retained_bytes()
+    }
+
     fn free_bytes(&self) -> u64 {
         self.engine.free_bytes()
     }
 
     fn reclaim(&self) -> Result<Reclaimed, EngineError> {
         // Only a start removes the output of a merge that ran out of space.
-        let merge = || {
+        self.with_log_space(|| {
             let merged = self.policy.check(self.engine.reclaim());
             merged.inspect_err(|error| _ = restart::request(error))
-        };
-        match merge()? {
-            Reclaimed::InsufficientSpace {
-                needed_bytes,
-                free_bytes,
-            } if self.reclaim_log_space(needed_bytes.saturating_sub(free_bytes)) => merge(),
-            outcome => Ok(outcome),
-        }
+        })
+    }
+
+    fn use_segments(&self) -> bool {
+        self.engine.use_segments()
+    }
+
+    fn convert(&self) -> Result<Reclaimed, EngineError> {
+        self.with_log_space(|| self.policy.check(self.engine.convert()))
     }
 }
 

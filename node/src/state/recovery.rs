@@ -4,6 +4,8 @@
 use anyhow::Context as _;
 use standby_core::replica::RefusalReason;
 use standby_core::{Epoch, LogOutline, Position, View};
+use standby_interface::LEVEL_5;
+use standby_store::engine::FjallEngine;
 use standby_store::log::{LogError, LogWriter, Recovered};
 use standby_store::volume::{Committed, Restore, StoredView, Volume};
 
@@ -35,6 +37,9 @@ pub fn load_level(volume: &Volume, supported: &Capabilities) -> anyhow::Result<u
             anyhow::bail!("--data-dir holds an unfinished restore; run that restore again")
         }
     };
+    // `repair` may have set the file with the level aside.
+    let has_segments = FjallEngine::has_segments(&volume.engine_dir());
+    let level = level.max(if has_segments { LEVEL_5 } else { 0 });
     let checked = supported.check_level(level);
     checked.context("the volume was written by a newer version, and is left untouched")?;
     Ok(level)

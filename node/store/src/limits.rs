@@ -70,23 +70,63 @@ pub const ENGINE_FILES_DIVISOR: u64 = 64;
 /// The bounds of that number.
 pub const ENGINE_FILES: std::ops::RangeInclusive<usize> = 256..=8_192;
 
-/// A table gets a hint only if its entries have at least this size on average.
-pub const HINT_ENTRY_MIN_BYTES: u64 = 1024;
+/// Size at which a segment of records is sealed.
+pub const RECORD_SEGMENT_BYTES: u64 = 16 * 1024 * 1024;
 
-/// A hint takes at most its table's size divided by this.
-pub const HINT_SIZE_DIVISOR: u64 = 8;
+/// Number of records at which it is sealed earlier, which keeps its index cheap to copy.
+pub const RECORDS_PER_SEGMENT_MAX: u32 = 65_536;
 
-/// Hints are written only with this much free disk space, so that they cause no write to be rejected.
-pub const HINT_FREE_BYTES: u64 = ENGINE_MERGE_RESERVE_MAX_BYTES;
+/// A lookup in a segment's index decodes at most this many entries.
+pub const RECORDS_PER_RESTART: u32 = 32;
 
-/// Interval between checks for new tables.
-pub const HINT_POLL_MS: u64 = 250;
+/// Size of the first read of a range of records.
+pub const RECORD_READ_MIN_BYTES: usize = 4 * 1024;
 
-/// Delay after hints could not be written.
-pub const HINT_RETRY_MS: u64 = 30_000;
+/// A segment's summaries take at most its size divided by this, or are omitted.
+pub const SUMMARIES_DIVISOR: u64 = 8;
 
-/// Maximum number of polls for recovered memtables to be flushed. After that a start ignores the hints.
-pub const HINT_FLUSH_POLLS_MAX: u32 = 3_000;
+/// Summaries of up to this size are kept regardless, in case larger values follow.
+pub const SUMMARIES_TRIAL_BYTES: u64 = 64 * 1024;
+
+/// A database of segments has only their list and the hot keys in fjall, with memtables smaller by
+/// this factor.
+pub const SEGMENT_LIST_MEMTABLE_DIVISOR: u64 = 4;
+
+/// The unsealed segment is synced in the background after this many bytes.
+pub const CHECKPOINT_SYNC_BYTES: u64 = 4 << 20;
+
+/// A write waits for a checkpoint once this many are overdue.
+pub const CHECKPOINT_BACKLOG_FACTOR: u64 = 4;
+
+/// Segments are collected while their dead bytes exceed their size divided by this.
+pub const COLLECT_DEAD_DIVISOR: u64 = 4;
+
+/// The divisor on a disk with less than [`COLLECT_LOW_FREE_BYTES`] free.
+pub const COLLECT_LOW_DEAD_DIVISOR: u64 = 32;
+
+/// A little more than the free space at which a node refuses writes.
+pub const COLLECT_LOW_FREE_BYTES: u64 = 4 * SEGMENT_BYTES;
+
+/// A collection includes neighbors whose live bytes are below the segment size divided by this.
+pub const COLLECT_SMALL_DIVISOR: u64 = 4;
+
+/// An image's segments are collected until it pins this many segments of replaced files.
+pub const COLLECT_PINNED_SEGMENTS: u64 = 4;
+
+/// Interval between checks for dead records while nothing is written.
+pub const COLLECT_POLL_MS: u64 = 1_000;
+
+/// Delay after a failed collection, unless writes come first.
+pub const COLLECT_RETRY_MS: u64 = 30_000;
+
+/// A conversion copies this many bytes from one snapshot, which pins new writes in memory.
+pub const CONVERT_ROUND_BYTES: usize = 4 << 20;
+
+/// Size of a conversion's batches.
+pub const CONVERT_BATCH_BYTES: usize = 1 << 20;
+
+/// A conversion is abandoned if this many keys change during one round.
+pub const CONVERT_CHANGES_MAX: usize = 250_000;
 
 /// Factor by which the memtable limit grows while a rotation is postponed.
 pub const ENGINE_MERGE_MEMTABLE_FACTOR: u64 = 4;
@@ -97,20 +137,13 @@ pub const ENGINE_SEALED_MAX: usize = 4;
 /// Poll interval while waiting for memtables to be flushed.
 pub const ENGINE_FLUSH_POLL_MS: u64 = 10;
 
-/// Writes bypass the journal after a run of the memtable size divided by this.
-pub const ENGINE_BYPASS_AFTER_DIVISOR: u64 = 16;
-
-/// The run that is needed instead, in memtables, after a batch has had to wait for a flush because it
-/// could not bypass the journal.
-pub const ENGINE_BYPASS_BACKOFF_FACTOR: u64 = 4;
-
 /// The journal's writeback starts after this many bytes, so that its sync blocks writes only briefly.
 pub const ENGINE_WRITEBACK_BYTES: u64 = 1 << 20;
 
-/// A merge syncs its output after this many bytes.
+/// A merge or a collection syncs its output after this many bytes.
 pub const ENGINE_MERGE_SYNC_BYTES: usize = 2 << 20;
 
-/// After deleting a table, a full merge pauses for this multiple of the time that it took.
+/// After deleting a file, a full merge or a collection pauses for this multiple of the time that it took.
 pub const ENGINE_DELETE_PAUSE_FACTOR: u32 = 3;
 
 /// Upper bound of that pause.
@@ -125,22 +158,12 @@ pub const ENGINE_HALT_RUNS: usize = 30;
 /// Runs in level 0 at which a writer merges the hot keyspace itself. fjall stalls writes from 20.
 pub const ENGINE_HOT_RUNS_MAX: usize = 16;
 
-/// A sync flushes the writes that bypassed the journal if they exceed the memtable size divided by
-/// this. Otherwise it journals them.
-pub const ENGINE_BYPASS_FLUSH_DIVISOR: u64 = 4;
-
-/// Writes bypass the journal only with free disk space of the memtable size times this.
-pub const ENGINE_BYPASS_FREE_FACTOR: u64 = 64;
-
 /// An image flushes the memtables only if that leaves this much disk space free. It can do without,
 /// so it takes no risk on a disk that is filling up.
 pub const ENGINE_IMAGE_FREE_BYTES: u64 = SEGMENT_BYTES;
 
 /// A full merge flushes the memtables only if that leaves this much disk space free.
 pub const ENGINE_FLUSH_FREE_BYTES: u64 = 8 << 20;
-
-/// Poll interval while a write waits for the flush of writes that bypassed the journal.
-pub const ENGINE_BYPASS_POLL_MS: u64 = 1;
 
 /// A full merge leaves the disk's size divided by this free, which matches the node's own reserve.
 pub const ENGINE_MERGE_RESERVE_DIVISOR: u64 = 8;

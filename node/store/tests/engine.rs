@@ -361,16 +361,12 @@ fn resync_frees_the_replaced_database() {
 
 /// Writes ascending keys, each together with one hot key, and returns the size of the largest SST
 /// file in memtables.
-fn largest_file(
-    hot_keys_from: Option<&'static [u8]>,
-    position_keys: &'static [&'static [u8]],
-) -> u64 {
+fn largest_file(hot_keys_from: Option<&'static [u8]>) -> u64 {
     const MEMTABLE_BYTES: u64 = 128 << 10;
     let dir = tempfile::tempdir().unwrap();
     let options = FjallOptions {
         memtable_bytes: MEMTABLE_BYTES,
         hot_keys_from,
-        position_keys,
         ..FjallOptions::default()
     };
     let engine = FjallEngine::open(dir.path(), &options).unwrap();
@@ -391,12 +387,10 @@ fn largest_file(
 #[test]
 fn hot_keyspace_prevents_merges_of_ascending_keys() {
     // Pending memtables are flushed together, and writes stall at four.
-    let hot = largest_file(Some(b"l"), &[]);
+    let hot = largest_file(Some(b"l"));
     assert!(hot <= 5, "{hot} memtables in one file");
-    let bypassing = largest_file(Some(b"l"), &[b"position"]);
-    assert!(bypassing <= 5, "{bypassing} memtables in one file");
     // Control: without the hot keyspace, files are merged.
-    let together = largest_file(None, &[]);
+    let together = largest_file(None);
     assert!(together > 10, "{together} memtables in one file");
 }
 

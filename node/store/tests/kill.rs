@@ -7,6 +7,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::ops::Bound;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use libtest_mimic::{Arguments, Trial};
@@ -19,7 +20,9 @@ const ROUNDS: u64 = 10;
 /// Set in the child process: the directory to write to.
 const DIR: &str = "STANDBY_TEST_KILL_DIR";
 const APPLIED: &[u8] = b"applied";
-/// Every so many entries also set this hot key and delete the previous entry's key.
+/// Makes an index as long as the key of a record.
+const PADDING: [u8; 5] = [0; 5];
+/// Every so many entries also set this hot key.
 const MIXED: &[u8] = b"mixed";
 const MIXED_EVERY: u64 = 311;
 
@@ -40,17 +43,25 @@ fn entry(epoch: u64, index: u64) -> Entry {
 /// Small enough that the engine flushes constantly.
 const MEMTABLE_BYTES: u64 = 16 << 10;
 
-/// The first argument of a child whose writes may bypass the engine's journal.
-const BYPASS: &str = "bypass";
+/// The first argument of a child whose engine has segments.
+const SEGMENTS: &str = "segments";
 
-fn open_engine(volume: &Volume, bypasses: bool) -> FjallEngine {
+fn open_engine(volume: &Volume) -> FjallEngine {
     let options = FjallOptions {
         memtable_bytes: MEMTABLE_BYTES,
-        hot_keys_from: Some(APPLIED),
-        position_keys: if bypasses { &[APPLIED] } else { &[] },
-        ..FjallOptions::default()
+        segment_bytes: MEMTABLE_BYTES / 4,
+        ..FjallOptions::with_hot_keys_from(APPLIED)
     };
     FjallEngine::open(&volume.engine_dir(), &options).unwrap()
+}
+
+fn record_key(index: u64) -> Vec<u8> {
+    [&PADDING[..], &index.to_be_bytes()].concat()
+}
+
+/// Whether the next entry deletes this one's key. That is often enough for collections.
+const fn is_deleted(index: u64) -> bool {
+    index % 2 == 1
 }
 
 fn applied(engine: &FjallEngine) -> u64 {
@@ -60,20 +71,33 @@ fn applied(engine: &FjallEngine) -> u64 {
 
 fn apply(engine: &FjallEngine, index: u64) {
     let mut batch = Batch::default();
-    batch.put(index.to_be_bytes().to_vec(), index.to_string().into_bytes());
+    batch.put(record_key(index), index.to_string().into_bytes());
     batch.put(APPLIED, index.to_be_bytes().to_vec());
     if index.is_multiple_of(MIXED_EVERY) {
         batch.put(MIXED, index.to_string().into_bytes());
-        batch.remove((index - 1).to_be_bytes().to_vec());
+    }
+    if is_deleted(index - 1) {
+        batch.remove(record_key(index - 1));
     }
     engine.write(batch).unwrap();
 }
 
 /// Writes forever, and prints the durable index to standard output.
-fn write_until_killed(dir: &Path, bypasses: bool) -> ! {
+fn write_until_killed(dir: &Path, has_segments: bool) -> ! {
     let volume = Volume::open(dir, "writer").unwrap();
     let (mut log, reader, recovered) = Log::open(&volume.log_dir(), options()).unwrap();
-    let engine = open_engine(&volume, bypasses);
+    let engine = Arc::new(open_engine(&volume));
+    if has_segments {
+        // The first kills may land in the conversion, and later ones in collections.
+        let engine = Arc::clone(&engine);
+        std::thread::spawn(move || {
+            engine.convert().unwrap();
+            loop {
+                engine.reclaim().unwrap();
+                std::thread::sleep(std::time::Duration::from_millis(5));
+            }
+        });
+    }
     assert_eq!(recovered.damaged, None);
     let epoch = recovered.last.epoch.0 + 1;
     let mut index = recovered.last.index.0;
@@ -104,9 +128,9 @@ fn write_until_killed(dir: &Path, bypasses: bool) -> ! {
     }
 }
 
-fn start(dir: &Path, bypasses: bool) -> Child {
+fn start(dir: &Path, has_segments: bool) -> Child {
     Command::new(std::env::current_exe().unwrap())
-        .args(bypasses.then_some(BYPASS))
+        .args(has_segments.then_some(SEGMENTS))
         .env(DIR, dir)
         .stdout(Stdio::piped())
         .spawn()
@@ -152,8 +176,7 @@ fn check(dir: &Path, durable: u64) {
             next = next.next();
         }
     }
-    // Recovery must not depend on the bypass, which version 0.1.0 lacks.
-    let engine = open_engine(&volume, false);
+    let engine = open_engine(&volume);
     let applied = applied(&engine);
     assert!(
         applied >= recovered.base.index.0,
@@ -166,8 +189,8 @@ fn check(dir: &Path, durable: u64) {
     let pairs = engine.range(Bound::Unbounded, Bound::Excluded(APPLIED));
     let found: Vec<_> = pairs.map(|pair| pair.unwrap().0).collect();
     let expected: Vec<_> = (1..=applied)
-        .filter(|index| *index == applied || !(index + 1).is_multiple_of(MIXED_EVERY))
-        .map(|index| index.to_be_bytes().to_vec())
+        .filter(|index| *index == applied || !is_deleted(*index))
+        .map(record_key)
         .collect();
     assert!(
         found.iter().eq(&expected),
@@ -179,32 +202,36 @@ fn check(dir: &Path, durable: u64) {
     assert_eq!(engine.get(MIXED).unwrap(), mixed, "at {applied}");
 }
 
-fn durable_writes_survive_sigkill(bypasses: bool) {
+fn durable_writes_survive_sigkill(has_segments: bool) {
     let dir = tempfile::tempdir().unwrap();
     let mut durable = 0;
     for round in 0..ROUNDS {
-        let killed = kill_after(start(dir.path(), bypasses), 1 + round * 37 % 150);
+        let killed = kill_after(start(dir.path(), has_segments), 1 + round * 37 % 150);
         assert!(killed >= durable);
         durable = killed;
         check(dir.path(), durable);
     }
     assert!(durable > ROUNDS);
+    assert_eq!(
+        FjallEngine::has_segments(&dir.path().join("engine")),
+        has_segments
+    );
 }
 
 fn main() {
     if let Some(dir) = std::env::var_os(DIR) {
-        write_until_killed(Path::new(&dir), std::env::args().any(|it| it == BYPASS));
+        write_until_killed(Path::new(&dir), std::env::args().any(|it| it == SEGMENTS));
     }
     let tests = [
         ("durable_writes_survive_sigkill", false),
         (
-            "durable_writes_survive_sigkill_when_they_bypass_the_journal",
+            "durable_writes_survive_sigkill_in_a_conversion_and_in_segments",
             true,
         ),
     ];
-    let tests = tests.map(|(name, bypasses)| {
+    let tests = tests.map(|(name, has_segments)| {
         Trial::test(name, move || {
-            durable_writes_survive_sigkill(bypasses);
+            durable_writes_survive_sigkill(has_segments);
             Ok(())
         })
     });

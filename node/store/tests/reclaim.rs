@@ -19,7 +19,6 @@ const UNPACED_WRITES: u32 = 50_000;
 fn open(dir: &Path) -> FjallEngine {
     let options = FjallOptions {
         memtable_bytes: MIB,
-        position_keys: &[b"s"],
         ..FjallOptions::with_hot_keys_from(b"s")
     };
     FjallEngine::open(dir, &options).unwrap()

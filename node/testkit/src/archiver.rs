@@ -33,7 +33,13 @@ pub struct Archiver {
 impl LoopbackCluster {
     /// Raises the format level to 2, as the operator does when a node asks for it.
     pub async fn raise_level(&mut self) -> anyhow::Result<()> {
-        self.level = 2;
+        self.level = self.level.max(2);
+        self.push(&[]).await
+    }
+
+    /// Raises the format level to that of segments, and lets one node or none start to convert.
+    pub async fn allow_conversion(&mut self, at: Option<usize>) -> anyhow::Result<()> {
+        (self.level, self.may_convert) = (crate::LEVEL_SEGMENTS, at);
         self.push(&[]).await
     }
 

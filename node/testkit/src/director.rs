@@ -101,7 +101,6 @@ pub async fn direct(directory: &Path, names: &[String]) -> anyhow::Result<()> {
     let mut director = Director {
         view: View::first(ClusterId(CLUSTER_ID.to_owned()), first),
         members,
-        level: 0,
     };
     let mut pushed = None;
     while director.members.iter().any(Member::is_running) {
@@ -112,7 +111,6 @@ pub async fn direct(directory: &Path, names: &[String]) -> anyhow::Result<()> {
         let push = director.push();
         let is_new = pushed.replace(push.clone()).as_ref() != Some(&push);
         for member in &director.members {
-            director.level = director.level.max(member.session.report().wants_level);
             if is_new {
                 let command = Order::PushView(push.clone());
                 member.session.send_command(command).await;
@@ -128,7 +126,6 @@ pub async fn direct(directory: &Path, names: &[String]) -> anyhow::Result<()> {
 struct Director {
     view: View,
     members: Vec<Member>,
-    level: u32,
 }
 
 impl Director {
@@ -193,7 +190,7 @@ impl Director {
             view: Some((&self.view).into()),
             await_nodes: pending.iter().map(|member| (&member.id).into()).collect(),
             peers: peers.collect(),
-            level: self.level,
+            level: crate::LEVEL_SEGMENTS,
             ..v1::PushView::default()
         }
     }

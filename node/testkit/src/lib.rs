@@ -66,7 +66,12 @@ pub struct ClusterSpec<'a> {
     pub client_tls: &'a [&'static str],
     /// A restored data directory, which is moved to become the first node's volume.
     pub restored: Option<&'a Path>,
+    /// A new etcd cluster stays at format level 1, like one that version 0.2.0 created.
+    pub has_tables: bool,
 }
+
+/// The format level at which etcd's records are stored in segments.
+const LEVEL_SEGMENTS: u32 = 5;
 
 /// A set of nodes on loopback, and their recorded view.
 pub struct LoopbackCluster {
@@ -88,6 +93,8 @@ pub struct LoopbackCluster {
     feeds: BTreeMap<usize, v1::FeedConfig>,
     /// The format level to push; 0 leaves it unchanged.
     level: u32,
+    /// The node that may convert its state to segments.
+    may_convert: Option<usize>,
     scrub: Option<v1::ScrubConfig>,
 }
 
@@ -127,6 +134,11 @@ impl LoopbackCluster {
         spec: ClusterSpec<'_>,
     ) -> anyhow::Result<Self> {
         let mut cluster = Self::launch_all(binary, cluster_id, spec, false).await?;
+        let is_new = spec.interface == Interface::Etcd && spec.restored.is_none();
+        if is_new && !spec.has_tables && cluster.fresh_report(0).await?.level_max >= LEVEL_SEGMENTS
+        {
+            cluster.level = LEVEL_SEGMENTS;
+        }
         cluster.begin().await?;
         Ok(cluster)
     }
@@ -180,6 +192,7 @@ impl LoopbackCluster {
             proxies: BTreeMap::new(),
             feeds: BTreeMap::new(),
             level: 0,
+            may_convert: None,
             scrub: None,
         })
     }
@@ -545,12 +558,14 @@ impl LoopbackCluster {
                 .unwrap_or_default(),
             peers,
             level: self.level,
+            may_convert: false,
             feed: None,
             scrub: self.scrub.clone(),
         };
         for (at, session) in self.sessions.iter().enumerate() {
             let Some(session) = session else { continue };
             let mut push = push.clone();
+            push.may_convert = self.may_convert == Some(at);
             push.feed = self.feeds.get(&at).cloned();
             push.view.take_if(|_| self.nodes[at].is_never_promoted());
             if let Some(proxy) = self.proxies.get(&at) {

@@ -19,7 +19,7 @@ pub enum Part {
     Table,
     /// The engine's journals, manifests and markers.
     Engine,
-    Hint,
+    Segment,
     Records,
     /// A blob, or the stage that becomes one.
     Blob,
@@ -33,7 +33,7 @@ impl Part {
         Self::Log,
         Self::Table,
         Self::Engine,
-        Self::Hint,
+        Self::Segment,
         Self::Records,
         Self::Blob,
         Self::Identity,
@@ -48,7 +48,7 @@ impl Part {
             ["log", _] => Self::Log,
             ["engine", "records", _] => Self::Records,
             ["engine", "blobs" | "stages", ..] => Self::Blob,
-            ["engine", .., "hints", _] => Self::Hint,
+            ["engine", .., "segments", _] => Self::Segment,
             ["engine", .., "tables", _] => Self::Table,
             ["engine", ..] => Self::Engine,
             _ => return None,
@@ -79,15 +79,15 @@ impl fmt::Display for Damage {
 impl Damage {
     /// Whether the storage engine's own files are damaged, which no copy can pass over.
     pub fn is_in_engine(&self) -> bool {
-        matches!(self.part, Part::Table | Part::Engine)
+        matches!(self.part, Part::Table | Part::Segment | Part::Engine)
     }
 
     /// The most keys or objects that it can make unreadable.
     pub fn entries_max(&self) -> usize {
         match (self.part, self.change) {
             (Part::Records, Change::Flip { .. }) | (Part::Blob, _) => 1,
-            (Part::Records | Part::Table | Part::Engine, _) => usize::MAX,
-            (Part::Log | Part::Hint | Part::Identity | Part::Small, _) => 0,
+            (Part::Records | Part::Table | Part::Segment | Part::Engine, _) => usize::MAX,
+            (Part::Log | Part::Identity | Part::Small, _) => 0,
         }
     }
 

@@ -11,6 +11,7 @@ use standby_control::archive::ARCHIVE_CONFLICT;
 use standby_control::v1::{ArchiveReport, BaseBackup};
 use standby_core::CLOCK_EVERY_MS;
 use standby_node::replication::unix_ms;
+use standby_testkit::Interface;
 
 use crate::compare::Output;
 use crate::database::{Database, Source};
@@ -136,7 +137,11 @@ impl<D: Database> World<D> {
         self.tasks
             .spawn_local(async move { shared.write(own).await });
         let mut postponed = Vec::new();
-        for step in draw_steps(seed) {
+        for (at, step) in draw_steps(seed).into_iter().enumerate() {
+            if D::INTERFACE == Interface::Etcd && at >= self.shared.setup.converts_from {
+                let node = at % self.shared.setup.nodes;
+                self.cluster.allow_conversion(Some(node)).await?;
+            }
             pause(rng.random_range(0..400)).await;
             self.observe().await?;
             // With a generator of its own, a step's timing does not change the later steps.

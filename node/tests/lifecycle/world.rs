@@ -43,6 +43,8 @@ pub struct Setup {
     is_restored: bool,
     /// A restored etcd cluster follows another etcd at first.
     follows: bool,
+    /// The step from which etcd nodes convert their tables to segments.
+    pub converts_from: usize,
 }
 
 impl Setup {
@@ -55,6 +57,7 @@ impl Setup {
             steps_clocks: rng.random(),
             is_restored: rng.random_bool(0.7),
             follows: rng.random_bool(0.6),
+            converts_from: rng.random_range(0..40_usize).saturating_sub(15),
         }
     }
 }
@@ -104,6 +107,7 @@ pub async fn restore_empty_volume(interface: Interface) -> Result<TempDir> {
         interface.flag(),
         "--name=node-0",
         "--revisions=keep",
+        "--format-level=2",
         "--data-dir=data",
     ];
     run(node(dir.path()).args(flags).args(url)).await?;
@@ -152,6 +156,7 @@ impl<D: Database> World<D> {
                 D::SCHEDULE_FLAG,
             ],
             restored: setup.is_restored.then_some(&volume),
+            has_tables: setup.converts_from > 0,
             ..ClusterSpec::default()
         };
         let cluster = LoopbackCluster::start_with(&wrapper, spec).await?;

@@ -99,7 +99,7 @@ impl Client {
         }
     }
 
-    /// Writes something that no check reads: a lease, which keeps etcd from bypassing the journal,
+    /// Writes something that no check reads: a lease,
     /// or an object for ZEO's next pack to collect.
     pub async fn write_unchecked(&mut self, unique: u64) -> Result<()> {
         match self {

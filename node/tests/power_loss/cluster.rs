@@ -11,6 +11,7 @@ use futures::FutureExt as _;
 use futures::future::{join_all, try_join_all};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
+use standby_store::engine::FjallEngine;
 use standby_testkit::{ClusterSpec, Interface, LoopbackCluster, NodeProcess};
 use tokio::time::{sleep, timeout};
 
@@ -19,7 +20,7 @@ use crate::disk::Filter;
 use crate::mount::Mount;
 use crate::writer::Writer;
 
-/// The smallest segments, retention and memtables, so that few writes recycle and flush them.
+/// The smallest segments, retention and memory, so that few writes recycle and flush them.
 const FLAGS: [&str; 3] = [
     "--log-segment-bytes=4Mi",
     "--log-retain-bytes=1Mi",
@@ -160,6 +161,16 @@ impl Cluster {
             checked_values: 0,
             random,
         })
+    }
+
+    pub fn has_segments(&self, at: usize) -> bool {
+        FjallEngine::has_segments(&self.nodes.node(at).data_dir().join("engine"))
+    }
+
+    /// Gives an etcd cluster the layout of a new one.
+    pub async fn convert(&mut self) -> Result<()> {
+        self.nodes.allow_conversion(Some(self.primary)).await?;
+        until("the conversion", async || self.has_segments(self.primary)).await
     }
 
     /// Stops a node, and drops some of what it has not synced.

@@ -4,8 +4,8 @@ use rand::rngs::StdRng;
 
 use crate::tree::Tree;
 
-/// Enough for the journal bypass.
-pub const FREE_BYTES: u64 = 8 << 30;
+/// So little that a node checks it before each batch of entries.
+pub const FREE_BYTES: u64 = 2 << 30;
 /// Too little to apply entries, and enough for a checkpoint.
 const LOW_FREE_BYTES: u64 = 32 << 20;
 
@@ -43,7 +43,6 @@ pub struct Disk {
     pub failed_at: Option<(Operation, String)>,
     /// The syncs that succeed without effect, in a mutation test.
     pub ignored_syncs: Option<Filter>,
-    pub journal_bytes: usize,
     trigger: Option<Trigger>,
     last_counted: Option<(Operation, String)>,
     is_low: bool,

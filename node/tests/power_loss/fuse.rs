@@ -312,11 +312,7 @@ impl Filesystem for Server {
         reply: ReplyWrite,
     ) {
         let written = self.change(Operation::Write, (ino, ""), |disk, id| {
-            let inode = disk.tree.inode(id);
-            inode.write(size(offset), bytes);
-            if inode.path.contains(".jnl") {
-                disk.journal_bytes += bytes.len();
-            }
+            disk.tree.inode(id).write(size(offset), bytes);
             u32::try_from(bytes.len()).map_err(|_| Errno::EINVAL)
         });
         match written {

@@ -19,8 +19,8 @@ use standby_testkit::Interface::{self, Etcd, Zeo};
 use cluster::{Cluster, NotRecovered};
 use disk::{Filter, Operation};
 use phases::Phase::{
-    self, Bypass, Checkpoint, Hints, ManyBlobs, Pack, Recovery, Restart, Resync, Rollover, Standby,
-    Writes,
+    self, Checkpoint, Conversion, ManyBlobs, Pack, Recovery, Restart, Resync, Rollover, Seal,
+    Standby, Writes,
 };
 
 /// Maximum number of cuts that may miss a phase in a row.
@@ -31,7 +31,8 @@ fn first_seed() -> u64 {
         .map_or(0, |it| it.parse().expect("POWER_LOSS_SEED is a number"))
 }
 
-/// Lands one cut in each of `phases`, on a new cluster.
+/// Lands one cut in each of `phases`, on a new cluster. An etcd cluster has tables up to the first
+/// [`Conversion`], if there is one.
 async fn run(
     interface: Interface,
     seed: u64,
@@ -39,6 +40,9 @@ async fn run(
     ignored_syncs: Option<Filter>,
 ) -> Result<()> {
     let mut cluster = Cluster::start(interface, seed, ignored_syncs).await?;
+    if interface == Etcd && !phases.contains(&Conversion) {
+        cluster.convert().await?;
+    }
     for &phase in phases {
         eprintln!("{interface:?}, seed {seed}: {phase:?}");
         land_cut(&mut cluster, phase).await.with_context(|| {
@@ -48,11 +52,10 @@ async fn run(
     }
     let logs = [0, 1].map(|at| cluster.nodes.node(at).log()).concat();
     eprintln!(
-        "{interface:?}, seed {seed}: {} values checked, {} torn logs, {} torn journals, {} torn hints",
+        "{interface:?}, seed {seed}: {} values checked, {} torn logs, {} torn journals",
         cluster.checked_values,
         logs.matches("torn tail of the log").count(),
         logs.matches("torn tail of the engine's journal").count(),
-        logs.matches("a hint is unusable").count(),
     );
     Ok(())
 }
@@ -89,7 +92,7 @@ async fn etcd_survives_a_few_cuts() -> Result<()> {
     run(
         Etcd,
         first_seed(),
-        &[Checkpoint, Bypass, Hints, Pack, Resync, Standby],
+        &[Checkpoint, Seal, Pack, Resync, Standby],
         None,
     )
     .await
@@ -109,7 +112,7 @@ async fn zeo_survives_a_few_cuts() -> Result<()> {
 #[tokio::test]
 #[ignore = "takes minutes"]
 async fn etcd_survives_200_cuts() -> Result<()> {
-    run_all_phases(Etcd, Bypass).await
+    run_all_phases(Etcd, Seal).await
 }
 
 #[tokio::test]
@@ -120,8 +123,25 @@ async fn zeo_survives_200_cuts() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "takes minutes"]
-async fn etcd_survives_cuts_that_tear_hints() -> Result<()> {
-    run(Etcd, first_seed(), &[Hints, Hints, Pack].repeat(6), None).await
+async fn etcd_survives_cuts_in_tables_and_in_their_conversion() -> Result<()> {
+    let before = [
+        Writes, Checkpoint, Rollover, Pack, Recovery, Resync, Standby,
+    ];
+    let phases = [
+        &before[..],
+        &[Conversion; 4],
+        &[Resync, Standby, Conversion],
+    ]
+    .concat();
+    for seed in (first_seed()..).take(4) {
+        run(Etcd, seed, &phases, None).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn etcd_survives_cuts_in_a_conversion() -> Result<()> {
+    run(Etcd, first_seed(), &[Conversion; 3], None).await
 }
 
 #[tokio::test]
@@ -130,10 +150,11 @@ async fn missing_syncs_of_the_log_are_detected() {
 }
 
 #[tokio::test]
-#[ignore = "starts six clusters"]
+#[ignore = "starts seven clusters"]
 async fn missing_syncs_of_the_state_and_of_directories_are_detected() {
     assert_detected(Etcd, Writes, |_, path| path.contains(".jnl")).await;
-    assert_detected(Etcd, Bypass, |_, path| path.ends_with("/tables/")).await;
+    assert_detected(Etcd, Writes, |_, path| path.contains(".records")).await;
+    assert_detected(Etcd, Seal, |_, path| path.ends_with("/segments/")).await;
     assert_detected(Etcd, Rollover, |_, path| path == "/log/").await;
     assert_detected(Zeo, Writes, |_, path| path.contains(".records")).await;
     assert_detected(Zeo, Writes, |_, path| {

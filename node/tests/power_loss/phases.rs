@@ -17,7 +17,7 @@ const MIXED: Load = Load {
     checkpoints: 0.1,
     unchecked: 0.5,
 };
-/// Only puts, for which etcd bypasses the journal.
+/// Fills segments, which etcd checkpoints in the background.
 const BULK: Load = Load {
     value_bytes: 20_000..=100_000,
     checkpoints: 0.0,
@@ -34,8 +34,6 @@ const SMALL: Load = Load {
     checkpoints: 0.02,
     unchecked: 0.0,
 };
-/// Far more than the journal's write buffer holds.
-const BYPASSED_MIN_BYTES: usize = 256 << 10;
 
 const ANY: Filter = |_, _| true;
 const NONE: Filter = |_, _| false;
@@ -49,10 +47,10 @@ pub enum Phase {
     Checkpoint,
     /// Starting or releasing a log segment.
     Rollover,
-    /// etcd only: flushing writes that bypassed the journal.
-    Bypass,
-    /// etcd only: writing hint files, which are never synced.
-    Hints,
+    /// etcd only: sealing a segment, and the checkpoint that follows.
+    Seal,
+    /// etcd only: converting tables to segments, or serving afterwards.
+    Conversion,
     /// ZEO only: a checkpoint with `syncfs`.
     ManyBlobs,
     /// For etcd, a compaction and a defragmentation.
@@ -78,12 +76,11 @@ impl Cluster {
                 let renamed: Filter = |operation, path| operation == Sync && path == "/log/";
                 self.write_until_failure(&RELEASING, renamed, 30).await?;
             }
-            Phase::Bypass => landed = self.fail_in_bypass().await?,
-            Phase::Hints => {
-                let written: Filter =
-                    |operation, path| operation == Write && path.contains("/hints/");
-                self.write_until_failure(&BULK, written, 12).await?;
+            Phase::Seal => {
+                let created: Filter = |it, path| it == Create && path.contains(".records");
+                self.write_until_failure(&BULK, created, 40).await?;
             }
+            Phase::Conversion => self.fail_in_conversion().await?,
             Phase::ManyBlobs => {
                 self.write_until_failure(&SMALL, |it, _| it == SyncFileSystem, 40)
                     .await?;
@@ -129,15 +126,25 @@ impl Cluster {
         load.run(&mut self.writers, (node, mount), failed).await
     }
 
-    /// Returns whether acknowledged values were never written to the journal.
-    async fn fail_in_bypass(&mut self) -> Result<bool> {
-        self.mounts[self.primary].disk().journal_bytes = 0;
-        for writer in &mut self.writers {
-            writer.acknowledged_bytes = 0;
+    async fn fail_in_conversion(&mut self) -> Result<()> {
+        let at = self.primary;
+        if self.has_segments(at) {
+            return self.write_until_failure(&MIXED, ANY, 150).await;
         }
-        self.write_until_failure(&BULK, JOURNAL_SYNC, 60).await?;
-        let acknowledged: usize = self.writers.iter().map(|it| it.acknowledged_bytes).sum();
-        Ok(acknowledged > self.mounts[self.primary].disk().journal_bytes + BYPASSED_MIN_BYTES)
+        self.arm(
+            at,
+            |it, path| it == Create && path.contains(".filling"),
+            400,
+            NONE,
+        );
+        self.nodes.allow_conversion(Some(at)).await?;
+        let load = Load {
+            checkpoints: 0.0,
+            ..MIXED
+        };
+        self.write_while_powered(&load, at).await?;
+        // The next start must show what the cut has left.
+        self.nodes.allow_conversion(None).await
     }
 
     /// Returns whether the pack had begun to reclaim space and had not finished.
@@ -154,6 +161,9 @@ impl Cluster {
             .min()
             .unwrap_or(0);
         let (from, within): (Filter, _) = match self.nodes.node(at).interface() {
+            Interface::Etcd if self.has_segments(at) => {
+                (|it, path| it == Create && path.contains(".records"), 12)
+            }
             Interface::Etcd => (|it, path| it == Create && path.contains("/tables/"), 90),
             Interface::Zeo if self.random.random() => {
                 (|it, path| it == Create && path.contains(".records"), 25)

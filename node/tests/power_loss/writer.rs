@@ -33,7 +33,6 @@ pub struct Writer {
     history: BTreeMap<u64, BTreeMap<u64, Value>>,
     /// The transaction that was sent and not answered.
     in_doubt: Vec<(u64, Value)>,
-    pub acknowledged_bytes: usize,
     pub random: StdRng,
 }
 
@@ -42,7 +41,6 @@ impl Writer {
         Self {
             history: keys.map(|key| (key, BTreeMap::new())).collect(),
             in_doubt: Vec::new(),
-            acknowledged_bytes: 0,
             random: StdRng::seed_from_u64(seed),
         }
     }
@@ -85,7 +83,6 @@ impl Writer {
             });
         }
         let revision = client.commit(puts).await?;
-        self.acknowledged_bytes += self.in_doubt.iter().map(|(_, it)| it.bytes).sum::<usize>();
         self.record(revision);
         Ok(())
     }

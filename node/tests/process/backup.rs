@@ -54,7 +54,15 @@ async fn a_cluster_is_restored_to_the_end_or_to_a_time_and_fails_over<W: Workloa
     assert_holds::<W>(&bucket.restore::<W>(&[], 1).await, 0, 40).await;
 
     let mut restored = bucket.restore::<W>(&["--time", &time], 3).await;
-    assert_eq!(restored.fresh_report(1).await.expect("a report").level, 2);
+    let level = if W::INTERFACE == standby_testkit::Interface::Etcd {
+        5
+    } else {
+        2
+    };
+    assert_eq!(
+        restored.fresh_report(1).await.expect("a report").level,
+        level
+    );
     catch_up(&restored, 2).await;
     restored.kill(0).expect("the node is running");
     take_over(&mut restored, 1, 2).await;
@@ -140,6 +148,7 @@ async fn the_archiver_waits_for_the_level_and_its_certificate_opens_no_port_of_a
         nodes: 1,
         flags: &[SMALL_SEGMENTS],
         client_tls: &["mutual"],
+        has_tables: true,
         ..ClusterSpec::default()
     };
     let mut cluster = LoopbackCluster::start_with(binary(), spec)

@@ -9,7 +9,8 @@ use standby_testkit::LoopbackCluster;
 use standby_zeo_protocol::{Oid, Tid};
 
 use crate::support::{
-    assert_holds, catch_up, client, create_all, flip_bits, shut_down, start, take_over, value,
+    assert_holds, catch_up, client, create_all, database, flip_bits, shut_down, start, take_over,
+    value,
 };
 use crate::workload::{Workload, Zeo};
 
@@ -95,7 +96,7 @@ async fn node_with_a_damaged_state_rebuilds_it_from_its_log<W: Workload>() {
     shut_down(&mut cluster, 2);
     let engine = cluster.node(2).data_dir().join(W::ENGINE_DIR);
     // The pointer to a keyspace's live files; each keyspace has one.
-    flip_bits(&engine.join("1/keyspaces/1/current"), 0, 0x80);
+    flip_bits(&database(&engine).join("keyspaces/1/current"), 0, 0x80);
 
     cluster.start_node(2).await.expect("start");
     catch_up(&cluster, 2).await;
@@ -161,7 +162,7 @@ async fn only_copy_replays_a_torn_journal_but_refuses_a_damaged_one<W: Workload>
     let mut cluster = start::<W>(2).await;
     create_all(&mut client::<W>(&cluster, 0).await, 0..5).await;
     restart_without_log(&mut cluster, 1).await;
-    let database = cluster.node(1).data_dir().join(W::ENGINE_DIR).join("1");
+    let database = database(&cluster.node(1).data_dir().join(W::ENGINE_DIR));
     let (journal, mark) = (database.join("0.jnl"), database.join("synced-0.sealed"));
     let earlier_mark = std::fs::read(&mark).expect("read the sync mark");
     create_all(&mut client::<W>(&cluster, 0).await, 5..10).await;

@@ -167,10 +167,7 @@ async fn start_with_users() -> (LoopbackCluster, [Client; 2], NamedTempFile) {
     std::fs::write(file.path(), "secret").expect("write the password");
     let flag = format!("--root-password-file={}", file.path().display());
     let flags = [SMALL_SEGMENTS, JSON_LOG, "--bcrypt-cost=4", &flag];
-    let mut cluster = start_with::<Client>(2, &flags).await;
-    let asked = cluster.wait(0, "a request for level 2", |report| report.wants_level == 2);
-    asked.await.expect("the primary needs the level for auth");
-    cluster.raise_level().await.expect("raise the level");
+    let cluster = start_with::<Client>(2, &flags).await;
     logged(&cluster, 0, json!({"change": "ManageRoot", "user": null})).await;
     cluster.ha_client(1).await.expect("the HA port opens");
     let url = cluster.node(1).ha_url();

@@ -1,7 +1,7 @@
-//! A disk that fills up in the middle of the engine's flush.
+//! A disk that fills up in the middle of the engine's write.
 //!
 //! A node checks the free bytes before it applies, but not the inodes. So a follower without inodes
-//! gets `ENOSPC` in its flush at a predictable point.
+//! gets `ENOSPC` at a predictable point: in a flush, or when it starts a segment.
 
 use standby_testkit::LoopbackCluster;
 use standby_zeo_protocol::{Oid, Tid, Value};
@@ -13,7 +13,7 @@ use crate::zeo::inodes::{cluster_with_small_follower, exhaust};
 
 /// The log must not need a new file before the flush.
 const ONE_SEGMENT: &[&str] = &["--log-segment-bytes=33554432"];
-const FAILED: &str = "the disk filled up during a flush";
+const FAILED: &str = "the disk filled up during a write";
 
 /// Checks that node 2 reports its disk, and that the same process catches up once there is space.
 async fn assert_recovers(cluster: &mut LoopbackCluster, ballast: TempDir) {
@@ -30,9 +30,9 @@ async fn assert_recovers(cluster: &mut LoopbackCluster, ballast: TempDir) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn etcd_recovers_from_a_failed_flush_once_there_is_space() {
+async fn etcd_recovers_from_a_failed_write_once_there_is_space() {
     type Etcd = etcd_client::Client;
-    // More than a memtable.
+    // More than a segment.
     const KEYS: u64 = 20;
     let (disk, mut cluster) = cluster_with_small_follower::<Etcd>(ONE_SEGMENT).await;
     let mut writer = client::<Etcd>(&cluster, 0).await;

@@ -185,8 +185,11 @@ async fn completely_full_disk_causes_no_exit_and_recovers() {
         .await
         .expect("start");
     let mut first = cluster.client(0).await;
-    let put = first.put("key", "value", None).await;
-    put.expect("acknowledged");
+    for value in ["compacted", "value"] {
+        first.put("key", value, None).await.expect("acknowledged");
+    }
+    let physical = etcd_client::CompactionOptions::new().with_physical();
+    first.compact(3, Some(physical)).await.expect("compacted");
     fill(&disk, 0);
     let reported = cluster.wait(0, "a full disk", |report| report.disk_full);
     reported.await.expect("the node reports a full disk");

@@ -63,8 +63,17 @@ async fn follow(
     nodes: usize,
     flags: &[&str],
 ) -> Result<(LoopbackCluster, Mirror)> {
+    follow_with(etcd, FOLLOW, nodes, flags).await
+}
+
+async fn follow_with(
+    etcd: &RealEtcd,
+    restore_flags: &[&str],
+    nodes: usize,
+    flags: &[&str],
+) -> Result<(LoopbackCluster, Mirror)> {
     let dir = tempfile::tempdir()?;
-    restore(dir.path(), &etcd.flags(), FOLLOW).await?;
+    restore(dir.path(), &etcd.flags(), restore_flags).await?;
     let cluster = start_on(dir.path(), nodes, flags).await?;
     let mirror = cluster.start_mirror(&etcd.flags()).await?;
     Ok((cluster, mirror))

@@ -8,7 +8,8 @@ use crate::damage::{commit_blobs, damage_log, find_file};
 use crate::metrics::http_get;
 use crate::snapshot::large_value;
 use crate::support::{
-    SMALL_SEGMENTS, catch_up, client, create_all, flip_bits, shut_down, start, start_with, value,
+    SMALL_SEGMENTS, catch_up, client, create_all, flip_bits, shut_down, start, start_in_layout,
+    start_with, value,
 };
 use crate::workload::{Workload, Zeo};
 
@@ -81,7 +82,7 @@ async fn a_cold_table_is_reported_by_a_pass_or_a_hash_and_cleared_by_a_rebuild()
     const TABLE: &str = "engine/1/keyspaces/1/tables/0";
     // The limit makes memtables small.
     let flags = [SMALL_SEGMENTS, "--memory-limit=134217728"];
-    let mut cluster = start_with::<Client>(2, &flags).await;
+    let mut cluster = start_in_layout::<Client>(2, &flags, true).await;
     let mut writer = client::<Client>(&cluster, 0).await;
     for n in 0..8 {
         writer.create(n, large_value(n)).await.expect("create");
@@ -90,10 +91,6 @@ async fn a_cold_table_is_reported_by_a_pass_or_a_hash_and_cleared_by_a_rebuild()
     // The first flush is complete once the second has begun.
     let flushed = |_: &v1::Report| tables.iter().all(|it| it.with_file_name("1").exists());
     cluster.wait(0, "tables", flushed).await.expect("flush");
-    // With its hint, a start would not read the table.
-    let hints = cluster.node(1).data_dir().join("engine/1/hints");
-    let hinted = |_: &v1::Report| hints.read_dir().is_ok_and(|files| files.count() > 1);
-    cluster.wait(1, "hints", hinted).await.expect("hints");
     flip_bits(&tables[1], 100_000, 1);
     assert_eq!(damaged_files(&mut cluster, "a").await, ["", TABLE]);
 
@@ -107,6 +104,37 @@ async fn a_cold_table_is_reported_by_a_pass_or_a_hash_and_cleared_by_a_rebuild()
     let found = cluster.wait_scrub(0, |it| !it.findings.is_empty()).await;
     assert_eq!(found.expect("a finding").findings[0].file, TABLE);
     create_all(&mut writer, 8..9).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_damaged_segment_is_reported_and_rebuilt_once_it_is_read() {
+    const SEGMENT: &str = "engine/2/segments/0000000000.records";
+    // The limit makes segments small.
+    let flags = [SMALL_SEGMENTS, "--memory-limit=134217728"];
+    let mut cluster = start_with::<Client>(2, &flags).await;
+    let mut writer = client::<Client>(&cluster, 0).await;
+    for n in 0..8 {
+        writer.create(n, large_value(n)).await.expect("create");
+    }
+    catch_up(&cluster, 1).await;
+    flip_bits(&cluster.node(1).data_dir().join(SEGMENT), 100, 1);
+    assert_eq!(damaged_files(&mut cluster, "a").await, ["", SEGMENT]);
+
+    // A start reads only the summaries.
+    shut_down(&mut cluster, 1);
+    cluster.start_node(1).await.expect("restart");
+    assert_eq!(damaged_files(&mut cluster, "b").await, ["", SEGMENT]);
+    Client::contents(cluster.node(1))
+        .await
+        .expect_err("damaged");
+    assert!(!cluster.wait_for_exit(1).expect("the node exits").success());
+    cluster.start_node(1).await.expect("restart");
+    catch_up(&cluster, 1).await;
+    assert_eq!(
+        Client::contents(cluster.node(1)).await.expect("read").len(),
+        8
+    );
+    assert_eq!(damaged_files(&mut cluster, "c").await, ["", ""]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -132,7 +132,7 @@ async fn a_node_with_a_large_state_returns_from_the_log_beyond_the_normal_retent
     cluster.start_node(2).await.expect("restart");
     catch_up(&cluster, 2).await;
     assert!(
-        cluster.node(2).data_dir().join("engine/1").exists(),
+        cluster.node(2).data_dir().join("engine/2").exists(),
         "no resync"
     );
     write_mib(560..640).await;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use standby_testkit::{ClusterSpec, LoopbackCluster};
 
@@ -22,10 +22,29 @@ pub async fn start<W: Workload>(nodes: usize) -> LoopbackCluster {
 }
 
 pub async fn start_with<W: Workload>(nodes: usize, flags: &[&str]) -> LoopbackCluster {
+    start_in_layout::<W>(nodes, flags, false).await
+}
+
+/// The current database of an engine that is not being replaced.
+pub fn database(engine: &Path) -> PathBuf {
+    let entries = std::fs::read_dir(engine)
+        .expect("list the engine")
+        .flatten();
+    let numbers = entries.filter_map(|it| it.file_name().to_str()?.parse::<u64>().ok());
+    engine.join(numbers.max().expect("a database").to_string())
+}
+
+/// With `has_tables`, an etcd cluster has format level 1.
+pub async fn start_in_layout<W: Workload>(
+    nodes: usize,
+    flags: &[&str],
+    has_tables: bool,
+) -> LoopbackCluster {
     let spec = ClusterSpec {
         interface: W::INTERFACE,
         nodes,
         flags,
+        has_tables,
         ..ClusterSpec::default()
     };
     let started = LoopbackCluster::start_with(binary(), spec).await;

@@ -245,20 +245,20 @@ async fn assert_writes_continue(modes: [&'static str; 3]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_continue_with_mutual_tls() {
-    assert_writes_continue(["mutual"; 3]).await;
+    Box::pin(assert_writes_continue(["mutual"; 3])).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_continue_with_server_only_tls() {
-    assert_writes_continue(["server-only"; 3]).await;
+    Box::pin(assert_writes_continue(["server-only"; 3])).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_continue_when_the_new_primary_enables_tls() {
-    assert_writes_continue(["disabled", "mutual", "mutual"]).await;
+    Box::pin(assert_writes_continue(["disabled", "mutual", "mutual"])).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_continue_when_the_new_primary_disables_tls() {
-    assert_writes_continue(["mutual", "disabled", "disabled"]).await;
+    Box::pin(assert_writes_continue(["mutual", "disabled", "disabled"])).await;
 }

@@ -72,6 +72,7 @@ async fn start() -> (LoopbackCluster, NamedTempFile) {
         nodes: 3,
         flags: &[SMALL_SEGMENTS, "--bcrypt-cost=4", &flag],
         client_tls: &["mutual"; 3],
+        has_tables: true,
         ..ClusterSpec::default()
     };
     let started = LoopbackCluster::start_with(binary(), spec).await;

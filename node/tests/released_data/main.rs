@@ -6,11 +6,13 @@ mod support;
 
 use std::path::Path;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use etcd_client::{Client, ConnectOptions};
+use standby_store::engine::FjallEngine;
 use standby_testkit::Interface;
-use support::{Build, FOLLOWER, Node, PASSWORD, STANDALONE, hints, output};
+use support::{Build, FOLLOWER, Node, PASSWORD, STANDALONE, output};
 use tempfile::TempDir;
 
 struct Fixture {
@@ -80,7 +82,27 @@ impl Fixture {
         drop(node.process);
         let node = Node::start(self.build(), volume.path())?;
         assert_eq!(node.contents().await?, after_write);
+        // An upgrade alone must not rule out a rollback.
+        assert!(!FjallEngine::has_segments(&volume.path().join("engine")));
+        if self.interface == Interface::Etcd {
+            self.check_conversion().await?;
+        }
         Ok((volume, node))
+    }
+
+    async fn check_conversion(&self) -> Result<()> {
+        let volume = self.unpack("data.tar.gz")?;
+        let node = Node::start_with(self.build(), volume.path(), &["--format-level=5"])?;
+        let started = Instant::now();
+        while !FjallEngine::has_segments(&volume.path().join("engine")) {
+            assert!(started.elapsed() < Duration::from_mins(1), "no conversion");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        drop(node.process);
+        let node = Node::start(self.build(), volume.path())?;
+        assert_eq!(node.contents().await?, self.contents()?);
+        assert!(!volume.path().join("engine.damaged").exists());
+        Ok(())
     }
 
     /// Restores the archive, continues it from `node`, and verifies it.
@@ -141,7 +163,8 @@ async fn the_zeo_volume_and_archive_of_8fe2bd9_are_whole() -> Result<()> {
 #[tokio::test]
 async fn the_etcd_volume_and_archive_of_a22bd781_are_whole_with_hints_and_users() -> Result<()> {
     let fixture = Fixture::new("a22bd781/etcd", Interface::Etcd);
-    assert!(!hints(fixture.unpack("data.tar.gz")?.path())?.is_empty());
+    let volume = fixture.unpack("data.tar.gz")?;
+    assert!(volume.path().join("engine/1/hints").read_dir()?.count() > 0);
     fixture.check_with_users().await
 }
 

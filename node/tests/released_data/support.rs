@@ -2,7 +2,7 @@
 //! example, so that the fixture's expected contents come from the release that wrote it.
 
 use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
@@ -49,16 +49,6 @@ pub struct Build<'a> {
     pub interface: Interface,
     /// The name of the node, which its volume must have.
     pub node: &'a str,
-}
-
-/// The hint files of a volume.
-pub fn hints(data_dir: &Path) -> Result<Vec<PathBuf>> {
-    let mut find = Command::new("find");
-    let found = output(
-        find.arg(data_dir)
-            .args(["-path", "*/hints/*", "!", "-name", "new"]),
-    )?;
-    Ok(found.lines().map(PathBuf::from).collect())
 }
 
 impl Build<'_> {
@@ -116,6 +106,10 @@ pub struct Node {
 
 impl Node {
     pub fn start(build: Build<'_>, data_dir: &Path) -> Result<Self> {
+        Self::start_with(build, data_dir, &[])
+    }
+
+    pub fn start_with(build: Build<'_>, data_dir: &Path, flags: &[&str]) -> Result<Self> {
         let interface = build.interface;
         let [address, feed] = [free_port()?, free_port()?].map(|port| format!("127.0.0.1:{port}"));
         let process = Command::new(build.binary)
@@ -125,6 +119,7 @@ impl Node {
             .args((interface == Interface::Etcd).then_some("--auto-compaction-retention-ms=0"))
             .args(["--log-segment-bytes=4194304", "--data-dir"])
             .arg(data_dir)
+            .args(flags)
             .spawn()?;
         Ok(Self {
             process: Process(process),

@@ -42,12 +42,14 @@ pub const RESYNC_REPORTED_AFTER_MS: u64 = 1_000;
 /// How long the API server must refuse an object before the cluster is stalled. In a new namespace,
 /// quotas and pods are refused for a moment.
 pub const REFUSAL_STALLS_AFTER_MS: u64 = 2_000;
-/// The format level that every build supports, and at which every cluster starts.
+/// The format level that every build supports.
 pub const LEVEL_FIRST: u32 = 1;
 /// The format level that backups and restores need.
 pub const LEVEL_BACKUPS: u32 = 2;
 /// The format level of a cluster that follows, or has followed, another etcd.
 pub const LEVEL_MIRROR: u32 = 3;
+/// The format level at which etcd nodes store segments, and a new etcd cluster starts.
+pub const LEVEL_SEGMENTS: u32 = 5;
 /// The takeover grace period: how long a new operator waits for reports before failing over in a
 /// view that no node has confirmed.
 pub const TAKEOVER_GRACE_MS: u64 = 3_000;

@@ -116,6 +116,8 @@ fn take_storage(report: &mut v1::Report) -> StorageReport {
         data_bytes: report.data_bytes,
         importing: zeo.importing,
         mirroring: report.mirroring,
+        awaits_conversion: report.awaits_conversion,
+        converting: report.converting,
         pack_failure: Some(zeo.pack_failure).filter(|why| !why.is_empty()),
         tid_ahead_seconds: zeo.tid_ahead_seconds,
         scrub: report.scrub.take().map(scrub),

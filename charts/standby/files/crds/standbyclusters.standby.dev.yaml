@@ -920,6 +920,12 @@ spec:
                 - fieldPath: .nodePort
                   message: nodePort needs serviceType NodePort or LoadBalancer
                   rule: '!has(self.nodePort) || self.serviceType != ''ClusterIP'''
+              formatLevel:
+                description: Raises the format level to this, after which older node images cannot open the volumes. Level 5 converts etcd's data to segments, one node at a time. A new etcd cluster starts at 5.
+                format: int32
+                maximum: 5.0
+                minimum: 1.0
+                type: integer
               hibernated:
                 default: false
                 description: Stops all pods and keeps the volumes and the recorded view.

@@ -22,15 +22,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let scrub = ["scrub", "db", "--wait", "-n", &env.namespace];
     plugin.text(&scrub).await?;
     let file = match env.interface {
-        Interface::Etcd => {
-            // Moves the data from memory to a table.
-            db.targets_of_pods().await?[&name]
-                .long_timeout_client()
-                .await?
-                .defragment()
-                .await?;
-            "keyspaces/1/tables/"
-        }
+        Interface::Etcd => "/segments/",
         Interface::Zeo => ".blob",
     };
     let damaged = db.pvc(&fixture.standby).await?;

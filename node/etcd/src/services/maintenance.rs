@@ -168,7 +168,7 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
                 needed_bytes,
                 free_bytes,
             } => Err(Status::failed_precondition(format!(
-                "standby: defragmenting rewrites the live data, which needs {needed_bytes} bytes \
+                "standby: defragmenting copies live data, which needs {needed_bytes} bytes \
                  of disk space, but only {free_bytes} are available; use a larger volume"
             ))),
         }

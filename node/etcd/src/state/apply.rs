@@ -1,6 +1,7 @@
 //! Applies log entries. Each group of entries becomes one engine batch, which includes the position
 //! of the last entry.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -25,6 +26,9 @@ use crate::pb::etcdserverpb::{
     TxnRequest, TxnResponse,
 };
 
+/// A command and its caller.
+type Decoded = (Command, Option<Caller>);
+
 impl EtcdState {
     /// Applies entries to memory and the engine, stopping once the group reaches a size limit. The
     /// changes are not readable until the group is published.
@@ -48,11 +52,15 @@ impl EtcdState {
         self.sweep(&mut group);
         let mut outcomes = Vec::with_capacity(entries.len());
         let mut responses_bytes = 0;
+        let mut decoded = VecDeque::new();
         for (at, entry) in entries.iter().enumerate() {
-            if at.is_multiple_of(PREFETCH_ENTRIES) {
-                self.prefetch(&entries[at..], responses, &group);
+            if decoded.is_empty() {
+                decode_next(&entries[at..], &mut decoded);
+                let commands = decoded.iter().flatten().flatten();
+                self.prefetch(commands.map(|(command, _)| command), responses, &group);
             }
-            let outcome = self.apply_entry(entry, responses, &mut group)?;
+            let command = decoded.pop_front().flatten().transpose()?;
+            let outcome = self.apply_entry(entry, command, responses, &mut group)?;
             responses_bytes += outcome.response_bytes();
             outcomes.push(outcome);
             if responses_bytes >= RESPONSES_PER_APPLY_BYTES || group.is_full() {
@@ -102,6 +110,7 @@ impl EtcdState {
     fn apply_entry(
         &mut self,
         entry: &Entry,
+        command: Option<Decoded>,
         responses: Responses,
         group: &mut Group,
     ) -> Result<Outcome, MachineError> {
@@ -111,15 +120,12 @@ impl EtcdState {
             "entry {position} does not follow {}: entries must be applied exactly once, in order",
             self.applied
         );
-        let outcome = match entry.kind {
-            EntryKind::Open => {
+        let outcome = match command {
+            None => {
                 self.begin_history(entry, group)?;
                 Outcome::Opened
             }
-            EntryKind::Clock => Outcome::Opened,
-            EntryKind::Data => {
-                let (command, caller) = command::decode_with_caller(entry.payload.clone())
-                    .map_err(|error| undecodable(position, error.to_string()))?;
+            Some((command, caller)) => {
                 // Before `prepare`, which drops reads that need a permission.
                 match self.authorize(&command, caller.as_ref()) {
                     Ok(()) => self
@@ -271,6 +277,16 @@ impl EtcdState {
             group.batch.remove(records::record_key(rev));
         }
     }
+}
+
+/// Decodes the first entries, as many as are prefetched together. One without a command gives `None`.
+fn decode_next(entries: &[Entry], decoded: &mut VecDeque<Option<Result<Decoded, MachineError>>>) {
+    let decode = |entry: &Entry| {
+        let decoded = command::decode_with_caller(entry.payload.clone());
+        decoded.map_err(|error| undecodable(entry.position, error.to_string()))
+    };
+    let entries = entries.iter().take(PREFETCH_ENTRIES);
+    decoded.extend(entries.map(|entry| (entry.kind == EntryKind::Data).then(|| decode(entry))));
 }
 
 /// Decodes the new history recorded in an epoch's opening entry, if any.

@@ -6,6 +6,7 @@
 
 mod alarms;
 mod apply;
+mod convert;
 mod core;
 pub(crate) mod counters;
 mod etcd_file;
@@ -44,10 +45,11 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 use prost::Message as _;
 use standby_core::{Entry, EntryKind, Position};
-use standby_interface::{MachineError, Rebase, SnapshotSource, StateMachine};
+use standby_interface::{Conversion, MachineError, Rebase, SnapshotSource, StateMachine};
 use standby_store::engine::{Engine, EngineError};
 use standby_store::limits::ENGINE_RESYNC_RESERVE_BYTES;
 
+use self::convert::Converter;
 use self::core::{Core, Shared};
 use self::image::Image;
 use self::responses::Responses;
@@ -121,6 +123,7 @@ pub struct EtcdState {
     auth: Arc<AuthStore>,
     sink: Option<Arc<dyn EventSink>>,
     restore: snapshot::Restore,
+    converter: Converter,
     /// The state was dropped to make disk space for the restore in progress.
     discarded: bool,
     unloaded: Option<Unloaded>,
@@ -170,6 +173,7 @@ impl EtcdState {
             auth,
             sink: None,
             restore,
+            converter: Converter::default(),
             discarded: false,
             unloaded: None,
             to_follow: None,
@@ -357,11 +361,17 @@ impl StateMachine for EtcdState {
 
     fn clean_up(&mut self) -> Result<bool, MachineError> {
         if !self.shared.can_sweep() {
+            // The engine may have reclaimed space by itself.
+            self.shared.refresh_size();
             return Ok(false);
         }
         let (_, group) = self.apply_group(&[], Responses::Unwanted)?;
         self.publish(group);
         Ok(true)
+    }
+
+    fn convert(&mut self, may_start: bool) -> Conversion {
+        self.convert_engine(may_start)
     }
 
     fn checkpoint(&mut self) -> Result<Position, MachineError> {

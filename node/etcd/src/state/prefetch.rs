@@ -5,40 +5,43 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use standby_core::{Entry, EntryKind};
 use standby_store::engine::Engine;
 
 use super::index::Rev;
 use super::responses::Responses;
 use super::write::Group;
 use super::{EtcdState, EventSink, records};
-use crate::command::{self, Command};
-use crate::limits::{PREFETCH_ENTRIES, PREFETCH_SLOW_US, PREFETCH_THREADS_MAX};
+use crate::command::Command;
+use crate::limits::{PREFETCH_SLOW_US, PREFETCH_THREADS_MAX};
 use crate::pb::etcdserverpb::compare::CompareTarget;
 use crate::pb::etcdserverpb::request_op::Request;
+use crate::pb::etcdserverpb::{DeleteRangeRequest, PutRequest, TxnRequest};
 
 impl EtcdState {
-    /// Prefetches for the first of `entries`. It has no effect on their outcome.
-    pub(super) fn prefetch(&self, entries: &[Entry], responses: Responses, group: &Group) {
+    /// Prefetches for `commands`. It has no effect on their outcome.
+    pub(super) fn prefetch<'a>(
+        &self,
+        commands: impl Iterator<Item = &'a Command>,
+        responses: Responses,
+        group: &Group,
+    ) {
         if self.shared.space.used() <= group.memory.record_cache_bytes() as u64 {
             return;
         }
-        let sink = group.sink.as_deref().filter(|_| group.events.is_some());
-        let mut keys = Vec::new();
-        for entry in entries
-            .iter()
-            .take(PREFETCH_ENTRIES)
-            .filter(|it| it.kind == EntryKind::Data)
-        {
-            let decoded = command::decode_with_caller(entry.payload.clone());
-            let request = match decoded.map(|(command, _)| responses.prepare(command)) {
-                Ok(Command::Put(put)) => Request::RequestPut(put),
-                Ok(Command::DeleteRange(delete)) => Request::RequestDeleteRange(delete),
-                Ok(Command::Txn(txn)) => Request::RequestTxn(txn),
-                _ => continue,
-            };
-            add_read_keys(request, sink, &mut keys);
+        let mut reads = Reads {
+            sink: group.sink.as_deref().filter(|_| group.events.is_some()),
+            responds: matches!(responses, Responses::Wanted),
+            keys: Vec::new(),
+        };
+        for command in commands {
+            match command {
+                Command::Put(put) => reads.put(put),
+                Command::DeleteRange(delete) => reads.delete(delete),
+                Command::Txn(txn) => reads.txn(txn),
+                _ => {}
+            }
         }
+        let keys = reads.keys;
         let core = self.shared.core.read();
         let found = keys
             .iter()
@@ -52,30 +55,47 @@ impl EtcdState {
     }
 }
 
-/// Adds the keys whose records `request` reads if its compares hold. A range counts as its first key.
-fn add_read_keys(request: Request, sink: Option<&dyn EventSink>, keys: &mut Vec<Bytes>) {
-    let is_watched = |key| sink.is_some_and(|sink| sink.wants_previous(key));
-    let (is_read, key) = match request {
-        Request::RequestPut(ref put) => (
-            put.prev_kv || put.ignore_value || put.ignore_lease || is_watched(&put.key),
-            &put.key,
-        ),
-        Request::RequestDeleteRange(ref delete) => {
-            (delete.prev_kv || is_watched(&delete.key), &delete.key)
+/// The keys whose records commands read if their compares hold. A range counts as its first key.
+struct Reads<'a> {
+    sink: Option<&'a dyn EventSink>,
+    /// Whether a client waits for the responses.
+    responds: bool,
+    keys: Vec<Bytes>,
+}
+
+impl Reads<'_> {
+    fn change(&mut self, key: &Bytes, is_read: bool) {
+        if is_read || self.sink.is_some_and(|sink| sink.wants_previous(key)) {
+            self.keys.push(key.clone());
         }
-        Request::RequestRange(ref range) => (!range.count_only && !range.keys_only, &range.key),
-        Request::RequestTxn(txn) => {
-            let compares = txn.compare.into_iter();
-            let reading = compares
-                .filter(|it| matches!(it.target(), CompareTarget::Value | CompareTarget::Lease));
-            keys.extend(reading.map(|compare| compare.key));
-            for request in txn.success.into_iter().filter_map(|op| op.request) {
-                add_read_keys(request, sink, keys);
+    }
+
+    fn put(&mut self, put: &PutRequest) {
+        let is_read = (put.prev_kv && self.responds) || put.ignore_value || put.ignore_lease;
+        self.change(&put.key, is_read);
+    }
+
+    fn delete(&mut self, delete: &DeleteRangeRequest) {
+        self.change(&delete.key, delete.prev_kv && self.responds);
+    }
+
+    fn txn(&mut self, txn: &TxnRequest) {
+        let compares = txn.compare.iter();
+        let reading = compares
+            .filter(|it| matches!(it.target(), CompareTarget::Value | CompareTarget::Lease));
+        self.keys.extend(reading.map(|compare| compare.key.clone()));
+        for request in txn.success.iter().filter_map(|op| op.request.as_ref()) {
+            match request {
+                Request::RequestPut(put) => self.put(put),
+                Request::RequestDeleteRange(delete) => self.delete(delete),
+                Request::RequestTxn(txn) => self.txn(txn),
+                Request::RequestRange(range) => {
+                    let is_read = self.responds && !range.count_only && !range.keys_only;
+                    self.keys.extend(is_read.then(|| range.key.clone()));
+                }
             }
-            return;
         }
-    };
-    keys.extend(is_read.then(|| key.clone()));
+    }
 }
 
 /// Reads one record after the other while they come from memory, which is cheaper than a thread.

@@ -43,8 +43,8 @@ pub const HOT_KEYS_FROM: &[u8] = b"l";
 /// Where a restore stores its cursor until it finishes. It sorts after every key of the state.
 pub(crate) const RESTORE_CURSOR: &[u8] = b"\xffcursor";
 
-/// The fields of `mvccpb.KeyValue` that the index needs. Decoding skips the value. Hint files store
-/// only these, so another field needs a new version of their format.
+/// The fields of `mvccpb.KeyValue` that the index needs. Decoding skips the value. Summaries store
+/// only these, so another field needs a new version of the segments' format.
 #[derive(Message)]
 pub(super) struct Metadata {
     #[prost(bytes = "vec", tag = "1")]
@@ -65,7 +65,7 @@ pub(super) fn summarize(record: &[u8]) -> Vec<u8> {
 /// The engine's settings for this layout.
 pub(crate) fn engine_options() -> FjallOptions {
     FjallOptions {
-        position_keys: &[META_APPLIED, META_REVISION, RESTORE_CURSOR],
+        undo_keys: &[META_APPLIED, META_REVISION, RESTORE_CURSOR],
         summarize: Some(summarize),
         ..FjallOptions::with_hot_keys_from(HOT_KEYS_FROM)
     }

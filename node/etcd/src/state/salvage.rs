@@ -11,7 +11,7 @@ use std::path::Path;
 use bytes::Bytes;
 use prost::Message as _;
 use standby_core::Position;
-use standby_store::engine::{Batch, Engine as _, FjallEngine, Gap, Remains};
+use standby_store::engine::{Batch, Engine as _, FjallEngine, Gap, Reclaimed, Remains};
 
 use super::index::Rev;
 use super::records::{self, Metadata};
@@ -236,6 +236,11 @@ impl Salvage {
     pub fn write(&self, dir: &Path, applied: Position) -> io::Result<()> {
         let engine = FjallEngine::open(dir, &records::engine_options());
         let engine = engine.map_err(io::Error::other)?;
+        if self.remains.has_segments()
+            && engine.convert().map_err(io::Error::other)? != Reclaimed::Done
+        {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         let write = |batch| engine.write(batch).map_err(io::Error::other);
         let (mut batch, mut bytes) = (Batch::default(), 0);
         for pair in self.remains.pairs() {

@@ -158,7 +158,14 @@ impl Shared {
     pub fn reclaim_if_due(self: &Arc<Self>) {
         if self.is_due() {
             // If the queue is full, a queued merge will do the work.
-            let _ = self.reclaim(Self::is_due, |_| {});
+            let merge = |it: &Self| {
+                if it.is_due() {
+                    it.merge()
+                } else {
+                    Ok(Reclaimed::Done)
+                }
+            };
+            let _ = self.rewrite(merge, |_| {});
         }
     }
 
@@ -185,11 +192,17 @@ impl Shared {
         self.engine.retained_bytes().is_none() && merge_is_worthwhile(used, merged, capacity)
     }
 
-    /// Queues a merge on its own thread. It runs after earlier ones, if `wanted` still holds.
-    /// Returns whether `on_done` will be called, which it is not if the queue is full.
-    pub fn reclaim(
+    /// Runs `work` after any merge or conversion.
+    pub fn exclusively<T>(&self, work: impl FnOnce(&Self) -> T) -> T {
+        let _exclusive = self.space.merging.lock();
+        work(self)
+    }
+
+    /// Queues a merge or a conversion on its own thread. Returns whether `on_done` will be called,
+    /// which it is not if the queue is full.
+    pub fn rewrite(
         self: &Arc<Self>,
-        wanted: impl FnOnce(&Self) -> bool + Send + 'static,
+        rewrite: impl FnOnce(&Self) -> Result<Reclaimed, EngineError> + Send + 'static,
         on_done: impl FnOnce(Result<Reclaimed, EngineError>) + Send + 'static,
     ) -> bool {
         let threads = &self.space.threads;
@@ -199,14 +212,7 @@ impl Shared {
         }
         let shared = Arc::clone(self);
         let work = move || {
-            let outcome = {
-                let _exclusive = shared.space.merging.lock();
-                if wanted(&shared) {
-                    shared.merge()
-                } else {
-                    Ok(Reclaimed::Done)
-                }
-            };
+            let outcome = shared.exclusively(rewrite);
             shared.space.threads.fetch_sub(1, Ordering::Relaxed);
             on_done(outcome);
         };
@@ -218,7 +224,7 @@ impl Shared {
         started.is_ok()
     }
 
-    fn merge(&self) -> Result<Reclaimed, EngineError> {
+    pub fn merge(&self) -> Result<Reclaimed, EngineError> {
         let before_bytes = self.space.used();
         let outcome = self.engine.reclaim();
         match &outcome {

@@ -127,7 +127,7 @@ impl ReadView {
         let on_done = |outcome| {
             let _ = sender.send(outcome);
         };
-        if !self.shared.reclaim(|_| true, on_done) {
+        if !self.shared.rewrite(Shared::merge, on_done) {
             return Err(EtcdError::TooManyRequests);
         }
         Ok(receiver.await.map_err(|_| EtcdError::Stopped)??)

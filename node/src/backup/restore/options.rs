@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, ValueEnum};
 use standby_archive::{BaseId, Error, Result, StoreOptions};
-use standby_interface::cgroup_memory_limit;
 use standby_interface::units::parse_size;
+use standby_interface::{LEVEL_2, LEVEL_3, LEVEL_5, LEVEL_MAX, cgroup_memory_limit};
 use standby_mirror::SourceOptions;
 
 use crate::config::InterfaceName;
@@ -88,6 +88,12 @@ pub struct Options {
     /// Whether clients of the source notice the restore.
     #[arg(long, value_enum, ignore_case = true, default_value_t = Revisions::Jump)]
     pub(super) revisions: Revisions,
+
+    /// The new cluster's format level; at least 2, or 3 with --follow. Versions up to 0.2.0 cannot
+    /// open a level above 3. Default: 5 for etcd, and 2 for ZEO.
+    #[arg(long, value_name = "LEVEL",
+          value_parser = clap::value_parser!(u32).range(2..=i64::from(LEVEL_MAX)))]
+    format_level: Option<u32>,
 
     /// The node's --zeo-blob-dir, if it is run with one.
     #[arg(long, value_name = "DIR")]
@@ -173,6 +179,16 @@ impl Options {
             return Ok(());
         };
         Err(Error::configuration(refusal))
+    }
+
+    /// The format level of the new volume.
+    pub(super) fn level(&self) -> u32 {
+        let default = match self.interface {
+            InterfaceName::Etcd => LEVEL_5,
+            InterfaceName::Zeo => LEVEL_2,
+        };
+        let needed = if self.follow { LEVEL_3 } else { LEVEL_2 };
+        self.format_level.unwrap_or(default).max(needed)
     }
 
     pub(super) fn mark(&self) -> Option<u64> {

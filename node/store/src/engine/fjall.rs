@@ -1,6 +1,8 @@
-//! The production engine, built on the fjall LSM tree. Writes are not synced on the write path.
+//! The production engine. Writes are not synced on the write path.
 //!
-//! This module handles what fjall leaves to its user:
+//! Its [`database`] keeps the records either in [segments](super::segments) or in the tables of the
+//! fjall LSM tree, and the other keys always in fjall. This module handles what fjall leaves to its
+//! user; `docs/dev/engine.md` lists what that assumes.
 //! - Reads go through a snapshot, because plain reads can see a partly applied batch.
 //! - Keys written once in ascending order need no compaction, because their SST files do not
 //!   overlap. One frequently rewritten key would make every file overlap all later ones and cause
@@ -9,7 +11,6 @@
 //!   of the other. fjall syncs before a flush but also flushes memtables sealed after that sync. So
 //!   only this module rotates memtables: both together, after a sync, with writes blocked.
 //! - fjall halts writes when its merges fall behind. See [`backlog`].
-//! - Bulk writes skip fjall's journal. See [`bypass`].
 //! - fjall silently truncates a corrupt sealed journal. See [`journals`].
 //! - fjall deletes the data that a damaged manifest omits. See [`manifests`].
 //! - fjall cannot tell a torn active journal from a corrupt one. See [`active_journal`].
@@ -17,7 +18,6 @@
 //!   state with holes.
 //! - A resync writes to a separate database. See [`resync`].
 //! - A failed flush or merge makes every later write fail. See [`failure`].
-//! - fjall cannot list keys without reading their values. See [`hints`].
 //!
 //! A write can block indefinitely if flushing is stuck, so another thread must be able to report
 //! the stall.
@@ -25,9 +25,9 @@
 mod active_journal;
 mod backlog;
 mod batches;
-mod bypass;
+mod convert;
+mod database;
 mod failure;
-mod hints;
 mod image;
 mod journals;
 mod manifests;
@@ -45,21 +45,25 @@ use std::io;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use fjall::Snapshot;
 use parking_lot::{Mutex, RwLock};
 
 pub(super) use self::failure::WorkerFailure;
 use super::{Batch, Engine, EngineError, EngineSnapshot, Pair, PairIter, Reclaimed, Summarize};
 use crate::disk::sync_directory;
-use crate::limits::{ENGINE_CACHE_BYTES, ENGINE_MEMTABLE_BYTES, ENGINE_WORKERS};
+use crate::limits::{
+    ENGINE_CACHE_BYTES, ENGINE_MEMTABLE_BYTES, ENGINE_WORKERS, RECORD_SEGMENT_BYTES,
+};
 use crate::scrub::Scrubbable;
 
-use image::Image;
+use convert::Conversion;
+use database::Database;
 use resync::Resync;
 pub use salvage::{AfterBreak, Gap, Remains};
-use store::Store;
+pub(super) use salvage::{read_at, read_file};
+pub(super) use store::{Bounds, Store, open_files_max};
 
 const REMOVED_SUFFIX: &str = ".removed";
 
@@ -75,14 +79,25 @@ pub struct FjallOptions {
     /// First key of the hot keyspace. Keys below it are written once in ascending order; keys from
     /// it on are rewritten often. If it changes, the next open moves the affected keys.
     pub hot_keys_from: Option<&'static [u8]>,
-    /// The few hot keys that most batches overwrite, such as the applied position. A run of batches
-    /// that only put these and keys below `hot_keys_from` skips the journal, so a killed process
-    /// loses its unflushed part. Empty: every batch is journaled.
-    pub position_keys: &'static [&'static [u8]],
-    /// If set, tables of large values below `hot_keys_from` get hint files for [`Engine::summaries`].
+    /// The hot keys of which a journal of version 0.2.0 may have an undo record: an old value in the
+    /// main keyspace, which a start moves over the new one unless a table has a later change.
+    pub undo_keys: &'static [&'static [u8]],
+    /// Size in bytes at which a segment is sealed.
+    pub segment_bytes: u64,
+    /// If set, segments of large values get summaries for [`Engine::summaries`].
     pub summarize: Option<Summarize>,
-    /// Whether nothing could replace the data, so that the hints are used even after damage was found.
-    pub is_only_copy: bool,
+    /// Is called with damage that a collection finds in the background.
+    pub on_damage: Option<DamageHook>,
+}
+
+/// See [`FjallOptions::on_damage`].
+#[derive(Clone)]
+pub struct DamageHook(pub Arc<dyn Fn(&EngineError) + Send + Sync>);
+
+impl std::fmt::Debug for DamageHook {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("DamageHook")
+    }
 }
 
 impl FjallOptions {
@@ -103,9 +118,10 @@ impl Default for FjallOptions {
             memtable_bytes: ENGINE_MEMTABLE_BYTES,
             workers: ENGINE_WORKERS,
             hot_keys_from: None,
-            position_keys: &[],
+            undo_keys: &[],
+            segment_bytes: RECORD_SEGMENT_BYTES,
             summarize: None,
-            is_only_copy: false,
+            on_damage: None,
         }
     }
 }
@@ -114,10 +130,14 @@ impl Default for FjallOptions {
 pub struct FjallEngine {
     dir: PathBuf,
     options: FjallOptions,
-    /// The database that serves reads and writes.
-    current: RwLock<Arc<Store>>,
-    /// The database that a resync is writing to replace `current`.
+    /// The database that a resync is writing to replace `current`. Locked first.
     resync: Mutex<Option<Resync>>,
+    /// Held during each write.
+    conversion: Mutex<Conversion>,
+    /// The database that serves reads and writes.
+    current: RwLock<Database>,
+    /// Whether new databases get segments.
+    uses_segments: AtomicBool,
 }
 
 impl std::fmt::Debug for FjallEngine {
@@ -132,12 +152,12 @@ fn engine_error(error: fjall::Error) -> EngineError {
     EngineError(Box::new(error))
 }
 
-fn io_error(error: io::Error) -> EngineError {
+pub(super) fn io_error(error: io::Error) -> EngineError {
     EngineError(Box::new(error))
 }
 
 /// The I/O errors that corrupt data causes.
-const CORRUPT_KINDS: [io::ErrorKind; 4] = [
+pub(super) const CORRUPT_KINDS: [io::ErrorKind; 4] = [
     io::ErrorKind::InvalidData,
     io::ErrorKind::UnexpectedEof,
     io::ErrorKind::NotFound,
@@ -178,8 +198,10 @@ impl FjallEngine {
         Ok(Self {
             dir: dir.to_owned(),
             options: options.clone(),
-            current: RwLock::new(Arc::new(current)),
             resync: Mutex::new(resync),
+            conversion: Mutex::default(),
+            uses_segments: AtomicBool::new(current.segments.is_some()),
+            current: RwLock::new(current),
         })
     }
 
@@ -187,6 +209,13 @@ impl FjallEngine {
     #[must_use]
     pub fn exists(dir: &Path) -> bool {
         matches!(resync::current(dir), Ok(Some(_)))
+    }
+
+    /// Whether the engine in `dir` keeps its records in segments.
+    #[must_use]
+    pub fn has_segments(dir: &Path) -> bool {
+        let current = resync::current(dir).ok().flatten();
+        current.is_some_and(|number| database::has_segments(&dir.join(number.to_string())))
     }
 
     /// Atomically removes the engine in `dir`, which must not be open.
@@ -216,8 +245,12 @@ impl FjallEngine {
         to.parent().map_or(Ok(()), sync_directory).map_err(io_error)
     }
 
+    fn database(&self) -> Database {
+        self.current.read().clone()
+    }
+
     fn store(&self) -> Arc<Store> {
-        Arc::clone(&self.current.read())
+        self.database().store
     }
 }
 
@@ -245,78 +278,53 @@ fn finish_removal(dir: &Path) -> io::Result<()> {
     }
 }
 
-fn read<'a>(store: Arc<Store>, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'a> {
-    let snapshot = store.database.snapshot();
-    let pairs = store.keyspaces.range(&snapshot, (from, to));
-    keeping(store, pairs)
-}
-
-/// Keeps `store`, and so its files, alive for as long as the iterator exists.
-fn keeping(store: Arc<Store>, pairs: PairIter<'_>) -> PairIter<'_> {
-    Box::new(pairs.inspect(move |_| {
-        let _keep_alive = &store;
-    }))
-}
-
 impl Engine for FjallEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        let store = self.store();
-        store.get(key).inspect_err(|error| {
-            if error.is_corruption() {
-                store.discard_hints();
-            }
-        })
+        self.database().get(key)
     }
 
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
-        read(self.store(), from, to)
+        self.database().range((from, to), false)
     }
 
     fn summaries(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
-        let store = self.store();
-        match store.summaries((from, to)) {
-            Some(pairs) => keeping(store, pairs),
-            None => read(store, from, to),
-        }
+        self.database().range((from, to), true)
     }
 
     fn last(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<Pair>, EngineError> {
-        let store = self.store();
-        store.keyspaces.last(&store.database.snapshot(), (from, to))
+        self.database().last((from, to))
     }
 
     fn write(&self, batch: Batch) -> Result<(), EngineError> {
-        let store = self.store();
-        store.write(&batch).map_err(|it| store.write_failed(it))
+        let mut conversion = self.conversion.lock();
+        conversion.note(&batch)?;
+        let written = self.database().write(batch);
+        written.inspect_err(|_| conversion.cancel())
     }
 
     fn persist(&self) -> Result<(), EngineError> {
-        let store = self.store();
-        store.persist().map_err(|it| store.write_failed(it))
+        self.database().persist()
     }
 
     fn is_backlogged(&self) -> bool {
-        self.store().is_backlogged()
+        let Database { segments, store } = self.database();
+        segments.is_none() && store.is_backlogged()
     }
 
     fn durable_position(&self, key: &[u8]) -> Option<Bytes> {
-        self.store().durable_position(key)
+        self.database().segments?.durable_position(key)
     }
 
     fn snapshot(&self) -> Box<dyn EngineSnapshot> {
-        let store = self.store();
-        Box::new(FjallSnapshot {
-            snapshot: store.database.snapshot(),
-            store,
-        })
+        self.database().snapshot()
     }
 
     fn image(&self) -> Box<dyn EngineSnapshot> {
-        Box::new(Image::of(self.store()))
+        self.database().image()
     }
 
     fn files(&self) -> Option<Box<dyn Scrubbable>> {
-        Some(Box::new(scrub::Tables(self.store())))
+        Some(self.database().files())
     }
 
     fn begin_resync(&self) -> Result<(), EngineError> {
@@ -324,12 +332,12 @@ impl Engine for FjallEngine {
     }
 
     fn write_resync(&self, batch: Batch) -> Result<(), EngineError> {
-        self.write_resync_store(&batch)
+        self.write_resync_store(batch)
     }
 
     fn resync_range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
         match self.resync_store() {
-            Some(store) => read(store, from, to),
+            Some(database) => database.range((from, to), false),
             None => Box::new(std::iter::empty()),
         }
     }
@@ -339,8 +347,8 @@ impl Engine for FjallEngine {
     }
 
     fn discard_current(&self) {
-        if let Some(store) = self.resync_store() {
-            self.replace(store);
+        if let Some(database) = self.resync_store() {
+            self.replace(database);
         }
     }
 
@@ -349,7 +357,11 @@ impl Engine for FjallEngine {
     }
 
     fn disk_bytes(&self) -> u64 {
-        self.store().disk_bytes()
+        self.database().disk_bytes()
+    }
+
+    fn retained_bytes(&self) -> Option<u64> {
+        Some(self.database().segments?.retained_bytes())
     }
 
     fn free_bytes(&self) -> u64 {
@@ -358,18 +370,15 @@ impl Engine for FjallEngine {
     }
 
     fn reclaim(&self) -> Result<Reclaimed, EngineError> {
-        self.store().merge_all()
+        self.database().reclaim()
     }
-}
 
-/// Field order matters: the snapshot must be dropped before the store.
-struct FjallSnapshot {
-    snapshot: Snapshot,
-    store: Arc<Store>,
-}
+    fn use_segments(&self) -> bool {
+        self.uses_segments.store(true, Ordering::Relaxed);
+        self.database().segments.is_none()
+    }
 
-impl EngineSnapshot for FjallSnapshot {
-    fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
-        self.store.keyspaces.range(&self.snapshot, (from, to))
+    fn convert(&self) -> Result<Reclaimed, EngineError> {
+        self.convert_current()
     }
 }

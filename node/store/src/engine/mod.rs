@@ -1,5 +1,5 @@
-//! The ordered key-value engine under the state machine: fjall in production, a `BTreeMap` in
-//! tests.
+//! The ordered key-value engine under the state machine: fjall and [segments] in production, a
+//! `BTreeMap` in tests.
 //!
 //! An engine is a materialized view of the log. Writes are atomic, but durable only after
 //! [`Engine::persist`]. Writes lost in a crash are replayed from the log.
@@ -7,8 +7,9 @@
 mod fjall;
 #[cfg(feature = "memory-engine")]
 mod memory;
+mod segments;
 
-pub use self::fjall::{AfterBreak, FjallEngine, FjallOptions, Gap, Remains};
+pub use self::fjall::{AfterBreak, DamageHook, FjallEngine, FjallOptions, Gap, Remains};
 #[cfg(feature = "memory-engine")]
 pub use memory::{Content, MemoryEngine};
 
@@ -27,7 +28,7 @@ impl EngineError {
     /// Whether stored data is corrupt. Retrying will not help; the engine must be rebuilt.
     #[must_use]
     pub fn is_corruption(&self) -> bool {
-        fjall::is_corruption(&*self.0)
+        self.0.is::<segments::Damaged>() || fjall::is_corruption(&*self.0)
     }
 
     /// Whether an earlier write failed, perhaps in the background, and damage is not known as its cause.
@@ -45,7 +46,7 @@ pub type Pair = (Bytes, Bytes);
 pub type PairIter<'a> = Box<dyn Iterator<Item = Result<Pair, EngineError>> + Send + 'a>;
 
 /// Reduces a value to the part that a start needs. Summaries are stored, so a change of the result
-/// needs a new version of the hint format.
+/// needs a new version of the segments' format.
 pub type Summarize = fn(&[u8]) -> Vec<u8>;
 
 /// Changes that are applied atomically.
@@ -67,14 +68,14 @@ impl Batch {
     }
 }
 
-/// The result of [`Engine::reclaim`].
+/// The result of [`Engine::reclaim`] or [`Engine::convert`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reclaimed {
     /// The space of deleted pairs was freed.
     Done,
     /// The disk has too little free space to rewrite the live data.
     InsufficientSpace {
-        /// Size of the live data in bytes.
+        /// The bytes that the rewrite needs.
         needed_bytes: u64,
         /// Free bytes that the rewrite may use.
         free_bytes: u64,
@@ -117,8 +118,7 @@ pub trait Engine: Send + Sync + 'static {
         false
     }
 
-    /// A value that one of the [position keys](FjallOptions::position_keys) has had, and whose batch
-    /// is known to be durable. It costs no I/O.
+    /// A value that a hot key has had, and whose batch is known to be durable. It costs no I/O.
     fn durable_position(&self, _key: &[u8]) -> Option<Bytes> {
         None
     }
@@ -173,9 +173,21 @@ pub trait Engine: Send + Sync + 'static {
     /// Free bytes on the disk.
     fn free_bytes(&self) -> u64;
 
-    /// Reclaims the space of deleted pairs. This is slow and needs free space equal to the live
-    /// data. Reads and writes continue. Calls must not overlap.
+    /// Reclaims the space of deleted pairs. This is slow, and tables need free space equal to the
+    /// live data. Reads and writes continue. Calls must not overlap.
     fn reclaim(&self) -> Result<Reclaimed, EngineError>;
+
+    /// Makes later resyncs write segments, which versions up to 0.2.0 cannot read. Returns whether
+    /// the current contents still need [`Engine::convert`].
+    fn use_segments(&self) -> bool {
+        false
+    }
+
+    /// Copies the current contents from tables to segments, and switches to those. It runs like
+    /// [`Engine::reclaim`], and must not overlap with it. A failure or a crash leaves the tables.
+    fn convert(&self) -> Result<Reclaimed, EngineError> {
+        Ok(Reclaimed::Done)
+    }
 }
 
 /// Whether no key can lie between the bounds, including when they are reversed.

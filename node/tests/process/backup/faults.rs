@@ -93,7 +93,7 @@ async fn a_base_of_a_full_volume_leaves_the_node_running<W: Workload>() {
         .expect("start");
     cluster.enable_backups().await.expect("push");
     cluster
-        .wait(0, "level 2", |it| it.level == 2)
+        .wait(0, "level 2", |it| it.level >= 2)
         .await
         .expect("stored");
     let mut writer = client::<W>(&cluster, 0).await;

@@ -111,7 +111,7 @@ pub async fn moves_under_load(program: &Path) -> Result<()> {
     let scrubbed = cluster.scrub("pass", 1 << 30).await?;
     assert!(scrubbed.iter().all(|it| it.findings.is_empty()));
     let (mut target, report) = (root(&cluster).await?, cluster.fresh_report(0).await?);
-    assert_eq!((report.mirroring, report.level), (true, 3));
+    assert_eq!((report.mirroring, report.level), (true, 5));
     assert_fails(target.put("a", "", None).await, MIRRORING);
     assert_fails(target.get("a", None).await, MIRRORING);
     assert_fails(target.lease_keep_alive(session).await, MIRRORING);

@@ -10,10 +10,24 @@ use standby_testkit::{ClusterSpec, LoopbackCluster, Mirror, RealEtcd, programs};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use super::{
-    FOLLOW, assert_fails, contents, follow, one_member, put, restore, start_on, write_mixed,
-};
+use super::{assert_fails, contents, one_member, put, restore, start_on, write_mixed};
 use crate::support::{binary, take_over};
+
+/// At the level of version 0.2.0, a forced cutover must ask for a higher one.
+const FOLLOW: &[&str] = &[
+    "--follow",
+    "--revisions=keep",
+    "--cluster-id=loopback",
+    "--format-level=3",
+];
+
+async fn follow(
+    etcd: &RealEtcd,
+    nodes: usize,
+    flags: &[&str],
+) -> Result<(LoopbackCluster, Mirror)> {
+    super::follow_with(etcd, FOLLOW, nodes, flags).await
+}
 
 /// Waits until the mirror is stuck in `phase` for `reason`, without an answer.
 async fn stuck(mirror: &Mirror, phase: MirrorPhase, reason: &str) -> Result<()> {

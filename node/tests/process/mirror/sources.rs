@@ -44,7 +44,7 @@ async fn import_copies_a_running_etcd_and_restore_clones_the_copy() -> Result<()
         contents(&mut clone.client(0).await).await?,
         contents(&mut source).await?
     );
-    assert_eq!(clone.fresh_report(0).await?.level, 2);
+    assert_eq!(clone.fresh_report(0).await?.level, 5);
     Ok(())
 }
 

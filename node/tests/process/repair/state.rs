@@ -18,7 +18,7 @@ const LARGE_KEYS: u64 = 20;
 fn release_log<W: Workload>(data: &Path, id: &NodeId) -> PathBuf {
     damage_log(data);
     assert_says(&repair(data, id, "").expect("repaired"), "without loss");
-    data.join(W::ENGINE_DIR).join("1")
+    database(&data.join(W::ENGINE_DIR))
 }
 
 /// Flips a bit in each of the files in `dir` that contain `text`, and returns their number.
@@ -46,7 +46,20 @@ fn large_value(key: u64) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn damaged_etcd_table_loses_only_its_block() {
-    let mut cluster = start::<Client>(2).await;
+    Box::pin(damaged_etcd_value_is_the_only_loss(
+        true,
+        "keyspaces/1/tables",
+    ))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn damaged_etcd_segment_loses_only_its_record() {
+    Box::pin(damaged_etcd_value_is_the_only_loss(false, "segments")).await;
+}
+
+async fn damaged_etcd_value_is_the_only_loss(has_tables: bool, values_dir: &str) {
+    let mut cluster = start_in_layout::<Client>(2, &[SMALL_SEGMENTS], has_tables).await;
     let mut writer = client::<Client>(&cluster, 0).await;
     for key in 0..LARGE_KEYS {
         writer.create(key, large_value(key)).await.expect("written");
@@ -58,8 +71,8 @@ async fn damaged_etcd_table_loses_only_its_block() {
     let data = cluster.node(1).data_dir().to_owned();
     let database = release_log::<Client>(&data, &id);
     write_to_log_only::<Client>(&mut cluster, &data, LARGE_KEYS..LARGE_KEYS + 2).await;
-    // Key 7 has revision 9. The journal has it too, unless the disk had space for the bypass.
-    assert!(damage_text(&database.join("keyspaces/1/tables"), b"<7>") > 0);
+    // Key 7 has revision 9. A table's value is also in the journal.
+    assert!(damage_text(&database.join(values_dir), b"<7>") > 0);
     damage_text(&database, b"<7>");
 
     let before = replaceable(&data);
@@ -69,7 +82,17 @@ async fn damaged_etcd_table_loses_only_its_block() {
     assert!(before == replaceable(&data), "the volume was changed");
     let report = repair(&data, &id, ACCEPT_AUTH_OFF).expect("repaired");
     assert_says(&report, "old-engine.damaged");
-    assert!(data.join("old-engine.damaged/1/version").exists());
+    assert!(
+        super::database(&data.join("old-engine.damaged"))
+            .join("version")
+            .exists()
+    );
+    assert_eq!(
+        super::database(&data.join("engine"))
+            .join("segments")
+            .exists(),
+        !has_tables
+    );
     assert_says(&repair(&data, &id, "").expect("run"), "nothing to repair");
 
     force_promotion(&mut cluster, &id).await;
@@ -94,17 +117,26 @@ async fn damaged_etcd_table_loses_only_its_block() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn log_fills_in_for_a_damaged_etcd_journal() {
-    let (mut cluster, data, id) = only_copy::<Client>().await;
-    let database = release_log::<Client>(&data, &id);
-    serve_alone(&mut cluster, 1).await;
-    create_all(&mut client::<Client>(&cluster, 1).await, KEYS..2 * KEYS).await;
-    shut_down(&mut cluster, 1);
-    assert_eq!(damage_text(&database, &value(KEYS + 1)), 1);
+    for has_tables in [true, false] {
+        let (mut cluster, data, id) = only_copy_in::<Client>(has_tables).await;
+        let database = release_log::<Client>(&data, &id);
+        serve_alone(&mut cluster, 1).await;
+        create_all(&mut client::<Client>(&cluster, 1).await, KEYS..2 * KEYS).await;
+        shut_down(&mut cluster, 1);
+        // With segments, the last checkpoint has the revision.
+        let revision = (2 * KEYS + 1).to_be_bytes();
+        let text = if has_tables {
+            value(KEYS + 1)
+        } else {
+            [&b"mrevision"[..], &revision].concat()
+        };
+        assert_eq!(damage_text(&database, &text), 1);
 
-    assert_start_advises_repair(&mut cluster).await;
-    assert_says(&repair(&data, &id, "").expect("repaired"), "without loss");
-    serve_alone(&mut cluster, 1).await;
-    assert_holds::<Client>(&cluster, 1, 2 * KEYS).await;
+        assert_start_advises_repair(&mut cluster).await;
+        assert_says(&repair(&data, &id, "").expect("repaired"), "without loss");
+        serve_alone(&mut cluster, 1).await;
+        assert_holds::<Client>(&cluster, 1, 2 * KEYS).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -125,7 +157,7 @@ async fn damaged_etcd_manifest_keeps_every_key() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_lease_is_granted_again_and_auth_goes_off_only_by_request() {
     for (lost, stays_on) in [(&b"l\0\0\0\0\0\0\0\x2a"[..], true), (b"authEnabled", false)] {
-        let mut cluster = start::<Client>(2).await;
+        let mut cluster = start_in_layout::<Client>(2, &[SMALL_SEGMENTS], true).await;
         cluster.raise_level().await.expect("raise the level");
         let mut admin = client::<Client>(&cluster, 0).await;
         let lease = etcd_client::LeaseGrantOptions::new().with_id(42);

@@ -182,6 +182,11 @@ pub struct StandbyClusterSpec {
     pub deletion_protection: bool,
     /// The persistent volume of each node.
     pub storage: Storage,
+    /// Raises the format level to this, after which older node images cannot open the volumes.
+    /// Level 5 converts etcd's data to segments, one node at a time. A new etcd cluster starts at 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 5))]
+    pub format_level: Option<i32>,
     /// Background verification of every copy.
     #[serde(default)]
     pub scrub: Scrub,
@@ -278,6 +283,7 @@ impl StandbyClusterSpec {
             maintenance_wave: None,
             hibernated: false,
             deletion_protection: false,
+            format_level: None,
             storage,
             scrub: Scrub::default(),
             resources: Resources::default(),

@@ -249,13 +249,15 @@ fn desired(cluster: &ValidatedCluster) -> DesiredResources {
         storage_class: cluster.storage.storage_class_name.clone(),
         storage_class_exists: None,
         interface: cluster.interface,
-        level: if cluster.backups == Backups::default() {
-            limits::LEVEL_FIRST
-        } else if cluster.backups.followed().is_some() {
-            limits::LEVEL_MIRROR
-        } else {
-            limits::LEVEL_BACKUPS
-        },
+        level: cluster
+            .format_level
+            .max(if cluster.backups == Backups::default() {
+                limits::LEVEL_FIRST
+            } else if cluster.backups.followed().is_some() {
+                limits::LEVEL_MIRROR
+            } else {
+                limits::LEVEL_BACKUPS
+            }),
         ..DesiredResources::default()
     };
     desired.set_pod_specs(cluster);

@@ -198,6 +198,10 @@ pub struct NodeReport {
 
 /// What needs attention in a node's database.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[allow(
+    clippy::struct_excessive_bools,
+    reason = "mirrors the control protocol"
+)]
 pub struct StorageReport {
     /// The volume has too few inodes left for more blobs.
     pub inodes_low: bool,
@@ -205,6 +209,10 @@ pub struct StorageReport {
     pub importing: bool,
     /// The state follows another etcd, so the node refuses clients' writes.
     pub mirroring: bool,
+    /// The node waits for its turn to convert its state to segments.
+    pub awaits_conversion: bool,
+    /// The node is converting its state to segments.
+    pub converting: bool,
     /// Why this process's last pack failed, if it did.
     pub pack_failure: Option<String>,
     /// How far the last transaction ID is ahead of the node's clock. Zero within normal clock skew.

@@ -1,11 +1,13 @@
 //! Version gates: raises the format level, and reports nodes that cannot do what they are asked.
 
+use standby_api::v1alpha1::Interface;
 use standby_api::v1alpha1::reasons::EventReason;
 use standby_core::View;
 
 use super::planner::Planner;
 use crate::health::compatibility::mismatches;
-use crate::model::{NodeFacts, Observation, Precondition};
+use crate::limits::LEVEL_SEGMENTS;
+use crate::model::{NodeFacts, NodeReport, Observation, Precondition};
 use crate::rules::rollout;
 
 impl Planner<'_> {
@@ -38,6 +40,20 @@ impl Planner<'_> {
             };
             let why = format!("{what}: {cause} needs it, and every node supports it");
             self.record(next, Precondition::View(view.clone()), &why);
+        }
+    }
+
+    /// Starts a new etcd cluster with segments, unless its image predates them.
+    pub(super) fn raise_first_level(&mut self) {
+        let observation = self.ctx.observation;
+        let is_ready = |it: &NodeReport| {
+            it.supports_level(LEVEL_SEGMENTS) && !rollout::is_outdated(observation, &it.node.name)
+        };
+        if observation.cluster.desired.interface == Interface::Etcd
+            && observation.level() < LEVEL_SEGMENTS
+            && observation.live_reports().all(is_ready)
+        {
+            self.plan.raised_level = Some(LEVEL_SEGMENTS);
         }
     }
 

@@ -7,7 +7,7 @@ use standby_core::{Epoch, NodeId, View};
 use super::feed::{self, FeedConfig};
 use super::round::Round;
 use crate::limits::LEVEL_FIRST;
-use crate::model::Action;
+use crate::model::{Action, Observation};
 use crate::resources::view::loss_summary;
 use crate::rules::repair;
 use crate::rules::site::own_nodes;
@@ -23,6 +23,8 @@ pub struct NodeCommands {
     pub previous_stopped: bool,
     /// The recorded format level, unless it is still the first.
     pub level: Option<u32>,
+    /// The node that may start to convert its state to segments.
+    pub may_convert: Option<String>,
     /// The name and IP address of every candidate, or node of a replica cluster, that has one.
     pub peers: Vec<(String, String)>,
     /// Each node's part in the feed. A node that is not listed closes its feed port.
@@ -77,6 +79,7 @@ impl NodeCommands {
             await_nodes,
             previous_stopped,
             level: Some(observation.level()).filter(|level| *level > LEVEL_FIRST),
+            may_convert: next_to_convert(observation),
             peers,
             step_down,
         })
@@ -98,6 +101,22 @@ impl NodeCommands {
             step_down: step_down.map(|(_, epoch)| *epoch),
         }
     }
+}
+
+/// Nodes convert one at a time, and the primary last, because the copy competes with its writes.
+fn next_to_convert(observation: &Observation) -> Option<String> {
+    let reports = || {
+        observation
+            .all_nodes()
+            .filter_map(|(_, facts)| facts.live())
+    };
+    if reports().any(|it| it.storage.converting) {
+        return None;
+    }
+    let primary = observation.view().map(|view| &view.primary);
+    let waiting = reports().filter(|it| it.storage.awaits_conversion);
+    let next = waiting.min_by_key(|it| primary == Some(&it.node))?;
+    Some(next.node.name.clone())
 }
 
 /// The current commands for one node. They are sent when they change, at the start of a session, and periodically.

@@ -199,6 +199,7 @@ fn assemble(
         interface_options: checked.interface_options,
         hibernated: spec.hibernated,
         protected: spec.deletion_protection,
+        format_level: spec.format_level.map_or(0, |it| it.try_into().unwrap_or(0)),
         operator_namespace: settings.operator_namespace.clone(),
         version: settings.version.clone(),
     }

@@ -144,6 +144,8 @@ pub struct ValidatedCluster {
     pub hibernated: bool,
     /// `spec.deletionProtection`: the PVCs and the CAs have no owner, and so outlive the cluster.
     pub protected: bool,
+    /// The format level that the spec asks for, or zero.
+    pub format_level: u32,
     /// The namespace the operator runs in.
     pub operator_namespace: String,
     /// The operator's version.

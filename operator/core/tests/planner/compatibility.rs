@@ -180,3 +180,18 @@ fn an_upgrade_keeps_a_volume_whose_class_differs_from_an_unchanged_spec() {
         );
     }
 }
+
+#[test]
+fn new_etcd_cluster_starts_with_segments_if_every_node_supports_them() {
+    let first_level = |mut observation: Observation, levels: [u32; 3]| {
+        for (serial, level) in (1..).zip(levels) {
+            observation.report_of(serial).capabilities.level_max = level;
+        }
+        let plan = planned(&observation);
+        assert_eq!(plan.phase, Phase::FirstView);
+        plan.raised_level
+    };
+    assert_eq!(first_level(observed(None), [5, 5, 5]), Some(5));
+    assert_eq!(first_level(observed(None), [5, 5, 3]), None);
+    assert_eq!(first_level(observed_zeo(None), [5, 5, 5]), None);
+}

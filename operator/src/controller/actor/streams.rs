@@ -91,6 +91,7 @@ fn push_view(cluster: &ValidatedCluster, commands: &NodeCommands, node: &str) ->
         peers: commands.peers.iter().map(peer).collect(),
         client_url: client_url(&format!("{service}.{}.svc", cluster.namespace)),
         level: commands.level.unwrap_or_default(),
+        may_convert: commands.may_convert.as_deref() == Some(node),
         feed: commands.feed.get(node).map(feed_config),
         scrub: Some(v1::ScrubConfig {
             interval_seconds: cluster.scrub.interval_seconds,

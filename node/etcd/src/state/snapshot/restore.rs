@@ -56,6 +56,11 @@ impl Restore {
         cursor.encode_to_vec().into()
     }
 
+    /// Whether anything of a snapshot is held.
+    pub const fn is_unfinished(&self) -> bool {
+        self.cursor.is_some() || self.attempt.is_some()
+    }
+
     /// Ends the current attempt, and keeps what can be resumed from.
     pub fn suspend(&mut self, engine: &dyn Engine) {
         self.attempt = None;

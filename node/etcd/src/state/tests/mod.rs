@@ -4,7 +4,6 @@ mod backup;
 mod concurrent;
 mod crash;
 mod data_loss;
-mod hints;
 mod history;
 mod interrupted;
 mod limits;
@@ -16,6 +15,7 @@ mod restore;
 mod resume;
 mod scale;
 mod semantics;
+mod summaries;
 
 use std::sync::Arc;
 

@@ -100,7 +100,9 @@ fn restarted_receiver_resumes_and_keeps_its_old_state_until_then() {
     let dir = tempfile::tempdir().unwrap();
     let open = || {
         let options = crate::state::engine_options();
-        Machine::on(Arc::new(FjallEngine::open(dir.path(), &options).unwrap()))
+        let engine = FjallEngine::open(dir.path(), &options).unwrap();
+        engine.use_segments();
+        Machine::on(Arc::new(engine))
     };
     let (from, mut to) = (source(), open());
     to.put(put("old", "content")).unwrap();

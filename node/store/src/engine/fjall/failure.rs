@@ -9,6 +9,7 @@ use std::io;
 use fjall::{Keyspace, PersistMode};
 use parking_lot::Mutex;
 
+use super::database::Database;
 use super::store::Store;
 use super::{CORRUPT_KINDS, FjallEngine, io_error};
 use crate::engine::EngineError;
@@ -61,7 +62,7 @@ pub(super) fn record_failures() {
 
 impl Store {
     /// Handles the error of a write, and names the cause of a poisoned database.
-    pub(super) fn write_failed(&self, error: EngineError) -> EngineError {
+    pub fn write_failed(&self, error: EngineError) -> EngineError {
         let is_full = self.disk().is_ok_and(|disk| {
             disk.free_bytes < ENGINE_FLUSH_FREE_BYTES || disk.inodes.are_exhausted()
         });
@@ -69,8 +70,6 @@ impl Store {
             let message = "the disk filled up during a flush or merge";
             return io_error(io::Error::new(io::ErrorKind::StorageFull, message));
         }
-        // A merge that meets damage fails later writes in the same way.
-        self.discard_hints();
         let failure = FAILURE_LOG.0.lock().clone().filter(|_| error.is_poisoned());
         failure.map_or(error, |failure| EngineError(Box::new(failure)))
     }
@@ -81,7 +80,9 @@ impl FjallEngine {
     /// buffer, which can itself fail on a completely full disk.
     #[must_use]
     pub fn is_poisoned(&self) -> bool {
-        self.store().database.persist(PersistMode::Buffer).is_err()
+        let Database { segments, store } = self.database();
+        segments.is_some_and(|it| it.is_poisoned())
+            || store.database.persist(PersistMode::Buffer).is_err()
     }
 
     /// The size of the partial and obsolete tables, which the next open removes.

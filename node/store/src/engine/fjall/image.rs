@@ -172,13 +172,7 @@ fn merged(
     bounds: &Bounds,
     before: SeqNo,
 ) -> impl Iterator<Item = Result<Pair, EngineError>> + 'static {
-    newest_pairs(runs.iter().map(|run| read(run, bounds, before)).collect())
-}
-
-/// Merges sorted changes into each key's newest pair.
-pub(super) fn newest_pairs(
-    runs: Vec<BoxedIterator<'static>>,
-) -> impl Iterator<Item = Result<Pair, EngineError>> {
+    let runs = runs.iter().map(|run| read(run, bounds, before)).collect();
     let newest = MvccStream::new(Merger::new(runs));
     newest.filter_map(|item| match item {
         Ok(item) if item.is_tombstone() => None,

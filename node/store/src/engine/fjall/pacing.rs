@@ -2,7 +2,6 @@
 //! fjall's only hook inside a merge is a compaction filter, and this one keeps every item.
 
 use std::fs::{self, File};
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
@@ -14,14 +13,14 @@ use crate::limits::{ENGINE_MERGE_SYNC_BYTES, ENGINE_WORKERS};
 
 #[derive(Clone, Default)]
 pub(super) struct Pacing {
-    /// The directory of the tables, which is known only once the keyspace is open.
-    tables: Arc<OnceLock<PathBuf>>,
+    /// The keyspace's directory, which is known only once it is open.
+    keyspace: Arc<OnceLock<PathBuf>>,
     unsynced_bytes: usize,
 }
 
 impl Pacing {
     pub fn start(&self, keyspace: &Path) {
-        self.tables.get_or_init(|| keyspace.join("tables"));
+        self.keyspace.get_or_init(|| keyspace.to_owned());
     }
 }
 
@@ -39,24 +38,26 @@ impl CompactionFilter for Pacing {
     fn filter_item(&mut self, item: ItemAccessor<'_>, _: &Context) -> CompactionFilterResult {
         self.unsynced_bytes += item.key().len() + item.value()?.len();
         if self.unsynced_bytes >= ENGINE_MERGE_SYNC_BYTES
-            && let Some(tables) = self.tables.get()
+            && let Some(keyspace) = self.keyspace.get()
         {
             self.unsynced_bytes = 0;
-            sync_newest(tables)?;
+            // A table that cannot be opened is left to its writer.
+            for file in newest(keyspace).flat_map(File::open) {
+                file.sync_data()?;
+            }
         }
         Ok(Verdict::Keep)
     }
 }
 
-/// Syncs the tables that may still be growing. One that cannot be opened is left to its writer.
-fn sync_newest(tables: &Path) -> io::Result<()> {
-    let entries = fs::read_dir(tables).into_iter().flatten().flatten();
+/// The tables that may still be growing.
+pub(super) fn newest(keyspace: &Path) -> impl Iterator<Item = PathBuf> {
+    let tables = keyspace.join("tables");
+    let entries = fs::read_dir(&tables).into_iter().flatten().flatten();
     let mut ids: Vec<u64> = entries
         .filter_map(|it| it.file_name().to_str()?.parse().ok())
         .collect();
     ids.sort_unstable();
-    let newest = ids.iter().rev().take(ENGINE_WORKERS);
-    newest
-        .flat_map(|id| File::open(tables.join(id.to_string())))
-        .try_for_each(|file| file.sync_data())
+    let newest = ids.into_iter().rev().take(ENGINE_WORKERS);
+    newest.map(move |id| tables.join(id.to_string()))
 }

@@ -75,13 +75,8 @@ impl Store {
 
     /// Returns the shortfall if the live data does not fit: it is rewritten before the old files
     /// are deleted.
-    fn check_free_space(&self) -> Result<Option<Reclaimed>, EngineError> {
-        let disk = self.disk().map_err(io_error)?;
-        let reserve =
-            disk.total_bytes / ENGINE_MERGE_RESERVE_DIVISOR + ENGINE_MERGE_RESERVE_MARGIN_BYTES;
-        let free_bytes = disk
-            .free_bytes
-            .saturating_sub(reserve.min(ENGINE_MERGE_RESERVE_MAX_BYTES));
+    pub(super) fn check_free_space(&self) -> Result<Option<Reclaimed>, EngineError> {
+        let free_bytes = self.spare_bytes()?;
         if self.disk_bytes() <= free_bytes {
             return Ok(None);
         }
@@ -93,6 +88,14 @@ impl Store {
                 free_bytes,
             }),
         )
+    }
+
+    /// The free disk space that a rewrite may use.
+    pub(super) fn spare_bytes(&self) -> Result<u64, EngineError> {
+        let disk = self.disk().map_err(io_error)?;
+        let reserve =
+            disk.total_bytes / ENGINE_MERGE_RESERVE_DIVISOR + ENGINE_MERGE_RESERVE_MARGIN_BYTES;
+        Ok((disk.free_bytes).saturating_sub(reserve.min(ENGINE_MERGE_RESERVE_MAX_BYTES)))
     }
 
     /// Estimates the size of all live pairs.

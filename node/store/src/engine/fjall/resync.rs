@@ -9,8 +9,9 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use super::store::Store;
+use super::database::Database;
 use super::{FjallEngine, FjallOptions, REMOVED_SUFFIX, io_error, sync_directories};
 use crate::disk::{create_directory, sync_directory};
 use crate::engine::{Batch, EngineError};
@@ -48,6 +49,13 @@ pub(super) fn current(dir: &Path) -> io::Result<Option<u64>> {
 pub(super) fn unused(dir: &Path) -> io::Result<u64> {
     let (all, marked) = numbers(dir)?;
     Ok(all.union(&marked).max().map_or(1, |highest| highest + 1))
+}
+
+/// Returns an unused number, with a durable marker, so that an incomplete database never exists
+/// without one.
+pub(super) fn mark_unused(dir: &Path) -> io::Result<u64> {
+    let number = unused(dir)?;
+    create_marker(dir, number).map(|()| number)
 }
 
 /// The databases to open at startup.
@@ -99,24 +107,24 @@ fn clean_up(dir: &Path) -> io::Result<Found> {
 pub(super) fn open(
     dir: &Path,
     options: &FjallOptions,
-) -> Result<(Store, Option<Resync>), EngineError> {
+) -> Result<(Database, Option<Resync>), EngineError> {
     let found = clean_up(dir).map_err(io_error)?;
     if found.is_new {
         create_marker(dir, found.current).map_err(io_error)?;
     }
-    let store = Store::open(&dir.join(found.current.to_string()), options)?;
+    let database = Database::open(&dir.join(found.current.to_string()), options)?;
     if found.is_new {
         remove_marker(dir, found.current).map_err(io_error)?;
     }
     let Some(number) = found.resync else {
-        return Ok((store, None));
+        return Ok((database, None));
     };
     match reopen_resync(dir, number, options) {
-        Ok(resync) => Ok((store, Some(resync))),
+        Ok(resync) => Ok((database, Some(resync))),
         Err(error) => {
             tracing::warn!(%error, "cannot open an unfinished resync; discarding it");
             FjallEngine::destroy(&dir.join(number.to_string()))?;
-            Ok((store, None))
+            Ok((database, None))
         }
     }
 }
@@ -124,7 +132,10 @@ pub(super) fn open(
 fn reopen_resync(dir: &Path, number: u64, options: &FjallOptions) -> Result<Resync, EngineError> {
     // Empty the marker meanwhile, so that a database that crashes the process is opened only once.
     create_marker(dir, number).map_err(io_error)?;
-    let mut resync = Resync::open(dir, number, options)?;
+    let mut resync = Resync::of(
+        number,
+        Database::open(&dir.join(number.to_string()), options)?,
+    );
     resync.mark_resumable(dir)?;
     Ok(resync)
 }
@@ -133,7 +144,7 @@ fn create_marker(dir: &Path, number: u64) -> io::Result<()> {
     File::create(marker_path(dir, number)).and_then(|_| sync_directory(dir))
 }
 
-fn remove_marker(dir: &Path, number: u64) -> io::Result<()> {
+pub(super) fn remove_marker(dir: &Path, number: u64) -> io::Result<()> {
     fs::remove_file(marker_path(dir, number)).and_then(|()| sync_directory(dir))
 }
 
@@ -150,17 +161,17 @@ fn finish_removals_in(dir: &Path) -> io::Result<()> {
 /// The database that a resync is writing.
 pub(super) struct Resync {
     number: u64,
-    store: Arc<Store>,
+    database: Database,
     is_resumable: bool,
 }
 
 impl Resync {
-    fn open(dir: &Path, number: u64, options: &FjallOptions) -> Result<Self, EngineError> {
-        Ok(Self {
+    const fn of(number: u64, database: Database) -> Self {
+        Self {
             number,
-            store: Arc::new(Store::open(&dir.join(number.to_string()), options)?),
+            database,
             is_resumable: false,
-        })
+        }
     }
 
     /// Not synced, because losing it only makes the resync start over.
@@ -176,46 +187,54 @@ impl Resync {
 impl FjallEngine {
     pub(super) fn start_resync_store(&self) -> Result<(), EngineError> {
         self.remove_resync_store();
-        let number = unused(&self.dir).map_err(io_error)?;
-        // Sync the marker first, so that an incomplete database never exists without one.
-        create_marker(&self.dir, number).map_err(io_error)?;
-        *self.resync.lock() = Some(Resync::open(&self.dir, number, &self.options)?);
+        let mut resync = self.resync.lock();
+        self.conversion.lock().cancel();
+        let number = mark_unused(&self.dir).map_err(io_error)?;
+        let dir = self.dir.join(number.to_string());
+        let database = if self.uses_segments.load(Ordering::Relaxed) {
+            Database::create_with_segments(&dir, &self.options)
+        } else {
+            Database::open(&dir, &self.options)
+        };
+        *resync = Some(Resync::of(number, database?));
         Ok(())
     }
 
-    pub(super) fn resync_store(&self) -> Option<Arc<Store>> {
+    pub(super) fn resync_store(&self) -> Option<Database> {
         let resync = self.resync.lock();
-        resync.as_ref().map(|resync| Arc::clone(&resync.store))
+        resync.as_ref().map(|resync| resync.database.clone())
     }
 
     /// The marker stays until the next start, because a reader may delay the removal.
     pub(super) fn remove_resync_store(&self) {
         if let Some(abandoned) = self.resync.lock().take() {
-            abandoned.store.remove_when_unused();
+            abandoned.database.store.remove_when_unused(true);
         }
     }
 
-    pub(super) fn write_resync_store(&self, batch: &Batch) -> Result<(), EngineError> {
+    pub(super) fn write_resync_store(&self, batch: Batch) -> Result<(), EngineError> {
         let mut resync = self.resync.lock();
         let resync = resync.as_mut().expect("begin_resync was called");
         resync.mark_resumable(&self.dir)?;
-        resync.store.write(batch)
+        resync.database.write(batch)
     }
 
     pub(super) fn commit_resync_store(&self) -> Result<(), EngineError> {
-        let resynced = self.resync.lock().take();
-        let Resync { number, store, .. } = resynced.expect("begin_resync was called");
-        store.persist()?;
-        remove_marker(&self.dir, number).map_err(io_error)?;
-        self.replace(store);
+        // Held to the end, so that no conversion begins with the old database.
+        let mut resync = self.resync.lock();
+        let resynced = resync.as_ref().expect("begin_resync was called");
+        resynced.database.persist()?;
+        remove_marker(&self.dir, resynced.number).map_err(io_error)?;
+        self.replace(resynced.database.clone());
+        *resync = None;
         Ok(())
     }
 
     /// Switches to `next`. The old database is removed when its last reader is done.
-    pub(super) fn replace(&self, next: Arc<Store>) {
+    pub(super) fn replace(&self, next: Database) {
         let old = std::mem::replace(&mut *self.current.write(), next);
-        if !Arc::ptr_eq(&old, &self.store()) {
-            old.remove_when_unused();
+        if !Arc::ptr_eq(&old.store, &self.store()) {
+            old.store.remove_when_unused(true);
         }
     }
 }

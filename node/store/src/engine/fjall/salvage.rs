@@ -20,10 +20,12 @@ use lsm_tree::{InternalValue, SeqNo};
 
 use self::journal::Journals;
 use self::table::Tables;
+use super::database::has_segments;
 use super::store::bytes_of;
 use super::{FjallEngine, manifests, resync, sync_directories};
 use crate::disk::sync_directory;
 use crate::engine::Pair;
+use crate::engine::segments::{LIST_KEY, Salvaged};
 
 /// fjall's numbers for its list of keyspaces, and for the two that are created in this order.
 const CATALOG: u64 = 0;
@@ -66,11 +68,14 @@ pub struct Remains {
     tables: [Tables; 2],
     /// The latest journaled change of each key.
     journaled: BTreeMap<Bytes, InternalValue>,
+    /// `None` if the records are in the tables.
+    segments: Option<Salvaged>,
+    hot_keys_from: &'static [u8],
     /// Whether any file is damaged, even if nothing is lost.
     pub is_damaged: bool,
     /// Whether [`AfterBreak::Drop`] took effect.
     pub is_earlier_state: bool,
-    /// What the tables and the journals have lost.
+    /// What the files have lost.
     pub gaps: Vec<Gap>,
 }
 
@@ -78,17 +83,49 @@ impl Remains {
     /// Reads all files of the engine in `dir`, and changes none. Keeps the journals in memory.
     pub fn read(dir: &Path, hot_keys_from: &'static [u8], after: AfterBreak) -> io::Result<Self> {
         let database = database(dir)?;
-        let hot_keys_from = Bytes::from_static(hot_keys_from);
+        let mut remains = Self::read_store(&database, hot_keys_from, after)?;
+        let mut list = Vec::new();
+        for pair in remains.stored_pairs() {
+            let (key, value) = pair?;
+            if key.starts_with(LIST_KEY) {
+                list.push((key, value));
+            } else if key > LIST_KEY {
+                break;
+            }
+        }
+        if list.is_empty() && !has_segments(&database) {
+            return Ok(remains);
+        }
+        let doubt = Gap {
+            cause: "the list of segments is damaged".to_owned(),
+            from: Bytes::new(),
+            through: Some(Bytes::from_static(hot_keys_from)),
+        };
+        let is_doubtful = remains.gaps.iter().any(|gap| gap.touches(LIST_KEY));
+        let mut segments = Salvaged::read(&database, &list, (doubt, is_doubtful))?;
+        // The dropped checkpoints may have collected that segment.
+        if remains.is_earlier_state && segments.lacks_file {
+            return Self::read(dir, hot_keys_from, AfterBreak::Keep);
+        }
+        remains.is_damaged |= segments.is_damaged;
+        remains.gaps.append(&mut segments.gaps);
+        remains.segments = Some(segments);
+        Ok(remains)
+    }
+
+    /// Reads fjall's files.
+    fn read_store(database: &Path, hot_from: &'static [u8], after: AfterBreak) -> io::Result<Self> {
+        let hot_keys_from = Bytes::from_static(hot_from);
         let is_hot = |item: &InternalValue| item.key.user_key[..] >= hot_keys_from[..];
-        let survey = |keyspace, keys| Tables::survey(&database, keyspace, &keys);
+        let survey = |keyspace, keys| Tables::survey(database, keyspace, &keys);
         let main = survey(MAIN, (Bytes::new(), Some(hot_keys_from.clone())))?;
         let hot = survey(HOT, (hot_keys_from.clone(), None))?;
-        let mut journals = Journals::read(&database)?;
+        let mut journals = Journals::read(database)?;
         let is_damaged = main.is_damaged
             || hot.is_damaged
             || !journals.breaks.is_empty()
             || survey(CATALOG, (Bytes::new(), None))?.is_damaged
-            || manifests::verify(&database).is_err();
+            || manifests::verify(database).is_err();
 
         let mut gaps = [&main.gaps[..], &hot.gaps].concat();
         let flushed = main.end.min(hot.end);
@@ -116,7 +153,7 @@ impl Remains {
                 journaled.insert(key, item);
             }
         }
-        // See `super::bypass`.
+        // See `FjallOptions::undo_keys`.
         for (key, item) in undo {
             if let Some(mut item) = item.filter(|it| !it.is_tombstone()) {
                 item.key.seqno = SeqNo::MAX;
@@ -126,6 +163,8 @@ impl Remains {
         Ok(Self {
             tables: [main, hot],
             journaled,
+            segments: None,
+            hot_keys_from: hot_from,
             is_damaged,
             is_earlier_state: cut.is_some(),
             gaps,
@@ -139,11 +178,35 @@ impl Remains {
         !self.journaled.contains_key(key) && gaps.any(|gap| gap.touches(key))
     }
 
+    /// Whether the records were in segments.
+    #[must_use]
+    pub const fn has_segments(&self) -> bool {
+        self.segments.is_some()
+    }
+
     /// The newest readable value of each key, in ascending order.
     pub fn pairs(&self) -> impl Iterator<Item = io::Result<Pair>> {
+        let is_listing = |pair: &io::Result<Pair>| {
+            self.has_segments() && pair.as_ref().is_ok_and(|(key, _)| key < self.hot_keys_from)
+        };
+        let records = self.segments.iter().flat_map(Salvaged::pairs);
+        records.chain(self.stored_pairs().filter(move |pair| !is_listing(pair)))
+    }
+
+    fn stored_pairs(&self) -> impl Iterator<Item = io::Result<Pair>> {
         type Items<'a> = Box<dyn Iterator<Item = lsm_tree::Result<InternalValue>> + 'a>;
         let mut sources: Vec<Items<'_>> = vec![Box::new(self.journaled.values().cloned().map(Ok))];
-        for items in self.tables.iter().flat_map(Tables::items) {
+        // These only cancel undo records, and must not hide the hot keyspace's values.
+        let is_misplaced = |item: &InternalValue| {
+            item.is_tombstone() && item.key.user_key[..] >= *self.hot_keys_from
+        };
+        let [main, hot] = &self.tables;
+        for items in main.items() {
+            sources.push(Box::new(
+                items.filter(move |it| !it.as_ref().is_ok_and(is_misplaced)),
+            ));
+        }
+        for items in hot.items() {
             sources.push(Box::new(items));
         }
         let mut previous = None;
@@ -192,7 +255,7 @@ fn link_all(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// Reads up to `bytes` from `offset`. Unreadable sectors become zeros, which fail any checksum.
-fn read_at(path: &Path, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+pub(in crate::engine) fn read_at(path: &Path, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
     let file = File::open(path)?;
     let left = file.metadata()?.len().saturating_sub(offset);
     let mut buffer = vec![0; bytes.min(usize::try_from(left).unwrap_or(usize::MAX))];
@@ -215,7 +278,7 @@ fn read_at(path: &Path, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
 }
 
 /// A whole file, which is empty if it is missing.
-fn read_file(path: &Path) -> io::Result<Vec<u8>> {
+pub(in crate::engine) fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     match read_at(path, 0, usize::MAX) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
         read => read,

@@ -39,16 +39,15 @@ impl Tables {
         }
         files
     }
+}
 
-    fn verify(&self, file: &mut ScrubReader<'_>, checksum: u128) -> io::Result<()> {
-        let mut hash = Xxh3Default::new();
-        file.stream(file.size(), |piece| hash.update(piece))?;
-        if hash.digest128() != checksum {
-            self.0.discard_hints();
-            return Err(damage("the table has a wrong checksum"));
-        }
-        Ok(())
+fn verify(file: &mut ScrubReader<'_>, checksum: u128) -> io::Result<()> {
+    let mut hash = Xxh3Default::new();
+    file.stream(file.size(), |piece| hash.update(piece))?;
+    if hash.digest128() != checksum {
+        return Err(damage("the table has a wrong checksum"));
     }
+    Ok(())
 }
 
 impl Scrubbable for Tables {
@@ -62,13 +61,7 @@ impl Scrubbable for Tables {
             // A compaction verifies the blocks of a file that it replaces.
             let is_live = || Ok(self.list().contains_key(key));
             let path = || table.path.clone();
-            check_file(
-                scan,
-                *key,
-                path,
-                |it| self.verify(it, table.checksum),
-                is_live,
-            )?;
+            check_file(scan, *key, path, |it| verify(it, table.checksum), is_live)?;
         }
         Ok(())
     }

@@ -13,8 +13,6 @@ use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 
 use super::active_journal::ActiveJournal;
-use super::bypass::{Bypass, Target};
-use super::hints::Hints;
 use super::image::files_of;
 use super::obsolete::PinnedTables;
 use super::pacing::Pacing;
@@ -22,10 +20,8 @@ use super::{FjallEngine, FjallOptions, engine_error, io_error, journals, manifes
 use crate::disk::{DiskSpace, create_directory, disk_space, sync_directory};
 use crate::engine::{Batch, EngineError, Pair, PairIter, is_empty_range};
 use crate::limits::{
-    ENGINE_BYPASS_AFTER_DIVISOR, ENGINE_BYPASS_BACKOFF_FACTOR, ENGINE_BYPASS_FLUSH_DIVISOR,
-    ENGINE_BYPASS_FREE_FACTOR, ENGINE_CHANGE_OVERHEAD_BYTES, ENGINE_FILES, ENGINE_FILES_DIVISOR,
-    ENGINE_FLUSH_FREE_BYTES, ENGINE_IMAGE_FREE_BYTES, ENGINE_MERGE_MEMTABLE_FACTOR,
-    ENGINE_WRITEBACK_BYTES,
+    ENGINE_CHANGE_OVERHEAD_BYTES, ENGINE_FILES, ENGINE_FILES_DIVISOR, ENGINE_FLUSH_FREE_BYTES,
+    ENGINE_IMAGE_FREE_BYTES, ENGINE_MERGE_MEMTABLE_FACTOR, ENGINE_WRITEBACK_BYTES,
 };
 
 const KEYSPACE: &str = "state";
@@ -34,7 +30,7 @@ const KEYSPACE_HOT: &str = "apart";
 /// Disables a size limit in fjall.
 const UNLIMITED_BYTES: u64 = u64::MAX;
 
-pub(super) type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+pub(in crate::engine) type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
 pub(super) fn bytes_of(value: &UserValue) -> Bytes {
     Bytes::copy_from_slice(value)
@@ -45,8 +41,8 @@ fn pair_of(guard: Guard) -> Result<Pair, EngineError> {
     Ok((bytes_of(&key), bytes_of(&value)))
 }
 
-/// The number of tables to keep open.
-fn open_files_max() -> usize {
+/// The number of tables or segments to keep open.
+pub(in crate::engine) fn open_files_max() -> usize {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let share = usize::try_from(limit / ENGINE_FILES_DIVISOR).unwrap_or(usize::MAX);
     share.clamp(*ENGINE_FILES.start(), *ENGINE_FILES.end())
@@ -82,7 +78,7 @@ impl Keyspaces {
         self.hot_keys_from.is_some_and(|from| key >= from)
     }
 
-    fn of(&self, key: &[u8]) -> &Keyspace {
+    pub fn of(&self, key: &[u8]) -> &Keyspace {
         if self.is_hot(key) {
             &self.hot
         } else {
@@ -90,9 +86,9 @@ impl Keyspaces {
         }
     }
 
-    /// The part of a range that lies in the main keyspace. Beyond it, that keyspace briefly has
+    /// The part of a range that lies in the main keyspace. Beyond it, that keyspace may have
     /// undo records.
-    pub fn main_part<'a>(&self, (from, to): Bounds<'a>) -> Option<Bounds<'a>> {
+    fn main_part<'a>(&self, (from, to): Bounds<'a>) -> Option<Bounds<'a>> {
         let to = match (to, self.hot_keys_from) {
             (Bound::Included(key) | Bound::Excluded(key), Some(hot)) if key < hot => to,
             (_, Some(hot)) => Bound::Excluded(hot),
@@ -102,7 +98,7 @@ impl Keyspaces {
     }
 
     /// Atomically moves keys that are in the wrong keyspace, because `hot_keys_from` changed or
-    /// because they are an undo record (see [`super::bypass`]).
+    /// because they are an undo record (see [`FjallOptions::undo_keys`]).
     fn migrate_keys(&self, database: &Database, journal: &ActiveJournal) -> fjall::Result<()> {
         let nothing = (Bound::Excluded(&[][..]), Bound::Included(&[][..]));
         let (in_main, in_apart) = match self.hot_keys_from {
@@ -182,19 +178,14 @@ impl Drop for DirCleanup {
 struct Writer {
     /// Bytes in the active memtables.
     unflushed: u64,
-    /// Bytes written since the last sync, and since the last batch that needed the journal.
-    bulk_bytes: u64,
-    /// The value of `bulk_bytes` from which batches bypass the journal.
-    bypass_after: u64,
-    bypass: Bypass,
+    /// The keys whose undo records this process has not canceled yet.
+    undo_keys: &'static [&'static [u8]],
 }
 
 /// An open database.
-pub(super) struct Store {
-    /// Declared first, so that its thread exits before the database closes.
-    pub hints: Option<Hints>,
+pub(in crate::engine) struct Store {
     pinned: Mutex<PinnedTables>,
-    pub keyspaces: Keyspaces,
+    pub(super) keyspaces: Keyspaces,
     pub database: Database,
     journal: ActiveJournal,
     pub memtable_bytes: u64,
@@ -248,10 +239,7 @@ impl Store {
             dir: dir.to_owned(),
             remove: AtomicBool::new(false),
         };
-        Hints::recover(dir, options.is_only_copy);
-        let start = |summarize| Hints::start(dir, keyspaces.main.tree.clone(), summarize);
         Ok(Self {
-            hints: options.summarize.map(start).transpose().map_err(io_error)?,
             pinned: Mutex::default(),
             keyspaces,
             database,
@@ -259,9 +247,7 @@ impl Store {
             memtable_bytes: options.memtable_bytes,
             writer: Mutex::new(Writer {
                 unflushed: recovered,
-                bulk_bytes: 0,
-                bypass_after: options.memtable_bytes / ENGINE_BYPASS_AFTER_DIVISOR,
-                bypass: Bypass::new(options.position_keys),
+                undo_keys: options.undo_keys,
             }),
             rotations: AtomicU64::new(0),
             merging: AtomicBool::new(false),
@@ -271,13 +257,13 @@ impl Store {
         })
     }
 
-    /// Schedules the directory for removal when the last reference to the store is dropped.
-    pub fn remove_when_unused(&self) {
-        self.cleanup.remove.store(true, Ordering::Relaxed);
+    /// Sets whether the directory is removed when the last reference to the store is dropped.
+    pub fn remove_when_unused(&self, remove: bool) {
+        self.cleanup.remove.store(remove, Ordering::Relaxed);
     }
 
-    fn target(&self) -> Target<'_> {
-        (&self.database, &self.keyspaces, &self.journal)
+    pub fn is_removed(&self) -> bool {
+        self.cleanup.remove.load(Ordering::Relaxed)
     }
 
     /// Whether a rotation is unwelcome: during a full merge, when the first flush makes a fjall worker
@@ -299,8 +285,8 @@ impl Store {
 
     /// Deletes a key from the hot keyspace, wherever it belongs.
     pub fn remove_hot(&self, key: &[u8]) -> Result<(), EngineError> {
-        let mut writer = self.writer.lock();
-        self.catch_up(&mut writer, false).map_err(engine_error)?;
+        let _writer = self.writer.lock();
+        self.await_journal().map_err(engine_error)?;
         let mut batch = self.database.batch();
         batch.remove(&self.keyspaces.hot, key);
         self.journal
@@ -323,20 +309,8 @@ impl Store {
         self.await_capacity(&self.keyspaces.hot)
     }
 
-    fn prepare_flush(&self, writer: &mut Writer) -> fjall::Result<()> {
-        if writer.bypass.bytes() > 0 {
-            self.await_journal()?;
-        }
-        writer.bypass.prepare_flush(self.target())
-    }
-
-    fn rotate_memtables(&self, writer: &mut Writer) -> fjall::Result<()> {
-        self.prepare_flush(writer)?;
-        self.seal_memtables(writer)
-    }
-
     /// Syncs the journal and seals both memtables for flushing.
-    fn seal_memtables(&self, writer: &mut Writer) -> fjall::Result<()> {
+    fn rotate_memtables(&self, writer: &mut Writer) -> fjall::Result<()> {
         self.journal.sync(&self.database)?;
         // Count first, in case only one of the two rotations succeeds.
         self.rotations.fetch_add(1, Ordering::Relaxed);
@@ -369,13 +343,11 @@ impl Store {
         if writer.unflushed > 0 && !self.fits(writer.unflushed + ENGINE_IMAGE_FREE_BYTES) {
             return (self.database.snapshot(), None);
         }
-        // This repeats some puts, and the flush may keep only the repetitions.
-        let prepared = self.prepare_flush(&mut writer);
         let snapshot = self.database.snapshot();
         // Skip the rotation if nothing was written: the last one already covers this snapshot, and
         // another image may depend on it.
         if writer.unflushed > 0
-            && let Err(error) = prepared.and_then(|()| self.seal_memtables(&mut writer))
+            && let Err(error) = self.rotate_memtables(&mut writer)
         {
             tracing::warn!(%error, "cannot rotate the memtables; new writes stay in memory until the resync ends");
             return (snapshot, None);
@@ -386,13 +358,12 @@ impl Store {
     /// Calls `read` with rotations blocked, if `rotation` is still the latest, so that no newer
     /// data can be in a file. Otherwise returns `None`.
     pub fn if_latest_rotation<T>(&self, rotation: u64, read: impl FnOnce() -> T) -> Option<T> {
-        self.without_writes(|| (self.rotations.load(Ordering::Relaxed) == rotation).then(read))
+        let _blocked = self.writer.lock();
+        (self.rotations.load(Ordering::Relaxed) == rotation).then(read)
     }
 
-    /// Calls `read` with writes and rotations blocked.
-    pub fn without_writes<T>(&self, read: impl FnOnce() -> T) -> T {
-        let _blocked = self.writer.lock();
-        read()
+    pub fn range(&self, bounds: Bounds<'_>) -> PairIter<'static> {
+        self.keyspaces.range(&self.database.snapshot(), bounds)
     }
 
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
@@ -403,19 +374,13 @@ impl Store {
     pub fn write(&self, batch: &Batch) -> Result<(), EngineError> {
         let changes = batch.changes.iter();
         let sizes = changes.map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len));
-        let bytes = sizes
+        let bytes: u64 = sizes
             .map(|size| size as u64 + ENGINE_CHANGE_OVERHEAD_BYTES)
             .sum();
         let mut writer = self.writer.lock();
-        if !self
-            .try_bypass(&mut writer, batch, bytes)
-            .map_err(engine_error)?
-        {
-            self.write_journaled(&mut writer, batch)
-                .map_err(engine_error)?;
-            if writer.unflushed % ENGINE_WRITEBACK_BYTES + bytes >= ENGINE_WRITEBACK_BYTES {
-                self.journal.start_writeback();
-            }
+        self.commit(&mut writer, batch).map_err(engine_error)?;
+        if writer.unflushed % ENGINE_WRITEBACK_BYTES + bytes >= ENGINE_WRITEBACK_BYTES {
+            self.journal.start_writeback();
         }
         writer.unflushed += bytes;
         if writer.unflushed >= self.memtables_max() {
@@ -425,34 +390,7 @@ impl Store {
         Ok(())
     }
 
-    /// Writes the batch without the journal if it continues a bulk write, and returns whether it
-    /// did. A light or mixed load would have to catch up so often that it gained nothing.
-    fn try_bypass(&self, writer: &mut Writer, batch: &Batch, bytes: u64) -> fjall::Result<bool> {
-        if !writer.bypass.allows(&self.keyspaces, batch) {
-            if writer.bypass.bytes() > self.memtable_bytes / ENGINE_BYPASS_FLUSH_DIVISOR {
-                writer.bypass_after = self.memtable_bytes * ENGINE_BYPASS_BACKOFF_FACTOR;
-            }
-            writer.bulk_bytes = 0;
-            return Ok(false);
-        }
-        writer.bulk_bytes += bytes;
-        if writer.bulk_bytes < writer.bypass_after {
-            return Ok(false);
-        }
-        // On a nearly full disk, `persist` must have little left to write.
-        let needed_bytes = self.memtable_bytes * ENGINE_BYPASS_FREE_FACTOR;
-        let has_space = || {
-            self.disk()
-                .is_ok_and(|disk| disk.free_bytes >= needed_bytes)
-        };
-        if writer.bypass.bytes() == 0 && !has_space() {
-            writer.bulk_bytes = 0;
-            return Ok(false);
-        }
-        writer.bypass.write(self.target(), batch, bytes)
-    }
-
-    fn write_journaled(&self, writer: &mut Writer, batch: &Batch) -> fjall::Result<()> {
+    fn commit(&self, writer: &mut Writer, batch: &Batch) -> fjall::Result<()> {
         // A fjall batch has a single sequence number, so it may contain each key only once.
         let mut seen = HashSet::with_capacity(batch.changes.len());
         let mut inner = self.database.batch();
@@ -469,34 +407,18 @@ impl Store {
                 inner.remove(keyspace, &**key);
             }
         }
-        self.catch_up(writer, deletes)?;
+        // fjall would replay an undo record once a merge has dropped all later changes.
+        if deletes {
+            for key in std::mem::take(&mut writer.undo_keys) {
+                inner.remove(&self.keyspaces.main, *key);
+            }
+        }
+        self.await_journal()?;
         self.journal.commit(&self.database, inner)
     }
 
-    /// Flushes or journals what bypassed the journal. A little is journaled, to avoid tiny files.
-    fn catch_up(&self, writer: &mut Writer, deletes: bool) -> fjall::Result<()> {
-        let is_large = writer.bypass.bytes() > self.memtable_bytes / ENGINE_BYPASS_FLUSH_DIVISOR;
-        if is_large && !self.postpones_rotation() {
-            self.rotate_memtables(writer)?;
-        }
-        self.await_journal()?;
-        writer.bypass.catch_up(self.target(), deletes)
-    }
-
     pub fn persist(&self) -> Result<(), EngineError> {
-        let mut writer = self.writer.lock();
-        writer.bulk_bytes = 0;
-        self.catch_up(&mut writer, false).map_err(engine_error)?;
-        drop(writer);
         self.journal.sync(&self.database).map_err(engine_error)
-    }
-
-    pub fn durable_position(&self, key: &[u8]) -> Option<Bytes> {
-        self.writer
-            .lock()
-            .bypass
-            .durable_position(key)
-            .map(bytes_of)
     }
 
     pub fn disk_bytes(&self) -> u64 {
@@ -523,3 +445,6 @@ impl Drop for Store {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -25,6 +25,10 @@ impl FjallEngine {
             return Ok(false);
         };
         let database = dir.join(number.to_string());
+        // Version 0.1.0 had no segments, and opening a copy of them would take as much space.
+        if super::database::has_segments(&database) {
+            return Ok(false);
+        }
         let mark = Mark::read(&database).map_err(io_error)?;
         let active = journals::active(&database).map_err(io_error)?;
         let (None, Some((_, journal))) = (mark, active) else {

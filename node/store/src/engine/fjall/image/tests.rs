@@ -11,7 +11,6 @@ const KEYS: u32 = 3_000;
 fn open(dir: &Path, memtable_bytes: u64) -> FjallEngine {
     let options = FjallOptions {
         memtable_bytes,
-        position_keys: &[b"s"],
         ..FjallOptions::with_hot_keys_from(b"s")
     };
     FjallEngine::open(dir, &options).expect("open engine")

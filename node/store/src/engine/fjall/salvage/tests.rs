@@ -5,15 +5,22 @@ use crate::engine::{Batch, Engine as _, FjallOptions};
 
 const HOT_KEYS_FROM: &[u8] = b"l";
 
-/// Fills tables and a journal, partly through the bypass, and returns the contents.
+/// Fills tables and a journal, and returns the contents.
 fn fill(dir: &Path) -> Vec<Pair> {
     let options = FjallOptions {
         memtable_bytes: 32 << 10,
-        position_keys: &[b"position"],
         ..FjallOptions::with_hot_keys_from(HOT_KEYS_FROM)
     };
-    let engine = FjallEngine::open(dir, &options).expect("open");
+    let mut engine = FjallEngine::open(dir, &options).expect("open");
     for number in 0..150 {
+        if number == 100 {
+            // Only tables have the earlier pairs, as after fjall has deleted a journal.
+            engine.reclaim().expect("flush");
+            drop(engine);
+            fs::write(dir.join("1/0.jnl"), "").expect("write");
+            fs::remove_file(dir.join("1/synced-0.sealed")).expect("remove");
+            engine = FjallEngine::open(dir, &options).expect("open");
+        }
         let mut batch = Batch::default();
         batch.put(format!("k{number:03}"), vec![number; 500]);
         batch.put(&b"position"[..], vec![number]);

@@ -12,7 +12,7 @@ use crate::state::records;
 use crate::state::records::summarize;
 
 #[test]
-fn a_summary_has_the_bytes_of_hint_version_1() {
+fn a_summary_has_the_bytes_of_version_1() {
     let kv = KeyValue {
         key: bytes("k"),
         create_revision: 2,
