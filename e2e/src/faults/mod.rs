@@ -34,7 +34,7 @@ pub use self::delay::{Delay, delay_packets};
 pub use self::disk::{
     Throttle, VolumeFile, VolumeSnapshot, damage_file, delete_volume, expand_volume, fail_disk,
     fill_disk, fill_disk_to, flip_bits, freeze, remove_file, remove_files, snapshot_volume,
-    throttle, wipe_volume,
+    throttle, volume_files, wipe_volume,
 };
 pub use self::guard::FaultGuard;
 pub use self::locate::{container_processes, host_of};

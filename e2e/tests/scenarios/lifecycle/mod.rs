@@ -28,3 +28,4 @@ pub mod upgrade;
 pub mod upgrade_from_release;
 pub mod upgrade_skipping_release;
 pub mod upgrade_with_backups;
+pub mod upgrade_with_conversion;
