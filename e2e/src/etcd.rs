@@ -19,11 +19,19 @@ pub struct Member {
     child: Option<Child>,
     /// Its client URL.
     pub url: String,
+    /// The URL of its JSON gateway.
+    pub http_url: String,
 }
 
 /// Starts a cluster of `count` members, with data and logs under `directory`.
 pub async fn start(programs: &Programs, directory: &Path, count: usize) -> Result<Vec<Member>> {
-    start_with(programs, &programs.path("etcd"), (directory, count), None).await
+    start_with(
+        programs,
+        &programs.path("etcd"),
+        (directory, count),
+        (None, false),
+    )
+    .await
 }
 
 /// The flags for mutual TLS with the files in `tls`. `port` is empty for clients, or `peer-`.
@@ -48,14 +56,15 @@ pub fn client_flags(tls: &Path) -> [String; 3] {
 }
 
 /// Like [`start`], through `program`, and with mutual TLS for clients and peers if `tls` is given.
+/// With `splits_http`, HTTP gets a port of its own, which makes gRPC cheaper for etcd.
 pub async fn start_with(
     programs: &Programs,
     program: &Path,
     (directory, count): (&Path, usize),
-    tls: Option<&Path>,
+    (tls, splits_http): (Option<&Path>, bool),
 ) -> Result<Vec<Member>> {
     let scheme = if tls.is_some() { "https" } else { "http" };
-    let ports = (0..2 * count).map(|_| standby_testkit::free_port());
+    let ports = (0..3 * count).map(|_| standby_testkit::free_port());
     let ports = ports
         .collect::<anyhow::Result<Vec<_>>>()
         .map_err(|error| Error::Unexpected(error.to_string()))?;
@@ -84,11 +93,17 @@ pub async fn start_with(
                 ],
                 log: directory.join(format!("m{i}.log")),
                 child: None,
+                http_url: url.clone(),
                 url,
             }
         })
         .collect();
-    for member in &mut members {
+    for (member, http_port) in members.iter_mut().zip(&ports[2 * count..]) {
+        if splits_http {
+            member.http_url = format!("{scheme}://127.0.0.1:{http_port}");
+            let flag = format!("--listen-client-http-urls={}", member.http_url);
+            member.arguments.push(flag);
+        }
         if let Some(tls) = tls {
             member
                 .arguments
@@ -142,6 +157,7 @@ pub fn on_host(
         .collect(),
         log: directory.join(format!("{host}.log")),
         child: None,
+        http_url: url.clone(),
         url,
     }
 }

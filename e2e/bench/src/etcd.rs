@@ -113,7 +113,8 @@ pub async fn run(
         let mut results = if loads.is_empty() {
             Results::default()
         } else {
-            measure(&programs, (&node, &directory), (&loads, rounds), &progress).await?
+            let setup = (&*node, &*directory, !options.etcd_shared_port);
+            measure(&programs, setup, (&loads, rounds), &progress).await?
         };
         let bench = deployed::Bench {
             options,
@@ -148,11 +149,13 @@ pub async fn run(
 
 async fn measure(
     programs: &Programs,
-    (node, directory): (&Path, &Path),
+    (node, directory, splits_http): (&Path, &Path, bool),
     (loads, rounds): (&[&(&'static str, &str)], usize),
     progress: &Progress,
 ) -> Result<Results> {
-    let members = etcd::start(programs, directory, 3).await?;
+    let program = programs.path("etcd");
+    let members = etcd::start_with(programs, &program, (directory, 3), (None, splits_http)).await?;
+    let gateways: Vec<&str> = members.iter().map(|it| it.http_url.as_str()).collect();
     let theirs: Vec<&str> = members.iter().map(|member| member.url.as_str()).collect();
     let theirs = theirs.join(",");
     let mut pair = LoopbackCluster::start(node, 2, Some(directory))
@@ -174,6 +177,7 @@ async fn measure(
             for (side, endpoints) in sides {
                 step.set_message(&format!("{name} on {side}"));
                 let measured = match *name {
+                    json::NAME if side == "etcd" => json::once(&gateways.join(",")).await?,
                     json::NAME => json::once(endpoints).await?,
                     PUT_100_AUTH => {
                         pair.raise_level().await.map_err(|error| {

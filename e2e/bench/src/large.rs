@@ -95,7 +95,7 @@ struct Bench<'a> {
     results: Results,
 }
 
-/// The most objects of which `copies` fit in `free_bytes`, with a tenth more for keys, hints and merges.
+/// The most objects of which `copies` fit in `free_bytes`, with a tenth more for keys, summaries and dead records.
 fn fitting_objects(free_bytes: u64, copies: u64) -> u64 {
     let each = free_bytes.saturating_sub(DISK_RESERVE_BYTES) / copies;
     each.saturating_sub(NODE_OVERHEAD_BYTES) / (OBJECT_BYTES + OBJECT_BYTES / 10)
@@ -106,7 +106,6 @@ fn gib(objects: u64) -> f64 {
 }
 
 fn node_flags(objects: u64) -> [String; 2] {
-    // So far from the quota, a compaction starts no rewrite.
     let quota = 4 * (objects * OBJECT_BYTES + NODE_OVERHEAD_BYTES);
     [
         format!("--memory-limit={MEMORY_LIMIT_BYTES}"),

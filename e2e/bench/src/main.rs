@@ -88,7 +88,7 @@ enum Bench {
         /// The number of rounds. The median is reported.
         #[arg(long, default_value_t = bench::etcd::ROUNDS)]
         rounds: usize,
-        /// The keys of restart, memory and paginate, the watchers of lagging-watchers, or the
+        /// The keys of restart, memory, paginate and churn, the watchers of lagging-watchers, or the
         /// revisions of replay.
         #[arg(long, value_parser = clap::value_parser!(u32).range(bench::etcd::SIZE_MIN..))]
         size: Option<u32>,

@@ -28,12 +28,16 @@ pub struct Options {
     /// The approximate duration of one round of the loads default-*, slow-sync* and kubernetes.
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..=120))]
     seconds: u32,
-    /// The puts per second of default-cpu and slow-sync.
+    /// The puts per second of default-cpu, slow-sync and kubernetes-rate.
     #[arg(long, default_value_t = 1_500, value_parser = clap::value_parser!(u32).range(100..=1_000_000))]
     rate: u32,
     /// Run the loads default-*, slow-sync* and kubernetes without etcd, for profiling.
     #[arg(long)]
     standby_only: bool,
+    /// Let etcd's three members serve gRPC and HTTP on one port, its slower default, instead of
+    /// giving them --listen-client-http-urls.
+    #[arg(long)]
+    pub(super) etcd_shared_port: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -43,6 +47,8 @@ enum Kind {
     /// Puts of 100 clients at `--rate`. It is compared by the ratio with this suffix.
     FixedRate(&'static str),
     Kubernetes,
+    /// The Kubernetes mix at `--rate`. It is compared by p99.
+    KubernetesRate,
 }
 
 pub(super) struct Load {
@@ -67,14 +73,18 @@ pub(super) const LOADS: &[Load] = &[
     load("slow-sync", Kind::FixedRate("-p99"), true),
     load("slow-sync-put-100", Kind::Puts(100, 100, 6_000), true),
     load("kubernetes", Kind::Kubernetes, false),
+    load("kubernetes-rate", Kind::KubernetesRate, false),
 ];
 
 impl Load {
     pub fn ratios(&self, rounds: &Rounds) -> impl Iterator<Item = (String, f64)> {
         let mut ratios = rounds.ratios(ETCD);
-        if let Kind::FixedRate(suffix) = self.kind {
-            ratios.extend(ratios.get(suffix).map(|ratio| ("", *ratio)));
-        }
+        let suffix = match self.kind {
+            Kind::FixedRate(suffix) => suffix,
+            Kind::KubernetesRate => "-p99",
+            Kind::Puts(..) | Kind::Kubernetes => "",
+        };
+        ratios.extend(ratios.get(suffix).map(|ratio| ("", *ratio)));
         ratios
             .into_iter()
             .map(|(suffix, ratio)| (format!("{}{suffix}", self.name), ratio))
@@ -129,8 +139,9 @@ impl Bench<'_> {
         let members;
         if !self.options.standby_only {
             let program = self.launcher(load, &self.programs.path(ETCD))?;
-            members = etcd::start_with(self.programs, &program, (directory.path(), 3), Some(&tls))
-                .await?;
+            let ports = (Some(&*tls), !self.options.etcd_shared_port);
+            members =
+                etcd::start_with(self.programs, &program, (directory.path(), 3), ports).await?;
             systems.push(System {
                 name: ETCD,
                 urls: members.iter().map(|it| it.url.clone()).collect(),
@@ -139,21 +150,7 @@ impl Bench<'_> {
         }
         let mut results = Rounds::default();
         for system in rotating(&systems, rounds) {
-            let round = match load.kind {
-                Kind::Puts(connections, clients, puts) => {
-                    self.puts(system, &tls, [connections, clients, puts, 0])
-                        .await
-                }
-                Kind::FixedRate(_) => {
-                    self.puts(
-                        system,
-                        &tls,
-                        [100, 100, self.options.rate, self.options.rate],
-                    )
-                    .await
-                }
-                Kind::Kubernetes => self.kubernetes(system, &tls).await,
-            };
+            let round = Box::pin(self.round(load.kind, system, &tls)).await;
             let round = round.with_context(|| format!("{} on {}", load.name, system.name))?;
             self.progress.println(&format!(
                 "  {:<8}{}",
@@ -164,6 +161,19 @@ impl Bench<'_> {
         }
         step.done();
         Ok(results)
+    }
+
+    async fn round(&self, kind: Kind, system: &System, tls: &Path) -> Result<Round> {
+        let rate = self.options.rate;
+        match kind {
+            Kind::Puts(connections, clients, puts) => {
+                self.puts(system, tls, [connections, clients, puts, 0])
+                    .await
+            }
+            Kind::FixedRate(_) => self.puts(system, tls, [100, 100, rate, rate]).await,
+            Kind::Kubernetes => self.kubernetes(system, tls, 0).await,
+            Kind::KubernetesRate => self.kubernetes(system, tls, rate).await,
+        }
     }
 
     /// The program, or a script that executes it with delayed syncs.
@@ -206,11 +216,7 @@ impl Bench<'_> {
             children_cpu_time()?,
         );
         let report = super::generate(command, &load).await?;
-        ensure!(
-            report.per_second >= f64::from(rate) * RATE_MIN_SHARE,
-            "--rate {rate}: only {:.0} puts per second were served; choose a lower rate",
-            report.per_second
-        );
+        check_rate(report.per_second, rate)?;
         Ok(Round::new(
             report,
             total,
@@ -219,9 +225,11 @@ impl Bench<'_> {
         ))
     }
 
-    async fn kubernetes(&self, system: &System, tls: &Path) -> Result<Round> {
+    /// A `rate` of 0 is unlimited.
+    async fn kubernetes(&self, system: &System, tls: &Path, rate: u32) -> Result<Round> {
         let duration = Duration::from_secs(self.options.seconds.into());
         let flags = [
+            format!("-rate={rate}"),
             format!("-tls={}", tls.display()),
             format!("-compact-every={}ms", duration.as_millis() / 3),
         ];
@@ -233,6 +241,7 @@ impl Bench<'_> {
         );
         let window = mix.during(duration, async { Ok(()) }).await?;
         let generator = generator.end()?;
+        check_rate(window.report.per_second, rate)?;
         Ok(Round::new(
             window.report,
             window.writes,
@@ -240,4 +249,12 @@ impl Bench<'_> {
             generator.user + generator.system,
         ))
     }
+}
+
+fn check_rate(per_second: f64, rate: u32) -> Result<()> {
+    ensure!(
+        per_second >= f64::from(rate) * RATE_MIN_SHARE,
+        "--rate {rate}: only {per_second:.0} writes per second were served; choose a lower rate"
+    );
+    Ok(())
 }

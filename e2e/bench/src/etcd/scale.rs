@@ -1,7 +1,8 @@
-//! The loads of `bench etcd` that grow with the data: start time, memory, listing, lagging watchers
-//! and replay. They measure one process, so each runs on a new standalone node and a new
+//! The loads of `bench etcd` that grow with the data: start time, memory, listing, lagging watchers,
+//! replay and churn. They measure one process, so each runs on a new standalone node and a new
 //! single-member etcd.
 
+mod churn;
 mod keys;
 pub mod server;
 mod watches;
@@ -29,6 +30,7 @@ enum Kind {
     Paginate,
     LaggingWatchers,
     Replay,
+    Churn,
 }
 
 const fn load(name: &'static str, kind: Kind, size: u32) -> Load {
@@ -41,6 +43,7 @@ pub(super) const LOADS: &[Load] = &[
     load("paginate", Kind::Paginate, 300_000),
     load("lagging-watchers", Kind::LaggingWatchers, 1_000),
     load("replay", Kind::Replay, 100_000),
+    load("churn", Kind::Churn, 40_000),
 ];
 
 /// Named results of one run; lower is better. The first is compared with etcd's.
@@ -96,6 +99,7 @@ pub(super) async fn measure(
 async fn once(launcher: &Launcher<'_>, kind: Kind, size: u32) -> Result<Figures> {
     match kind {
         Kind::Restart => keys::restart(launcher, size).await,
+        Kind::Churn => churn::run(launcher, size).await,
         Kind::Memory => keys::memory(launcher, size).await,
         Kind::Paginate => {
             let small = keys::paginate(launcher, size / 10).await?;

@@ -114,7 +114,6 @@ impl Bench<'_> {
         ] {
             let mut node = self.loaded(objects, part).await?;
             let steady = node.mix.during(self.duration(), async { Ok(()) }).await?;
-            // On a disk that is half full, the compaction itself starts the rewrite.
             let rewrite = async {
                 compact(&mut node.client, steady).await?;
                 Ok(node.client.defragment().await.map(drop)?)

@@ -196,7 +196,7 @@ impl Server {
         Ok(f64::from(u32::try_from(kib).unwrap_or(u32::MAX)) * 1024.0)
     }
 
-    fn cpu_ms(&self) -> Result<f64> {
+    pub(super) fn cpu_ms(&self) -> Result<f64> {
         let stat = self.inspect(Process::stat)?;
         let ms = (stat.utime + stat.stime) * 1_000 / procfs::ticks_per_second();
         Ok(Duration::from_millis(ms).as_secs_f64() * 1_000.0)
