@@ -138,7 +138,8 @@ async fn etcd_clients_can_detect_data_loss_after_a_forced_promotion() {
         .expect("the request succeeds")
         .expect("open");
     assert_eq!(event.events().len(), 1);
-    // The standby reports the same cluster ID.
+    // The standby reports the same cluster ID. Its empty state converts before it applies anything.
+    catch_up(&cluster, 1).await;
     let mut standby = cluster.client(1).await;
     let options = GetOptions::new().with_prefix().with_serializable();
     let there = standby.get("key-", Some(options)).await;
