@@ -8,7 +8,7 @@ use standby_store::scrub::{Scan, Scrubbable};
 use standby_store::volume::{ScrubFinding, ScrubPass, ScrubPlace};
 
 use super::{Scrubber, random};
-use crate::limits::SCRUB_READ_COST_BYTES;
+use crate::limits::{SCRUB_POLL_MS, SCRUB_READ_COST_BYTES};
 
 /// Limits a rate. Lost time is not made up, so a slow disk is never followed by a burst.
 pub(super) struct Pacer {
@@ -61,11 +61,17 @@ impl<'a> PartScan<'a> {
         }
     }
 
-    /// Returns `false` if a pause or a new pass interrupted the scan.
+    /// Returns `false` if a pause, a new pass or the replacement of the part interrupted the scan.
     pub fn run(&mut self, parts: &[Box<dyn Scrubbable>]) -> io::Result<bool> {
         let ScrubPlace { part, key } = self.from;
         let keys = key..=self.suspect.map_or(u64::MAX, |_| key);
         match parts.get(part).map(|part| part.scrub(keys, self)) {
+            Some(Err(error)) if error.kind() == io::ErrorKind::Interrupted => {
+                // The next step takes the new files. A discarded state has none yet.
+                let timeout = Duration::from_millis(SCRUB_POLL_MS);
+                self.scrubber.shared.await_config(timeout);
+                Ok(false)
+            }
             Some(Err(error)) if !self.is_interrupted => Err(error),
             _ => Ok(!self.is_interrupted),
         }

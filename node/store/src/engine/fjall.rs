@@ -60,6 +60,7 @@ use crate::scrub::Scrubbable;
 
 use convert::Conversion;
 use database::Database;
+pub(super) use database::TablesSnapshot;
 use resync::Resync;
 pub use salvage::{AfterBreak, Gap, Remains};
 pub(super) use salvage::{read_at, read_file};
@@ -86,7 +87,7 @@ pub struct FjallOptions {
     pub segment_bytes: u64,
     /// If set, segments of large values get summaries for [`Engine::summaries`].
     pub summarize: Option<Summarize>,
-    /// Is called with damage that a collection finds in the background.
+    /// Is called with damage that a background collection finds in the current contents.
     pub on_damage: Option<DamageHook>,
 }
 

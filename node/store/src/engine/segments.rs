@@ -23,10 +23,10 @@ mod read;
 mod recovery;
 mod salvage;
 mod scrub;
+mod snapshot;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle, Thread};
@@ -41,9 +41,8 @@ use self::collect::Collections;
 use self::file::Directory;
 use self::index::Key;
 use self::list::List;
-use self::read::Records;
-use super::fjall::{Bounds, Store, io_error};
-use super::{Batch, EngineError, FjallOptions, Pair, PairIter, is_empty_range};
+use super::fjall::{Store, io_error};
+use super::{Batch, EngineError, FjallOptions};
 use crate::limits::{
     CHECKPOINT_BACKLOG_FACTOR, CHECKPOINT_SYNC_BYTES, COLLECT_POLL_MS, COLLECT_RETRY_MS,
     ENGINE_CHANGE_OVERHEAD_BYTES, RECORDS_PER_SEGMENT_MAX,
@@ -52,6 +51,7 @@ use crate::limits::{
 pub(super) use self::file::{DIRECTORY, Damaged};
 pub(super) use self::format::LIST_KEY;
 pub(super) use self::salvage::Salvaged;
+pub(super) use self::snapshot::Snapshot;
 
 /// The latest change of each hot key.
 type Changes = BTreeMap<Bytes, Option<Bytes>>;
@@ -176,15 +176,21 @@ impl Shared {
                 Ok(false) => COLLECT_POLL_MS,
                 Err(error) => {
                     tracing::warn!(%error, "cannot checkpoint or collect the segments");
-                    if let Some(handler) = &self.options.on_damage
-                        && error.is_corruption()
-                    {
-                        handler.0(&error);
-                    }
+                    self.report_damage(&error);
                     COLLECT_RETRY_MS
                 }
             };
             thread::park_timeout(Duration::from_millis(pause_ms));
+        }
+    }
+
+    /// Damage in another database must not get the intact state quarantined.
+    fn report_damage(&self, error: &EngineError) {
+        if let Some(handler) = &self.options.on_damage
+            && error.is_corruption()
+            && self.store.is_current()
+        {
+            handler.0(error);
         }
     }
 
@@ -240,48 +246,6 @@ impl Shared {
         let file = Arc::clone(&state.list[at].file);
         drop(state);
         read::value(&file, entry).map(Some)
-    }
-
-    /// Takes a snapshot of a range. It copies the hot keys, because a snapshot of their database
-    /// would pin all later checkpoints in memory.
-    pub fn snapshot(&self, (from, to): Bounds<'_>) -> Snapshot {
-        let from = match from {
-            Bound::Included(key) | Bound::Excluded(key) if key >= self.hot_keys_from => from,
-            _ => Bound::Included(self.hot_keys_from),
-        };
-        let state = self.state.read();
-        let mut snapshot = Snapshot {
-            list: Arc::clone(&state.list),
-            hot: Ok(Arc::default()),
-            image: None,
-        };
-        if is_empty_range(from, to) {
-            return snapshot;
-        }
-        let changes = [&*state.taken, &state.changes].map(|it| it.range::<[u8], _>((from, to)));
-        let changes = changes.into_iter().flatten();
-        let changes: Vec<_> = changes.map(|(key, it)| (key.clone(), it.clone())).collect();
-        let stored = self.store.range((from, to));
-        drop(state);
-        let stored: Result<BTreeMap<_, _>, _> = stored.collect();
-        let hot = stored.map(|mut hot| {
-            for (key, value) in changes {
-                match value {
-                    Some(value) => hot.insert(key, value),
-                    None => hot.remove(&key),
-                };
-            }
-            Arc::new(Vec::from_iter(hot))
-        });
-        snapshot.hot = hot.map_err(|error| Failure::of(&error));
-        snapshot
-    }
-
-    /// Takes a snapshot of everything, whose segments a collection spares if they take much space.
-    pub fn image(&self) -> Snapshot {
-        let mut snapshot = self.snapshot((Bound::Unbounded, Bound::Unbounded));
-        snapshot.image = Some(self.collections.pin_below(self.dir.next_id()));
-        snapshot
     }
 
     pub fn write(&self, batch: Batch) -> Result<(), EngineError> {
@@ -377,39 +341,6 @@ impl Shared {
         let footer = appender.seal(&index.expect("an appender has a segment"))?;
         Arc::make_mut(&mut self.state.write().list).seal(footer);
         Ok(())
-    }
-}
-
-/// The contents of a range at one time. It keeps its segments' files from being removed.
-pub(super) struct Snapshot {
-    list: Arc<List>,
-    hot: Result<Arc<Vec<Pair>>, Failure>,
-    /// See [`Collections::pin_below`].
-    image: Option<Arc<u64>>,
-}
-
-impl Snapshot {
-    /// The pairs of a range. With `summarized`, a summary may replace any value.
-    pub fn pairs(&self, (from, to): Bounds<'_>, summarized: bool) -> PairIter<'static> {
-        let keys = index::keys_between(from, to);
-        let records = Records::new(Arc::clone(&self.list), keys, summarized);
-        let hot = match &self.hot {
-            Ok(hot) => Arc::clone(hot),
-            Err(failure) => return Box::new(std::iter::once(Err(failure.error()))),
-        };
-        let below = |bound: &[u8]| hot.partition_point(|(key, _)| key < bound);
-        let through = |bound: &[u8]| hot.partition_point(|(key, _)| key <= bound);
-        let first = match from {
-            Bound::Included(key) => below(key),
-            Bound::Excluded(key) => through(key),
-            Bound::Unbounded => 0,
-        };
-        let end = match to {
-            Bound::Included(key) => through(key),
-            Bound::Excluded(key) => below(key),
-            Bound::Unbounded => hot.len(),
-        };
-        Box::new(records.chain((first..end).map(move |at| Ok(hot[at].clone()))))
     }
 }
 

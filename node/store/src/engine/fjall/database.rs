@@ -1,6 +1,5 @@
 //! One numbered directory of an engine, in either layout.
 
-use std::fs;
 use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
@@ -16,9 +15,6 @@ use crate::engine::segments::{self, Segments};
 use crate::engine::{Batch, EngineError, EngineSnapshot, Pair, PairIter, Reclaimed};
 use crate::limits::SEGMENT_LIST_MEMTABLE_DIVISOR;
 use crate::scrub::Scrubbable;
-
-/// Where version 0.2.0 kept summaries of tables. A rollback writes them again.
-const HINT_DIRECTORIES: [&str; 2] = ["hints", "hints.discarded"];
 
 pub(super) fn has_segments(dir: &Path) -> bool {
     dir.join(segments::DIRECTORY).exists()
@@ -36,10 +32,6 @@ impl Database {
     /// Opens the database in `dir`. A missing one is created with tables.
     pub fn open(dir: &Path, options: &FjallOptions) -> Result<Self, EngineError> {
         let store = open_store(dir, options, has_segments(dir))?;
-        for name in HINT_DIRECTORIES {
-            // Usually there are none.
-            let _ = fs::remove_dir_all(dir.join(name));
-        }
         Self::on(dir, store, options)
     }
 
@@ -165,7 +157,7 @@ impl EngineSnapshot for SegmentsSnapshot {
 }
 
 /// Field order matters: the snapshot must be dropped before the store.
-pub(super) struct TablesSnapshot {
+pub(in crate::engine) struct TablesSnapshot {
     snapshot: Snapshot,
     store: Arc<Store>,
 }

@@ -76,6 +76,7 @@ impl Store {
     /// Returns the shortfall if the live data does not fit: it is rewritten before the old files
     /// are deleted.
     pub(super) fn check_free_space(&self) -> Result<Option<Reclaimed>, EngineError> {
+        self.remove_hints();
         let free_bytes = self.spare_bytes()?;
         if self.disk_bytes() <= free_bytes {
             return Ok(None);

@@ -113,6 +113,7 @@ pub(super) fn open(
         create_marker(dir, found.current).map_err(io_error)?;
     }
     let database = Database::open(&dir.join(found.current.to_string()), options)?;
+    database.store.mark_current();
     if found.is_new {
         remove_marker(dir, found.current).map_err(io_error)?;
     }
@@ -232,6 +233,7 @@ impl FjallEngine {
 
     /// Switches to `next`. The old database is removed when its last reader is done.
     pub(super) fn replace(&self, next: Database) {
+        next.store.mark_current();
         let old = std::mem::replace(&mut *self.current.write(), next);
         if !Arc::ptr_eq(&old.store, &self.store()) {
             old.store.remove_when_unused(true);

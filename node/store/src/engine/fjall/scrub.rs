@@ -57,6 +57,10 @@ impl Scrubbable for Tables {
 
     fn scrub(&self, keys: RangeInclusive<u64>, scan: &mut dyn Scan) -> io::Result<()> {
         for (key, table) in self.list().range(keys) {
+            // The caller must let go of these files, so that their space is freed.
+            if self.0.is_removed() {
+                return Err(io::ErrorKind::Interrupted.into());
+            }
             scan.reached(*key);
             // A compaction verifies the blocks of a file that it replaces.
             let is_live = || Ok(self.list().contains_key(key));

@@ -27,6 +27,7 @@ use crate::limits::{
 const KEYSPACE: &str = "state";
 /// The keyspace of the hot keys, under its on-disk name.
 const KEYSPACE_HOT: &str = "apart";
+const HINT_DIRECTORIES: [&str; 2] = ["hints", "hints.discarded"];
 /// Disables a size limit in fjall.
 const UNLIMITED_BYTES: u64 = u64::MAX;
 
@@ -198,6 +199,8 @@ pub(in crate::engine) struct Store {
     pub merging_alone: AtomicBool,
     /// Number of images waiting for their data to be flushed.
     pub awaiting_flush: AtomicUsize,
+    /// Whether the engine has ever served reads from it.
+    was_current: AtomicBool,
     /// Declared last, so that the database is closed before its directory is removed.
     cleanup: DirCleanup,
 }
@@ -253,6 +256,7 @@ impl Store {
             merging: AtomicBool::new(false),
             merging_alone: AtomicBool::new(false),
             awaiting_flush: AtomicUsize::new(0),
+            was_current: AtomicBool::new(false),
             cleanup,
         })
     }
@@ -264,6 +268,24 @@ impl Store {
 
     pub fn is_removed(&self) -> bool {
         self.cleanup.remove.load(Ordering::Relaxed)
+    }
+
+    pub fn mark_current(&self) {
+        self.was_current.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether it holds the state, as opposed to an unfinished copy or a replaced state.
+    pub fn is_current(&self) -> bool {
+        self.was_current.load(Ordering::Relaxed) && !self.is_removed()
+    }
+
+    /// Frees the space of version 0.2.0's summaries of tables. A start must not: if it fails at a
+    /// damaged table, they let that version start.
+    pub fn remove_hints(&self) {
+        for name in HINT_DIRECTORIES {
+            // Usually there are none.
+            let _ = std::fs::remove_dir_all(self.cleanup.dir.join(name));
+        }
     }
 
     /// Whether a rotation is unwelcome: during a full merge, when the first flush makes a fjall worker

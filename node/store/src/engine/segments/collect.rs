@@ -4,6 +4,7 @@
 //! segment is at least a quarter dead, which bounds the copying that a freed byte costs.
 
 use std::collections::HashSet;
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::thread::sleep;
@@ -79,7 +80,7 @@ impl Collections {
 /// What one collection may do.
 struct Limits {
     /// The numbers of the segments that it may take.
-    ids: std::ops::Range<u64>,
+    ids: Range<u64>,
     /// It copies only if the dead bytes exceed all bytes divided by this.
     dead_divisor: u64,
     /// The disk space for the copy.
@@ -94,7 +95,7 @@ fn choose(list: &List, limits: &Limits) -> Result<Group, u64> {
         .iter()
         .filter(|it| is_allowed(it) && it.live_bytes() == 0);
     let empty: Group = empty.cloned().collect();
-    let can_copy = |it: &Segment| is_allowed(it) && !it.file.is_unreadable.load(Ordering::Relaxed);
+    let can_copy = |it: &Segment| is_allowed(it) && !it.is_unreadable();
     let candidates = || list.iter().enumerate().filter(|(_, it)| can_copy(it));
     let dead: u64 = candidates().map(|(_, it)| it.dead_bytes()).sum();
     let all: u64 = candidates().map(|(_, it)| it.index.bytes()).sum();
@@ -111,14 +112,14 @@ fn choose(list: &List, limits: &Limits) -> Result<Group, u64> {
         return Err(useful().map(|(_, it)| needs(it)).min().unwrap_or(0));
     };
     // Small neighbors join it, or the segments would get ever smaller and more.
-    let (mut bytes, mut count) = (needs(emptiest), emptiest.index.count());
+    let (mut bytes, mut count) = (needs(emptiest), emptiest.live_count());
     let mut joins = |it: &&Arc<Segment>| {
         let fits = can_copy(it)
             && it.live_bytes() < limits.segment_bytes / COLLECT_SMALL_DIVISOR
             && bytes + needs(it) <= limits.free_bytes.min(limits.segment_bytes)
-            && count + it.index.count() <= RECORDS_PER_SEGMENT_MAX;
+            && count + it.live_count() <= RECORDS_PER_SEGMENT_MAX;
         if fits {
-            (bytes, count) = (bytes + needs(it), count + it.index.count());
+            (bytes, count) = (bytes + needs(it), count + it.live_count());
         }
         fits
     };
@@ -138,7 +139,12 @@ impl Shared {
         if running.is_none() || self.is_poisoned() {
             return Ok(false);
         }
-        let mut limits = self.limits(u64::MAX);
+        self.collect_if_wasteful(0)
+    }
+
+    /// Does one collection from `first_id` on, if too much is dead there. The caller has `running`.
+    fn collect_if_wasteful(&self, first_id: u64) -> Result<bool, EngineError> {
+        let mut limits = self.limits(first_id..u64::MAX);
         limits.dead_divisor = match limits.free_bytes {
             0 => return Ok(false),
             1..COLLECT_LOW_FREE_BYTES => COLLECT_LOW_DEAD_DIVISOR,
@@ -167,14 +173,20 @@ impl Shared {
         // Later segments are left out, so that this ends under any load.
         let end_id = self.dir.next_id();
         drop(appender);
+        self.reclaim_below(end_id)
+    }
+
+    pub(super) fn reclaim_below(&self, end_id: u64) -> Result<Reclaimed, EngineError> {
         loop {
             while self.collections.remove_one() {}
-            let limits = self.limits(end_id);
+            let limits = self.limits(0..end_id);
             let chosen = choose(&self.list(), &limits);
             let needed_bytes = match chosen {
                 Ok(group) if group.is_empty() => return Ok(Reclaimed::Done),
                 Ok(group) if limits.free_bytes > 0 => {
                     self.collect(group)?;
+                    // The background thread cannot, and later writes would fill the disk.
+                    self.collect_if_wasteful(end_id)?;
                     continue;
                 }
                 Ok(_) => 1,
@@ -187,14 +199,20 @@ impl Shared {
         }
     }
 
-    /// The limits for collecting every dead byte below `end_id`. They leave space for a checkpoint.
-    fn limits(&self, end_id: u64) -> Limits {
+    /// The limits for collecting every dead byte in `ids`. They leave space for a checkpoint.
+    fn limits(&self, ids: Range<u64>) -> Limits {
         let segment_bytes = self.options.segment_bytes;
-        let first_id = (self.collections).first_id(segment_bytes * COLLECT_PINNED_SEGMENTS);
+        let free_bytes = self.free_bytes().saturating_sub(ENGINE_FLUSH_FREE_BYTES);
+        // A nearly full disk has no space for files that an image keeps.
+        let pinned_bytes_max = if free_bytes < COLLECT_LOW_FREE_BYTES {
+            0
+        } else {
+            segment_bytes * COLLECT_PINNED_SEGMENTS
+        };
         Limits {
-            ids: first_id..end_id,
+            ids: ids.start.max(self.collections.first_id(pinned_bytes_max))..ids.end,
             dead_divisor: u64::MAX,
-            free_bytes: self.free_bytes().saturating_sub(ENGINE_FLUSH_FREE_BYTES),
+            free_bytes,
             segment_bytes,
         }
     }

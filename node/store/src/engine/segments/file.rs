@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -85,7 +85,7 @@ impl Directory {
         Arc::new(SegmentFile {
             id,
             path: path_of(&self.path, id),
-            is_unreadable: AtomicBool::new(false),
+            unreadable_at: Mutex::default(),
             handle: Mutex::default(),
             dir: Arc::clone(self),
         })
@@ -103,8 +103,8 @@ impl Directory {
 pub(super) struct SegmentFile {
     pub id: u64,
     pub path: PathBuf,
-    /// A record could not be read, so a collection would fail.
-    pub is_unreadable: AtomicBool,
+    /// The offset of the last record that could not be read.
+    pub unreadable_at: Mutex<Option<u64>>,
     handle: Mutex<Option<Arc<File>>>,
     dir: Arc<Directory>,
 }
@@ -139,27 +139,39 @@ impl SegmentFile {
         Ok(file)
     }
 
-    /// Resizes `buffer` to `bytes` from `offset`, or to the end of the file.
+    /// Like [`SegmentFile::read`], for bytes that may not be needed: a failure is not recorded.
+    pub fn try_read(
+        self: &Arc<Self>,
+        buffer: &mut Vec<u8>,
+        offset: u64,
+        bytes: usize,
+    ) -> io::Result<()> {
+        buffer.resize(bytes, 0);
+        let read = self.handle().and_then(|file| file.read_at(buffer, offset));
+        buffer.truncate(*read.as_ref().unwrap_or(&0));
+        read.map(drop)
+    }
+
+    /// Resizes `buffer` to `bytes` from the record at `offset`, or to the end of the file.
     pub fn read(
         self: &Arc<Self>,
         buffer: &mut Vec<u8>,
         offset: u64,
         bytes: usize,
     ) -> Result<(), EngineError> {
-        buffer.resize(bytes, 0);
-        let read = self.handle().and_then(|file| file.read_at(buffer, offset));
-        buffer.truncate(*read.as_ref().unwrap_or(&0));
-        read.map(drop).map_err(|error| {
+        self.try_read(buffer, offset, bytes).map_err(|error| {
             let is_lasting = CORRUPT_KINDS.contains(&error.kind())
                 || Errno::from_io_error(&error) == Some(Errno::IO);
-            self.is_unreadable.fetch_or(is_lasting, Ordering::Relaxed);
+            if is_lasting {
+                *self.unreadable_at.lock() = Some(offset);
+            }
             read_error(&self.path, &error)
         })
     }
 
     /// The error for a record that fails its checksum.
     pub fn damaged(&self, offset: u64) -> EngineError {
-        self.is_unreadable.store(true, Ordering::Relaxed);
+        *self.unreadable_at.lock() = Some(offset);
         let path = self.path.display();
         Damaged(format!("{path}: the record at byte {offset} is corrupt")).into()
     }

@@ -110,6 +110,10 @@ impl Dead {
         byte.is_some_and(|byte| byte & (1 << (ordinal % 8)) != 0)
     }
 
+    pub fn count(&self) -> u32 {
+        self.0.iter().map(|byte| byte.count_ones()).sum()
+    }
+
     pub fn add(&mut self, ordinal: u32) {
         let at = ordinal as usize / 8;
         self.0.resize(self.0.len().max(at + 1), 0);

@@ -63,6 +63,17 @@ impl Segment {
         self.index.bytes() - self.dead_bytes
     }
 
+    pub fn live_count(&self) -> u32 {
+        self.index.count() - self.dead.count()
+    }
+
+    /// Whether a live record is known to be unreadable, so that a copy would fail.
+    pub fn is_unreadable(&self) -> bool {
+        let offset = *self.file.unreadable_at.lock();
+        let entry = offset.and_then(|at| self.index.entries().find(|it| it.offset == at));
+        entry.is_some_and(|it| self.is_live(it))
+    }
+
     pub fn file_bytes(&self) -> u64 {
         let footer = |it: Footer| u64::from(it.index_bytes) + u64::from(it.summaries_bytes);
         self.index.bytes() + self.footer.map_or(0, footer)

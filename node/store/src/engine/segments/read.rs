@@ -75,7 +75,10 @@ impl Window {
         let ahead = if is_sequential { 4 * held } else { 0 };
         let ahead = ahead.clamp(RECORD_READ_MIN_BYTES, READ_CHUNK_BYTES);
         self.offset = offset;
-        file.read(&mut self.buffer, offset, ahead.max(bytes))?;
+        // An unreadable sector further on must not fail this read.
+        if ahead <= bytes || file.try_read(&mut self.buffer, offset, ahead).is_err() {
+            file.read(&mut self.buffer, offset, bytes)?;
+        }
         Ok(&self.buffer)
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! Each record has its key, its size and a checksum, so it is found without the footer. The list says
 //! which records are dead, by their ordinals. Those are known before the first damage in a segment and
-//! after the last. If the list itself is in doubt, every file counts, and deleted records may be back.
+//! after the last, and between those from an intact footer. If the list itself is in doubt, every file
+//! counts, and deleted records may be back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -12,7 +13,7 @@ use bytes::Bytes;
 
 use super::file::{DIRECTORY, ids_in, path_of};
 use super::format::{self, LIST_KEY, Listed};
-use super::index::{Entry, Key, key_bytes};
+use super::index::{Entry, Index, Key, key_bytes};
 use crate::engine::fjall::{read_at, read_file};
 use crate::engine::{Gap, Pair};
 
@@ -79,17 +80,13 @@ impl Salvaged {
         let mut records = intact_records(id, &bytes, Some(listed.first));
         let later =
             records.split_off(records.partition_point(|it| it.end() <= listed.records_bytes));
-        for (offset, size) in listed
-            .footer
-            .iter()
-            .flat_map(|it| it.blocks(listed.records_bytes))
-        {
-            let block = usize::try_from(offset)
-                .ok()
-                .and_then(|at| bytes.get(at..at + size));
-            self.is_damaged |=
-                block.is_none_or(|it| format::verify_block((id, offset), it).is_none());
-        }
+        let footer = listed.footer.iter();
+        let blocks = footer.flat_map(|it| it.blocks(listed.records_bytes));
+        let blocks = Vec::from_iter(blocks.map(|(offset, size)| {
+            let block = bytes.get(usize::try_from(offset).ok()?..)?.get(..size)?;
+            format::verify_block((id, offset), block)
+        }));
+        self.is_damaged |= blocks.contains(&None);
 
         let (mut start, mut end) = (0, listed.records_bytes);
         let follows = |it: &&Entry| std::mem::replace(&mut start, it.end()) == it.offset;
@@ -109,7 +106,11 @@ impl Salvaged {
         let live = known.filter(|(_, ordinal)| !listed.dead.has(*ordinal));
         self.records.extend(live.map(|(it, _)| (*it, id)));
         if unknown.clone().any(|ordinal| !listed.dead.has(ordinal)) {
-            self.records.extend(between.iter().map(|it| (*it, id)));
+            let index = blocks.first().and_then(|it| Index::decode((*it)?));
+            let ordinal = |key| Some(index.as_ref()?.find(key)?.ordinal);
+            let may_live = |it: &&Entry| ordinal(it.key).is_none_or(|it| !listed.dead.has(it));
+            let between = between.iter().filter(may_live);
+            self.records.extend(between.map(|it| (*it, id)));
             let key = |key| Bytes::copy_from_slice(&key_bytes(key));
             self.gaps.push(Gap {
                 cause: format!("{} is damaged or missing", path.display()),

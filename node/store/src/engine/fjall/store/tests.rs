@@ -123,3 +123,30 @@ fn the_last_owner_of_a_merged_table_deletes_it() {
     drop(pinned);
     await_condition(|| paths.iter().all(|it| fs::metadata(it).is_err()));
 }
+
+#[test]
+fn the_hints_of_an_earlier_version_outlast_a_start_but_not_a_rewrite() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(open(dir.path()));
+    let hints = dir.path().join("1/hints");
+    fs::create_dir(&hints).unwrap();
+    let engine = open(dir.path());
+    write(&engine, b"k", Some(vec![7]));
+    assert!(hints.exists());
+    engine.reclaim().unwrap();
+    assert!(!hints.exists());
+}
+
+#[test]
+fn a_scrub_lets_go_of_converted_tables() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path());
+    write(&engine, POSITION, Some(vec![7]));
+    write(&engine, b"k123456789012", Some(vec![7]));
+    flush(&engine.store());
+    let files = engine.files().unwrap();
+    engine.convert().unwrap();
+    assert!(engine.store().is_current());
+    let error = files.scrub(0..=u64::MAX, &mut Vec::new()).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::Interrupted);
+}

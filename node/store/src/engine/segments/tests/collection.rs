@@ -34,6 +34,33 @@ fn churn_leaves_at_most_a_quarter_dead_in_few_files() {
 }
 
 #[test]
+fn the_remains_of_segments_with_the_most_records_are_joined() {
+    let dir = tempfile::tempdir().unwrap();
+    let segments = open(dir.path()).unwrap();
+    let count = u64::from(RECORDS_PER_SEGMENT_MAX);
+    for first in [0, count] {
+        let mut batch = Batch::default();
+        (first..first + count).for_each(|it| batch.put(key(it, 0), ""));
+        segments.write(batch).unwrap();
+        segments.write(removals(first + 1..first + count)).unwrap();
+        collect_all_due(&segments);
+    }
+    assert_eq!((files(dir.path()).len(), all(&segments).len()), (1, 2));
+}
+
+#[test]
+fn a_defragmentation_also_collects_what_dies_meanwhile() {
+    let dir = tempfile::tempdir().unwrap();
+    let segments = open(dir.path()).unwrap();
+    fill(&segments, 21);
+    let end_id = segments.dir.next_id();
+    (21..84).for_each(|number| segments.write(puts([number])).unwrap());
+    segments.write(removals(20..84)).unwrap();
+    assert_eq!(segments.reclaim_below(end_id).unwrap(), Reclaimed::Done);
+    assert_eq!(files(dir.path()).len(), 1);
+}
+
+#[test]
 fn records_that_change_during_a_copy_are_dead_in_it() {
     let dir = tempfile::tempdir().unwrap();
     let segments = open(dir.path()).unwrap();
@@ -135,6 +162,10 @@ fn a_nearly_full_disk_is_reclaimed_one_segment_at_a_time() {
     }
     segments.write(removals((0..end).step_by(4))).unwrap();
     let expected = all(&segments);
+    let (image, before) = (segments.image(), files(dir.path()));
+    collect_all_due(&segments);
+    assert_eq!(files(dir.path()), before, "a copy would free nothing");
+    drop(image);
     assert_eq!(segments.reclaim().unwrap(), Reclaimed::Done);
     assert!(segments.free_bytes() > 15 << 20 && all(&segments) == expected);
 }

@@ -1,7 +1,7 @@
 //! Damaged segments: a read never returns wrong data, and the scrub and a repair name the damage.
 
 use super::*;
-use crate::engine::{AfterBreak, Remains};
+use crate::engine::{AfterBreak, DamageHook, Reclaimed, Remains};
 
 /// Three segments with some dead records. The last is unsealed.
 fn create(dir: &Path) -> Vec<Pair> {
@@ -111,7 +111,7 @@ fn a_start_needs_no_footer_but_refuses_missing_records_and_changes_nothing() {
 }
 
 #[test]
-fn a_collection_reports_damage_once_and_keeps_the_segment() {
+fn a_collection_reports_damage_once_and_keeps_the_segment_while_the_record_is_live() {
     let dir = tempfile::tempdir().unwrap();
     create(dir.path());
     let (segments, before) = (open(dir.path()).unwrap(), files(dir.path()));
@@ -122,6 +122,54 @@ fn a_collection_reports_damage_once_and_keeps_the_segment() {
     while segments.collect_if_due().unwrap() {}
     assert!(before[0].exists() && !before[1].exists());
     assert_eq!(segments.get(&key(1, 0)).unwrap(), Some(value(1)));
+
+    let earlier = segments.snapshot((Unbounded, Unbounded));
+    segments.write(removals([0])).unwrap();
+    let read = earlier.pairs((Unbounded, Unbounded), false).next();
+    assert!(read.unwrap().is_err());
+    drop(earlier);
+    assert_eq!(segments.reclaim().unwrap(), Reclaimed::Done);
+    assert!(!before[0].exists());
+}
+
+#[test]
+fn a_failure_to_read_ahead_is_no_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = Directory::new(dir.path().to_owned(), 0, 1)
+        .create()
+        .unwrap();
+    // Linux refuses a read that ends beyond the highest offset.
+    let offset = i64::MAX.unsigned_abs() - 100;
+    assert!(read::Window::default().at(&file, offset, 10).is_ok());
+    assert_eq!(*file.unreadable_at.lock(), None);
+}
+
+#[test]
+fn only_damage_in_the_current_database_is_reported() {
+    let dir = tempfile::tempdir().unwrap();
+    create(dir.path());
+    let (sender, reports) = std::sync::mpsc::channel();
+    let options = FjallOptions {
+        on_damage: Some(DamageHook(Arc::new(move |_| _ = sender.send(())))),
+        ..options()
+    };
+    let database = dir.path().join("1");
+    let store = Arc::new(Store::open(&database, &options).unwrap());
+    let segments = Segments::open(&database, &store, &options)
+        .unwrap()
+        .unwrap();
+    segments.report_damage(&Damaged("in a copy".into()).into());
+    store.mark_current();
+    store.remove_when_unused(true);
+    segments.report_damage(&Damaged("in a replaced state".into()).into());
+    store.remove_when_unused(false);
+    drop((segments, store));
+    assert!(reports.try_recv().is_err());
+
+    flip(&files(dir.path())[0], 100);
+    let engine = FjallEngine::open(dir.path(), &options).unwrap();
+    engine.write(removals(5..19)).unwrap();
+    reports.recv_timeout(Duration::from_mins(1)).unwrap();
 }
 
 #[test]
@@ -131,7 +179,9 @@ fn two_damaged_places_lose_only_their_records() {
     for offset in [404, 1_204] {
         flip(&files(dir.path())[0], offset);
     }
-    // Records 2 and 6 are lost, and the dead ones between them are back.
+    // Records 2 and 6 are lost, and only the footer says that two between them are dead.
+    assert_eq!(differences(dir.path(), &expected), 2);
+    flip(&files(dir.path())[0], 4_205);
     assert_eq!(differences(dir.path(), &expected), 4);
 }
 

@@ -3,12 +3,12 @@ mod damage;
 mod model;
 
 use std::fs;
-use std::ops::Bound::Unbounded;
+use std::ops::Bound::{self, Unbounded};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use super::*;
-use crate::engine::{Engine, FjallEngine};
+use crate::engine::{Engine, FjallEngine, Pair, PairIter};
 
 const HOT_KEYS_FROM: &[u8] = b"l";
 const SEGMENT_BYTES: u64 = 4_096;
@@ -194,4 +194,24 @@ fn few_files_stay_open() {
         .map(|(handle, _)| handle.strong_count() > 0);
     assert_eq!(is_open, [false, false, false, true, true]);
     assert!(handles[0].1.handle().is_ok());
+}
+
+#[test]
+fn only_a_read_of_hot_keys_copies_them_as_they_were() {
+    let dir = tempfile::tempdir().unwrap();
+    let segments = open(dir.path()).unwrap();
+    fill(&segments, 2);
+    segments.checkpoint().unwrap();
+    let (expected, image) = (all(&segments), segments.image());
+    segments.write(puts([2])).unwrap();
+    segments.checkpoint().unwrap();
+    let owners = Arc::strong_count(&segments.store);
+    let records = image.pairs((Unbounded, Bound::Excluded(HOT_KEYS_FROM)), false);
+    assert_eq!(collect(records), expected[..2]);
+    assert_eq!(Arc::strong_count(&segments.store), owners);
+    assert_eq!(
+        collect(image.pairs((Unbounded, Unbounded), false)),
+        expected
+    );
+    assert_eq!(Arc::strong_count(&segments.store), owners - 1);
 }
