@@ -285,7 +285,7 @@ groups:
       - alert: StandbyQuotaFillingUp
         expr: |
           max by (cluster_namespace, cluster_name) (
-            etcd_mvcc_db_total_size_in_bytes{cluster_name!=""} / (etcd_server_quota_backend_bytes > 0)) > 0.8
+            etcd_mvcc_db_total_size_in_use_in_bytes{cluster_name!=""} / (etcd_server_quota_backend_bytes > 0)) > 0.8
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -346,15 +346,17 @@ tests:
   - name: quota
     interval: 1m
     input_series:
-      - series: 'etcd_mvcc_db_total_size_in_bytes{cluster_name="bad"}'
+      - series: 'etcd_mvcc_db_total_size_in_use_in_bytes{cluster_name="bad"}'
         values: 85x20
       - series: 'etcd_server_quota_backend_bytes{cluster_name="bad"}'
         values: 100x20
-      - series: 'etcd_mvcc_db_total_size_in_bytes{cluster_name="good"}'
+      - series: 'etcd_mvcc_db_total_size_in_use_in_bytes{cluster_name="good"}'
         values: 75x20
+      - series: 'etcd_mvcc_db_total_size_in_bytes{cluster_name="good"}'
+        values: 99x20
       - series: 'etcd_server_quota_backend_bytes{cluster_name="good"}'
         values: 100x20
-      - series: 'etcd_mvcc_db_total_size_in_bytes{cluster_name="unlimited"}'
+      - series: 'etcd_mvcc_db_total_size_in_use_in_bytes{cluster_name="unlimited"}'
         values: 85x20
       - series: 'etcd_server_quota_backend_bytes{cluster_name="unlimited"}'
         values: 0x20

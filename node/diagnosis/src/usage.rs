@@ -100,7 +100,7 @@ pub struct Usage {
     /// The last ZODB transaction that was scanned.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_transaction: Option<String>,
-    /// The size of the whole database, as its server reports it.
+    /// The size of the whole database. For etcd, it is what counts toward the quota.
     pub database_bytes: u64,
     /// The size at which writes are refused.
     pub quota_bytes: Option<u64>,

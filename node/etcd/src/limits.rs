@@ -115,6 +115,8 @@ pub const RECLAIMS_MAX: usize = 3;
 pub const RECLAIM_RESERVE_BYTES: u64 = 320 * 1024 * 1024;
 /// Delay before a failed conversion to segments is tried again.
 pub const CONVERSION_RETRY_MS: u64 = 5 * 60_000;
+/// That delay after damage, and while the disk seems to lack the space.
+pub const CONVERSION_FUTILE_RETRY_MS: u64 = 60 * 60_000;
 /// What a record counts toward the quota beyond its encoding: its revision and its checksum.
 pub const QUOTA_RECORD_BYTES: u64 = 21;
 /// What a lease counts toward the quota.

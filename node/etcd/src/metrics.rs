@@ -79,6 +79,11 @@ pub(crate) fn register<R: Replication<Outcome>>(node: &Node<R>, registry: &Regis
         |node| node.view().retained_bytes(),
     )?;
     gauge(
+        "standby_node_converted",
+        "1 if etcd's data is stored in segments.",
+        |node| node.view().has_segments().into(),
+    )?;
+    gauge(
         "etcd_server_quota_backend_bytes",
         "The quota, or 0 if there is none.",
         |node| node.quota_bytes().unwrap_or(0),

@@ -214,8 +214,9 @@ impl<M: StateMachine> ApplyThread<M> {
     /// Takes one step of the state's cleanup, and returns when the next one is due.
     fn clean_up(&mut self, snapshots: &Snapshots) -> Instant {
         let mut pause_ms = CLEANUP_POLL_MS;
+        // Also during a resync and on a full disk, so that the node gives up its turn.
+        self.convert();
         if !snapshots.is_restoring() && may_apply(&self.shared) {
-            self.convert();
             self.shared.applying.start();
             let worked = self.machine.clean_up();
             self.shared.applying.stop();

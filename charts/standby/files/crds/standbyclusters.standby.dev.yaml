@@ -921,7 +921,7 @@ spec:
                   message: nodePort needs serviceType NodePort or LoadBalancer
                   rule: '!has(self.nodePort) || self.serviceType != ''ClusterIP'''
               formatLevel:
-                description: Raises the format level to this, after which older node images cannot open the volumes. Level 5 converts etcd's data to segments, one node at a time. A new etcd cluster starts at 5.
+                description: Raises the format level to this, after which older node images cannot open the volumes. Level 5 converts etcd's data to segments, one node at a time. A new etcd cluster starts at 5, unless this is lower.
                 format: int32
                 maximum: 5.0
                 minimum: 1.0

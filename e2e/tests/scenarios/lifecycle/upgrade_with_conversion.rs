@@ -7,55 +7,78 @@ use serde_json::json;
 use standby_e2e::command::poll_until;
 use standby_e2e::database::{Database, NODE_CONTAINER};
 use standby_e2e::error::{Result, ensure};
+use standby_e2e::load::records::Records;
 use standby_e2e::{faults, released};
 
 use crate::lifecycle::upgrade_from_release::{install, upgrade};
 use crate::runner::TestEnv;
 
 const CONVERSION_TIMEOUT: Duration = Duration::from_mins(3);
+/// Enough data for a conversion to last several polls.
+const RECORDS: usize = 100;
+const RECORD_BYTES: usize = 900_000;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     install(env, released::LATEST).await?;
     let mut fixture = env.fixture().await?;
+    let mut records = Records::new(RECORD_BYTES);
+    records.write(&fixture.db.target().await?, RECORDS).await?;
     upgrade(&mut fixture, released::LATEST).await?;
-    ensure(converted(&fixture.db).await? == 0, || {
+    ensure(count(&fixture.db, Layout::Tables).await? == 3, || {
         "the upgrade alone has converted a volume".to_owned()
     })?;
 
     let primary = fixture.db.primary().await?;
     fixture.db.patch_spec(&json!({"formatLevel": 5})).await?;
-    wait_until_converted(&fixture.db, 1).await?;
+    wait_for(&fixture.db, Layout::Segments, 1).await?;
     let epoch = fixture.db.status().await?.epoch.unwrap_or_default();
+    wait_for(&fixture.db, Layout::Converting, 1).await?;
     fixture.mark_fault();
     faults::kill_container(fixture.db.cluster, &primary, NODE_CONTAINER)?;
     fixture.db.wait_for_failover_after(epoch).await?;
     fixture
         .wait_for_writes("primary killed during the conversion")
         .await?;
-    wait_until_converted(&fixture.db, 3).await?;
+    wait_for(&fixture.db, Layout::Segments, 3).await?;
     fixture.db.wait_until_ready(CONVERSION_TIMEOUT).await?;
+    for (name, target) in fixture.db.targets_of_pods().await? {
+        records.expect_copy(&name, &target).await?;
+    }
     fixture.reset_baseline().await?;
     fixture.finish().await.map(drop)
 }
 
-/// The number of volumes that have segments, and no incomplete database.
-async fn converted(db: &Database<'_>) -> Result<usize> {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Layout {
+    Tables,
+    /// The volume has segments, and an incomplete database.
+    Converting,
+    Segments,
+}
+
+/// The number of volumes that have this layout.
+async fn count(db: &Database<'_>, layout: Layout) -> Result<usize> {
     let mut count = 0;
     for node in db.status().await?.nodes {
         let pod = db.pod(&node.name).await?;
         let files = faults::volume_files(db.cluster, &pod, &db.pvc(&pod).await?)?;
         let has = |part| files.iter().any(|it| it.to_string_lossy().contains(part));
-        count += usize::from(has("/segments/") && !has(".filling"));
+        let found = match (has("/segments/"), has(".filling")) {
+            (false, _) => Layout::Tables,
+            (true, true) => Layout::Converting,
+            (true, false) => Layout::Segments,
+        };
+        count += usize::from(found == layout);
     }
     Ok(count)
 }
 
-async fn wait_until_converted(db: &Database<'_>, at_least: usize) -> Result<()> {
-    let what = format!("{at_least} converted volumes");
+async fn wait_for(db: &Database<'_>, layout: Layout, at_least: usize) -> Result<()> {
+    let what = format!("{at_least} volumes with the layout {layout:?}");
     poll_until(&what, CONVERSION_TIMEOUT, async || {
-        match converted(db).await.map_err(|error| error.to_string())? {
+        match count(db, layout).await.map_err(|error| error.to_string())? {
             count if count >= at_least => Ok(()),
-            count => Err(format!("{count} are converted")),
+            count => Err(format!("{count} have it")),
         }
     })
     .await

@@ -176,7 +176,7 @@ impl<R: Replication<Outcome>> DiagnosisService<R> {
                 (scan, attempts) = (start()?, attempts + 1);
             } else if is_done {
                 return Ok(Usage {
-                    database_bytes: view.disk_bytes(),
+                    database_bytes: view.counted_bytes(),
                     quota_bytes: self.node.quota_bytes(),
                     ..run_blocking(|| scan.finish())
                 });

@@ -10,7 +10,7 @@ use standby_store::engine::{EngineError, Reclaimed};
 
 use super::EtcdState;
 use super::core::Shared;
-use crate::limits::CONVERSION_RETRY_MS;
+use crate::limits::{CONVERSION_FUTILE_RETRY_MS, CONVERSION_RETRY_MS, RECLAIM_RESERVE_BYTES};
 
 /// The latest attempt to convert.
 #[derive(Clone, Copy, Default)]
@@ -20,6 +20,23 @@ enum Attempt {
     Running,
     /// It failed, unless the engine has segments now.
     Ended(Instant),
+    /// It failed at damaged data.
+    MetDamage(Instant),
+}
+
+impl Attempt {
+    /// Whether the next one must wait. Each reads all data, so one that is likely to fail is rare.
+    fn is_recent(self, now: Instant, lacks_space: impl FnOnce() -> bool) -> bool {
+        let is_within = |at, ms| now.duration_since(at) < Duration::from_millis(ms);
+        match self {
+            Self::None | Self::Running => false,
+            Self::Ended(at) => {
+                is_within(at, CONVERSION_RETRY_MS)
+                    || (is_within(at, CONVERSION_FUTILE_RETRY_MS) && lacks_space())
+            }
+            Self::MetDamage(at) => is_within(at, CONVERSION_FUTILE_RETRY_MS),
+        }
+    }
 }
 
 /// Shared with the thread that converts.
@@ -38,14 +55,20 @@ impl EtcdState {
             }
             return Conversion::None;
         }
-        let retry = Duration::from_millis(CONVERSION_RETRY_MS);
-        let has_failed = matches!(attempt, Attempt::Ended(at) if at.elapsed() < retry);
+        let Shared { engine, space, .. } = &*self.shared;
+        let lacks_space = || engine.free_bytes() < space.retained() + RECLAIM_RESERVE_BYTES;
+        let has_failed = attempt.is_recent(Instant::now(), lacks_space);
         // A resync writes segments itself. Meanwhile, other nodes can have their turn.
         if has_failed || self.restore.is_unfinished() || self.discarded {
             return Conversion::None;
         }
         let Converter(attempt) = self.converter.clone();
-        let end = move |_| *attempt.lock() = Attempt::Ended(Instant::now());
+        let end = move |outcome: Result<Reclaimed, EngineError>| {
+            *attempt.lock() = match outcome {
+                Err(error) if error.is_corruption() => Attempt::MetDamage(Instant::now()),
+                _ => Attempt::Ended(Instant::now()),
+            };
+        };
         if self.applied == Position::START {
             end(self.shared.exclusively(Shared::convert));
             return Conversion::None;
@@ -80,5 +103,21 @@ impl Shared {
         }
         self.refresh_size();
         outcome
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_attempt_that_is_likely_to_fail_is_repeated_hourly() {
+        let at = Instant::now();
+        let waits = |attempt: Attempt, lacks_space| {
+            [4, 6, 61].map(|it| attempt.is_recent(at + Duration::from_mins(it), || lacks_space))
+        };
+        assert_eq!(waits(Attempt::Ended(at), false), [true, false, false]);
+        assert_eq!(waits(Attempt::Ended(at), true), [true, true, false]);
+        assert_eq!(waits(Attempt::MetDamage(at), false), [true, true, false]);
     }
 }

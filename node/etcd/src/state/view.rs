@@ -105,6 +105,12 @@ impl ReadView {
         self.shared.space.counted()
     }
 
+    /// Whether the records are in segments, as opposed to tables.
+    #[must_use]
+    pub fn has_segments(&self) -> bool {
+        self.shared.engine.retained_bytes().is_some()
+    }
+
     /// How the process's memory is divided and used.
     #[must_use]
     pub fn memory(&self) -> &Memory {

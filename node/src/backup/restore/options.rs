@@ -91,7 +91,7 @@ pub struct Options {
 
     /// The new cluster's format level; at least 2, or 3 with --follow. Versions up to 0.2.0 cannot
     /// open a level above 3. Default: 5 for etcd, and 2 for ZEO.
-    #[arg(long, value_name = "LEVEL",
+    #[arg(long, env = "STANDBY_FORMAT_LEVEL", value_name = "LEVEL",
           value_parser = clap::value_parser!(u32).range(2..=i64::from(LEVEL_MAX)))]
     format_level: Option<u32>,
 

@@ -179,3 +179,16 @@ fn snapshot_that_cannot_be_opened_fails_only_its_request() {
     assert!(source.blocking_recv().is_err());
     assert_eq!(running.read().blocking_recv(), Ok(Ok(())));
 }
+
+#[test]
+fn conversion_is_reported_on_a_full_disk_too() {
+    let running = start(Store::default());
+    assert_eq!(running.read().blocking_recv(), Ok(Ok(())));
+    running.shared.disk_free.store(0, Ordering::Relaxed);
+    running.shared.set_level(LEVEL_5);
+    let deadline = Instant::now() + TIMEOUT;
+    while running.store.lock().conversions == 0 {
+        assert!(Instant::now() < deadline, "the state is never asked");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}

@@ -183,7 +183,8 @@ pub struct StandbyClusterSpec {
     /// The persistent volume of each node.
     pub storage: Storage,
     /// Raises the format level to this, after which older node images cannot open the volumes.
-    /// Level 5 converts etcd's data to segments, one node at a time. A new etcd cluster starts at 5.
+    /// Level 5 converts etcd's data to segments, one node at a time. A new etcd cluster starts at 5, unless
+    /// this is lower.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 5))]
     pub format_level: Option<i32>,

@@ -139,8 +139,10 @@ pub struct DesiredResources {
     pub storage_class_exists: Option<bool>,
     /// The interface that nodes serve and volumes hold.
     pub interface: Interface,
-    /// The format level that the spec needs.
+    /// The format level that the spec's features need.
     pub level: u32,
+    /// `spec.formatLevel`, or zero.
+    pub format_level: u32,
 }
 
 impl DesiredResources {
@@ -249,15 +251,14 @@ fn desired(cluster: &ValidatedCluster) -> DesiredResources {
         storage_class: cluster.storage.storage_class_name.clone(),
         storage_class_exists: None,
         interface: cluster.interface,
-        level: cluster
-            .format_level
-            .max(if cluster.backups == Backups::default() {
-                limits::LEVEL_FIRST
-            } else if cluster.backups.followed().is_some() {
-                limits::LEVEL_MIRROR
-            } else {
-                limits::LEVEL_BACKUPS
-            }),
+        level: if cluster.backups == Backups::default() {
+            limits::LEVEL_FIRST
+        } else if cluster.backups.followed().is_some() {
+            limits::LEVEL_MIRROR
+        } else {
+            limits::LEVEL_BACKUPS
+        },
+        format_level: cluster.format_level,
         ..DesiredResources::default()
     };
     desired.set_pod_specs(cluster);

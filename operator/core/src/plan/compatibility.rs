@@ -16,16 +16,23 @@ impl Planner<'_> {
     /// cannot open the volumes afterward, so it is never raised without need.
     pub(super) fn raise_level(&mut self, view: &View) {
         let observation = self.ctx.observation;
-        let for_spec = observation.cluster.desired.level;
+        let (desired, current) = (&observation.cluster.desired, observation.level());
         let for_clients = observation.live_reports().map(|it| it.wants_level).max();
-        let level = for_spec.max(for_clients.unwrap_or_default());
-        if level <= observation.level() || self.plan.view_to_record().is_some() {
+        let for_clients = for_clients.filter(|it| *it > current.max(desired.level));
+        let needed = [desired.level, desired.format_level].into_iter();
+        let needed = needed.chain(for_clients).filter(|it| *it > current);
+        // A level that some node lacks must not hold up a lower one.
+        let is_possible = |it: &u32| check_all_support(observation, *it).is_ok();
+        let possible = needed.clone().filter(is_possible).max();
+        let level = possible.or(for_clients).or_else(|| needed.min());
+        let Some(level) = level.filter(|_| self.plan.view_to_record().is_none()) else {
             return;
-        }
+        };
+        let is_for_client = for_clients == Some(level);
         let what = format!("raise the format level to {level}");
         if let Err(blocker) = check_all_support(observation, level) {
             // The call times out, and the deferred step then leaves the status.
-            if level > for_spec {
+            if is_for_client {
                 let message = format!("a client needs format level {level}; waiting for {blocker}");
                 self.plan.emit(EventReason::FormatLevelBlocked, message);
             }
@@ -33,7 +40,7 @@ impl Planner<'_> {
         }
         if let Some(next) = self.unchanged_successor(view) {
             self.plan.raised_level = Some(level);
-            let cause = if level > for_spec {
+            let cause = if is_for_client {
                 "a client"
             } else {
                 "the spec"
@@ -43,13 +50,15 @@ impl Planner<'_> {
         }
     }
 
-    /// Starts a new etcd cluster with segments, unless its image predates them.
+    /// Starts a new etcd cluster with segments, unless its image predates them or its spec asks for less.
     pub(super) fn raise_first_level(&mut self) {
         let observation = self.ctx.observation;
         let is_ready = |it: &NodeReport| {
             it.supports_level(LEVEL_SEGMENTS) && !rollout::is_outdated(observation, &it.node.name)
         };
-        if observation.cluster.desired.interface == Interface::Etcd
+        let desired = &observation.cluster.desired;
+        if desired.interface == Interface::Etcd
+            && !(1..LEVEL_SEGMENTS).contains(&desired.format_level)
             && observation.level() < LEVEL_SEGMENTS
             && observation.live_reports().all(is_ready)
         {

@@ -109,6 +109,8 @@ fn next_to_convert(observation: &Observation) -> Option<String> {
         observation
             .all_nodes()
             .filter_map(|(_, facts)| facts.live())
+            // Such a node cannot convert, and may be too blocked to say so.
+            .filter(|it| !it.disk_full)
     };
     if reports().any(|it| it.storage.converting) {
         return None;

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{
-    Affinity, Container, ContainerPort, EphemeralVolumeSource, PersistentVolumeClaimTemplate, Pod,
-    PodSpec, ResourceRequirements, ServiceAccount, Volume,
+    Affinity, Container, ContainerPort, EnvVar, EphemeralVolumeSource,
+    PersistentVolumeClaimTemplate, Pod, PodSpec, ResourceRequirements, ServiceAccount, Volume,
 };
 use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicySpec};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -21,6 +21,7 @@ use standby_api::{names, site};
 use self::command::Command;
 use super::meta::LABEL_COMPONENT;
 use super::{limits, meta, network_policy, pod, pvc, secret};
+use crate::limits::LEVEL_BACKUPS;
 use crate::spec::backup::Archive;
 use crate::spec::last_healthy::Revision;
 use crate::spec::validate::ValidatedCluster;
@@ -280,7 +281,15 @@ fn fill_first_node(
     // The pod may run again, and must then leave the data alone.
     command.switch("if-empty", true);
     command.data(command::claim(first_node(cluster)));
-    let spec = pod_spec(cluster, command, "OnFailure");
+    let mut spec = pod_spec(cluster, command, "OnFailure");
+    if cluster.format_level > 0 {
+        // Not a flag, which an older image would refuse.
+        spec.containers[0].env.get_or_insert_default().push(EnvVar {
+            name: "STANDBY_FORMAT_LEVEL".to_owned(),
+            value: Some(cluster.format_level.max(LEVEL_BACKUPS).to_string()),
+            value_from: None,
+        });
+    }
     objects(cluster, Task::Restore, store, spec, Some(pvc_uid))
 }
 

@@ -264,3 +264,17 @@ fn invalid_spec_still_forbids_an_empty_start() {
         validate_for_failover(&resource(json!({"backup": backup})), &settings(), None, 1);
     assert!(salvaged.unwrap().backups.may_restore());
 }
+
+#[test]
+fn restore_gets_the_format_level_of_the_spec() {
+    let bootstrap = json!({"restore": {"store": {"url": "s3://bucket"}}});
+    for (level, expected) in [(None, None), (Some(1), Some("2")), (Some(3), Some("3"))] {
+        let cluster = validated(json!({"bootstrap": bootstrap, "formatLevel": level}));
+        let bootstrap = cluster.backups.bootstrap.as_ref().expect("a bootstrap");
+        let objects = backup::restore(&cluster, bootstrap, "pvc-1").expect("a source");
+        let spec = objects.pod.spec.expect("a spec");
+        let mut env = spec.containers[0].env.iter().flatten();
+        let variable = env.find(|it| it.name == "STANDBY_FORMAT_LEVEL");
+        assert_eq!(variable.and_then(|it| it.value.as_deref()), expected);
+    }
+}

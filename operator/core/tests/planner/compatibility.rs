@@ -153,6 +153,27 @@ fn level_is_raised_for_a_client_or_an_event_says_why_not() {
 }
 
 #[test]
+fn blocked_format_level_holds_up_neither_backups_nor_clients() {
+    let mut observation = needing_level_two();
+    observation.cluster.desired.format_level = 5;
+    assert_eq!(steady_plan(&observation).raised_level, Some(2));
+    observation.recorded_level = 2;
+    let plan = steady_plan(&observation);
+    assert!(
+        plan.deferred
+            .iter()
+            .any(|it| it.what.contains("level to 5"))
+    );
+    observation.report_of(1).wants_level = 3;
+    assert_eq!(steady_plan(&observation).raised_level, Some(3));
+    observation.report_of(1).wants_level = 4;
+    let plan = steady_plan(&observation);
+    assert!(emits(&plan, EventReason::FormatLevelBlocked), "{plan}");
+    (1..=3).for_each(|serial| observation.report_of(serial).capabilities.level_max = 5);
+    assert_eq!(steady_plan(&observation).raised_level, Some(5));
+}
+
+#[test]
 fn node_below_the_recorded_level_is_reported() {
     let mut observation = needing_level_two();
     observation.recorded_level = 2;
@@ -194,4 +215,7 @@ fn new_etcd_cluster_starts_with_segments_if_every_node_supports_them() {
     assert_eq!(first_level(observed(None), [5, 5, 5]), Some(5));
     assert_eq!(first_level(observed(None), [5, 5, 3]), None);
     assert_eq!(first_level(observed_zeo(None), [5, 5, 5]), None);
+    let mut lower = observed(None);
+    lower.cluster.desired.format_level = 3;
+    assert_eq!(first_level(lower, [5, 5, 5]), None);
 }

@@ -100,6 +100,9 @@ fn nodes_convert_one_at_a_time_and_the_primary_last() {
     let member = &mut world.member_report(1).storage;
     (member.awaits_conversion, member.converting) = (false, true);
     assert_eq!(commands(world.clone()).may_convert, None);
+    let mut full = world.clone();
+    full.member_report(1).disk_full = true;
+    assert_eq!(commands(full).may_convert.unwrap(), "db-1");
     world.member_report(1).storage.converting = false;
     assert_eq!(commands(world).may_convert.unwrap(), "db-1");
 }
