@@ -19,6 +19,7 @@ pub trait Scrubbable {
     ///
     /// # Errors
     /// If `scan` interrupts, or a file cannot be read for a reason other than damage.
+    /// [`io::ErrorKind::Interrupted`] means that other files have replaced these.
     fn scrub(&self, keys: RangeInclusive<u64>, scan: &mut dyn Scan) -> io::Result<()>;
 }
 

@@ -82,10 +82,11 @@ impl Salvaged {
             records.split_off(records.partition_point(|it| it.end() <= listed.records_bytes));
         let footer = listed.footer.iter();
         let blocks = footer.flat_map(|it| it.blocks(listed.records_bytes));
-        let blocks = Vec::from_iter(blocks.map(|(offset, size)| {
+        let blocks = blocks.map(|(offset, size)| {
             let block = bytes.get(usize::try_from(offset).ok()?..)?.get(..size)?;
             format::verify_block((id, offset), block)
-        }));
+        });
+        let blocks: Vec<_> = blocks.collect();
         self.is_damaged |= blocks.contains(&None);
 
         let (mut start, mut end) = (0, listed.records_bytes);
