@@ -126,6 +126,9 @@ fn compactions_and_resyncs_cause_no_finding() {
         }
     });
     let files = engine.files().unwrap();
+    let error = files.scrub(0..=u64::MAX, &mut scan).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::Interrupted);
+    let files = engine.files().unwrap();
     files.scrub(0..=u64::MAX, &mut scan).unwrap();
     assert!(reads >= 2);
 }
