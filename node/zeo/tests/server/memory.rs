@@ -1,5 +1,7 @@
 //! The memory that clients share. The harness has 8 MiB for replies.
 
+use std::time::Duration;
+
 use standby_zeo::ServerOptions;
 use standby_zeo_protocol::{Oid, Tid};
 use standby_zeo_transfer::Client;
@@ -23,6 +25,14 @@ async fn stall(node: &Node) -> (Client, Pending) {
     (client, request)
 }
 
+/// The numbers of aborted and of released replies.
+fn evictions(node: &Node) -> Vec<f64> {
+    let families = node.registry.gather();
+    let evictions = families.iter().find(|it| it.name().contains("evictions"));
+    let counts = evictions.unwrap().get_metric().iter();
+    counts.map(|it| it.get_counter().get_value()).collect()
+}
+
 #[tokio::test]
 async fn stalled_loads_make_way_and_continue_later() {
     let node = Node::start();
@@ -32,12 +42,16 @@ async fn stalled_loads_make_way_and_continue_later() {
     for _ in 0..4 {
         stalled.push(stall(&node).await);
     }
-    assert!(data(&mut client, X).await.unwrap() == large);
-    let families = node.registry.gather();
-    let evictions = families.iter().find(|it| it.name().contains("evictions"));
-    let counts = evictions.unwrap().get_metric().iter();
-    let counts: Vec<_> = counts.map(|it| it.get_counter().get_value()).collect();
-    assert!(counts[0] < 1.0 && counts[1] >= 3.0, "{counts:?}");
+    // Two replies fit. A load can overtake stalled ones that the server has not read yet; the first
+    // load after all four has displaced three of them.
+    let displace = async {
+        while evictions(&node)[1] < 3.0 {
+            assert!(data(&mut client, X).await.unwrap() == large);
+        }
+    };
+    let displaced = tokio::time::timeout(Duration::from_secs(60), displace).await;
+    let counts = evictions(&node);
+    assert!(displaced.is_ok() && counts[0] < 1.0, "{counts:?}");
     for (mut client, request) in stalled {
         let reply = client.reply(request).await.unwrap();
         assert!(Revision::from_reply(&reply).unwrap().unwrap().data == large);
