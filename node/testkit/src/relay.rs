@@ -137,7 +137,8 @@ impl Relay {
         Ok(timeout(TIMEOUT, self.child.wait()).await??)
     }
 
-    fn pid(&self) -> anyhow::Result<u32> {
+    /// The process ID.
+    pub fn pid(&self) -> anyhow::Result<u32> {
         self.child.id().context("the relay has exited")
     }
 }

@@ -1,6 +1,7 @@
 """Usage: shootout.py TARGET add|update|cold CLIENTS OBJECTS SECONDS
 
 Runs one of zodbshootout's kinds of load on zeo://HOST:PORT or on a PostgreSQL DSN.
+A path after the port is the directory of the certificates for mutual TLS.
 Prints a line once the clients are ready, starts them on a line of input, and prints
 the totals as JSON. The clients stay connected until this process exits.
 """
@@ -9,6 +10,7 @@ import json
 import math
 import multiprocessing
 import os
+import ssl
 import sys
 import time
 from contextlib import closing
@@ -27,6 +29,8 @@ from relstorage.storage import RelStorage
 
 TIMEOUT_SECONDS = 120
 PAYLOAD_BYTES = 300
+# A name in the certificate of the first node.
+PRIMARY = "node-0"
 # The objects of a reading transaction: enough to hide the cost of emptying the caches.
 COLD_OBJECTS = 200
 
@@ -40,7 +44,14 @@ class Item(Persistent):
 def open_database(target: str, load: str) -> ZODB.DB:
     parts = urlsplit(target)
     if parts.scheme == "zeo":
-        return ZEO.DB((parts.hostname, parts.port))
+        context = None
+        if tls := parts.path:
+            context = ssl.create_default_context(cafile=f"{tls}/ca.crt")
+            context.load_cert_chain(f"{tls}/tls.crt", f"{tls}/tls.key")
+        name = PRIMARY if context else None
+        return ZEO.DB(
+            (parts.hostname, parts.port), ssl=context, ssl_server_hostname=name
+        )
     options = Options(keep_history=True)
     if load == "cold":
         options.cache_local_mb = 0

@@ -1,10 +1,11 @@
-//! Stock Python clients add, update and read objects: on two synced nodes, on `runzeo`, and through
-//! `RelStorage` on a primary with a synchronous standby.
+//! Stock Python clients add, update and read objects: through the relay on three nodes with mutual TLS,
+//! on `runzeo`, and through `RelStorage` on a primary with a synchronous standby. The rivals have no TLS.
 
 use std::collections::BTreeMap;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
+use standby_testkit::{ClusterSpec, Interface, LoopbackCluster};
 use standby_venv::Venv;
 
 use super::Setup;
@@ -32,12 +33,25 @@ struct Output {
 
 pub async fn measure(setup: &Setup<'_>, load: &str) -> Result<Figures> {
     let (options, venv) = (setup.options, Venv::relstorage()?);
-    let (cluster, standby) = servers::pair(setup, &[]).await?;
-    let pids: Vec<u32> = (0..2).filter_map(|at| cluster.node(at).pid()).collect();
+    let spec = ClusterSpec {
+        interface: Interface::Zeo,
+        nodes: 3,
+        parent: Some(&setup.directory),
+        client_tls: &["mutual"; 3],
+        ..ClusterSpec::default()
+    };
+    let cluster = LoopbackCluster::start_with(&setup.node, spec).await?;
+    let relay = cluster.start_relay(&[]).await?;
+    let tls = setup.directory.join("tls");
+    let certificates = cluster.certificates().context("no CA")?;
+    certificates.for_peer("client", &tls)?;
+    let nodes = (0..3).filter_map(|at| cluster.node(at).pid());
+    let pids: Vec<u32> = nodes.chain([relay.pid()?]).collect();
     setup
         .progress
         .println(&format!("  PIDs, the primary's first: {pids:?}"));
-    let mut systems = vec![(STANDBY, format!("zeo://{}", standby.address), pids)];
+    let url = format!("zeo://{}{}", relay.address(), tls.display());
+    let mut systems = vec![(STANDBY, url, pids)];
     let (stock, postgres);
     if !options.standby_only {
         stock = ServerProcess::stock(&setup.directory).await?;
