@@ -133,7 +133,8 @@ impl Interface for Etcd {
         let role = replication.role();
         let ready = parts.standalone.then(|| {
             tokio::spawn(log_when_ready(role.clone()));
-            await_ready(role.clone())
+            let log = Arc::clone(&replication);
+            await_ready(role.clone(), async move { log.read_barrier().await })
         });
         let quota = self.options.quota_backend_bytes;
         let node_parts = NodeParts {

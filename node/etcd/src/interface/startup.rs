@@ -20,10 +20,15 @@ pub(super) async fn log_when_ready(role: watch::Receiver<RoleInfo>) {
 }
 
 /// Returns when the node should accept connections. As with etcd, an early client waits in the
-/// accept queue instead of getting "no leader". A node that is stuck still answers health checks.
-pub(super) async fn await_ready(role: watch::Receiver<RoleInfo>) {
-    let limit = Duration::from_millis(STANDALONE_READY_MS);
-    let _ = tokio::time::timeout(limit, becomes_primary(role)).await;
+/// accept queue instead of getting "no leader", or a status from before the log was `applied`. A node
+/// that is stuck still answers health checks.
+pub(super) async fn await_ready(role: watch::Receiver<RoleInfo>, applied: impl Future) {
+    let ready = async {
+        if becomes_primary(role).await {
+            applied.await;
+        }
+    };
+    let _ = tokio::time::timeout(Duration::from_millis(STANDALONE_READY_MS), ready).await;
 }
 
 #[cfg(test)]

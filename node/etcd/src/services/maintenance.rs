@@ -107,7 +107,8 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
             errors.push(EtcdError::NoLeader.to_string());
         }
         errors.extend(self.node.alarms().iter().map(alarm_text));
-        let size = i64::try_from(view.disk_bytes()).unwrap_or(i64::MAX);
+        // As in etcd, sizes are never zero: tools divide by them, and JSON would omit them.
+        let size = |bytes: u64| i64::try_from(bytes.max(1)).unwrap_or(i64::MAX);
         let quota = self
             .node
             .quota_bytes()
@@ -115,13 +116,13 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
         Ok(Response::new(StatusResponse {
             header: Some(header),
             version: ETCD_VERSION.to_owned(),
-            db_size: size,
+            db_size: size(view.disk_bytes()),
             leader,
             raft_index: status.last.index.0,
             raft_term: role.epoch.0,
             raft_applied_index: view.applied().index.0,
             errors,
-            db_size_in_use: i64::try_from(view.retained_bytes()).unwrap_or(i64::MAX),
+            db_size_in_use: size(view.retained_bytes()),
             is_learner: !role.role.is_primary() && !self.node.forwards(),
             storage_version: ETCD_CLUSTER_VERSION.to_owned(),
             db_size_quota: quota,

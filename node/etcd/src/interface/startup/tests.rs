@@ -13,20 +13,22 @@ fn unassigned() -> watch::Sender<RoleInfo> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn clients_are_accepted_once_the_node_is_primary() {
+async fn clients_are_accepted_once_the_node_is_primary_and_has_applied_its_log() {
     let (role, started, delay) = (unassigned(), Instant::now(), Duration::from_millis(300));
-    let ready = tokio::spawn(await_ready(role.subscribe()));
+    let ready = tokio::spawn(await_ready(role.subscribe(), async move {
+        sleep(delay).await;
+    }));
     sleep(delay).await;
     assert!(!ready.is_finished());
     role.send_modify(|info| info.role = Role::Primary);
     ready.await.expect("no panic");
-    assert_eq!(started.elapsed(), delay);
+    assert_eq!(started.elapsed(), 2 * delay);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_does_not_become_primary_accepts_clients_after_the_limit() {
     let (role, started) = (unassigned(), Instant::now());
-    await_ready(role.subscribe()).await;
+    await_ready(role.subscribe(), async {}).await;
     assert_eq!(
         started.elapsed(),
         Duration::from_millis(STANDALONE_READY_MS)
