@@ -50,7 +50,7 @@ class Server:
                 )
             time.sleep(0.005)
 
-    def stop(self) -> None:
+    def stop(self, *, retries: int = 0) -> None:
         """Sends SIGTERM, and raises unless the server ran until now and exits cleanly."""
         if self._process.poll() is not None:
             raise RuntimeError(f"the server exited by itself with status {self._process.wait()}")
@@ -58,6 +58,8 @@ class Server:
         try:
             status = self._process.wait(STOP_TIMEOUT_S)
         except subprocess.TimeoutExpired:
+            if retries > 0:
+                return self.stop(retries=retries - 1)
             self._process.kill()
             self._process.wait()
             raise RuntimeError(f"the server ignored SIGTERM for {STOP_TIMEOUT_S} s") from None

@@ -109,7 +109,8 @@ class Side:
     def close(self) -> None:
         self._writer.close()
         self._observer.close()
-        self._server.stop()
+        # On a busy machine, runzeo sometimes keeps running after one SIGTERM.
+        self._server.stop(retries=2 if self._is_stock else 0)
 
     def run(self, step: str, *arguments: Any) -> Any:
         try:
