@@ -49,7 +49,7 @@ async fn stalled_loads_make_way_and_continue_later() {
             assert!(data(&mut client, X).await.unwrap() == large);
         }
     };
-    let displaced = tokio::time::timeout(Duration::from_secs(60), displace).await;
+    let displaced = tokio::time::timeout(Duration::from_mins(1), displace).await;
     let counts = evictions(&node);
     assert!(displaced.is_ok() && counts[0] < 1.0, "{counts:?}");
     for (mut client, request) in stalled {

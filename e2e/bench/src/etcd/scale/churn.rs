@@ -15,7 +15,7 @@ use standby_e2e::error::{Error, Result};
 const KEY_BYTES: u32 = 32;
 const VALUE_BYTES: u32 = 8_192;
 /// A turn has as many puts as there are keys, in this many rounds.
-const ROUNDS: u32 = 10;
+const ROUNDS_PER_TURN: u32 = 10;
 /// The first turn is a warm-up.
 const TURNS: u32 = 4;
 const QUOTA_MIN_BYTES: u64 = 2 << 30;
@@ -74,9 +74,9 @@ fn state_bytes(path: &Path) -> u64 {
 /// Runs all turns. Returns the bytes written and the CPU milliseconds after the first.
 async fn churn(server: &Server, keys: u32) -> Result<(u64, f64)> {
     let (mut client, mut began) = (server.client().await?, (0, 0.0));
-    let per_round = u64::from(keys / ROUNDS);
-    for round in 0..TURNS * ROUNDS {
-        if round == ROUNDS {
+    let per_round = u64::from(keys / ROUNDS_PER_TURN);
+    for round in 0..TURNS * ROUNDS_PER_TURN {
+        if round == ROUNDS_PER_TURN {
             began = (written_bytes(server)?, server.cpu_ms()?);
         }
         let granted = client.lease_grant(3_600, None).await?;
@@ -115,7 +115,7 @@ pub(super) async fn run(side: &Launcher<'_>, keys: u32) -> Result<Figures> {
     };
     let (peak_bytes, churned) = tokio::join!(watch_space, churned);
     let (written, cpu_ms) = churned?;
-    let puts = f64::from(keys / ROUNDS) * f64::from((TURNS - 1) * ROUNDS);
+    let puts = f64::from(keys / ROUNDS_PER_TURN) * f64::from((TURNS - 1) * ROUNDS_PER_TURN);
     Ok(vec![
         (
             "writtenPerByte",
