@@ -79,7 +79,7 @@ pub(crate) fn register<R: Replication<Outcome>>(node: &Node<R>, registry: &Regis
         |node| node.view().retained_bytes(),
     )?;
     gauge(
-        "standby_node_converted",
+        "standby_etcd_converted",
         "1 if etcd's data is stored in segments.",
         |node| node.view().has_segments().into(),
     )?;
