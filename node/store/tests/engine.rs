@@ -493,12 +493,18 @@ fn damaged_manifest_fails_the_open_and_loses_no_table() {
     engine.write(one("journaled")).unwrap();
     engine.persist().unwrap();
     drop(engine);
-    // A start removes the replaced manifests.
-    drop(open(dir.path()));
     let list = |dir: &Path| fs::read_dir(dir).unwrap().map(|it| it.unwrap().path());
-    let mut files = vec![dir.path().join("1/version")];
-    for keyspace in list(&dir.path().join("1/keyspaces")) {
-        files.extend(list(&keyspace).filter(|it| it.is_file()));
+    let mut files = Vec::new();
+    // A start removes the replaced manifests, but a merge that it resumes replaces another.
+    for _ in 0..10 {
+        drop(open(dir.path()));
+        files = vec![dir.path().join("1/version")];
+        for keyspace in list(&dir.path().join("1/keyspaces")) {
+            files.extend(list(&keyspace).filter(|it| it.is_file()));
+        }
+        if files.len() == 7 {
+            break;
+        }
     }
     assert_eq!(files.len(), 7);
     for file in files {
