@@ -11,7 +11,7 @@ use standby_core::message::{Hello, Message};
 use standby_core::{Index, NodeId};
 use standby_node::peers::wire;
 use standby_node::tls::{Tls, TlsError};
-use standby_testkit::{Certificates, LoopbackCluster};
+use standby_testkit::{Certificates, ClusterSpec, LoopbackCluster};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -22,7 +22,14 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 async fn pair() -> LoopbackCluster {
     let binary = Path::new(env!("CARGO_BIN_EXE_standby-node"));
-    let started = LoopbackCluster::start_with_tls(binary, &["mutual"; 2]).await;
+    let spec = ClusterSpec {
+        nodes: 2,
+        client_tls: &["mutual"; 2],
+        // A higher format level would refuse any `Hello` that names no features.
+        has_tables: true,
+        ..ClusterSpec::default()
+    };
+    let started = LoopbackCluster::start_with(binary, spec).await;
     started.expect("start the cluster")
 }
 

@@ -267,7 +267,7 @@ fn invalid_spec_still_forbids_an_empty_start() {
 
 #[test]
 fn restore_gets_the_format_level_of_the_spec() {
-    let bootstrap = json!({"restore": {"store": {"url": "s3://bucket"}}});
+    let bootstrap = json!({"restore": {"store": store()}});
     for (level, expected) in [(None, None), (Some(1), Some("2")), (Some(3), Some("3"))] {
         let cluster = validated(json!({"bootstrap": bootstrap, "formatLevel": level}));
         let bootstrap = cluster.backups.bootstrap.as_ref().expect("a bootstrap");
