@@ -216,7 +216,7 @@ impl Bench<'_> {
             self.note(outcome, json)?;
         }
         if self.wants(&["reclaim"]) {
-            let outcome = Box::pin(self.reclaim(self.objects(2)?)).await;
+            let outcome = Box::pin(self.reclaim(self.objects(1)?)).await;
             self.note(outcome, json)?;
         }
         if self.wants(&["failover", "rolling-update", "resync", "backup", "restore"]) {
