@@ -92,15 +92,16 @@ where
         let mut time = String::new();
         SystemTime.format_time(&mut Writer::new(&mut time))?;
         let mut line = Map::new();
-        line.insert("timestamp".into(), time.into());
-        line.insert("level".into(), event.metadata().level().as_str().into());
         if let Some((cluster, node)) = ORIGIN.get() {
             line.insert("cluster".into(), cluster.as_str().into());
             line.insert("node".into(), node.as_str().into());
         }
         line.insert("epoch".into(), EPOCH.load(Ordering::Relaxed).into());
-        line.insert("target".into(), event.metadata().target().into());
         event.record(&mut Fields(&mut line));
+        // Log collectors rely on these, so no field of the event replaces them.
+        line.insert("timestamp".into(), time.into());
+        line.insert("level".into(), event.metadata().level().as_str().into());
+        line.insert("target".into(), event.metadata().target().into());
         writeln!(writer, "{}", Value::Object(line))
     }
 }

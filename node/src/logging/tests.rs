@@ -29,9 +29,12 @@ fn json_line_has_the_epoch_and_the_event_fields() {
         .with_writer(move || writer.clone())
         .finish();
     set_epoch(7);
-    tracing::subscriber::with_default(lines, || tracing::info!(bytes = 3_u64, "a \"tail\""));
+    tracing::subscriber::with_default(lines, || {
+        tracing::info!(bytes = 3_u64, level = 5, "a \"tail\"")
+    });
     let text = buffer.0.lock().expect("the lock is not poisoned").clone();
     let line: Value = serde_json::from_slice(&text).expect("one JSON object");
     assert_eq!((&line["epoch"], &line["bytes"]), (&7.into(), &3.into()));
+    assert_eq!(line["level"], "INFO");
     assert_eq!(line["message"], "a \"tail\"");
 }

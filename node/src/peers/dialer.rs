@@ -124,7 +124,7 @@ impl LastError {
     fn log_if_new(&mut self, target: &NodeId, address: &str, error: &impl ToString) {
         let error = error.to_string();
         if self.0 != error {
-            tracing::warn!(%target, address, %error, "cannot connect to the primary");
+            tracing::warn!(primary = %target, address, %error, "cannot connect to the primary");
             self.0 = error;
         }
     }

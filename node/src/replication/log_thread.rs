@@ -185,7 +185,7 @@ impl LogThread {
         self.write_file(doing, |volume| volume.store_view(stored));
         let level = self.volume.level();
         if level > self.shared.level() {
-            tracing::info!(level, "raised the format level");
+            tracing::info!(format_level = level, "raised the format level");
             self.shared.set_level(level);
             self.report_now();
         }
