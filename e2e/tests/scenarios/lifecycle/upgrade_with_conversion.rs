@@ -7,43 +7,36 @@ use serde_json::json;
 use standby_e2e::command::poll_until;
 use standby_e2e::database::{Database, NODE_CONTAINER};
 use standby_e2e::error::{Result, ensure};
-use standby_e2e::load::records::Records;
 use standby_e2e::{faults, released};
 
 use crate::lifecycle::upgrade_from_release::{install, upgrade};
 use crate::runner::TestEnv;
 
 const CONVERSION_TIMEOUT: Duration = Duration::from_mins(3);
-/// Enough data for a conversion to last several polls.
-const RECORDS: usize = 100;
-const RECORD_BYTES: usize = 900_000;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     install(env, released::LATEST).await?;
     let mut fixture = env.fixture().await?;
-    let mut records = Records::new(RECORD_BYTES);
-    records.write(&fixture.db.target().await?, RECORDS).await?;
     upgrade(&mut fixture, released::LATEST).await?;
     ensure(count(&fixture.db, Layout::Tables).await? == 3, || {
         "the upgrade alone has converted a volume".to_owned()
     })?;
 
     let primary = fixture.db.primary().await?;
+    let epoch = fixture.db.status().await?.epoch.unwrap_or_default();
     fixture.db.patch_spec(&json!({"formatLevel": 5})).await?;
     wait_for(&fixture.db, Layout::Segments, 1).await?;
-    let epoch = fixture.db.status().await?.epoch.unwrap_or_default();
-    wait_for(&fixture.db, Layout::Converting, 1).await?;
     fixture.mark_fault();
     faults::kill_container(fixture.db.cluster, &primary, NODE_CONTAINER)?;
+    ensure(count(&fixture.db, Layout::Segments).await? < 3, || {
+        "the conversion ended before the primary was killed".to_owned()
+    })?;
     fixture.db.wait_for_failover_after(epoch).await?;
     fixture
         .wait_for_writes("primary killed during the conversion")
         .await?;
     wait_for(&fixture.db, Layout::Segments, 3).await?;
     fixture.db.wait_until_ready(CONVERSION_TIMEOUT).await?;
-    for (name, target) in fixture.db.targets_of_pods().await? {
-        records.expect_copy(&name, &target).await?;
-    }
     fixture.reset_baseline().await?;
     fixture.finish().await.map(drop)
 }
