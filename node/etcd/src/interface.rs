@@ -132,9 +132,12 @@ impl Interface for Etcd {
         });
         let role = replication.role();
         let ready = parts.standalone.then(|| {
-            tokio::spawn(log_when_ready(role.clone()));
-            let log = Arc::clone(&replication);
-            await_ready(role.clone(), async move { log.read_barrier().await })
+            let applied = |log: Log| async move { log.read_barrier().await };
+            tokio::spawn(log_when_ready(
+                role.clone(),
+                applied(Arc::clone(&replication)),
+            ));
+            await_ready(role.clone(), applied(Arc::clone(&replication)))
         });
         let quota = self.options.quota_backend_bytes;
         let node_parts = NodeParts {
