@@ -30,7 +30,7 @@ fn json_line_has_the_epoch_and_the_event_fields() {
         .finish();
     set_epoch(7);
     tracing::subscriber::with_default(lines, || {
-        tracing::info!(bytes = 3_u64, level = 5, "a \"tail\"")
+        tracing::info!(bytes = 3_u64, level = 5, "a \"tail\"");
     });
     let text = buffer.0.lock().expect("the lock is not poisoned").clone();
     let line: Value = serde_json::from_slice(&text).expect("one JSON object");
