@@ -2,7 +2,7 @@
 //!
 //! A snapshot of the hot keys' database pins all later checkpoints in memory. So the first read that
 //! reaches the hot keys copies them, and releases it. There can be millions, one for each lease, so the
-//! copy is compact, and is not made by whoever takes the snapshot, which writes may be waiting for.
+//! copy is compact. The thread that takes the snapshot does not make it, because it may block writes.
 
 use std::cell::LazyCell;
 use std::ops::Bound;
