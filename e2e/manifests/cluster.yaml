@@ -7,6 +7,14 @@ metadata:
 provisioner: local.standby.dev
 volumeBindingMode: WaitForFirstConsumer
 reclaimPolicy: Delete
+---
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: {name: @EXPANDABLE_CLASS@}
+provisioner: local.standby.dev
+parameters: {fsType: xfs}
+volumeBindingMode: WaitForFirstConsumer
+reclaimPolicy: Delete
 allowVolumeExpansion: true
 ---
 apiVersion: v1

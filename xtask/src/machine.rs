@@ -37,6 +37,7 @@ const CLUSTER_PACKAGES: &[(&str, &str)] = &[
     ("openssl", "openssl"),
     ("losetup", "mount"),
     ("mkfs.ext4", "e2fsprogs"),
+    ("mkfs.xfs", "xfsprogs"),
     ("mount", "mount"),
     ("nft", "nftables"),
     ("nsenter", "util-linux"),

@@ -1,5 +1,6 @@
-// Command provisioner gives every claim an ext4 image of exactly its size, mounted by a loop device
+// Command provisioner gives every claim a disk image of exactly its size, mounted by a loop device
 // on the host where the claim's pod will run. One runs on every host, for that host's claims only.
+// An image has ext4, or XFS if its storage class has the parameter `fsType: xfs`.
 //
 // It never touches claims of other hosts: those are left to the provisioner there, also when that
 // host is away.
@@ -59,7 +60,11 @@ func (p *imageProvisioner) Provision(ctx context.Context, options controller.Pro
 	if size.Value() < smallestBytes {
 		return nil, controller.ProvisioningFinished, fmt.Errorf("claim %s asks for %s: the least is %d bytes", options.PVC.Name, size.String(), smallestBytes)
 	}
-	if err := p.make(ctx, options.PVName, size.Value()); err != nil {
+	mkfs := []string{"mkfs.ext4", "-q", "-F", "-m", "0"}
+	if options.StorageClass.Parameters["fsType"] == "xfs" {
+		mkfs = []string{"mkfs.xfs", "-q", "-f"}
+	}
+	if err := p.make(ctx, options.PVName, size.Value(), mkfs); err != nil {
 		return nil, controller.ProvisioningFinished, err
 	}
 	filesystem := v1.PersistentVolumeFilesystem
@@ -85,7 +90,7 @@ func (p *imageProvisioner) Provision(ctx context.Context, options controller.Pro
 }
 
 // make is safe to repeat: an image that is there keeps its contents, a mount that is there stays.
-func (p *imageProvisioner) make(ctx context.Context, volume string, size int64) error {
+func (p *imageProvisioner) make(ctx context.Context, volume string, size int64, mkfs []string) error {
 	image, target := p.image(volume), p.mountPoint(volume)
 	if _, err := os.Stat(image); os.IsNotExist(err) {
 		unfinished := image + ".new"
@@ -100,7 +105,7 @@ func (p *imageProvisioner) make(ctx context.Context, volume string, size int64) 
 		if err != nil {
 			return fmt.Errorf("size image %s: %w", unfinished, err)
 		}
-		if err := run(ctx, "mkfs.ext4", "-q", "-F", "-m", "0", unfinished); err != nil {
+		if err := run(ctx, mkfs[0], append(mkfs[1:], unfinished)...); err != nil {
 			return err
 		}
 		if err := os.Rename(unfinished, image); err != nil {
@@ -141,8 +146,18 @@ func (p *imageProvisioner) owns(volume *v1.PersistentVolume) bool {
 }
 
 func mounted(target string) bool {
-	table, err := os.ReadFile("/proc/self/mounts")
-	return err == nil && strings.Contains(string(table), " "+target+" ")
+	return deviceOf(target) != ""
+}
+
+// deviceOf returns the device that is mounted at target, or "" if there is none.
+func deviceOf(target string) string {
+	table, _ := os.ReadFile("/proc/self/mounts")
+	for line := range strings.Lines(string(table)) {
+		if device, _, found := strings.Cut(line, " "+target+" "); found {
+			return device
+		}
+	}
+	return ""
 }
 
 func run(ctx context.Context, name string, arguments ...string) error {
@@ -172,9 +187,13 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	provisioner := &imageProvisioner{host: *host, folder: filepath.Clean(*folder)}
+	client := kubernetes.NewForConfigOrDie(config)
+	if err := provisioner.startExpanding(ctx, client); err != nil {
+		klog.Exitf("watch PVCs: %v", err)
+	}
 	// No leader election: every host has its own, and each ignores the others' claims.
 	controller.NewProvisionController(
-		ctx, kubernetes.NewForConfigOrDie(config), provisionerName, provisioner,
+		ctx, client, provisionerName, provisioner,
 		controller.LeaderElection(false),
 		controller.RetryIntervalMax(5*time.Second),
 	).Run(ctx)

@@ -1,9 +1,11 @@
-//! The add-ons of every local cluster: a storage class and DNS.
+//! The add-ons of every local cluster: storage classes and DNS.
 
 use super::layout::Layout;
 
-/// The storage class. Each volume is an ext4 image of the PVC's size on its pod's host.
+/// The default storage class. Each volume is an ext4 image of the PVC's size on its pod's host.
 pub const STORAGE_CLASS: &str = "standby-local";
+/// The storage class whose volumes can be expanded while mounted. They have XFS.
+pub const EXPANDABLE_CLASS: &str = "standby-expandable";
 
 const DOCUMENTS: &str = include_str!("../../manifests/cluster.yaml");
 
@@ -11,5 +13,6 @@ const DOCUMENTS: &str = include_str!("../../manifests/cluster.yaml");
 pub fn all(layout: Layout) -> String {
     DOCUMENTS
         .replace("@STORAGE_CLASS@", STORAGE_CLASS)
+        .replace("@EXPANDABLE_CLASS@", EXPANDABLE_CLASS)
         .replace("@DNS_ADDRESS@", &layout.dns_address())
 }

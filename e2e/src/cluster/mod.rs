@@ -23,6 +23,7 @@ use tokio::time::{Duration, timeout};
 use self::control_plane::Program;
 use self::host::Host;
 use self::layout::{HOSTS, HostName, Layout};
+pub use self::manifests::EXPANDABLE_CLASS;
 use self::process::Daemon;
 use crate::command::{output, poll_until};
 use crate::error::{Error, Result};

@@ -120,7 +120,7 @@ scenarios! {
     failover::all_nodes_throttled: AllFailures,
     storage::scrub_repairs: AllFailures.both_interfaces(),
     failover::two_standbys: AllFailures.both_interfaces(),
-    storage::volumes_grown: AllFailures,
+    storage::volumes_grown: AllFailures.timeout(storage::volumes_grown::TIMEOUT),
     storage::storage_class_changed: AllFailures,
     storage::frozen_standby: AllFailures.both_interfaces(),
     storage::frozen_replica: AllFailures,

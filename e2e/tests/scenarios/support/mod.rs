@@ -8,3 +8,4 @@ pub mod groups;
 pub mod sites;
 pub mod slow_nodes;
 pub mod troubleshooting;
+pub mod volumes;
