@@ -101,19 +101,20 @@ pub fn pause(programs: &Programs, directory: &Path) -> Result<PathBuf> {
 
 /// Builds the cluster DNS image. It binds port 53, so it runs as root.
 pub fn dns(programs: &Programs, directory: &Path) -> Result<PathBuf> {
-    let binary = programs.path("coredns");
-    let name = "docker.io/local/coredns:1";
-    let archive = directory.join("coredns.tar");
-    write(
-        &Image {
-            name,
-            binary: &binary,
-            path: "coredns",
-            user: "0:0",
-        },
-        &archive,
-    )?;
+    let (binary, archive) = (programs.path("coredns"), directory.join("coredns.tar"));
+    pack_as_root(&binary, "coredns", "docker.io/local/coredns:1", &archive)?;
     Ok(archive)
+}
+
+/// Packs a static binary at `path` as the image `reference`, which runs as root.
+pub fn pack_as_root(binary: &Path, path: &str, reference: &str, archive: &Path) -> Result<()> {
+    let image = Image {
+        name: reference,
+        binary,
+        path,
+        user: "0:0",
+    };
+    write(&image, archive)
 }
 
 /// Writes an image as an archive in the OCI layout.

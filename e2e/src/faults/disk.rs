@@ -126,7 +126,13 @@ const MIN_CHUNK_BYTES: u64 = 4096;
 
 /// Allocates all free space on a PVC's volume, while its node keeps writing.
 pub fn fill_disk(cluster: &Cluster, pod: &Pod, pvc: &PersistentVolumeClaim) -> Result<FaultGuard> {
-    let directory = mounted_path(host_of(cluster, pod)?, pvc)?;
+    let host = host_of(cluster, pod)?;
+    fill_file_system(host, &volume_path(host, pvc)?)
+}
+
+/// Like [`fill_disk`], for the file system of any directory on a host.
+pub fn fill_file_system(host: Host, directory: &Path) -> Result<FaultGuard> {
+    let directory = from_test_machine(host, directory)?;
     let stats = rustix::fs::statvfs(&directory)
         .map_err(|error| Error::file("stat", &directory)(error.into()))?;
     let path = directory.join(FILLER);
@@ -386,8 +392,11 @@ const FLIPPED_BYTES: usize = 16;
 
 /// The path of a PVC's volume from the test machine's mount namespace.
 fn mounted_path(host: Host, pvc: &PersistentVolumeClaim) -> Result<PathBuf> {
-    let inside = volume_path(host, pvc)?;
-    let inside = inside.strip_prefix("/").unwrap_or(&inside);
+    from_test_machine(host, &volume_path(host, pvc)?)
+}
+
+fn from_test_machine(host: Host, inside: &Path) -> Result<PathBuf> {
+    let inside = inside.strip_prefix("/").unwrap_or(inside);
     Ok(PathBuf::from(format!("/proc/{}/root", init_pid(host)?)).join(inside))
 }
 

@@ -14,7 +14,7 @@ impl FaultGuard {
     }
 
     /// A guard that runs a command to revert the fault.
-    pub(super) fn by_command(args: Vec<String>) -> Self {
+    pub fn by_command(args: Vec<String>) -> Self {
         Self::new(move || {
             // The command fails if the host is gone, and then there is nothing to revert.
             let _ = std::process::Command::new(&args[0])

@@ -189,6 +189,8 @@ scenarios! {
     // Deletes the CRDs, which needs the previous test's clusters to be gone.
     lifecycle::dist: AllFailures.etcd_only().after_previous_cleanup().timeout(lifecycle::dist::TIMEOUT),
 
+    storage::local_path_shared_disk: Full.timeout(support::local_path::TIMEOUT),
+    storage::local_path_host_lost: Full.timeout(support::local_path::TIMEOUT),
     lifecycle::upgrade_with_backups: Full.both_interfaces().timeout(lifecycle::upgrade_from_release::TIMEOUT),
     lifecycle::upgrade_with_conversion: Full.etcd_only().timeout(lifecycle::upgrade_from_release::TIMEOUT),
     lifecycle::upgrade_skipping_release: Full.both_interfaces().timeout(lifecycle::upgrade_from_release::TIMEOUT),

@@ -6,15 +6,15 @@ mod modules;
 pub mod prebuilt;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use standby_e2e_base::error::{Error, Result, ensure};
 use standby_e2e_base::progress::Progress;
 
 use self::modules::{
-    BENCHMARK, DEFAULT_CLIENT, ETCD_TESTS, HISTORY_CHECKER, KUBE_STORAGE_TESTS, MODULES, Module,
-    S3_SERVER,
+    BENCHMARK, DEFAULT_CLIENT, ETCD_TESTS, HISTORY_CHECKER, KUBE_STORAGE_TESTS, LOCAL_PATH,
+    MODULES, Module, S3_SERVER,
 };
 
 /// The locations of programs, by name.
@@ -121,10 +121,22 @@ pub fn build_conformance(kubernetes: bool, progress: &Progress) -> Result<Progra
 
 /// The directory with the certificates of etcd's tests, in Go's module cache.
 pub fn etcd_fixtures() -> Result<PathBuf> {
-    let mut command = ETCD_TESTS.go();
+    Ok(upstream_source(&ETCD_TESTS, ETCD_TESTS.programs[1].1)?.join("fixtures"))
+}
+
+/// Builds local-path-provisioner unless it is cached, and returns its path and that of its manifest.
+pub fn build_local_path(progress: &Progress) -> Result<(PathBuf, PathBuf)> {
+    let (name, package) = LOCAL_PATH.programs[0];
+    let manifest = upstream_source(&LOCAL_PATH, package)?.join("deploy/local-path-storage.yaml");
+    Ok((LOCAL_PATH.build(progress)?.join(name), manifest))
+}
+
+/// The root of the dependency of `module` that contains `package`, in Go's module cache.
+fn upstream_source(module: &Module, package: &str) -> Result<PathBuf> {
+    let mut command = module.go();
     // Unlike `go list -m`, this downloads the module if the module cache was cleaned.
     command.args(["list", "-find", "-f", "{{.Module.Dir}}"]);
-    let output = command.arg(ETCD_TESTS.programs[1].1).output();
+    let output = command.arg(package).output();
     let output = output.map_err(|source| Error::Start {
         program: "go list".into(),
         source,
@@ -132,7 +144,7 @@ pub fn etcd_fixtures() -> Result<PathBuf> {
     ensure(output.status.success(), || {
         format!("go list: {}", String::from_utf8_lossy(&output.stderr))
     })?;
-    Ok(Path::new(String::from_utf8_lossy(&output.stdout).trim()).join("fixtures"))
+    Ok(String::from_utf8_lossy(&output.stdout).trim().into())
 }
 
 /// Builds the S3 server unless it is cached, and returns its path.

@@ -188,6 +188,17 @@ pub const KUBE_STORAGE_TESTS: Module = Module {
     ..DEFAULTS
 };
 
+/// The default volume provisioner of k3s and kind.
+pub const LOCAL_PATH: Module = Module {
+    directory: "localpath",
+    title: "local-path-provisioner 0.0.37",
+    programs: &[(
+        "local-path-provisioner",
+        "github.com/rancher/local-path-provisioner",
+    )],
+    ..DEFAULTS
+};
+
 /// The S3 server of the tests and the benchmark of backups.
 pub const S3_SERVER: Module = Module {
     directory: "s3",

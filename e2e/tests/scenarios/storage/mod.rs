@@ -9,6 +9,8 @@ pub mod frozen_replica;
 pub mod frozen_standby;
 pub mod frozen_volume;
 pub mod host_reinstalled;
+pub mod local_path_host_lost;
+pub mod local_path_shared_disk;
 pub mod log_corrupted;
 pub mod memory_limit;
 pub mod only_copy_repaired;

@@ -5,6 +5,7 @@ pub mod backups;
 pub mod client_pod;
 pub mod forced_promotion;
 pub mod groups;
+pub mod local_path;
 pub mod sites;
 pub mod slow_nodes;
 pub mod troubleshooting;
