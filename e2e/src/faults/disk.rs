@@ -213,39 +213,6 @@ pub async fn wipe_volume(cluster: &Cluster, pod: &Pod, pvc: &PersistentVolumeCla
     host.power_on().await
 }
 
-/// Expands a PVC's volume like a storage driver that supports only offline expansion. Power-cycles
-/// the host.
-pub async fn expand_volume(
-    cluster: &Cluster,
-    pod: &Pod,
-    pvc: &PersistentVolumeClaim,
-    size: &str,
-) -> Result<()> {
-    let host = host_of(cluster, pod)?;
-    let image = volume_path(host, pvc)?.with_extension("img");
-    host.power_off().await?;
-    let location = image.display();
-    line(&format!(
-        "resize2fs -f {location} {}",
-        size.trim_end_matches('i')
-    ))
-    .await?;
-    host.power_on().await?;
-    let capacity = serde_json::json!({"status": {"capacity": {"storage": size}}}).to_string();
-    let (name, namespace) = (pvc.name_any(), pvc.namespace().unwrap_or_default());
-    let args = [
-        "patch",
-        "pvc",
-        &name,
-        "-n",
-        &namespace,
-        "--subresource=status",
-        "-p",
-        &capacity,
-    ];
-    cluster.api.kubectl(&args).await.map(drop)
-}
-
 /// Deletes all files on a PVC's volume while its node is running.
 pub async fn remove_files(cluster: &Cluster, pod: &Pod, pvc: &PersistentVolumeClaim) -> Result<()> {
     let directory = mounted_path(host_of(cluster, pod)?, pvc)?;
