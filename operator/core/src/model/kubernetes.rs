@@ -165,6 +165,12 @@ impl PvcFacts {
         self.requested_bytes.min(self.capacity_bytes)
     }
 
+    /// Whether the volume is a directory in a much larger file system, as with
+    /// local-path-provisioner. Its size then limits nothing.
+    pub(crate) fn shares_file_system(&self, file_system_bytes: u64) -> bool {
+        (1..file_system_bytes / 2).contains(&self.requested_bytes.max(self.capacity_bytes))
+    }
+
     /// Whether the PVC must be replaced to get `class`. If the spec names none, any volume will do,
     /// but not a PVC that still waits for a class that it once named.
     #[must_use]

@@ -19,6 +19,8 @@ impl Planner<'_> {
         if current >= bytes || pvc.expandable == Some(false) {
             self.grow_if_filling(name, pvc);
         }
+        let report = observation.any_node(name).and_then(|it| it.report.as_ref());
+        let is_shared = report.is_some_and(|it| pvc.shares_file_system(it.disk_total_bytes));
         match pvc.expandable.filter(|_| current < bytes) {
             Some(true) => {
                 let size = match desired.storage_max_bytes {
@@ -29,7 +31,7 @@ impl Planner<'_> {
                 let why = format!("{size} is {bytes} bytes, but the PVC requests {current}");
                 self.plan.act(Action::ExpandPvc { node, bytes }, why);
             }
-            Some(false) => {
+            Some(false) if !is_shared => {
                 let message = format!(
                     "the volume of {name} stays at {current} bytes: its storage class does not \
                      allow expansion (allowVolumeExpansion); with at least three nodes, delete \
@@ -38,8 +40,9 @@ impl Planner<'_> {
                 );
                 self.plan.emit(EventReason::CannotExpand, message);
             }
-            // It is large enough, or the storage class has not been read yet.
-            None => {}
+            // It is large enough, a new one would get no more space, or the storage class has not
+            // been read yet.
+            Some(false) | None => {}
         }
     }
 
@@ -66,15 +69,15 @@ impl Planner<'_> {
         let why = format!("{name} has used {percent} % of {resource}");
         // A file system is a little smaller than its volume.
         let is_resized = pvc.capacity_bytes >= size && report.disk_total_bytes >= size / 5 * 4;
-        let obstacle = if !is_expandable {
+        let obstacle = if pvc.shares_file_system(report.disk_total_bytes) {
+            "it shares a larger file system, which an expansion would not change".to_owned()
+        } else if !is_expandable {
             "its storage class does not allow expansion (allowVolumeExpansion)".to_owned()
         } else if !is_resized {
             if !self.wait_since(since, limits::FILE_SYSTEM_RESIZE_MS) {
                 return;
             }
             format!("its last expansion has not finished: see `kubectl describe pvc {name}`")
-        } else if report.disk_total_bytes / 2 > size {
-            "it shares a larger file system, which an expansion would not change".to_owned()
         } else if size >= max {
             "its volume has reached storage.maxSize".to_owned()
         } else {

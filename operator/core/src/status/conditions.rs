@@ -188,7 +188,13 @@ pub(super) fn out_of_space(observation: &Observation) -> Option<(Reason, String)
             "is full"
         };
         let problem = format!("the disk of {name} {state}");
-        (Reason::DiskFull, problem, profile.disk_full_advice)
+        let pvc = observation.node(name).and_then(|it| it.pvc.as_ref());
+        let advice = if pvc.is_some_and(|it| it.shares_file_system(primary.disk_total_bytes)) {
+            Some("free space on the larger file system that its volume shares")
+        } else {
+            profile.disk_full_advice
+        };
+        (Reason::DiskFull, problem, advice)
     } else if let Some(limit) = primary.memory_full {
         let mib = limit >> 20;
         let problem =

@@ -117,6 +117,31 @@ fn a_half_empty_volume_grows_for_the_etcd_quota_unless_that_cannot_help() {
 }
 
 #[test]
+fn a_full_shared_file_system_gets_no_advice_to_expand_or_replace_the_volume() {
+    for (file_system_gib, is_shared) in [(1, false), (100, true)] {
+        let mut observation = observed(Some(healthy_view()));
+        let desired = &mut observation.cluster.desired;
+        (desired.storage_bytes, desired.storage_max_bytes) = (2 << 30, Some(9 << 30));
+        let pvc = observation.pvc_of(1);
+        (pvc.requested_bytes, pvc.capacity_bytes, pvc.expandable) = (1 << 30, 1 << 30, Some(false));
+        let report = observation.report_of(1);
+        (report.disk_total_bytes, report.disk_full) = (file_system_gib << 30, true);
+
+        let conditions = after(&observation, 5).conditions;
+        for reason in ["DiskFull", "CannotGrow"] {
+            let condition = conditions.iter().find(|it| it.reason == reason);
+            let message = &condition.expect(reason).message;
+            assert_eq!(message.contains("shares"), is_shared, "{message}");
+        }
+        let events = observation.first_plan(Micros(0)).events;
+        let replaces = events
+            .iter()
+            .any(|it| it.message.contains("delete its PVC"));
+        assert_eq!(replaces, !is_shared, "{events:?}");
+    }
+}
+
+#[test]
 fn a_class_change_shows_its_progress_and_why_it_has_stopped() {
     let mut observation = observed(Some(healthy_view()));
     let desired = &mut observation.cluster.desired;

@@ -95,7 +95,7 @@ pub(crate) fn check_data_fits(observation: &Observation, name: &str) -> Result<(
     }
     let source = observation.live_primary().unwrap_or(own);
     // What a shared file system has in use says nothing about the database.
-    let is_shared = own.disk_total_bytes / 2 > pvc.requested_bytes.max(pvc.capacity_bytes);
+    let is_shared = pvc.shares_file_system(own.disk_total_bytes);
     let used = (!is_shared).then(|| own.disk_total_bytes.saturating_sub(own.disk_free_bytes));
     let reported = Some(source.storage.data_bytes).filter(|bytes| *bytes > 0);
     let needed = match desired.interface {
