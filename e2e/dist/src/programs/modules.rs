@@ -207,6 +207,14 @@ pub const S3_SERVER: Module = Module {
     ..DEFAULTS
 };
 
+/// cert-manager's controllers, without its webhook.
+pub const CERT_MANAGER: Module = Module {
+    directory: "certmanager",
+    title: "cert-manager 1.21.3",
+    programs: &[("cert-manager", ".")],
+    ..DEFAULTS
+};
+
 const DEFAULTS: Module = Module {
     directory: "",
     title: "",

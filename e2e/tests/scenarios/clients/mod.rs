@@ -1,6 +1,7 @@
 //! How clients reach a cluster, and who may.
 
 pub mod auth_tenants;
+pub mod cert_manager;
 pub mod certificates_renewed;
 pub mod clients_partitioned;
 pub mod connect;
