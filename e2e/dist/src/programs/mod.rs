@@ -15,7 +15,7 @@ use standby_e2e_base::progress::Progress;
 use self::modules::{
     BENCHMARK, DEFAULT_CLIENT, ETCD_TESTS, HISTORY_CHECKER, KUBE_STORAGE_TESTS, LOCAL_PATH,
     BENCHMARK, CERT_MANAGER, DEFAULT_CLIENT, ETCD_TESTS, HISTORY_CHECKER, KUBE_STORAGE_TESTS,
-    MODULES, Module, S3_SERVER,
+    MODULES, Module, S3_SERVER, VELERO,
 };
 
 /// The locations of programs, by name.
@@ -160,6 +160,11 @@ pub fn build_cert_manager(progress: &Progress) -> Result<(PathBuf, PathBuf)> {
     let package = "github.com/cert-manager/cert-manager/pkg/controller";
     let crds = sources_of(&CERT_MANAGER, package)?.join("deploy/crds");
     Ok((directory.join(CERT_MANAGER.programs[0].0), crds))
+}
+
+/// Builds Velero's programs unless they are cached.
+pub fn build_velero(progress: &Progress) -> Result<Programs> {
+    Programs::default().with(&VELERO, progress)
 }
 
 /// Builds the S3 server unless it is cached, and returns its path.

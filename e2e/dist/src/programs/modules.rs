@@ -215,6 +215,24 @@ pub const CERT_MANAGER: Module = Module {
     ..DEFAULTS
 };
 
+/// Velero, the init container of its restores, and its plugin for S3.
+pub const VELERO: Module = Module {
+    directory: "velero",
+    title: "Velero 1.18.3",
+    programs: &[
+        ("velero", "github.com/vmware-tanzu/velero/cmd/velero"),
+        (
+            "velero-restore-helper",
+            "github.com/vmware-tanzu/velero/cmd/velero-restore-helper",
+        ),
+        (
+            "velero-plugin-for-aws",
+            "github.com/vmware-tanzu/velero-plugin-for-aws/velero-plugin-for-aws",
+        ),
+    ],
+    ..DEFAULTS
+};
+
 const DEFAULTS: Module = Module {
     directory: "",
     title: "",

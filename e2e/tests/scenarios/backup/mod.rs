@@ -5,3 +5,4 @@ pub mod backup_etcd_snapshot;
 pub mod backup_on_create;
 pub mod backup_restore;
 pub mod backup_tool;
+pub mod velero_restore;

@@ -11,3 +11,4 @@ pub mod sites;
 pub mod slow_nodes;
 pub mod troubleshooting;
 pub mod volumes;
+pub mod velero;
