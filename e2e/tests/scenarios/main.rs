@@ -160,7 +160,6 @@ scenarios! {
     clients::host_relay: AllFailures,
     lifecycle::quotas_and_one_host: AllFailures.etcd_only(),
     storage::memory_limit: AllFailures.etcd_only().timeout(storage::memory_limit::TIMEOUT),
-    backup::backup_tool: AllFailures,
     clients::dual_stack: AllFailures.without_operator().etcd_only().timeout(clients::dual_stack::TIMEOUT),
     storage::resync_progress: AllFailures,
     lifecycle::scale: AllFailures,

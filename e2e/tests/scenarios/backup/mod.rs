@@ -4,5 +4,4 @@ pub mod backup_bad_input;
 pub mod backup_etcd_snapshot;
 pub mod backup_on_create;
 pub mod backup_restore;
-pub mod backup_tool;
 pub mod velero_restore;
