@@ -6,22 +6,17 @@ use std::time::{Duration, Instant};
 
 use etcd_client::{LeaseTimeToLiveOptions, LockOptions};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
-use serde_json::json;
-use standby_api::backup::CONDITION_RESTORED;
-use standby_api::names::{CONDITION_READY, CONDITION_SAFE};
-use standby_api::v1alpha1::reasons::{BackupReason, ConditionReason};
-use standby_e2e::database::{Database, NODE_CONTAINER, manifest};
+use standby_e2e::database::{Database, NODE_CONTAINER};
 use standby_e2e::error::{Error, Result, ensure};
 use standby_e2e::faults;
 use standby_e2e::kubernetes::tail;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
 use standby_e2e::manual::client_example;
-use standby_e2e::plugin::Plugin;
 
-use super::source::{NAMES, SECRET, Source, wait_until_mirror_is_gone};
+use super::source::{NAMES, Source, wait_until_mirror_is_gone};
+use super::steps::{cutover, etcd_certificates, follow, redirect_names, wait_until_following};
 use crate::runner::TestEnv;
 use crate::support::api_server::{History, LOG, connect, start_api_server, wait_for_writes};
-use crate::support::backups::wait_for;
 
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 const LEASE_SECONDS: i64 = 3_600;
@@ -55,12 +50,7 @@ async fn under_load(env: &TestEnv, source: &mut Source) -> Result<()> {
 
 async fn migrate(env: &TestEnv, source: &mut Source, histories: [&History; 2]) -> Result<()> {
     wait_for_writes(histories).await?;
-    // With etcd's certificates, its clients need no new settings.
-    let tls = json!({"serverSecret": {"name": SECRET}, "clientCASecret": {"name": SECRET, "key": "ca.crt"}});
-    let bootstrap = json!({"etcd": source.spec(true)});
-    let text = format!("{}  tls: {tls}\n  bootstrap: {bootstrap}\n", manifest("db"));
-    let db = Database::submit(&env.cluster, &env.namespace, &text).await?;
-    wait_until_following(&db, source).await?;
+    let db = follow(env, source, &etcd_certificates()).await?;
     let mut old = source.client().await?;
     let lease = old.lease_grant(LEASE_SECONDS, None).await?.id();
     let lock = old
@@ -105,30 +95,6 @@ async fn migrate(env: &TestEnv, source: &mut Source, histories: [&History; 2]) -
     ensure(pause < PAUSE_MAX, || format!("writes paused for {pause:?}"))
 }
 
-/// Waits until the cluster has what etcd has now, and could fail over.
-async fn wait_until_following(db: &Database<'_>, source: &Source) -> Result<()> {
-    wait_for(db, CONDITION_RESTORED, BackupReason::Mirroring).await?;
-    let wanted = source.revision().await?;
-    db.wait_for_status(
-        "the mirror and the nodes",
-        CLUSTER_READY_TIMEOUT,
-        |status| {
-            let (mirror, healthy) = (
-                status.mirror.clone().unwrap_or_default(),
-                status.ready_replicas,
-            );
-            let is_current = mirror.revision >= Some(wanted) && mirror.lag_ms.is_some();
-            let observed = format!("{healthy} healthy nodes; etcd had {wanted}; {mirror:?}");
-            (is_current && healthy == 3).then_some(()).ok_or(observed)
-        },
-    )
-    .await?;
-    db.wait_for_condition(CONDITION_SAFE, ConditionReason::CanFailOver)
-        .await?;
-    db.wait_for_reason(CONDITION_READY, BackupReason::Mirroring.as_str())
-        .await
-}
-
 async fn kill_mirror(db: &Database<'_>) -> Result<()> {
     faults::kill_container(db.cluster, &db.pod(MIRROR).await?, "backup")
 }
@@ -159,25 +125,4 @@ async fn expect_frozen(source: &Source) -> Result<()> {
     let written = source.client().await?.put("probe", "frozen", None).await;
     let is_refused = matches!(&written, Err(error) if error.to_string().contains("corrupt"));
     ensure(is_refused, || format!("etcd is not frozen: {written:?}"))
-}
-
-/// Like a change in DNS, this takes effect when the connections to etcd end.
-async fn redirect_names(db: &Database<'_>, source: &Source) -> Result<()> {
-    let (address, names) = (db.service_address("ha").await?, NAMES.join(" "));
-    let file = source.application.directory().join("hosts");
-    let hosts = format!("127.0.0.1 localhost\n{address} {names}\n");
-    std::fs::write(&file, hosts).map_err(Error::file("write", &file))
-}
-
-async fn cutover(db: &Database<'_>, flags: &[&str]) -> Result<()> {
-    let verb = ["cutover", &db.name, "-n", &db.namespace, "--timeout=90s"];
-    let printed = Plugin::of(db.cluster)?
-        .text(&[&verb, flags].concat())
-        .await?;
-    eprintln!(
-        "       {}: {}",
-        flags[0],
-        printed.trim().replace('\n', ". ")
-    );
-    Ok(())
 }

@@ -3,3 +3,4 @@
 pub mod etcd_bootstrap;
 pub mod etcd_cutover;
 mod source;
+mod steps;
