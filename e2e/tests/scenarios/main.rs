@@ -192,6 +192,8 @@ scenarios! {
     storage::local_path_host_lost: Full.timeout(support::local_path::TIMEOUT),
     clients::cert_manager: Full.timeout(clients::cert_manager::TIMEOUT),
     backup::velero_restore: Full.timeout(backup::velero_restore::TIMEOUT),
+    clients::patroni_failover: Full.etcd_only().timeout(support::patroni::TIMEOUT),
+
     lifecycle::upgrade_with_backups: Full.both_interfaces().timeout(lifecycle::upgrade_from_release::TIMEOUT),
     lifecycle::upgrade_with_conversion: Full.etcd_only().timeout(lifecycle::upgrade_from_release::TIMEOUT),
     lifecycle::upgrade_skipping_release: Full.both_interfaces().timeout(lifecycle::upgrade_from_release::TIMEOUT),

@@ -6,15 +6,15 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use standby_testkit::free_port;
 use tempfile::TempDir;
 
 use standby_e2e::command::{output, poll_until};
 use standby_e2e::limits::COMMAND_TIMEOUT;
+use standby_e2e::programs::prebuilt;
 
-const INSTALLATIONS: &str = "/usr/lib/postgresql";
 /// The user and group `nobody`. The server refuses to run as root.
 const UNPRIVILEGED: u32 = 65_534;
 /// That user cannot enter root's cache directory.
@@ -35,21 +35,10 @@ pub struct Postgres {
     pub dsn: String,
 }
 
-/// The programs of the newest installed server.
-fn programs() -> Option<PathBuf> {
-    let versions = std::fs::read_dir(INSTALLATIONS).ok()?.flatten();
-    versions
-        .map(|it| it.path().join("bin"))
-        .filter(|it| it.join("postgres").exists())
-        .max()
-}
-
 impl Postgres {
     /// Starts the servers on the same file system as `others`, the other systems' data.
     pub async fn start(others: &Path) -> Result<Self> {
-        let programs = programs().with_context(|| {
-            format!("{INSTALLATIONS} has no server: run `apt-get install postgresql`")
-        })?;
+        let programs = prebuilt::postgresql()?;
         let directory = tempfile::tempdir_in(PARENT)?;
         ensure!(
             directory.path().metadata()?.dev() == others.metadata()?.dev(),

@@ -93,6 +93,14 @@ pub(super) async fn for_helm(progress: &Progress) -> Result<Vec<PathBuf>> {
     .await
 }
 
+/// The directory with the programs of the newest `PostgreSQL` server that Debian has installed.
+pub fn postgresql() -> Result<PathBuf> {
+    let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter();
+    let directories = versions.flatten().flatten().map(|it| it.path().join("bin"));
+    let newest = directories.filter(|it| it.join("postgres").exists()).max();
+    newest.ok_or_else(|| Error::Machine("PostgreSQL: run `apt-get install postgresql`".to_owned()))
+}
+
 async fn directories(
     progress: &Progress,
     download: impl Future<Output = Result<Vec<PathBuf>>>,

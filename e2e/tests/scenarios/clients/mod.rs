@@ -11,6 +11,7 @@ pub mod ha_service;
 pub mod host_relay;
 pub mod hosted_api_server;
 pub mod patroni;
+pub mod patroni_failover;
 pub mod relay_sidecar;
 pub mod user_certificates;
 pub mod watchers_resume;

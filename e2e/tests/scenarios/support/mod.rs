@@ -7,6 +7,8 @@ pub mod client_pod;
 pub mod forced_promotion;
 pub mod groups;
 pub mod local_path;
+pub mod outages;
+pub mod patroni;
 pub mod sites;
 pub mod slow_nodes;
 pub mod troubleshooting;
