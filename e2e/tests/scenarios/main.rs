@@ -193,6 +193,8 @@ scenarios! {
     clients::cert_manager: Full.timeout(clients::cert_manager::TIMEOUT),
     backup::velero_restore: Full.timeout(backup::velero_restore::TIMEOUT),
     clients::patroni_failover: Full.etcd_only().timeout(support::patroni::TIMEOUT),
+    migration::patroni_cutover: Full.etcd_only().timeout(support::patroni::TIMEOUT),
+    migration::patroni_same_names: Full.etcd_only().timeout(support::patroni::TIMEOUT),
 
     lifecycle::upgrade_with_backups: Full.both_interfaces().timeout(lifecycle::upgrade_from_release::TIMEOUT),
     lifecycle::upgrade_with_conversion: Full.etcd_only().timeout(lifecycle::upgrade_from_release::TIMEOUT),
