@@ -195,6 +195,7 @@ scenarios! {
     clients::patroni_failover: Full.etcd_only().timeout(support::patroni::TIMEOUT),
     migration::patroni_cutover: Full.etcd_only().timeout(support::patroni::TIMEOUT),
     migration::patroni_same_names: Full.etcd_only().timeout(support::patroni::TIMEOUT),
+    clients::vault_failover: Full.etcd_only().timeout(clients::vault_failover::TIMEOUT),
 
     lifecycle::upgrade_with_backups: Full.both_interfaces().timeout(lifecycle::upgrade_from_release::TIMEOUT),
     lifecycle::upgrade_with_conversion: Full.etcd_only().timeout(lifecycle::upgrade_from_release::TIMEOUT),

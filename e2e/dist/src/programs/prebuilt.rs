@@ -101,6 +101,11 @@ pub fn postgresql() -> Result<PathBuf> {
     newest.ok_or_else(|| Error::Machine("PostgreSQL: run `apt-get install postgresql`".to_owned()))
 }
 
+/// The path of Vault. It is downloaded whatever the [`Origin`], because it has no module here.
+pub async fn vault(progress: &Progress) -> Result<PathBuf> {
+    Ok(conda(&["vault=2.0.1"], progress).await?.join("bin/vault"))
+}
+
 async fn directories(
     progress: &Progress,
     download: impl Future<Output = Result<Vec<PathBuf>>>,

@@ -14,5 +14,6 @@ pub mod patroni;
 pub mod patroni_failover;
 pub mod relay_sidecar;
 pub mod user_certificates;
+pub mod vault_failover;
 pub mod watchers_resume;
 pub mod writes_from_everywhere;
