@@ -60,7 +60,6 @@ scenarios! {
     clients::connect: AllFailures.both_interfaces(),
     clients::ha_failover: AllFailures.etcd_only(),
     clients::hosted_api_server: AllFailures.etcd_only(),
-    clients::patroni: AllFailures.etcd_only().timeout(clients::patroni::TIMEOUT),
     clients::relay_sidecar: AllFailures.both_interfaces().timeout(clients::relay_sidecar::TIMEOUT),
 
     harness::zeo_checker: AllFailures.without_operator(),

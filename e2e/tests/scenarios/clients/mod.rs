@@ -10,7 +10,6 @@ pub mod ha_failover;
 pub mod ha_service;
 pub mod host_relay;
 pub mod hosted_api_server;
-pub mod patroni;
 pub mod patroni_failover;
 pub mod relay_sidecar;
 pub mod user_certificates;
