@@ -57,7 +57,7 @@ enum Task {
         #[arg(long, value_name = "DIR")]
         to: Option<PathBuf>,
     },
-    /// Write the files of a release: the chart, install.yaml, the images and the plugin.
+    /// Write the files of a release: the chart, install.yaml, the images, the plugin and SBOMs.
     Dist(Forwarded),
     /// Build and push the images, and install the chart: --context NAME --registry REGISTRY.
     Install(Forwarded),

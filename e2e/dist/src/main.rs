@@ -22,7 +22,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Write the files of a release: the chart, install.yaml, the images and the plugin.
+    /// Write the files of a release: the chart, install.yaml, the images, the plugin and SBOMs.
     Dist(release::Options),
     /// Generate the custom resource definitions and the API reference from the Rust types.
     Crds {

@@ -2,6 +2,7 @@
 
 mod chart;
 mod krew;
+mod sbom;
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -87,12 +88,14 @@ pub async fn run(options: &Options, progress: &Progress) -> Result<Vec<PathBuf>>
         binaries::read(&options.binaries)?
     };
     let helm = programs::helm(progress).await?;
+    let sbom_tool = programs::prebuilt::crates_io(sbom::TOOL, progress).await?;
     std::fs::create_dir_all(out).map_err(Error::file("create", out))?;
     let mut files = chart::write(options, &helm).await?;
     for platform in &platforms {
         files.extend(write_images(options, platform)?);
     }
     files.extend(krew::write(options, &platforms)?);
+    files.extend(sbom::write(options, &platforms, &sbom_tool).await?);
     files.push(write_checksums(out, &files)?);
     Ok(files)
 }

@@ -1,4 +1,5 @@
-//! Finds prebuilt programs: in directories that the user names, or from conda-forge and Debian.
+//! Finds prebuilt programs: in directories that the user names, or from conda-forge, Debian and
+//! crates.io.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -13,11 +14,11 @@ use standby_e2e_base::progress::Progress;
 use tokio::process::Command;
 
 use super::modules::{MODULES, Module};
-use crate::binaries;
+use crate::{binaries, cargo};
 
 /// Selects the [`Origin`].
 const VARIABLE: &str = "STANDBY_PROGRAMS";
-const DOWNLOAD_TIMEOUT: Duration = Duration::from_mins(20);
+pub(crate) const DOWNLOAD_TIMEOUT: Duration = Duration::from_mins(20);
 
 const CONDA_HELM: &[&str] = &["kubernetes-helm=4"];
 const CONDA_CLUSTER: &[&str] = &[
@@ -199,6 +200,23 @@ pub async fn debian(packages: &[&str], progress: &Progress) -> Result<PathBuf> {
         Ok(())
     })
     .await
+}
+
+/// Compiles a crate's program of the same name into the cache, and returns its path.
+pub(crate) async fn crates_io(
+    (name, version): (&str, &str),
+    progress: &Progress,
+) -> Result<PathBuf> {
+    let package = format!("{name}@{version}");
+    let root = cached(&[&package], progress, async |root| {
+        let mut install = Command::from(cargo::command());
+        // Optimizing would take longer than the program ever runs.
+        install
+            .args(["install", "--locked", "--debug", &package, "--root"])
+            .arg(root);
+        command::output(install, DOWNLOAD_TIMEOUT).await.map(drop)
+    });
+    Ok(root.await?.join("bin").join(name))
 }
 
 /// Returns the cache directory of `packages`. `create` makes it, unless an earlier call completed.

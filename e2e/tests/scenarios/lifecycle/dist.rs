@@ -1,21 +1,25 @@
 //! Standby installs from the files of `cargo xtask dist` alone, outside the checkout, and fails
-//! over: `install.yaml` with the images and the plugin, and then the chart package.
+//! over: `install.yaml` with the images and the plugin, and then the chart package. The SBOMs
+//! list what each binary is compiled from.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
+use serde_json::Value;
 use standby_dist::release::{self, Options, VERSION};
-use standby_e2e::cargo::Profile;
+use standby_e2e::cargo::{self, Profile};
 use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::{Error, Result, ensure};
+use standby_e2e::limits::COMMAND_TIMEOUT;
 use standby_e2e::operator::{self, OPERATOR_NAMESPACE, RELEASE};
 use standby_e2e::progress::Progress;
-use standby_e2e::{faults, images, paths};
+use standby_e2e::{command, faults, images, paths};
 
 use crate::runner::{OPERATORS, TestEnv};
 
-/// The operator is installed three times.
-pub const TIMEOUT: Duration = Duration::from_mins(12);
+/// The SBOM tool may have to be compiled, and the operator is installed three times.
+pub const TIMEOUT: Duration = Duration::from_mins(16);
 /// The images are loaded, so nothing is pulled.
 const REGISTRY: &str = "localhost/release";
 
@@ -30,6 +34,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     };
     let mut archives = release::run(&options, &Progress::new()).await?;
     shell(env, out, "sha256sum --check SHA256SUMS").await?;
+    check_sboms(out).await?;
     archives.retain(|file| file.extension().is_some_and(|it| it == "tar"));
     env.cluster.load(&archives).await?;
 
@@ -49,6 +54,46 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let package = install_package(env, out).await;
     operator::deploy(&env.cluster, &paths::chart(), images::TAG, OPERATORS).await?;
     outcome.and(package)
+}
+
+/// Each SBOM has a checksum, and lists every crate of its binary with a license, but none that only
+/// tests use.
+async fn check_sboms(out: &Path) -> Result<()> {
+    let checksums = std::fs::read_to_string(out.join("SHA256SUMS"))?;
+    for (binary, package) in [
+        ("standby-operator", "standby-operator"),
+        ("standby-node", "standby-node"),
+        ("kubectl-standby", "standby-kubectl"),
+    ] {
+        let name = format!("{binary}-{VERSION}-amd64.cdx.json");
+        let sbom: Value = serde_json::from_slice(&std::fs::read(out.join(&name))?)?;
+        let subject = &sbom["metadata"]["component"];
+        ensure(
+            checksums.contains(&name) && subject["name"] == binary,
+            || format!("{name} has no checksum, or describes {subject}"),
+        )?;
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let components = sbom["components"].as_array().into_iter().flatten();
+        let listed: BTreeSet<String> = components
+            .filter(|it| it["licenses"].is_array())
+            .map(|it| format!("{} v{}", text(&it["name"]), text(&it["version"])))
+            .collect();
+        let mut tree = cargo::command();
+        tree.args(["tree", "--locked", "--edges=normal", "--prefix=none"])
+            .args(["--package", package]);
+        let tree = command::output(tree.into(), COMMAND_TIMEOUT).await?;
+        // The first line is the package itself.
+        for line in tree.lines().skip(1) {
+            let used = line.split(" (").next().unwrap_or_default();
+            ensure(listed.contains(used), || {
+                format!("{name} lacks {used} or its license")
+            })?;
+        }
+        ensure(!listed.iter().any(|it| it.starts_with("insta v")), || {
+            format!("{name} lists a dependency of the tests")
+        })?;
+    }
+    Ok(())
 }
 
 /// Runs commands in `directory`. `kubectl` defaults to the test's namespace, and `$KUBECTL` to none.
