@@ -6,10 +6,27 @@ version: 0.3.0
 appVersion: 0.3.0
 kubeVersion: ">=1.30.0-0"
 keywords: [etcd, zeo, zodb, replication, failover, storage, operator]
+# `cargo xtask dist` adds the images and the links, which depend on where a release is published.
 annotations:
+  artifacthub.io/category: database
   artifacthub.io/license: Apache-2.0
   artifacthub.io/operator: "true"
   artifacthub.io/operatorCapabilities: Deep Insights
+  artifacthub.io/changes: |
+    - kind: added
+      description: Rewinds of etcd keys or a ZEO database in the running cluster
+    - kind: added
+      description: Deletion protection, restore on creation, and backups to a PVC
+    - kind: added
+      description: Staged upgrades, and a trial of each new pod spec on one pod
+    - kind: added
+      description: Offline repair of a damaged only copy
+    - kind: changed
+      description: New etcd clusters have format level 5, which 0.2.0 cannot open
+    - kind: changed
+      description: The chart creates ValidatingAdmissionPolicies
+    - kind: fixed
+      description: Scaling down or deleting a PVC could destroy the last intact copy
   artifacthub.io/crds: |
     - kind: StandbyCluster
       version: v1alpha1

@@ -90,7 +90,7 @@ pub async fn run(options: &Options, progress: &Progress) -> Result<Vec<PathBuf>>
     let helm = programs::helm(progress).await?;
     let sbom_tool = programs::prebuilt::crates_io(sbom::TOOL, progress).await?;
     std::fs::create_dir_all(out).map_err(Error::file("create", out))?;
-    let mut files = chart::write(options, &helm).await?;
+    let mut files = chart::write(options, &platforms, &helm).await?;
     for platform in &platforms {
         files.extend(write_images(options, platform)?);
     }

@@ -2,10 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
+use serde_json::{Value, json};
 use tokio::process::Command;
 
 use super::{Options, VERSION, write_file};
-use crate::binaries::{NODE, OPERATOR};
+use crate::binaries::{Binaries, NODE, OPERATOR};
 use crate::{OPERATOR_NAMESPACE, RELEASE};
 use standby_e2e_base::error::{Error, Result, ensure};
 use standby_e2e_base::limits::COMMAND_TIMEOUT;
@@ -15,7 +16,11 @@ use standby_e2e_base::{command, paths};
 const KUBERNETES_VERSION: &str = "--kube-version=1.37.1";
 
 /// Writes the package and `install.yaml`.
-pub(super) async fn write(options: &Options, helm: &Path) -> Result<Vec<PathBuf>> {
+pub(super) async fn write(
+    options: &Options,
+    platforms: &[Binaries],
+    helm: &Path,
+) -> Result<Vec<PathBuf>> {
     let scratch = tempfile::tempdir().map_err(Error::file("create", std::env::temp_dir()))?;
     let run = async |arguments: &[&str]| {
         let mut command = Command::new(helm);
@@ -31,6 +36,9 @@ pub(super) async fn write(options: &Options, helm: &Path) -> Result<Vec<PathBuf>
     let values = copy.join("values.yaml");
     let text = std::fs::read_to_string(&values).map_err(Error::file("read", &values))?;
     write_file(values, release_values(&text, options)?)?;
+    let metadata = copy.join("Chart.yaml");
+    let text = std::fs::read_to_string(&metadata).map_err(Error::file("read", &metadata))?;
+    write_file(metadata, release_metadata(&text, options, platforms)?)?;
 
     let version = format!("--version={VERSION}");
     let app_version = format!("--app-version={VERSION}");
@@ -66,6 +74,38 @@ pub(super) fn release_values(values: &str, options: &Options) -> Result<String> 
         values = values.replace(&line, &format!(" {key}: {new}\n"));
     }
     Ok(values)
+}
+
+/// Adds the release's images and links to `Chart.yaml`. Artifact Hub would not find the node's
+/// image, because no rendered pod runs it.
+pub(super) fn release_metadata(
+    chart: &str,
+    options: &Options,
+    platforms: &[Binaries],
+) -> Result<String> {
+    let mut chart: Value = serde_yaml::from_str(chart)?;
+    // Without a registry, the names would mean other people's images on Docker Hub.
+    if options.registry.is_some() {
+        let platform = |it: &Binaries| format!("linux/{}", it.architecture);
+        let platforms: Vec<String> = platforms.iter().map(platform).collect();
+        let images = [OPERATOR, NODE].map(|name| {
+            let image = format!("{}:{VERSION}", options.image(name));
+            json!({"name": name, "image": image, "platforms": platforms})
+        });
+        chart["annotations"]["artifacthub.io/images"] = json!(serde_yaml::to_string(&images)?);
+    }
+    if let Some(repository) = &options.repository {
+        let files = format!("{repository}/blob/v{VERSION}");
+        let links = json!([
+            {"name": "Manual", "url": format!("{files}/docs/README.md")},
+            {"name": "Changelog", "url": format!("{files}/CHANGELOG.md")},
+            {"name": "support", "url": format!("{repository}/issues")},
+        ]);
+        chart["annotations"]["artifacthub.io/links"] = json!(serde_yaml::to_string(&links)?);
+        chart["home"] = json!(repository);
+        chart["sources"] = json!([repository]);
+    }
+    Ok(serde_yaml::to_string(&chart)?)
 }
 
 fn install_manifest(objects: &str) -> String {

@@ -125,6 +125,63 @@ fn the_packaged_values_name_the_release() {
 }
 
 #[test]
+fn artifact_hub_learns_the_images_the_links_and_every_crd() {
+    let source = std::fs::read_to_string(paths::chart().join("Chart.yaml")).unwrap();
+    let platforms = ["amd64", "arm64"].map(|architecture| Binaries {
+        directory: PathBuf::new(),
+        architecture,
+    });
+    let annotation = |options: &Options, name: &str| -> Value {
+        let chart = chart::release_metadata(&source, options, &platforms).unwrap();
+        let chart: Value = serde_yaml::from_str(&chart).unwrap();
+        let text = chart["annotations"][format!("artifacthub.io/{name}")].as_str();
+        serde_yaml::from_str(text.unwrap_or("null")).unwrap()
+    };
+    let mut options = options(Path::new("dist"));
+    let node = &annotation(&options, "images")[1];
+    assert_eq!(
+        node["image"],
+        format!("registry.example.org/team/{NODE}:{VERSION}")
+    );
+    assert_eq!(node["platforms"][1], "linux/arm64");
+    for link in annotation(&options, "links").as_array().unwrap() {
+        let url = link["url"].as_str().unwrap();
+        match url.split_once(&format!("/blob/v{VERSION}/")) {
+            Some((_, file)) => assert!(paths::repository().join(file).is_file(), "{url}"),
+            None => assert_eq!(url, "https://git.example.org/team/standby/issues"),
+        }
+    }
+    // Artifact Hub refuses a chart with any other kind.
+    let kinds = [
+        "added",
+        "changed",
+        "deprecated",
+        "removed",
+        "fixed",
+        "security",
+    ];
+    for change in annotation(&options, "changes").as_array().unwrap() {
+        assert!(
+            kinds.contains(&change["kind"].as_str().unwrap()),
+            "{change}"
+        );
+        assert!(change["description"].is_string(), "{change}");
+    }
+    let crds = annotation(&options, "crds");
+    for file in std::fs::read_dir(paths::chart().join("files/crds")).unwrap() {
+        let path = file.unwrap().path();
+        let name = path.file_stem().unwrap().to_str().unwrap();
+        assert!(
+            crds.as_array().unwrap().iter().any(|it| it["name"] == name),
+            "{name}"
+        );
+    }
+
+    options.registry = None;
+    assert!(annotation(&options, "images").is_null());
+}
+
+#[test]
 fn registries_and_repositories_are_validated() {
     for valid in ["ghcr.io/owner", "localhost", "10.0.0.1:5000/a/b_c"] {
         assert_eq!(parse_registry(&format!("{valid}/")).unwrap(), valid);

@@ -133,6 +133,11 @@ async fn install_and_fail_over(env: &TestEnv, out: &Path) -> Result<()> {
 async fn install_package(env: &TestEnv, out: &Path) -> Result<()> {
     let package = out.join(format!("standby-{VERSION}.tgz"));
     let package = package.to_string_lossy();
+    let metadata = env.cluster.api.helm(&["show", "chart", &package]).await?;
+    ensure(
+        metadata.contains(&format!("{REGISTRY}/standby-node:{VERSION}")),
+        || format!("the annotations lack the node's image: {metadata}"),
+    )?;
     let install = ["install", RELEASE, &package, "--create-namespace"];
     // The API server validates these objects, and the operator must start with them.
     let optional = "--set=flowSchema.enabled=true,requireTwoHosts=true,\
