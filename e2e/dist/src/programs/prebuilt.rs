@@ -215,8 +215,9 @@ pub(crate) async fn crates_io(
             .args(["install", "--locked", "--debug", &package, "--root"])
             .arg(root);
         command::output(install, DOWNLOAD_TIMEOUT).await.map(drop)
-    });
-    Ok(root.await?.join("bin").join(name))
+    })
+    .await?;
+    Ok(root.join("bin").join(name))
 }
 
 /// Returns the cache directory of `packages`. `create` makes it, unless an earlier call completed.
