@@ -149,6 +149,7 @@ scenarios! {
     failover::switchover_without_api: AllFailures,
     lifecycle::plugin: AllFailures,
     lifecycle::monitoring: AllFailures.etcd_only(),
+    lifecycle::production: AllFailures.both_interfaces().timeout(support::backups::TIMEOUT),
     lifecycle::owner_permissions: AllFailures.etcd_only(),
     lifecycle::admission_policy: AllFailures.etcd_only(),
     lifecycle::bad_pod_specs: AllFailures,
@@ -184,6 +185,7 @@ scenarios! {
     // It deletes the CRDs, which would wait for the previous test's clusters.
     lifecycle::deletion_protection: AllFailures.after_previous_cleanup().timeout(support::backups::TIMEOUT),
     lifecycle::registry_install: AllFailures.etcd_only().after_previous_cleanup().timeout(lifecycle::registry_install::TIMEOUT),
+    lifecycle::quickstart: AllFailures.etcd_only().after_previous_cleanup().timeout(lifecycle::registry_install::TIMEOUT),
     // Deletes the CRDs, which needs the previous test's clusters to be gone.
     lifecycle::dist: AllFailures.etcd_only().after_previous_cleanup().timeout(lifecycle::dist::TIMEOUT),
 

@@ -20,6 +20,8 @@ pub mod owner_permissions;
 pub mod pause;
 pub mod plugin;
 pub mod pod_options;
+pub mod production;
+pub mod quickstart;
 pub mod quotas_and_one_host;
 pub mod registry_install;
 pub mod rolling_restart;

@@ -1,79 +1,24 @@
 //! `cargo xtask install` pushes the images to a registry in the cluster's network, and the hosts
 //! pull them from there.
 
-use std::process::Stdio;
 use std::time::Duration;
 
-use serde_json::json;
-use standby_e2e::cargo::{self, Profile};
-use standby_e2e::cluster::layout::HOSTS;
-use standby_e2e::command::{self, poll_until};
 use standby_e2e::error::{Result, ensure};
-use standby_e2e::limits::COMMAND_TIMEOUT;
-use standby_e2e::operator::{self, OPERATOR_NAMESPACE, RELEASE};
-use standby_e2e::programs::prebuilt;
-use standby_e2e::progress::Progress;
-use standby_e2e::{images, paths};
-use tokio::net::TcpStream;
-use tokio::process::{Child, Command};
+use standby_e2e::operator::OPERATOR_NAMESPACE;
+use standby_e2e::{cargo, command};
+use tokio::process::Command;
 
-use crate::runner::{OPERATORS, TestEnv};
+use crate::runner::TestEnv;
+use crate::support::registry::with_registry;
 
 /// The command may have to be compiled.
 pub const TIMEOUT: Duration = Duration::from_mins(20);
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    // An extra byte gives new images, which the hosts must download. The kubelet would also refuse
-    // a loaded image once it had pulled the same one under another name.
-    for name in ["standby-operator", "standby-node"] {
-        let mut binary = std::fs::read(Profile::Fast.binary(name))?;
-        binary.push(0);
-        std::fs::write(env.cluster.layout.control().join(name), binary)?;
-    }
-    let address = format!("{}:5000", env.cluster.layout.clients_address());
-    let _registry = start_registry(env, &address).await?;
-    env.cluster
-        .api
-        .helm(&["uninstall", RELEASE, "-n", OPERATOR_NAMESPACE])
-        .await?;
-    let outcome = Box::pin(install_and_upgrade(env, &format!("{address}/team"))).await;
-    operator::deploy(&env.cluster, &paths::chart(), images::TAG, OPERATORS).await?;
-    outcome
-}
-
-async fn start_registry(env: &TestEnv, address: &str) -> Result<Child> {
-    let layout = env.cluster.layout;
-    for host in HOSTS {
-        let directory = layout.host_directory(host).join("registries").join(address);
-        std::fs::create_dir_all(&directory)?;
-        std::fs::write(
-            directory.join("hosts.toml"),
-            format!("server = \"http://{address}\"\n[host.\"http://{address}\"]\n"),
-        )?;
-    }
-    let config = layout.control().join("registry.json");
-    let settings =
-        json!({"version": "0.1", "storage": {"inmemory": {}}, "http": {"addr": address}});
-    std::fs::write(&config, settings.to_string())?;
-    let root = prebuilt::debian(&["docker-registry"], &Progress::new()).await?;
-    let registry = Command::new("ip")
-        .args(["netns", "exec", &layout.clients()])
-        .arg(root.join("usr/bin/docker-registry"))
-        .arg("serve")
-        .arg(config)
-        .stdout(Stdio::null())
-        .stderr(std::fs::File::create(
-            layout.control().join("registry.log"),
-        )?)
-        .kill_on_drop(true)
-        .spawn()?;
-    let connect = async || {
-        TcpStream::connect(address)
-            .await
-            .map_err(|error| error.to_string())
-    };
-    poll_until("the registry", COMMAND_TIMEOUT, connect).await?;
-    Ok(registry)
+    with_registry(env, async |registry| {
+        install_and_upgrade(env, registry).await
+    })
+    .await
 }
 
 async fn install(env: &TestEnv, registry: &str, arguments: &[&str]) -> Result<String> {

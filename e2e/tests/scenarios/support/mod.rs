@@ -9,6 +9,7 @@ pub mod groups;
 pub mod local_path;
 pub mod outages;
 pub mod patroni;
+pub mod registry;
 pub mod sites;
 pub mod slow_nodes;
 pub mod troubleshooting;
