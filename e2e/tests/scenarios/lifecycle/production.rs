@@ -265,7 +265,8 @@ async fn check_deletion(db: &Database<'_>, manifest: &str, records: &Records) ->
     let name = &db.name;
     let delete = format!(
         "kubectl delete sbc {name} --cascade=foreground\n\
-         kubectl delete pvc {name}-1 {name}-2 {name}-3"
+         kubectl wait --for=jsonpath={{.status.phase}}=Bound pvc {name}-1 {name}-2 {name}-3\n\
+         kubectl delete pvc -l standby.dev/cluster={name}"
     );
     shell(db, &delete).await?;
     Database::apply(db.cluster, &db.namespace, manifest).await?;
