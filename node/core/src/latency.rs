@@ -1,5 +1,18 @@
 //! Measures, on the primary's clock, how long each node takes to make an entry durable, and
 //! compares the nodes with each other. The operator decides what to do about a slow one.
+//!
+//! One entry at a time is timed for each node, and a follower's fastest heartbeat round trip is
+//! discounted as distance. Three detectors use these samples:
+//!
+//! - A slow node: its mean over a period is several times the fastest node's, as with a slow disk.
+//!   Each such period adds to [`Latency::slow_for`], and a healthy one takes from it.
+//! - Outliers: few samples are long, but they cost much of the period, as with packet loss. Such a
+//!   period adds half as much.
+//! - A stall: writes are waiting for one follower right now, while the primary's disk and another
+//!   follower respond as usual. It sets [`Latency::stalled`] without waiting for the period's end.
+//!
+//! Nothing is measured across a pause of this process or during bulk writes, because a wait then
+//! says nothing about the node.
 
 use std::collections::BTreeMap;
 
