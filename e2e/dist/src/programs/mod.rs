@@ -13,9 +13,8 @@ use standby_e2e_base::error::{Error, Result, ensure};
 use standby_e2e_base::progress::Progress;
 
 use self::modules::{
-    BENCHMARK, DEFAULT_CLIENT, ETCD_TESTS, HISTORY_CHECKER, KUBE_STORAGE_TESTS, LOCAL_PATH,
     BENCHMARK, CERT_MANAGER, DEFAULT_CLIENT, ETCD_TESTS, HISTORY_CHECKER, KUBE_STORAGE_TESTS,
-    MODULES, Module, S3_SERVER, VELERO,
+    LOCAL_PATH, MODULES, Module, S3_SERVER, VELERO,
 };
 
 /// The locations of programs, by name.
@@ -134,11 +133,6 @@ pub fn build_local_path(progress: &Progress) -> Result<(PathBuf, PathBuf)> {
 
 /// The root of the dependency of `module` that contains `package`, in Go's module cache.
 fn upstream_source(module: &Module, package: &str) -> Result<PathBuf> {
-    Ok(sources_of(&ETCD_TESTS, ETCD_TESTS.programs[1].1)?.join("fixtures"))
-}
-
-/// The root of the dependency of `module` that has `package`, in Go's module cache.
-fn sources_of(module: &Module, package: &str) -> Result<PathBuf> {
     let mut command = module.go();
     // Unlike `go list -m`, this downloads the module if the module cache was cleaned.
     command.args(["list", "-find", "-f", "{{.Module.Dir}}"]);
@@ -151,14 +145,13 @@ fn sources_of(module: &Module, package: &str) -> Result<PathBuf> {
         format!("go list: {}", String::from_utf8_lossy(&output.stderr))
     })?;
     Ok(String::from_utf8_lossy(&output.stdout).trim().into())
-    Ok(Path::new(String::from_utf8_lossy(&output.stdout).trim()).to_owned())
 }
 
 /// Builds cert-manager unless it is cached, and returns its path and the directory of its CRDs.
 pub fn build_cert_manager(progress: &Progress) -> Result<(PathBuf, PathBuf)> {
     let directory = CERT_MANAGER.build(progress)?;
     let package = "github.com/cert-manager/cert-manager/pkg/controller";
-    let crds = sources_of(&CERT_MANAGER, package)?.join("deploy/crds");
+    let crds = upstream_source(&CERT_MANAGER, package)?.join("deploy/crds");
     Ok((directory.join(CERT_MANAGER.programs[0].0), crds))
 }
 

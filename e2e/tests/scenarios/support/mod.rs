@@ -13,5 +13,5 @@ pub mod registry;
 pub mod sites;
 pub mod slow_nodes;
 pub mod troubleshooting;
-pub mod volumes;
 pub mod velero;
+pub mod volumes;
