@@ -191,8 +191,6 @@ pub const CONTROL_SESSIONS_MAX: usize = 16;
 pub const CONTROL_SILENT_MS: u64 = 15_000;
 /// Minimum interval between unsolicited reports.
 pub const REPORT_PACE_MS: u64 = 5;
-/// Writes that wait this long trigger an unsolicited report.
-pub const WRITE_STALL_REPORT_MS: u64 = 150;
 /// Interval between certificate reloads.
 pub const TLS_RELOAD_MS: u64 = 30_000;
 /// Interval between checks for changed TLS files of the client ports, such as a revocation list.

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use standby_core::replica::{Input, Output, ReadTicket, Replica, RoleKind, SessionId};
+use standby_core::replica::{Digest, Input, Output, ReadTicket, Replica, RoleKind, SessionId};
 use standby_core::{Index, Micros, NodeId, View};
 use standby_interface::{ReplicationError, RoleInfo};
 use standby_store::volume::{PeerAddress, StoredView};
@@ -29,7 +29,6 @@ use tokio::time::Instant;
 use self::absences::Absences;
 use self::forwarding::Forwarding;
 use self::ordered::Ordered;
-use super::digest::Digest;
 use super::pending::{Pending, ReadReply};
 use super::spin_wait::SpinWait;
 use super::{

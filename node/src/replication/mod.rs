@@ -5,7 +5,6 @@ mod admission;
 mod apply;
 mod capabilities;
 mod clock;
-mod digest;
 mod driver;
 mod feed_shared;
 mod handle;

@@ -6,6 +6,7 @@
 //! payloads of forwarded commands.
 
 mod adoption;
+mod digest;
 mod eligibility;
 mod follower;
 mod forwarded;
@@ -37,6 +38,7 @@ use crate::log_index::{LogIndex, LogOutline};
 use crate::message::{Hello, Message};
 use crate::view::View;
 
+pub use digest::Digest;
 use eligibility::Eligibility;
 use follower::Follower;
 #[cfg(not(feature = "mutants"))]

@@ -13,7 +13,7 @@ use super::primary::Peer;
 use super::{Replica, Role, SessionId};
 
 /// A node's role.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RoleKind {
     /// No view is stored.
     Unassigned,
@@ -159,7 +159,7 @@ impl fmt::Display for RefusalReason {
 }
 
 /// The state of a follower's link to its primary.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum LinkState {
     /// Messages are arriving.
     Up,

@@ -3,13 +3,12 @@
 
 use std::sync::atomic::Ordering;
 
-use standby_core::replica::{LinkState, PeerStatus, RoleKind, Status};
+use standby_core::replica::{Digest, LinkState, PeerStatus, RoleKind, Status};
 use standby_core::{Index, Micros};
 use standby_interface::{Role, RoleInfo};
 
 use super::Driver;
 use crate::limits::{OPERATOR_CONTACT_MS, PRIMARY_UNANSWERED_MS, REPORT_PACE_MS};
-use crate::replication::digest::Digest;
 
 impl<O: Send + 'static> Driver<O> {
     /// Publishes the role, and wakes the control sessions if the operator should get a report.

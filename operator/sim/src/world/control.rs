@@ -5,7 +5,7 @@ use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash, Hasher};
 
 use standby_core::replica::{
-    Input, LinkState as Link, PeerStatus, RefusalReason, RoleKind, SessionId, Status,
+    Digest, Input, LinkState as Link, PeerStatus, RefusalReason, RoleKind, SessionId,
 };
 use standby_core::{ClusterId, Micros, View};
 use standby_interface::StateMachine;
@@ -22,8 +22,6 @@ use crate::workload::Workload;
 
 /// Minimum interval between unsolicited reports.
 const REPORT_INTERVAL_MIN: Time = 5 * MS;
-/// A write stall of this length triggers a report.
-const STALL_REPORT_THRESHOLD: Micros = Micros::from_millis(150);
 
 impl<W: Workload> World<W> {
     /// Handles a packet addressed to a node.
@@ -123,6 +121,9 @@ impl<W: Workload> World<W> {
     /// Sends a report to every operator if the digest has changed.
     pub(super) fn report_if_changed(&mut self, proc: ProcRef) {
         let now = self.now;
+        let full = self
+            .proc(proc)
+            .is_some_and(|it| self.volumes[it.volume].full);
         let Some(process) = self.proc_mut(proc) else {
             return;
         };
@@ -139,7 +140,11 @@ impl<W: Workload> World<W> {
             process.primary_unreachable_since.get_or_insert(now);
         }
         let subscription = process.reported_subscription(now);
-        let digest = digest(&status, subscription, process.terminating.is_some());
+        let digest = digest(
+            &Digest::of(&status, full),
+            subscription,
+            process.terminating.is_some(),
+        );
         if process.digest == digest {
             return;
         }
@@ -258,47 +263,14 @@ fn peer(peer: &PeerStatus) -> Peer {
     }
 }
 
-/// Hash of the facts whose change triggers a report. Mirrors the real node's `Digest`.
-fn digest(status: &Status, subscription: Option<Subscription>, terminating: bool) -> u64 {
+/// Hash of the facts whose change triggers a report.
+fn digest(replica: &Digest, subscription: Option<Subscription>, terminating: bool) -> u64 {
     let mut hash = DefaultHasher::new();
     if let Some(feed) = subscription {
         let failure = feed.failure.as_ref().map(std::mem::discriminant);
         let state = std::mem::discriminant(&feed.state);
         (state, feed.source, feed.attached, failure).hash(&mut hash);
     }
-    std::mem::discriminant(&status.role).hash(&mut hash);
-    status
-        .view
-        .as_ref()
-        .map(|view| view.epoch.0)
-        .hash(&mut hash);
-    (
-        status.serving,
-        status.drained,
-        terminating,
-        status.refusal.is_some(),
-    )
-        .hash(&mut hash);
-    for peer in &status.peers {
-        if peer.complete || peer.session.is_some() {
-            (
-                &peer.node.name,
-                &peer.node.volume.0,
-                peer.complete,
-                peer.session.is_some(),
-                peer.latency.is_some_and(|latency| latency.stalled),
-            )
-                .hash(&mut hash);
-        }
-    }
-    if let Some(link) = &status.primary_link {
-        std::mem::discriminant(&link.state).hash(&mut hash);
-        link.lost.hash(&mut hash);
-    }
-    let stalled = status.write_stall.as_ref();
-    stalled
-        .filter(|stall| stall.waiting >= STALL_REPORT_THRESHOLD)
-        .map(|stall| &stall.nodes)
-        .hash(&mut hash);
+    (replica, terminating).hash(&mut hash);
     hash.finish()
 }

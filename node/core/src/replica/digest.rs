@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use standby_core::replica::{LinkState, PeerStatus, RoleKind, Status};
-use standby_core::{Epoch, Micros, NodeId};
+use super::{LinkState, PeerStatus, RoleKind, Status};
+use crate::ids::{Epoch, Micros, NodeId};
 
-use crate::limits::WRITE_STALL_REPORT_MS;
+/// Writes that wait this long trigger an unsolicited report.
+const WRITE_STALL_REPORT: Micros = Micros::from_millis(150);
 
 /// The parts of the status that the operator acts on, without counters that change on every write.
 /// A change triggers a report.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, Hash)]
 #[allow(
     clippy::struct_excessive_bools,
     reason = "independent facts, compared as one"
@@ -30,6 +31,8 @@ pub struct Digest {
 }
 
 impl Digest {
+    /// The digest of a node with `status`.
+    #[must_use]
     pub fn of(status: &Status, disk_full: bool) -> Self {
         let names = |keep: fn(&PeerStatus) -> bool| {
             status
@@ -54,7 +57,7 @@ impl Digest {
             stalled_on: status
                 .write_stall
                 .as_ref()
-                .filter(|stall| stall.waiting >= Micros::from_millis(WRITE_STALL_REPORT_MS))
+                .filter(|stall| stall.waiting >= WRITE_STALL_REPORT)
                 .map(|stall| stall.nodes.clone()),
             refusal: status.refusal.is_some(),
             disk_full,
