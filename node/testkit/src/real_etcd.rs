@@ -27,6 +27,27 @@ pub struct RealEtcd {
 impl RealEtcd {
     /// Starts empty members of `program`. With `has_tls`, clients need a certificate.
     pub async fn start(program: &Path, members: usize, has_tls: bool) -> anyhow::Result<Self> {
+        let (mut etcd, _) = Self::configure(program, members, has_tls)?;
+        etcd.restart().await?;
+        Ok(etcd)
+    }
+
+    /// Starts one member, `m0`, that never syncs its disk. Before that, `prepare` gets its data
+    /// directory and its peer URL.
+    pub async fn start_unsynced(prepare: impl FnOnce(&Path, &str)) -> anyhow::Result<Self> {
+        let (mut etcd, peers) = Self::configure(&crate::programs::etcd(), 1, false)?;
+        etcd.members[0].0.arg("--unsafe-no-fsync");
+        prepare(&etcd.dir.path().join("m0.etcd"), &peers[0]);
+        etcd.restart().await?;
+        Ok(etcd)
+    }
+
+    /// Returns members that have not started yet, and their peer URLs.
+    fn configure(
+        program: &Path,
+        members: usize,
+        has_tls: bool,
+    ) -> anyhow::Result<(Self, Vec<String>)> {
         let urls = |scheme| -> anyhow::Result<Vec<_>> {
             (0..members)
                 .map(|_| Ok(format!("{scheme}://{HOST}:{}", free_port()?)))
@@ -70,8 +91,7 @@ impl RealEtcd {
             }
             etcd.members.push((command, None));
         }
-        etcd.restart().await?;
-        Ok(etcd)
+        Ok((etcd, peers))
     }
 
     /// Starts the killed members.

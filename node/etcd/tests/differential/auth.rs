@@ -16,7 +16,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 use tonic_prost::ProstCodec;
 
-use super::real_etcd::RealEtcd;
+use super::empty_etcd;
 use super::support::LocalServer;
 
 const STEPS: u64 = 1_000;
@@ -355,10 +355,10 @@ impl Run {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn auth_matches_etcd() {
-    let (ours, real) = (LocalServer::start().await, RealEtcd::start().await);
+    let (ours, real) = (LocalServer::start().await, empty_etcd().await);
     let mut run = Run {
         servers: [
-            Server::connect(&real.url).await,
+            Server::connect(&real.urls[0]).await,
             Server::connect(&ours.url).await,
         ],
         rng: StdRng::seed_from_u64(super::number("STANDBY_DIFFERENTIAL_SEED", 1)),

@@ -185,14 +185,14 @@ async fn elections(url: &str) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn locks_match_etcd() {
     let servers = fresh().await;
-    let real = locks(&servers.real.url).await;
+    let real = locks(&servers.real.urls[0]).await;
     assert_eq!(locks(&servers.ours.url).await, real);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn elections_match_etcd() {
     let servers = fresh().await;
-    let real = elections(&servers.real.url).await;
+    let real = elections(&servers.real.urls[0]).await;
     assert_eq!(elections(&servers.ours.url).await, real);
 }
 
@@ -255,7 +255,7 @@ async fn alarms_match_etcd() {
             alarm: alarm.into(),
         };
         let mut alarms = Vec::new();
-        for url in [&servers.real.url, &servers.ours.url] {
+        for url in [&servers.real.urls[0], &servers.ours.url] {
             let mut client = MaintenanceClient::connect(url.clone()).await.unwrap();
             alarms.push(client.alarm(request).await.unwrap().into_inner().alarms);
         }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::real_etcd::RealEtcd;
+use super::empty_etcd;
 use super::support::{LocalServer, json};
 
 /// One request on each line: the method, the path and the body. They run in order on one store.
@@ -59,13 +59,13 @@ fn generated_requests() -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn raw_json_requests_match_etcd() {
-    let (ours, real) = (LocalServer::start().await, RealEtcd::start().await);
+    let (ours, real) = (LocalServer::start().await, empty_etcd().await);
     let generated = generated_requests();
     let mut differences = Vec::new();
     for line in REQUESTS.lines().chain(generated.iter().map(String::as_str)) {
         let mut words = line.splitn(3, ' ');
         let [method, path, body] = [(); 3].map(|()| words.next().unwrap_or_default());
-        let expected = respond(&real.url, method, path, body).await;
+        let expected = respond(&real.urls[0], method, path, body).await;
         let found = respond(&ours.url, method, path, body).await;
         if found != expected {
             let [expected, found] = [expected, found].map(|(code, body)| format!("{code} {body}"));

@@ -15,7 +15,6 @@ mod generate;
 mod json_channel;
 mod op;
 mod pair;
-mod real_etcd;
 mod snapshots;
 #[path = "../support/mod.rs"]
 mod support;
@@ -27,7 +26,7 @@ use generate::{Generator, STREAMS};
 use json_channel::Transport;
 use op::{Op, Put, Txn, TxnOp};
 use pair::{Difference, Pair};
-use real_etcd::RealEtcd;
+use standby_testkit::RealEtcd;
 use support::LocalServer;
 
 const STEPS: u64 = 4_000;
@@ -53,14 +52,20 @@ struct Servers {
     pair: Pair,
 }
 
+async fn empty_etcd() -> RealEtcd {
+    RealEtcd::start_unsynced(|_, _| {})
+        .await
+        .expect("start etcd")
+}
+
 async fn fresh() -> Servers {
     fresh_over(Transport::Grpc).await
 }
 
 async fn fresh_over(transport: Transport) -> Servers {
     let ours = LocalServer::start().await;
-    let real = RealEtcd::start().await;
-    let pair = Pair::connect(&real.url, &ours.url, transport, STREAMS).await;
+    let real = empty_etcd().await;
+    let pair = Pair::connect(&real.urls[0], &ours.url, transport, STREAMS).await;
     Servers { real, ours, pair }
 }
 
@@ -69,7 +74,7 @@ impl Servers {
     async fn settle(&mut self, has_same_leases: bool) -> Result<(), Difference> {
         self.pair.settle().await?;
         if has_same_leases {
-            snapshots::compare_hashes(&self.real.url, &self.ours.url).await?;
+            snapshots::compare_hashes(&self.real.urls[0], &self.ours.url).await?;
         }
         Ok(())
     }

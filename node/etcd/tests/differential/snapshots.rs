@@ -8,13 +8,13 @@ use standby_etcd::pb::etcdserverpb::maintenance_client::MaintenanceClient;
 use standby_etcd::pb::etcdserverpb::{HashKvRequest, SnapshotRequest};
 use standby_etcd::state::{EtcdState, Import};
 use standby_store::engine::MemoryEngine;
+use standby_testkit::RealEtcd;
 use standby_testkit::programs::etcdutl;
 
 use super::generate::Generator;
 use super::json_channel::Transport;
 use super::op::{Delete, Op, Put, Range};
 use super::pair::{Difference, Pair};
-use super::real_etcd::RealEtcd;
 use super::support::LocalServer;
 use super::{STREAMS, fresh};
 
@@ -88,21 +88,22 @@ fn run_etcdutl(arguments: &[&str], file: &Path) -> String {
 
 /// Checks and restores a snapshot with etcd's own tool, and starts etcd on it.
 async fn restore(file: Vec<u8>, flags: &[&str]) -> RealEtcd {
-    RealEtcd::start_on(|data_dir, peer_url| {
+    RealEtcd::start_unsynced(|data_dir, peer_url| {
         let path = data_dir.with_extension("db");
         std::fs::write(&path, file).expect("write the snapshot");
         let status = run_etcdutl(&["status", "--write-out=json"], &path);
         assert!(status.contains("\"version\":\"3.6.0\""), "{status}");
         let member = [
             "restore",
-            "--name=real",
-            &format!("--initial-cluster=real={peer_url}"),
+            "--name=m0",
+            &format!("--initial-cluster=m0={peer_url}"),
             &format!("--initial-advertise-peer-urls={peer_url}"),
             &format!("--data-dir={}", data_dir.display()),
         ];
         run_etcdutl(&[&member, flags].concat(), &path);
     })
     .await
+    .expect("start etcd")
 }
 
 async fn run(pair: &mut Pair, ops: impl IntoIterator<Item = Op>) {
@@ -172,19 +173,19 @@ async fn a_snapshot_moves_from_etcd_to_standby_and_back() {
     let bulk = (0..400).map(|number| put(&format!("bulk{number}"), 1_500 + number % 7 * 900));
     run(&mut source.pair, bulk).await;
 
-    let ours = import(snapshot(&source.real.url).await).await;
-    assert_same_hashes(&source.real.url, &ours.url).await;
+    let ours = import(snapshot(&source.real.urls[0]).await).await;
+    assert_same_hashes(&source.real.urls[0], &ours.url).await;
     let real = restore(snapshot(&ours.url).await, &[]).await;
-    assert_same_hashes(&real.url, &ours.url).await;
+    assert_same_hashes(&real.urls[0], &ours.url).await;
 
-    let mut pair = Pair::connect(&real.url, &ours.url, Transport::Grpc, STREAMS).await;
+    let mut pair = Pair::connect(&real.urls[0], &ours.url, Transport::Grpc, STREAMS).await;
     run(&mut pair, read_everything()).await;
     // The compaction makes etcd rebalance the whole written tree.
     run(&mut pair, [Op::Revoke { lease: -7 }, delete_all()]).await;
     let revision = pair.revision;
     run(&mut pair, [compact(revision), put("after", 1)]).await;
     run(&mut pair, read_everything()).await;
-    assert_same_hashes(&real.url, &ours.url).await;
+    assert_same_hashes(&real.urls[0], &ours.url).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -192,32 +193,32 @@ async fn an_empty_store_and_a_bumped_revision_survive_a_round_trip() {
     let empty = LocalServer::start().await;
     let bump = ["--bump-revision=1000", "--mark-compacted"];
     let real = restore(snapshot(&empty.url).await, &bump).await;
-    let ours = import(snapshot(&real.url).await).await;
-    let mut pair = Pair::connect(&real.url, &ours.url, Transport::Grpc, STREAMS).await;
+    let ours = import(snapshot(&real.urls[0]).await).await;
+    let mut pair = Pair::connect(&real.urls[0], &ours.url, Transport::Grpc, STREAMS).await;
     run(&mut pair, [put("a", 1)]).await;
     assert_eq!(pair.revision, 1_001);
-    assert_same_hashes(&real.url, &ours.url).await;
+    assert_same_hashes(&real.urls[0], &ours.url).await;
 
     // etcd keeps the bump's empty record through compactions, even as its only record.
     let steps = [put("a", 2), put("b", 1), compact(1_003), delete_all()];
     run(&mut pair, steps).await;
-    assert_same_hashes(&real.url, &ours.url).await;
+    assert_same_hashes(&real.urls[0], &ours.url).await;
     run(&mut pair, [put("c", 1)]).await;
 
     // Only the last of two bumps stays.
     let real = restore(snapshot(&ours.url).await, &bump).await;
-    let ours = import(snapshot(&real.url).await).await;
-    let mut pair = Pair::connect(&real.url, &ours.url, Transport::Grpc, STREAMS).await;
+    let ours = import(snapshot(&real.urls[0]).await).await;
+    let mut pair = Pair::connect(&real.urls[0], &ours.url, Transport::Grpc, STREAMS).await;
     run(&mut pair, [put("d", 1)]).await;
-    assert_same_hashes(&real.url, &ours.url).await;
+    assert_same_hashes(&real.urls[0], &ours.url).await;
     let back = restore(snapshot(&ours.url).await, &[]).await;
-    assert_same_hashes(&back.url, &ours.url).await;
+    assert_same_hashes(&back.urls[0], &ours.url).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hashes_of_a_store_without_keys_match_etcd() {
     let mut servers = fresh().await;
-    assert_same_hashes(&servers.real.url, &servers.ours.url).await;
+    assert_same_hashes(&servers.real.urls[0], &servers.ours.url).await;
     let steps = [
         put("a", 1),
         put("a", 2),
@@ -226,8 +227,8 @@ async fn hashes_of_a_store_without_keys_match_etcd() {
         delete_all(),
     ];
     run(&mut servers.pair, steps).await;
-    assert_same_hashes(&servers.real.url, &servers.ours.url).await;
-    let real = hash_kv(&servers.real.url, 2).await;
+    assert_same_hashes(&servers.real.urls[0], &servers.ours.url).await;
+    let real = hash_kv(&servers.real.urls[0], 2).await;
     assert!(real.is_err());
     assert_eq!(hash_kv(&servers.ours.url, 2).await, real);
 }
