@@ -266,7 +266,7 @@ async fn check_deletion(db: &Database<'_>, manifest: &str, records: &Records) ->
     let delete = format!(
         "kubectl delete sbc {name} --cascade=foreground\n\
          kubectl wait --for=jsonpath={{.status.phase}}=Bound pvc {name}-1 {name}-2 {name}-3\n\
-         kubectl delete pvc -l standby.dev/cluster={name}"
+         kubectl delete pvc {name}-1 {name}-2 {name}-3"
     );
     shell(db, &delete).await?;
     Database::apply(db.cluster, &db.namespace, manifest).await?;

@@ -245,10 +245,15 @@ impl Planner<'_> {
             self.plan
                 .act(Action::delete_pod(name, pod), "it is above spec.instances");
         }
-        if !observation.cluster.retain_volumes
-            && facts.pod.is_none()
-            && let Some(pvc) = facts.pvc.as_ref().filter(|pvc| !pvc.deleting)
-        {
+        let pvc = facts.pvc.as_ref().filter(|pvc| !pvc.deleting);
+        let Some(pvc) = pvc.filter(|_| facts.pod.is_none()) else {
+            return;
+        };
+        // A later cluster with this name would take it for a volume with data, and not restore.
+        if pvc.is_pending() && facts.pvc_created_for_cluster && observation.cluster.retain_volumes {
+            let why = "it is above spec.instances, and never got a volume";
+            self.plan.act(Action::delete_pvc(name, pvc), why);
+        } else if !observation.cluster.retain_volumes {
             if let Some(why) = situation.reason_to_keep_spare(facts) {
                 return self.plan.defer(format!("delete PVC {name}"), why);
             }

@@ -51,6 +51,30 @@ fn surplus_node_gets_volume_expansion_and_certificates_while_needed() {
 }
 
 #[test]
+fn retain_keeps_every_surplus_pvc_but_a_new_one_without_a_volume() {
+    for (is_bound, is_new) in [(false, true), (true, true), (false, false)] {
+        let view = standby_core::View {
+            complete: [id(1), id(2)].into(),
+            ..healthy_view()
+        };
+        let mut observation = observed(Some(view));
+        observation.cluster.wanted.truncate(2);
+        observation.cluster.retain_volumes = true;
+        observation.report_of(1).peers.truncate(1);
+        let node = observation.node_of(3);
+        (node.pod, node.report, node.pvc_created_for_cluster) = (None, None, is_new);
+        let pvc = observation.pvc_of(3);
+        (pvc.volume, pvc.capacity_bytes) = (is_bound.then(|| "pv-3".into()), 0);
+        let plan = observation.first_plan(NOW).to_string();
+        assert_eq!(
+            plan.contains("delete PVC db-3"),
+            is_new && !is_bound,
+            "{plan}"
+        );
+    }
+}
+
+#[test]
 fn full_follower_remounts_its_expanded_volume_while_there_is_no_standby() {
     let bare = healthy_view().promote(id(1));
     for view in [bare.go_alone(), bare] {
