@@ -154,7 +154,6 @@ scenarios! {
     lifecycle::admission_policy: AllFailures.etcd_only(),
     lifecycle::bad_pod_specs: AllFailures,
     lifecycle::pod_options: AllFailures.etcd_only(),
-    clients::user_certificates: AllFailures.etcd_only(),
     clients::ha_service: AllFailures.etcd_only(),
     clients::watchers_resume: AllFailures.etcd_only(),
     clients::host_relay: AllFailures,

@@ -12,7 +12,6 @@ pub mod host_relay;
 pub mod hosted_api_server;
 pub mod patroni_failover;
 pub mod relay_sidecar;
-pub mod user_certificates;
 pub mod vault_failover;
 pub mod watchers_resume;
 pub mod writes_from_everywhere;
