@@ -16,6 +16,7 @@ use tokio::process::{Child, ChildStdout, Command};
 
 use crate::runner::TestEnv;
 use crate::support::backups::existing;
+use crate::support::busybox;
 use crate::support::registry::with_registry;
 
 const PAGE: &str = include_str!("../../../../docs/quickstart.md");
@@ -36,6 +37,7 @@ cargo() {
 const END: &str = "-- end of block --";
 
 pub async fn run(env: &TestEnv) -> Result<()> {
+    busybox::load(&env.cluster, "1.37").await?;
     with_registry(env, async |registry| {
         let api = &env.cluster.api;
         let outcome = follow_page(env, registry).await;

@@ -16,6 +16,7 @@ use standby_e2e::progress::Progress;
 use standby_e2e::{images, manual, programs};
 
 use crate::runner::TestEnv;
+use crate::support::busybox;
 
 pub const CLASS: &str = "local-path";
 /// Includes the first build of the provisioner.
@@ -95,23 +96,11 @@ async fn install(cluster: &Cluster) -> Result<PathBuf> {
         .split_whitespace()
         .find(|word| word.starts_with("docker.io/rancher/"));
     let image = image.ok_or_else(|| Error::Unexpected("the manifest names no image".into()))?;
-    let archives =
-        [PROGRAM, "busybox"].map(|it| cluster.layout.directory().join(format!("{it}.tar")));
-    images::pack_as_root(&binary, PROGRAM, image, &archives[0])?;
-    // The helper pods run shell scripts. Debian's busybox finds its commands without symlinks.
-    let busybox = programs::prebuilt::debian(&["busybox-static"], &progress).await?;
-    let mut busybox = ["usr/bin/busybox", "bin/busybox"]
-        .map(|it| busybox.join(it))
-        .into_iter();
-    let busybox = busybox.find(|path| path.exists());
-    let busybox = busybox.ok_or_else(|| Error::Machine("busybox in busybox-static".into()))?;
-    images::pack_as_root(
-        &busybox,
-        "bin/sh",
-        "docker.io/library/busybox:latest",
-        &archives[1],
-    )?;
-    cluster.load(&archives).await?;
+    let archive = cluster.layout.directory().join(format!("{PROGRAM}.tar"));
+    images::pack_as_root(&binary, PROGRAM, image, &archive)?;
+    cluster.load(&[archive]).await?;
+    // The helper pods run shell scripts.
+    busybox::load(cluster, "latest").await?;
 
     // The hosts share the test machine's root directory, so each needs a path of its own.
     let mut paths = Vec::new();

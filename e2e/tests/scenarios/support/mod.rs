@@ -2,6 +2,7 @@
 
 pub mod api_server;
 pub mod backups;
+pub mod busybox;
 pub mod cert_manager;
 pub mod client_pod;
 pub mod forced_promotion;
