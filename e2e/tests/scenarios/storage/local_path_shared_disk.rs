@@ -27,7 +27,9 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         db.wait_for_relays().await?;
         wait_for_volumes(&db, CLASS, "1Gi").await?;
         let (mut records, target) = (Records::new(RECORD_BYTES), db.target().await?);
-        for _ in 0..RECORDS {
+        // Only this write waits for the Service. No later one may be refused.
+        records.write(&target, 1).await?;
+        for _ in 1..RECORDS {
             records.try_write(&target).await?;
         }
         records.record_bytes = 1_000;

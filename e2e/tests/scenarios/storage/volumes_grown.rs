@@ -38,6 +38,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 
     let (target, primary) = (db.target().await?, db.primary().await?);
     let (mut records, start) = (Records::new(RECORD_BYTES), Instant::now());
+    // Only this write waits for the Service. No later one may be refused.
+    records.write(&target, 1).await?;
     let mut written_bytes = 0;
     for (size, pause) in STEPS {
         let grown = format!("{EXPANDABLE_CLASS} {size}");
