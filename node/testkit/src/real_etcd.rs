@@ -35,7 +35,7 @@ impl RealEtcd {
     /// Starts one member, `m0`, that never syncs its disk. Before that, `prepare` gets its data
     /// directory and its peer URL.
     pub async fn start_unsynced(prepare: impl FnOnce(&Path, &str)) -> anyhow::Result<Self> {
-        let (mut etcd, peers) = Self::configure(&crate::programs::etcd(), 1, false)?;
+        let (mut etcd, peers) = Self::configure(crate::programs::etcd(), 1, false)?;
         etcd.members[0].0.arg("--unsafe-no-fsync");
         prepare(&etcd.dir.path().join("m0.etcd"), &peers[0]);
         etcd.restart().await?;
