@@ -10,7 +10,7 @@ use crate::support::troubleshooting::{HOST_LOST, delete_node};
 use crate::support::volumes::wait_for_volumes;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    local_path::installed(env, async {
+    let test = async {
         let mut fixture = env.fixture_with(&local_path::readme_cluster()?).await?;
         wait_for_volumes(&fixture.db, CLASS, "1Gi").await?;
         let host = host_of(&env.cluster, &fixture.primary)?;
@@ -32,6 +32,6 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         // The manual warns that the provisioner leaves the data on a host without a Node.
         let left = local_path::directories(env, host).await?;
         ensure(left.len() == 1, || format!("the lost host has {left:?}"))
-    })
-    .await
+    };
+    local_path::installed(env, Box::pin(test)).await
 }
