@@ -150,6 +150,10 @@ fn write(image: &Image<'_>, archive: &Path) -> Result<()> {
     let unfinished = archive.with_extension(format!("{}.new", std::process::id()));
     let file = File::create(&unfinished).map_err(Error::file("create", &unfinished))?;
     let mut files = tar::Builder::new(BufWriter::new(file));
+    // skopeo makes root the owner of a directory that has no entry, which fails for any other user.
+    for directory in ["blobs/", "blobs/sha256/"] {
+        append(&mut files, directory, &[], 0o755).map_err(Error::file("write", &unfinished))?;
+    }
     let mut add = |name: &str, bytes: &[u8]| {
         append(&mut files, name, bytes, 0o644).map_err(Error::file("write", &unfinished))
     };
@@ -191,7 +195,7 @@ fn layer(image: &Image<'_>) -> Result<Vec<u8>> {
         .map_err(Error::file("pack", image.binary))
 }
 
-/// Adds a file to a tar archive.
+/// Adds a file to a tar archive, or a directory if `name` ends in a slash.
 pub(crate) fn append<W: Write>(
     files: &mut tar::Builder<W>,
     name: &str,
@@ -201,6 +205,9 @@ pub(crate) fn append<W: Write>(
     let mut header = tar::Header::new_gnu();
     header.set_size(bytes.len() as u64);
     header.set_mode(mode);
+    if name.ends_with('/') {
+        header.set_entry_type(tar::EntryType::Directory);
+    }
     // Fixed metadata makes the image reproducible.
     header.set_mtime(0);
     header.set_uid(0);

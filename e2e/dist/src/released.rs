@@ -13,8 +13,10 @@ use standby_e2e_base::progress::Progress;
 pub const FIRST: &str = "14e06c0";
 /// The commit of the second release, the first with ZEO, replica groups and backups.
 pub const SECOND: &str = "8fe2bd9";
+/// The commit of the third release, the last that stores etcd's data in tables.
+pub const THIRD: &str = "a22bd781";
 /// The commit of the latest release.
-pub const LATEST: &str = "a22bd781";
+pub const LATEST: &str = "e34420d0";
 
 const BINARIES: [&str; 2] = ["standby-operator", "standby-node"];
 

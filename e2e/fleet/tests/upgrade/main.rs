@@ -110,7 +110,7 @@ fn in_wave(wave: i32) -> Value {
 }
 
 #[test]
-fn a_wrong_tag_costs_a_hundred_clusters_one_pod_and_reverting_heals_it() {
+fn a_wrong_tag_costs_a_hundred_namespaces_two_pods_and_reverting_heals_it() {
     let mut fleet = Fleet::new((0..100).map(|number| in_wave(i32::from(number < 40))));
     // The previous release did not write this part of the status.
     for status in fleet
@@ -124,18 +124,24 @@ fn a_wrong_tag_costs_a_hundred_clusters_one_pod_and_reverting_heals_it() {
         fleet.start_operator(WRONG);
         fleet.run(3);
         fleet.clusters[7].delete_pod("db-2");
-        fleet.advance(3_600);
-        fleet.run(4);
-        assert_eq!((fleet.pods_with(WRONG), fleet.deletions()), (vec![40], 1));
+        for _ in 0..2 {
+            fleet.advance(3_600);
+            fleet.run(4);
+        }
+        assert_eq!(
+            (fleet.pods_with(WRONG), fleet.deletions()),
+            (vec![40, 41], 2)
+        );
     }
-    assert_eq!(fleet.in_state("Stopped"), [40]);
-    let waiting = fleet.in_state("Waiting: the upgrade of n40/db has stopped");
-    assert_eq!(waiting.len(), 99);
+    assert_eq!(fleet.in_state("Stopped"), [40, 41]);
+    let waiting =
+        fleet.in_state("Waiting: the upgrade of a cluster in another namespace has stopped");
+    assert_eq!(waiting.len(), 98);
     assert!(waiting.iter().all(|it| fleet.clusters[*it].is_ready()));
 
     fleet.start_operator(OLD);
     fleet.run(3);
-    assert_eq!((fleet.pods_with(OLD).len(), fleet.deletions()), (500, 2));
+    assert_eq!((fleet.pods_with(OLD).len(), fleet.deletions()), (500, 4));
     assert!(
         fleet
             .clusters

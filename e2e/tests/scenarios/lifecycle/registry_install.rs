@@ -1,11 +1,11 @@
 //! `cargo xtask install` pushes the images to a registry in the cluster's network, and the hosts
-//! pull them from there.
+//! pull them from there. It runs as an ordinary user.
 
 use std::time::Duration;
 
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::operator::OPERATOR_NAMESPACE;
-use standby_e2e::{cargo, command};
+use standby_e2e::{cargo, command, paths};
 use tokio::process::Command;
 
 use crate::runner::TestEnv;
@@ -23,11 +23,25 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 
 async fn install(env: &TestEnv, registry: &str, arguments: &[&str]) -> Result<String> {
     let layout = env.cluster.layout;
-    let mut command = Command::from(cargo::command());
+    // In this user namespace the command has no capabilities and cannot give files to root, but can
+    // still read the toolchain and the clone.
+    let mut command = Command::new("unshare");
+    let cargo = cargo::command();
     command
+        .args(["--user", "--map-user=1000", "--map-group=1000"])
+        .arg(cargo.get_program())
+        .args(cargo.get_args())
         .args(["xtask", "install", "--registry", registry, "--binaries"])
         .arg(layout.control())
         .args(arguments)
+        .current_dir(paths::repository());
+    for (name, value) in cargo.get_envs() {
+        match value {
+            Some(value) => command.env(name, value),
+            None => command.env_remove(name),
+        };
+    }
+    command
         .env("KUBECONFIG", layout.kubeconfig())
         .env(
             "PATH",

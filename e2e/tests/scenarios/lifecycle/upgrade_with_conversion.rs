@@ -1,4 +1,4 @@
-//! Upgrades from the latest release under load, and then converts the volumes to segments. The primary
+//! Upgrades from the third release under load, and then converts the volumes to segments. The primary
 //! is killed in the middle of each. No acknowledged write is lost.
 
 use std::time::Duration;
@@ -15,9 +15,9 @@ use crate::runner::TestEnv;
 const CONVERSION_TIMEOUT: Duration = Duration::from_mins(3);
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    install(env, released::LATEST).await?;
+    install(env, released::THIRD).await?;
     let mut fixture = env.fixture().await?;
-    upgrade(&mut fixture, released::LATEST).await?;
+    upgrade(&mut fixture, released::THIRD).await?;
     ensure(count(&fixture.db, Layout::Tables).await? == 3, || {
         "the upgrade alone has converted a volume".to_owned()
     })?;
