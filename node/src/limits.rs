@@ -170,10 +170,12 @@ pub const PRESSURE_WINDOW: usize = 10;
 pub const PRESSURE_LASTED_MAX_MS: u64 = 20_000;
 /// Interval between the packets that test a link between two followers.
 pub const LOSS_PROBE_EVERY_MS: u64 = 10;
-/// Maximum number of inbound peer connections.
+/// Maximum number of concurrent handshakes on each of the peer, control and feed ports. They do not
+/// count as sessions, and a further one evicts an older one.
+pub const HANDSHAKES_MAX: usize = 256;
+/// Maximum number of authenticated inbound peer connections.
 pub const PEER_CONNECTIONS_MAX: usize = 64;
-/// Maximum number of concurrent probe and metrics connections. Further ones wait in the kernel's
-/// accept queue.
+/// Maximum number of concurrent probe and metrics connections. A further one evicts an older one.
 pub const PROBE_CONNECTIONS_MAX: usize = 256;
 /// Timeout for a whole probe or metrics connection. The kubelet's own probe timeout is also a few
 /// seconds.
@@ -191,10 +193,12 @@ pub const CONTROL_SESSIONS_MAX: usize = 16;
 pub const CONTROL_SILENT_MS: u64 = 15_000;
 /// Minimum interval between unsolicited reports.
 pub const REPORT_PACE_MS: u64 = 5;
-/// Interval between certificate reloads.
-pub const TLS_RELOAD_MS: u64 = 30_000;
-/// Interval between checks for changed TLS files of the client ports, such as a revocation list.
-pub const CLIENT_TLS_POLL_MS: u64 = 2_000;
+/// The client ports forget their TLS sessions after this long.
+pub const TLS_SESSIONS_MS: u64 = 30_000;
+/// Interval between warnings that a trusted CA has expired.
+pub const EXPIRED_CA_WARNING_EVERY_MS: u64 = 3_600_000;
+/// Interval between checks for changed TLS files, such as a CA or a revocation list.
+pub const TLS_POLL_MS: u64 = 2_000;
 /// How long a primary waits for its interface to finish the work in progress before it steps down.
 pub const QUIESCE_MS: u64 = 50;
 /// How long a terminating primary waits for a switchover.
@@ -227,9 +231,6 @@ pub const FEED_REQUEST_BYTES: usize = 1 << 20;
 pub const FEED_TEXT_CHARS_MAX: usize = 300;
 /// Maximum number of authenticated connections on the feed port.
 pub const FEED_SUBSCRIBERS_MAX: usize = 128;
-/// Maximum number of concurrent handshakes on the feed port. Further connections wait in the
-/// kernel's accept queue.
-pub const FEED_HANDSHAKES_MAX: usize = 256;
 /// How long a source waits for a subscriber to close its side of the connection.
 pub const FEED_LINGER_MS: u64 = 2_000;
 /// Interval between attempts to bind the feed port.

@@ -15,10 +15,10 @@ use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use prometheus::{Encoder as _, Registry, TextEncoder};
-use standby_interface::{Role, RoleInfo};
+use standby_interface::{Role, RoleInfo, Slot, Slots};
 use standby_relay::report::{FEATURE_HEADER, PING};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -51,7 +51,7 @@ pub async fn serve(
             role,
             registry,
         });
-    let slots = Arc::new(Semaphore::new(PROBE_CONNECTIONS_MAX));
+    let slots = Slots::new(PROBE_CONNECTIONS_MAX);
     loop {
         let accepted = tokio::select! {
             () = shutdown.cancelled() => return,
@@ -61,23 +61,21 @@ pub async fn serve(
             continue;
         };
         let (router, relays, shutdown) = (router.clone(), Arc::clone(&relays), shutdown.clone());
+        // No client authenticates here, and a request takes a moment, so any connection may be evicted.
+        let eviction = slot.eviction();
         tokio::spawn(async move {
             tokio::select! {
                 () = shutdown.cancelled() => {}
+                () = eviction.cancelled() => {}
                 () = dispatch(stream, slot, router, &relays) => {}
             }
         });
     }
 }
 
-async fn accept(
-    listener: &TcpListener,
-    slots: &Arc<Semaphore>,
-) -> Option<(TcpStream, OwnedSemaphorePermit)> {
-    // Connections beyond the limit wait in the kernel's accept queue.
-    let slot = Arc::clone(slots).acquire_owned().await.ok()?;
+async fn accept(listener: &TcpListener, slots: &Slots) -> Option<(TcpStream, Slot)> {
     match listener.accept().await {
-        Ok((stream, _)) => Some((stream, slot)),
+        Ok((stream, address)) => Some((stream, slots.acquire(Some(address.ip())).await)),
         Err(error) => {
             tracing::warn!(%error, "cannot accept a probe connection");
             tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
@@ -87,12 +85,7 @@ async fn accept(
 }
 
 /// Tells a relay from an HTTP client by the first byte.
-async fn dispatch(
-    stream: TcpStream,
-    slot: OwnedSemaphorePermit,
-    router: Router,
-    relays: &RoleStreams,
-) {
+async fn dispatch(stream: TcpStream, slot: Slot, router: Router, relays: &RoleStreams) {
     let deadline = Instant::now() + Duration::from_millis(PROBE_CONNECTION_MS);
     let mut first = [0];
     if !matches!(

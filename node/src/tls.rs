@@ -10,17 +10,35 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::RwLock;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::{CertificateDer, ServerName};
+use standby_interface::SiteSecrets;
 pub use standby_interface::tls::NODE_IDENTITY;
-use standby_interface::tls::{PemError, PemFile, certificate};
+use standby_interface::tls::{Guarded, PemError, PemFile, Trust, certificate};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 pub use self::clients::ClientPortTls;
 pub use self::feed::{CertifiedSite, SiteCredential};
-use crate::limits::TLS_RELOAD_MS;
+use crate::limits::TLS_POLL_MS;
+
+/// The file with the site's secrets, one to a line. Only the operator provides it.
+const SITE_SECRETS_FILE: &str = "site.key";
+/// Every file of the directory that is read.
+const FILES: [&str; 7] = [
+    "tls.crt",
+    "tls.key",
+    "ca.crt",
+    "feed.crt",
+    "feed.key",
+    feed::CA_FILE,
+    SITE_SECRETS_FILE,
+];
+
+/// An accepted connection, which fails once the peer's certificate is no longer trusted.
+pub type Accepted<S> = Guarded<tokio_rustls::server::TlsStream<S>>;
 
 /// A TLS handshake error.
 #[derive(Debug, thiserror::Error)]
@@ -44,12 +62,30 @@ pub enum TlsError {
     Peer(String),
 }
 
+impl TlsError {
+    /// Logs a failed handshake. Idle connections time out by the hundred, so those are no warning.
+    pub fn log(&self, message: &str) {
+        if matches!(self, Self::Slow(_)) {
+            tracing::debug!(error = %self, "{message}");
+        } else {
+            tracing::warn!(error = %self, "{message}");
+        }
+    }
+}
+
 #[derive(Debug)]
 struct Configs {
-    mutual: Arc<ServerConfig>,
+    mutual: Server,
     dial: Arc<ClientConfig>,
     /// For other sites on the feed port.
-    sites: Option<Arc<ServerConfig>>,
+    sites: Option<Server>,
+}
+
+/// The configuration of a port that requires a client certificate, and the verifier in it.
+#[derive(Debug)]
+struct Server {
+    config: Arc<ServerConfig>,
+    verifier: Arc<dyn ClientCertVerifier>,
 }
 
 /// The certificates of this node, for all ports but those of clients. Cheap to clone.
@@ -57,44 +93,87 @@ struct Configs {
 pub struct Tls {
     dir: PathBuf,
     configs: Arc<RwLock<Arc<Configs>>>,
+    /// The connections with a certificate of the cluster's CA.
+    cluster_trust: Trust,
+    /// The connections with a certificate of the feed CA.
+    site_trust: Trust,
+    site_secrets: SiteSecrets,
 }
 
 impl Tls {
     /// Reads `tls.crt`, `tls.key` and `ca.crt` in `dir`.
     pub fn load(dir: &Path) -> Result<Self, PemError> {
-        let configs = Arc::new(RwLock::new(Arc::new(read(dir)?)));
-        Ok(Self {
+        let tls = Self {
             dir: dir.to_owned(),
-            configs,
-        })
+            configs: Arc::new(RwLock::new(Arc::new(read(dir)?))),
+            cluster_trust: Trust::default(),
+            site_trust: Trust::default(),
+            site_secrets: SiteSecrets::default(),
+        };
+        tls.read_site_secrets()?;
+        Ok(tls)
     }
 
-    /// Reloads the files periodically, keeping the current certificates if that fails.
+    /// Follows changes of the files, keeping the current certificates while they are unusable.
     pub async fn reload_periodically(self) {
+        let mut known = None;
         loop {
-            tokio::time::sleep(Duration::from_millis(TLS_RELOAD_MS)).await;
-            match read(&self.dir) {
-                Ok(configs) => *self.configs.write() = Arc::new(configs),
-                Err(error) => tracing::warn!(%error, "cannot reload the certificates"),
+            tokio::time::sleep(Duration::from_millis(TLS_POLL_MS)).await;
+            let contents = Some(FILES.map(|name| std::fs::read(self.dir.join(name)).ok()));
+            if contents != known {
+                known = contents;
+                if let Err(error) = self.reload() {
+                    tracing::warn!(%error, "cannot reload the certificates");
+                }
             }
         }
+    }
+
+    fn reload(&self) -> Result<(), PemError> {
+        let configs = Arc::new(read(&self.dir)?);
+        *self.configs.write() = Arc::clone(&configs);
+        self.cluster_trust.replace(&configs.mutual.verifier);
+        if let Some(sites) = &configs.sites {
+            self.site_trust.replace(&sites.verifier);
+        }
+        self.read_site_secrets()
+    }
+
+    fn read_site_secrets(&self) -> Result<(), PemError> {
+        let path = self.dir.join(SITE_SECRETS_FILE);
+        match std::fs::read_to_string(&path) {
+            Ok(text) => self.site_secrets.set(&text),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => self.site_secrets.set(""),
+            Err(error) => return Err(PemError::Read("--tls-dir", path, error)),
+        }
+        Ok(())
+    }
+
+    /// The secrets that only this site's nodes know. They follow changes of their file.
+    #[must_use]
+    pub fn site_secrets(&self) -> SiteSecrets {
+        self.site_secrets.clone()
     }
 
     fn configs(&self) -> Arc<Configs> {
         Arc::clone(&self.configs.read())
     }
 
-    /// Accepts a connection whose peer must present a certificate from the cluster's CA.
+    /// Accepts a connection whose peer must present a certificate from the cluster's CA. Also returns
+    /// the DNS names in that certificate.
     pub async fn accept_mutual<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         stream: S,
         limit: Duration,
-    ) -> Result<tokio_rustls::server::TlsStream<S>, TlsError> {
-        let acceptor = TlsAcceptor::from(Arc::clone(&self.configs().mutual));
-        match tokio::time::timeout(limit, acceptor.accept(stream)).await {
-            Ok(accepted) => accepted.map_err(TlsError::Handshake),
-            Err(_) => Err(TlsError::Slow(limit.as_millis())),
-        }
+    ) -> Result<(Accepted<S>, Vec<String>), TlsError> {
+        let acceptor = TlsAcceptor::from(Arc::clone(&self.configs().mutual.config));
+        let stream = match tokio::time::timeout(limit, acceptor.accept(stream)).await {
+            Ok(accepted) => accepted.map_err(TlsError::Handshake)?,
+            Err(_) => return Err(TlsError::Slow(limit.as_millis())),
+        };
+        let chain = chain_of(&stream);
+        let names = names_of(&chain)?;
+        Ok((self.cluster_trust.guard(stream, chain), names))
     }
 
     /// Connects to the node `name`, which must present a certificate for that name.
@@ -131,10 +210,16 @@ impl Directory<'_> {
     }
 }
 
-fn server_config(identity: CertifiedKey, ca: &PemFile) -> Result<ServerConfig, PemError> {
-    Ok(ServerConfig::builder()
-        .with_client_cert_verifier(ca.chain_verifier()?)
-        .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity))))
+fn server(identity: CertifiedKey, ca: &PemFile, alpn: &[&[u8]]) -> Result<Server, PemError> {
+    let verifier = ca.chain_verifier()?;
+    let mut config = ServerConfig::builder()
+        .with_client_cert_verifier(Arc::clone(&verifier))
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
+    config.alpn_protocols = alpn.iter().map(|name| name.to_vec()).collect();
+    Ok(Server {
+        config: Arc::new(config),
+        verifier,
+    })
 }
 
 fn client_config(identity: CertifiedKey, ca: &PemFile) -> Result<ClientConfig, PemError> {
@@ -149,18 +234,21 @@ fn read(path: &Path) -> Result<Configs, PemError> {
         path,
     };
     let (identity, ca) = (dir.identity("tls.crt", "tls.key")?, dir.file("ca.crt")?);
-    let mut mutual = server_config(identity.clone(), &ca)?;
-    mutual.alpn_protocols = vec![standby_control::session::PROTOCOL.to_vec()];
     Ok(Configs {
-        mutual: Arc::new(mutual),
+        mutual: server(identity.clone(), &ca, &[standby_control::session::PROTOCOL])?,
         dial: Arc::new(client_config(identity, &ca)?),
         sites: feed::read_site_config(dir),
     })
 }
 
+fn chain_of<S>(stream: &tokio_rustls::server::TlsStream<S>) -> Vec<CertificateDer<'static>> {
+    let (_, session) = stream.get_ref();
+    session.peer_certificates().unwrap_or_default().to_vec()
+}
+
 /// The DNS names in the peer's certificate.
-pub fn names_of(chain: Option<&[CertificateDer<'_>]>) -> Result<Vec<String>, TlsError> {
-    let leaf = chain.and_then(<[_]>::first);
+fn names_of(chain: &[CertificateDer<'_>]) -> Result<Vec<String>, TlsError> {
+    let leaf = chain.first();
     let leaf = leaf.ok_or_else(|| TlsError::Peer("none was presented".into()))?;
     certificate::dns_names(leaf).map_err(|error| TlsError::Peer(error.to_string()))
 }

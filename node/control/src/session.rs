@@ -81,6 +81,13 @@ where
         }
     }
 
+    /// Lowers the maximum size of messages.
+    #[must_use]
+    pub fn with_message_limit(mut self, bytes: usize) -> Self {
+        self.frames.codec_mut().set_max_frame_length(bytes);
+        self
+    }
+
     /// Continues with a mirror's calls. Queued messages are still sent.
     pub fn into_mirror(mut self) -> MirrorSession<IO> {
         self.frames

@@ -118,6 +118,7 @@ impl Interface for Etcd {
         let (listen, host) = (&self.options.listen, Arc::clone(&parts.host));
         let tls = parts.tls.map(|config| EndpointTls {
             config,
+            trust: host.client_trust(),
             identify: Arc::new(move |chain| host.identify(chain)),
             allows_plaintext: false,
         });
@@ -146,11 +147,9 @@ impl Interface for Etcd {
             quota_backend_bytes: quota.map(|quota| quota.bytes(host.disk_bytes())),
             clock: Arc::new(MonotonicClock::start()),
         };
-        let node = Node::with_auth(
-            node_parts,
-            self.options.request_limits(),
-            &self.options.auth,
-        );
+        let mut auth = self.options.auth.clone();
+        auth.site_secrets = host.site_secrets();
+        let node = Node::with_auth(node_parts, self.options.request_limits(), &auth);
         node.check_root_password_file()?;
         self.node.get_or_init(|| node.clone());
         let follows_disk = quota == Some(Quota::HalfDisk);

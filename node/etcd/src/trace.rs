@@ -1,6 +1,7 @@
 //! What the request log and `top` learn about a client's call. The services note the user and the
 //! key in its [`Trace`], which is evaluated when the call ends, even if its client has given up.
 
+mod access;
 mod audit;
 mod kv;
 
@@ -87,6 +88,9 @@ impl Trace {
 
     /// Ends the call. `duration` is `None` for a stream, which lasts as long as its client wants.
     pub(crate) fn finish(&self, method: &'static str, code: Code, duration: Option<Duration>) {
+        if matches!(code, Code::PermissionDenied | Code::Unauthenticated) {
+            self.log_refusal(method);
+        }
         let duration = duration.filter(|it| *it >= SLOW_REQUEST || self.source.is_counted());
         let duration = duration.filter(|_| !WAITING_METHODS.contains(&method));
         if self.source.is_counted() {

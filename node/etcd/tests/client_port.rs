@@ -200,6 +200,7 @@ async fn tls_offers_both_protocols_and_picks_up_a_rotated_certificate() {
         tls: Some(EndpointTls {
             config: source,
             identify: Arc::new(|_| ClientIdentity::default()),
+            trust: standby_interface::tls::Trust::default(),
             allows_plaintext: false,
         }),
         ..Endpoint::plaintext(listener)

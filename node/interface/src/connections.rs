@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use standby_slots::{Slot, Slots, Source};
 
 use crate::limits::{
     CONNECTIONS_WARNING_EVERY_MS, FILES_RESERVED, FILES_RESERVED_DIVISOR,
@@ -46,7 +46,7 @@ impl ConnectionLimits {
 /// The slots of a node's client connections. Clones share them.
 #[derive(Clone, Debug)]
 pub struct ConnectionSlots {
-    slots: Arc<Semaphore>,
+    slots: Slots,
     allowed: (usize, &'static str),
     warned: Arc<Mutex<Option<Instant>>>,
 }
@@ -57,19 +57,19 @@ impl ConnectionSlots {
     pub fn new(limits: ConnectionLimits) -> Self {
         let allowed = limits.allowed(getrlimit(Resource::Nofile).current);
         Self {
-            slots: Arc::new(Semaphore::new(allowed.0.min(Semaphore::MAX_PERMITS))),
+            slots: Slots::new(allowed.0),
             allowed,
             warned: Arc::default(),
         }
     }
 
-    /// Waits for a slot, which must be held until the connection closes. Call it before `accept`,
-    /// so that connections over the limit wait in the kernel's accept queue.
-    pub async fn acquire(&self) -> Option<OwnedSemaphorePermit> {
-        if self.slots.available_permits() == 0 {
+    /// Waits for a slot for an accepted connection, which must hold it until it closes. Further
+    /// connections wait in the kernel's accept queue meanwhile.
+    pub async fn acquire(&self, source: Source) -> Slot {
+        if self.slots.is_full() {
             self.warn();
         }
-        Arc::clone(&self.slots).acquire_owned().await.ok()
+        self.slots.acquire(source).await
     }
 
     fn warn(&self) {
@@ -81,7 +81,7 @@ impl ConnectionSlots {
             tracing::warn!(
                 connections,
                 limited_by,
-                "too many client connections; new ones wait until others close"
+                "too many client connections; new ones replace those that have sent nothing, or wait"
             );
         }
     }

@@ -15,7 +15,10 @@ use standby_store::engine::{Engine, FjallOptions};
 use standby_store::scrub::Scrubbable;
 use tokio_util::sync::CancellationToken;
 
-use crate::{ListenAddress, MachineError, OrderedReplication, Port, StateMachine, Stream};
+use crate::tls::Trust;
+use crate::{
+    ListenAddress, MachineError, OrderedReplication, Port, SiteSecrets, StateMachine, Stream,
+};
 
 /// Why a server cannot start or continue. The process exits with it.
 pub type ServeError = Box<dyn Error + Send + Sync>;
@@ -231,6 +234,12 @@ pub trait Host: Send + Sync + 'static {
 
     /// Who has `chain`, which a handshake on a client port has verified.
     fn identify(&self, chain: &[CertificateDer<'_>]) -> ClientIdentity;
+
+    /// Closes connections to the client ports whose certificate is withdrawn.
+    fn client_trust(&self) -> Trust;
+
+    /// The secrets that only this site's nodes know.
+    fn site_secrets(&self) -> SiteSecrets;
 
     /// Connects to another node's client port, with TLS if that node uses it.
     fn connect<'a>(&'a self, node: &'a NodeId) -> Connecting<'a>;

@@ -10,6 +10,7 @@ mod memory;
 mod port;
 mod replication;
 pub mod request_log;
+mod site_secrets;
 pub mod tls;
 pub mod units;
 mod writer;
@@ -28,4 +29,6 @@ pub use replication::{
     LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_MAX, LevelError, LevelFuture, MemberInfo,
     Replication, ReplicationError, ReplicationFuture, Role, RoleInfo, StatusInfo,
 };
+pub use site_secrets::SiteSecrets;
+pub use standby_slots::{Slot, Slots};
 pub use writer::{OrderedReplication, Writer};

@@ -22,18 +22,24 @@ pub enum Kind {
     Slow,
     /// A range deletion.
     Deletion,
-    /// A change of users or roles.
+    /// A change of users or roles, or a snapshot of all data.
     Auth,
     /// An unresolved conflict.
     Conflict,
+    /// A failed login.
+    Login,
+    /// A request that lacks a permission or a valid token.
+    Refusal,
 }
 
 /// Each kind's label and lines per [`REQUEST_LOG_WINDOW`], in the order of [`Kind`].
-const KINDS: [(&str, u32); 4] = [
+const KINDS: [(&str, u32); 6] = [
     ("slow", 10),
     ("deletion", 100),
     ("auth", 500),
     ("conflict", 10),
+    ("login", 10),
+    ("refusal", 10),
 ];
 
 type Line = Box<dyn FnOnce() + Send>;

@@ -4,10 +4,12 @@ pub mod certificate;
 mod pem;
 mod provider;
 mod remedy;
+mod trust;
 mod verifier;
 mod version_1;
 
 pub use pem::{PemError, PemFile};
 pub use provider::provider;
 pub use remedy::handshake_remedy;
-pub use verifier::{ClientVerifier, NODE_IDENTITY};
+pub use trust::{Guarded, Trust};
+pub use verifier::{CONTROL_IDENTITIES, ClientVerifier, NODE_IDENTITY};

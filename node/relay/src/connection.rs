@@ -1,9 +1,11 @@
 //! One client connection: held until a primary answers, and then relayed to it.
 
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use standby_slots::Slot;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
@@ -20,30 +22,69 @@ use crate::state::{Link, State};
 /// A connection to the primary, and the token that resets it.
 type Upstream = (TcpStream, Arc<CancellationToken>);
 
-/// Serves a client until either side closes, or its node is lost.
-pub async fn serve(state: &State, client: TcpStream, hold_timeout: Duration) {
-    state.count(|metrics| metrics.held += 1);
+/// Serves a client until either side closes, its node is lost, or it is evicted from its slot.
+pub async fn serve(state: &State, client: TcpStream, slot: &Slot, hold_timeout: Duration) {
+    let mut relayed = pin!(relay(state, &client, hold_timeout));
+    tokio::select! {
+        // The first byte must be seen before it is passed on.
+        biased;
+        // Boxed, so that an identified connection does not keep the memory for this.
+        is_identified = Box::pin(identify(&client, slot)) => {
+            if !is_identified {
+                state.count_rejection(Reason::Limit);
+                return pipe::reset(&client);
+            }
+        }
+        () = &mut relayed => return,
+    }
+    relayed.await;
+}
+
+/// Waits for the client's first byte. Returns `false` if it is evicted before that.
+async fn identify(client: &TcpStream, slot: &Slot) -> bool {
+    let (eviction, mut first) = (slot.eviction(), [0]);
+    let peeked = eviction.run_until_cancelled(client.peek(&mut first)).await;
+    slot.identify();
+    peeked.is_some()
+}
+
+/// Counts a connection as held for as long as this exists.
+struct Held<'a>(&'a State);
+
+impl<'a> Held<'a> {
+    fn new(state: &'a State) -> Self {
+        state.count(|metrics| metrics.held += 1);
+        Self(state)
+    }
+}
+
+impl Drop for Held<'_> {
+    fn drop(&mut self) {
+        self.0.count(|metrics| metrics.held -= 1);
+    }
+}
+
+async fn relay(state: &State, client: &TcpStream, hold_timeout: Duration) {
     // Boxed, so that a relayed connection does not keep the memory for holding.
-    let upstream = Box::pin(hold(state, &client, hold_timeout)).await;
-    state.count(|metrics| metrics.held -= 1);
-    let Some((server, lost)) = upstream else {
-        return pipe::reset(&client);
+    let Some((server, lost)) = Box::pin(hold(state, client, hold_timeout)).await else {
+        return pipe::reset(client);
     };
     let end = tokio::select! {
         biased;
         () = lost.cancelled() => End::Broken,
-        end = pipe::run(&client, &server, &state.backlogs) => end,
+        end = pipe::run(client, &server, &state.backlogs) => end,
     };
     if end == End::Evicted && state.count_rejection(Reason::Memory) {
         tracing::warn!("resetting a stalled connection: unread data fills the memory limit");
     }
     if end != End::Closed {
-        pipe::reset(&client);
+        pipe::reset(client);
         pipe::reset(&server);
     }
 }
 
 async fn hold(state: &State, client: &TcpStream, limit: Duration) -> Option<Upstream> {
+    let _held = Held::new(state);
     pipe::configure(client).ok()?;
     let mut failure = None;
     tokio::select! {

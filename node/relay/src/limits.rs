@@ -17,8 +17,8 @@ pub const PROBE_PORT_DEFAULT: u16 = 2382;
 pub const NODES_MAX: usize = 64;
 /// Size of a node's report or readiness response, and of a request to the relay's probe port.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 10;
-/// Concurrent connections to the relay's probe port. Further ones wait in the accept queue.
-pub const PROBE_CONNECTIONS_MAX: usize = 16;
+/// Concurrent connections to the relay's probe port. A further one evicts an older one.
+pub const PROBE_CONNECTIONS_MAX: usize = 128;
 /// File descriptors kept from clients, for the connections to probe ports, DNS and the runtime.
 pub const FILES_RESERVED: u64 = 256;
 /// Size of the one buffer that all connections share.

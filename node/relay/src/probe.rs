@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use futures::StreamExt as _;
+use standby_slots::Slots;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
@@ -14,22 +14,24 @@ use crate::state::State;
 
 /// Answers one request per connection. `terminating` ends readiness.
 pub async fn serve(listener: TcpListener, state: Arc<State>, terminating: CancellationToken) {
-    let (listener, state, terminating) = (&listener, &*state, &terminating);
-    futures::stream::repeat(())
-        .then(|()| listener.accept())
-        .for_each_concurrent(PROBE_CONNECTIONS_MAX, |accepted| async move {
-            match accepted {
-                Ok((stream, _)) => {
-                    // A failure concerns only the caller.
-                    let _ = timeout(PROBE_TIMEOUT, answer(stream, state, terminating)).await;
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a probe connection");
-                    sleep(ACCEPT_PAUSE).await;
-                }
+    let slots = Slots::new(PROBE_CONNECTIONS_MAX);
+    loop {
+        let (stream, address) = match listener.accept().await {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                tracing::warn!(%error, "cannot accept a probe connection");
+                sleep(ACCEPT_PAUSE).await;
+                continue;
             }
-        })
-        .await;
+        };
+        let slot = slots.acquire(Some(address.ip())).await;
+        let (state, terminating) = (Arc::clone(&state), terminating.clone());
+        tokio::spawn(async move {
+            let answered = timeout(PROBE_TIMEOUT, answer(stream, &state, &terminating));
+            // A failure concerns only the caller.
+            let _ = slot.eviction().run_until_cancelled(answered).await;
+        });
+    }
 }
 
 async fn answer(

@@ -1,8 +1,10 @@
 //! Starts the relay's tasks, accepts clients, and shuts down.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use standby_slots::Slots;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -38,6 +40,7 @@ pub async fn serve(
     let clients = Clients {
         options,
         state,
+        slots: Slots::new(options.max_connections as usize),
         tasks: TaskTracker::new(),
     };
     let shut_down = async {
@@ -54,6 +57,8 @@ pub async fn serve(
 struct Clients<'a> {
     options: &'a Options,
     state: Arc<State>,
+    /// A client counts as identified once it has sent anything.
+    slots: Slots,
     tasks: TaskTracker,
 }
 
@@ -61,7 +66,7 @@ impl Clients<'_> {
     async fn accept(&self, listener: &TcpListener) {
         loop {
             match listener.accept().await {
-                Ok((client, _)) => self.admit(client),
+                Ok((client, address)) => self.admit(client, address.ip()).await,
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a client connection");
                     sleep(ACCEPT_PAUSE).await;
@@ -72,17 +77,16 @@ impl Clients<'_> {
         }
     }
 
-    fn admit(&self, client: TcpStream) {
-        let limit = self.options.max_connections;
-        if self.tasks.len() >= limit as usize {
+    async fn admit(&self, client: TcpStream, source: IpAddr) {
+        let Some(slot) = self.slots.try_acquire(Some(source)).await else {
             if self.state.count_rejection(Reason::Limit) {
                 tracing::warn!(
-                    limit,
+                    limit = self.options.max_connections,
                     "resetting a connection: --max-connections is reached"
                 );
             }
             return pipe::reset(&client);
-        }
+        };
         let state = Arc::clone(&self.state);
         state.count(|metrics| {
             metrics.accepted += 1;
@@ -90,7 +94,7 @@ impl Clients<'_> {
         });
         let hold_timeout = Duration::from_millis(self.options.hold_timeout_ms.into());
         self.tasks.spawn(async move {
-            connection::serve(&state, client, hold_timeout).await;
+            connection::serve(&state, client, &slot, hold_timeout).await;
             state.count(|metrics| metrics.connections -= 1);
         });
     }

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use standby_control::OPERATOR_IDENTITY;
+use standby_interface::{Slot, Slots};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -21,8 +22,8 @@ use tokio_util::task::TaskTracker;
 
 pub use self::mirror::MirrorTarget;
 pub use self::session::{CloseReason, Session};
-use crate::limits::{ACCEPT_RETRY_MS, CONTROL_SESSIONS_MAX, HANDSHAKE_MS};
-use crate::tls::{Tls, TlsError, names_of};
+use crate::limits::{ACCEPT_RETRY_MS, CONTROL_SESSIONS_MAX, HANDSHAKE_MS, HANDSHAKES_MAX};
+use crate::tls::{Accepted, Tls, TlsError};
 
 /// The process behind a control port: a node, an archiver or a mirror.
 pub trait Responder: Send + Sync + 'static {
@@ -88,33 +89,23 @@ pub async fn serve(
     tls: Option<Tls>,
     shutdown: CancellationToken,
 ) -> Result<(), Infallible> {
+    let handshakes = Slots::new(HANDSHAKES_MAX);
     let slots = Arc::new(Semaphore::new(CONTROL_SESSIONS_MAX));
     let sessions = TaskTracker::new();
-    loop {
-        let accepted = tokio::select! {
-            () = shutdown.cancelled() => break,
-            accepted = listener.accept() => accepted,
-        };
-        let stream = match accepted {
-            Ok((stream, _)) => stream,
+    while let Some(accepted) = shutdown.run_until_cancelled(listener.accept()).await {
+        let (stream, address) = match accepted {
+            Ok(accepted) => accepted,
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a control connection");
                 tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
                 continue;
             }
         };
-        let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else {
-            tracing::warn!(limit = CONTROL_SESSIONS_MAX, "too many control connections");
-            continue;
-        };
-        let (session, tls, shutdown) = (Arc::clone(&session), tls.clone(), shutdown.clone());
-        sessions.spawn(async move {
-            tokio::select! {
-                () = shutdown.cancelled() => {}
-                () = serve_one(&*session, stream, tls.as_ref()) => {}
-            }
-            drop(slot);
-        });
+        let handshake = handshakes.acquire(Some(address.ip())).await;
+        let (session, tls, slots) = (Arc::clone(&session), tls.clone(), Arc::clone(&slots));
+        sessions.spawn(shutdown.clone().run_until_cancelled_owned(async move {
+            serve_one(&*session, stream, tls.as_ref(), handshake, &slots).await;
+        }));
     }
     drop(listener);
     sessions.close();
@@ -122,20 +113,37 @@ pub async fn serve(
     Ok(())
 }
 
-async fn serve_one(session: &impl Responder, stream: TcpStream, tls: Option<&Tls>) {
+async fn serve_one(
+    session: &impl Responder,
+    stream: TcpStream,
+    tls: Option<&Tls>,
+    handshake: Slot,
+    slots: &Semaphore,
+) {
     // This fails only on a socket that is about to close.
     let _ = stream.set_nodelay(true);
-    let result = match tls {
-        None => session.respond(stream).await,
-        Some(tls) => match authenticate(tls, stream).await {
-            Ok((stream, OPERATOR_IDENTITY)) => session.respond(stream).await,
-            Ok((stream, _)) => session.respond_to_mirror(stream).await,
-            Err(error) => {
-                return tracing::warn!(%error, "rejected a control connection");
-            }
-        },
+    let Some(tls) = tls else {
+        drop(handshake);
+        return run_session(slots, session.respond(stream)).await;
     };
-    match result {
+    let eviction = handshake.eviction();
+    let authenticated = eviction
+        .run_until_cancelled(authenticate(tls, stream))
+        .await;
+    drop(handshake);
+    match authenticated {
+        Some(Ok((stream, OPERATOR_IDENTITY))) => run_session(slots, session.respond(stream)).await,
+        Some(Ok((stream, _))) => run_session(slots, session.respond_to_mirror(stream)).await,
+        Some(Err(error)) => error.log("rejected a control connection"),
+        None => {}
+    }
+}
+
+async fn run_session(slots: &Semaphore, session: impl Future<Output = Result<(), CloseReason>>) {
+    let Ok(_slot) = slots.try_acquire() else {
+        return tracing::warn!(limit = CONTROL_SESSIONS_MAX, "too many control connections");
+    };
+    match session.await {
         Ok(()) => tracing::debug!("the operator disconnected"),
         Err(error) => tracing::info!(%error, "closed a control session"),
     }
@@ -144,11 +152,9 @@ async fn serve_one(session: &impl Responder, stream: TcpStream, tls: Option<&Tls
 async fn authenticate(
     tls: &Tls,
     stream: TcpStream,
-) -> Result<(tokio_rustls::server::TlsStream<TcpStream>, &'static str), TlsError> {
-    let stream = tls
-        .accept_mutual(stream, Duration::from_millis(HANDSHAKE_MS))
-        .await?;
-    let names = names_of(stream.get_ref().1.peer_certificates())?;
+) -> Result<(Accepted<TcpStream>, &'static str), TlsError> {
+    let limit = Duration::from_millis(HANDSHAKE_MS);
+    let (stream, names) = tls.accept_mutual(stream, limit).await?;
     let mut admitted = [OPERATOR_IDENTITY, standby_control::mirror::IDENTITY].into_iter();
     match admitted.find(|identity| names.iter().any(|name| name == identity)) {
         Some(identity) => Ok((stream, identity)),

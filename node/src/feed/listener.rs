@@ -8,16 +8,17 @@ use std::time::Duration;
 
 use standby_core::feed::limits::DIAL_TIMEOUT;
 use standby_core::feed::{Failure, FailureKind};
+use standby_interface::{Slot, Slots};
 use standby_store::volume::FeedSettings;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::{FeedContext, source};
 use crate::limits::{
-    ACCEPT_RETRY_MS, FEED_BIND_RETRY_MS, FEED_HANDSHAKES_MAX, FEED_LINGER_MS, FEED_SUBSCRIBERS_MAX,
+    ACCEPT_RETRY_MS, FEED_BIND_RETRY_MS, FEED_LINGER_MS, FEED_SUBSCRIBERS_MAX, HANDSHAKES_MAX,
     PEER_WARNING_EVERY_MS,
 };
 use crate::peers::network::Accept;
@@ -52,15 +53,19 @@ async fn listen<O: Send + 'static>(context: &Arc<FeedContext<O>>) {
     tracing::info!(%address, "opened the feed port");
     context.feed().listening.store(true, Ordering::Relaxed);
     context.report_now();
-    // Counted separately, so that unauthenticated peers cannot take the subscribers' slots.
-    let handshakes = Arc::new(Semaphore::new(FEED_HANDSHAKES_MAX));
+    // Subscribers keep their slot, so there are always enough left for handshakes.
+    let slots = Slots::new(HANDSHAKES_MAX + FEED_SUBSCRIBERS_MAX);
     let subscribers = Arc::new(Semaphore::new(FEED_SUBSCRIBERS_MAX));
     let mut connections = JoinSet::new();
-    while let Ok(slot) = Arc::clone(&handshakes).acquire_owned().await {
+    loop {
         match Accept::accept(&listener).await {
             Ok(stream) => {
+                let source = stream.peer_addr().ok().map(|address| address.ip());
+                let slot = slots.acquire(source).await;
                 let (context, subscribers) = (Arc::clone(context), Arc::clone(&subscribers));
-                connections.spawn(async move { serve(&context, stream, slot, &subscribers).await });
+                connections.spawn(slot.eviction().run_until_cancelled_owned(async move {
+                    serve(&context, stream, &slot, &subscribers).await;
+                }));
             }
             Err(error) => {
                 warn(context, &format!("cannot accept a connection: {error}"));
@@ -80,13 +85,13 @@ fn warn<O: Send + 'static>(context: &FeedContext<O>, error: &str) {
 async fn serve<O: Send + 'static>(
     context: &FeedContext<O>,
     mut stream: TcpStream,
-    mut slot: OwnedSemaphorePermit,
-    subscribers: &Arc<Semaphore>,
+    slot: &Slot,
+    subscribers: &Semaphore,
 ) {
     if let Some(tls) = &context.node.tls {
         let limit = Duration::from_micros(DIAL_TIMEOUT.0);
         match timeout(limit, tls.accept_feed(&mut stream)).await {
-            Ok(Ok((stream, site))) => admit(context, stream, site, &mut slot, subscribers).await,
+            Ok(Ok((stream, site))) => admit(context, stream, site, slot, subscribers).await,
             // A load balancer's health check.
             Ok(Err(TlsError::Handshake(error)))
                 if matches!(
@@ -97,7 +102,7 @@ async fn serve<O: Send + 'static>(
             Err(_) => return,
         }
     } else {
-        admit(context, &mut stream, None, &mut slot, subscribers).await;
+        admit(context, &mut stream, None, slot, subscribers).await;
     }
     // Closing with unread data would send a reset, which can overtake the reason for a refusal.
     let linger = async {
@@ -112,8 +117,8 @@ async fn admit<O: Send + 'static>(
     context: &FeedContext<O>,
     stream: impl AsyncRead + AsyncWrite + Unpin,
     site: Option<CertifiedSite>,
-    slot: &mut OwnedSemaphorePermit,
-    subscribers: &Arc<Semaphore>,
+    slot: &Slot,
+    subscribers: &Semaphore,
 ) {
     let mut settings = context.feed().settings.subscribe();
     let is_unlisted = |settings: &Option<FeedSettings>| {
@@ -127,11 +132,11 @@ async fn admit<O: Send + 'static>(
         warn(context, &format!("the site {} is not listed", site.name));
         return source::refuse(stream, Failure::new(FailureKind::SiteNotListed, detail)).await;
     }
-    let Ok(subscriber_slot) = Arc::clone(subscribers).try_acquire_owned() else {
+    let Ok(_subscriber) = subscribers.try_acquire() else {
         let detail = format!("it already has {FEED_SUBSCRIBERS_MAX} subscribers");
         return source::refuse(stream, Failure::unreachable(detail)).await;
     };
-    *slot = subscriber_slot;
+    slot.identify();
     let revoked = async { drop(settings.wait_for(is_unlisted).await) };
     tokio::select! {
         () = revoked => tracing::info!(?site, "closed the feed of a site that is no longer listed"),

@@ -4,15 +4,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use standby_interface::{Slot, Slots};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::network::Accept;
 use super::{PeerContext, connection};
-use crate::limits::{ACCEPT_RETRY_MS, HANDSHAKE_MS, PEER_CONNECTIONS_MAX};
+use crate::limits::{ACCEPT_RETRY_MS, HANDSHAKE_MS, HANDSHAKES_MAX, PEER_CONNECTIONS_MAX};
 use crate::pressure::Endpoints;
-use crate::tls::{NODE_IDENTITY, Tls};
+use crate::tls::{Accepted, NODE_IDENTITY, Tls, TlsError};
 
 /// Accepts connections until `shutdown`.
 pub async fn run<O: Send + 'static, A: Accept>(
@@ -20,6 +21,7 @@ pub async fn run<O: Send + 'static, A: Accept>(
     listener: A,
     shutdown: CancellationToken,
 ) {
+    let handshakes = Slots::new(HANDSHAKES_MAX);
     let slots = Arc::new(Semaphore::new(PEER_CONNECTIONS_MAX));
     loop {
         let accepted = tokio::select! {
@@ -34,52 +36,65 @@ pub async fn run<O: Send + 'static, A: Accept>(
                 continue;
             }
         };
-        let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else {
-            tracing::warn!(limit = PEER_CONNECTIONS_MAX, "too many peer connections");
-            continue;
-        };
-        let context = Arc::clone(&context);
-        let shutdown = shutdown.clone();
         let endpoints = A::endpoints(&stream);
-        tokio::spawn(async move {
-            tokio::select! {
-                () = shutdown.cancelled() => {}
-                () = serve(context, stream, endpoints) => {}
-            }
-            drop(slot);
-        });
+        let handshake = handshakes
+            .acquire(endpoints.map(Endpoints::remote_ip))
+            .await;
+        let (context, slots) = (Arc::clone(&context), Arc::clone(&slots));
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(async move {
+            serve(context, stream, endpoints, handshake, &slots).await;
+        }));
     }
 }
 
-async fn serve<O, S>(context: Arc<PeerContext<O>>, stream: S, endpoints: Option<Endpoints>)
-where
+async fn serve<O, S>(
+    context: Arc<PeerContext<O>>,
+    stream: S,
+    endpoints: Option<Endpoints>,
+    handshake: Slot,
+    slots: &Semaphore,
+) where
     O: Send + 'static,
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
     let Some(tls) = &context.tls else {
-        return connection::run(context, stream, false, None, endpoints).await;
+        drop(handshake);
+        let connection = connection::run(context, stream, false, None, endpoints);
+        return run_in_slot(slots, connection).await;
     };
-    match handshake(tls, stream).await {
-        Ok((stream, names)) => {
-            connection::run(context, stream, false, Some(names), endpoints).await;
+    let eviction = handshake.eviction();
+    let authenticated = eviction
+        .run_until_cancelled(authenticate(tls, stream))
+        .await;
+    drop(handshake);
+    match authenticated {
+        Some(Ok((stream, names))) => {
+            let connection = connection::run(context, stream, false, Some(names), endpoints);
+            run_in_slot(slots, connection).await;
         }
-        Err(error) => tracing::warn!(%error, "rejected a peer connection"),
+        Some(Err(error)) => error.log("rejected a peer connection"),
+        None => {}
     }
 }
 
-async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
+async fn run_in_slot(slots: &Semaphore, connection: impl Future<Output = ()>) {
+    let Ok(_slot) = slots.try_acquire() else {
+        return tracing::warn!(limit = PEER_CONNECTIONS_MAX, "too many peer connections");
+    };
+    connection.await;
+}
+
+async fn authenticate<S: AsyncRead + AsyncWrite + Unpin>(
     tls: &Tls,
     stream: S,
-) -> Result<(tokio_rustls::server::TlsStream<S>, Vec<String>), crate::tls::TlsError> {
-    let accepted = tls
-        .accept_mutual(stream, Duration::from_millis(HANDSHAKE_MS))
-        .await?;
-    let names = crate::tls::names_of(accepted.get_ref().1.peer_certificates())?;
+) -> Result<(Accepted<S>, Vec<String>), TlsError> {
+    let limit = Duration::from_millis(HANDSHAKE_MS);
+    let (stream, names) = tls.accept_mutual(stream, limit).await?;
     if !names.iter().any(|name| name == NODE_IDENTITY) {
-        return Err(crate::tls::TlsError::WrongIdentity {
+        return Err(TlsError::WrongIdentity {
             needs: NODE_IDENTITY,
             names,
         });
     }
-    Ok((accepted, names))
+    Ok((stream, names))
 }

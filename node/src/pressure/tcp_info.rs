@@ -39,6 +39,12 @@ impl Endpoints {
             remote: stream.peer_addr().ok()?,
         })
     }
+
+    /// The address of the other side.
+    #[must_use]
+    pub const fn remote_ip(self) -> std::net::IpAddr {
+        self.remote.ip()
+    }
 }
 
 /// Counts of segments with data. They wrap around.

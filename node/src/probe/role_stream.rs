@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
 use standby_core::ClusterId;
-use standby_interface::{Role, RoleInfo};
+use standby_interface::{Role, RoleInfo, Slot};
 use standby_relay::limits::NODES_MAX;
 use standby_relay::report::Report;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
 use crate::limits::{PROBE_CONNECTION_MS, ROLE_STREAMS_FILES_DIVISOR, ROLE_STREAMS_MAX};
@@ -49,11 +49,7 @@ impl RoleStreams {
 
     /// Serves a relay until it leaves or stops sending pings. Streams have their own slots, so that
     /// they cannot keep the kubelet out. Without a free one, the relay gets a single reply.
-    pub(super) async fn serve(
-        &self,
-        mut stream: TcpStream,
-        probe_slot: OwnedSemaphorePermit,
-    ) -> io::Result<()> {
+    pub(super) async fn serve(&self, mut stream: TcpStream, probe_slot: Slot) -> io::Result<()> {
         stream.set_nodelay(true)?;
         let mut role = self.role.clone();
         let limit = Duration::from_millis(PROBE_CONNECTION_MS);

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use rustls_pki_types::CertificateDer;
 use standby_core::NodeId;
-use standby_interface::{ClientIdentity, Connecting, Host, Stream, ZeoStatus};
+use standby_interface::tls::Trust;
+use standby_interface::{ClientIdentity, Connecting, Host, SiteSecrets, Stream, ZeoStatus};
 
 use crate::limits::HANDSHAKE_MS;
 use crate::peers::dialer::{Addresses, connect};
@@ -54,6 +55,15 @@ impl Host for NodeHost {
     fn identify(&self, chain: &[CertificateDer<'_>]) -> ClientIdentity {
         let tls = self.client_tls.as_ref();
         tls.map(|tls| tls.identify(chain)).unwrap_or_default()
+    }
+
+    fn client_trust(&self) -> Trust {
+        let tls = self.client_tls.as_ref();
+        tls.map(ClientPortTls::trust).unwrap_or_default()
+    }
+
+    fn site_secrets(&self) -> SiteSecrets {
+        self.tls.as_ref().map(Tls::site_secrets).unwrap_or_default()
     }
 
     fn connect<'a>(&'a self, node: &'a NodeId) -> Connecting<'a> {

@@ -10,14 +10,15 @@ use anyhow::Context as _;
 use parking_lot::RwLock;
 use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-use rustls_pki_types::CertificateDer;
-use standby_interface::tls::{ClientVerifier, PemError, PemFile, certificate};
+use rustls_pki_types::{CertificateDer, UnixTime};
+use standby_interface::tls::{ClientVerifier, PemError, PemFile, Trust, certificate};
 use standby_interface::{ClientIdentity, TlsSource};
 
 use crate::config::{ClientTls, ClientTlsOptions, Config};
-use crate::limits::{CLIENT_TLS_POLL_MS, TLS_RELOAD_MS};
+use crate::limits::{EXPIRED_CA_WARNING_EVERY_MS, TLS_POLL_MS, TLS_SESSIONS_MS};
 
 use files::Files;
 
@@ -29,6 +30,7 @@ type Alpn = &'static [&'static [u8]];
 pub struct ClientPortTls {
     settings: Arc<Settings>,
     current: Arc<RwLock<Arc<Loaded>>>,
+    trust: Trust,
 }
 
 struct Settings {
@@ -71,14 +73,18 @@ impl ClientPortTls {
         Ok(Some(Self {
             settings: Arc::new(settings),
             current: Arc::new(RwLock::new(Arc::new(loaded))),
+            trust: Trust::default(),
         }))
     }
 
     /// Follows changes of the files, keeping the current configuration while they are unusable.
     pub async fn reload_periodically(self) {
-        let mut reported = None;
+        let (mut reported, mut next_warning) = (None, Instant::now());
         loop {
-            tokio::time::sleep(Duration::from_millis(CLIENT_TLS_POLL_MS)).await;
+            if Instant::now() >= next_warning && self.warn_of_expired_cas() {
+                next_warning = Instant::now() + Duration::from_millis(EXPIRED_CA_WARNING_EVERY_MS);
+            }
+            tokio::time::sleep(Duration::from_millis(TLS_POLL_MS)).await;
             let error = self.reload().err().map(|error| format!("{error:#}"));
             if let Some(error) = error.as_ref().filter(|_| error != reported) {
                 tracing::warn!(error, "cannot reload the certificates for clients");
@@ -87,14 +93,32 @@ impl ClientPortTls {
         }
     }
 
+    /// Returns whether there are any.
+    fn warn_of_expired_cas(&self) -> bool {
+        let verifier = self.loaded().verifier.clone();
+        verifier.is_some_and(|verifier| verifier.warn_of_expired_cas(UnixTime::now()))
+    }
+
     fn reload(&self) -> anyhow::Result<()> {
         let (files, current) = (self.settings.read()?, self.loaded());
+        let has_changed = files != current.files;
         // A new configuration also forgets the sessions, which resume without any verification.
-        if files != current.files || current.at.elapsed() >= Duration::from_millis(TLS_RELOAD_MS) {
-            let loaded = self.settings.build(files)?;
-            *self.current.write() = Arc::new(loaded);
+        if !has_changed && current.at.elapsed() < Duration::from_millis(TLS_SESSIONS_MS) {
+            return Ok(());
+        }
+        let loaded = Arc::new(self.settings.build(files)?);
+        *self.current.write() = Arc::clone(&loaded);
+        if let Some(verifier) = loaded.verifier.clone().filter(|_| has_changed) {
+            let (trust, verifier): (_, Arc<dyn ClientCertVerifier>) = (self.trust(), verifier);
+            tokio::task::spawn_blocking(move || trust.replace(&verifier));
         }
         Ok(())
+    }
+
+    /// Closes the connections whose certificate the files no longer admit.
+    #[must_use]
+    pub fn trust(&self) -> Trust {
+        self.trust.clone()
     }
 
     fn loaded(&self) -> Arc<Loaded> {

@@ -3,18 +3,20 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use rustls::ClientConfig;
 use rustls::server::Acceptor;
-use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::CertificateDer;
 use standby_control::{FEED_IDENTITY, SITE_IDENTITY_SUFFIX};
 use standby_interface::tls::{PemError, certificate};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::LazyConfigAcceptor;
-use tokio_rustls::server::TlsStream;
 
-use super::{Directory, NODE_IDENTITY, Tls, TlsError, client_config, names_of, server_config};
+use super::{
+    Accepted, Directory, NODE_IDENTITY, Server, Tls, TlsError, chain_of, client_config, names_of,
+    server,
+};
 
-const CA_FILE: &str = "feed-ca.crt";
+pub(super) const CA_FILE: &str = "feed-ca.crt";
 
 /// A site that presented a valid certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,11 +55,17 @@ impl SiteCredential {
 
 /// The configuration for other sites; `None` if `dir` has none. An unusable one is only logged,
 /// because it must not keep the node from serving its own cluster.
-pub(super) fn read_site_config(dir: Directory<'_>) -> Option<Arc<ServerConfig>> {
-    let read = || server_config(dir.identity("feed.crt", "feed.key")?, &dir.file(CA_FILE)?);
+pub(super) fn read_site_config(dir: Directory<'_>) -> Option<Server> {
+    let read = || {
+        server(
+            dir.identity("feed.crt", "feed.key")?,
+            &dir.file(CA_FILE)?,
+            &[],
+        )
+    };
     let config = dir.path.join(CA_FILE).exists().then(read)?;
     let config = config.inspect_err(|error| tracing::warn!(%error, "no other site can subscribe"));
-    config.ok().map(Arc::new)
+    config.ok()
 }
 
 impl Tls {
@@ -66,19 +74,19 @@ impl Tls {
     pub async fn accept_feed<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         stream: S,
-    ) -> Result<(TlsStream<S>, Option<CertifiedSite>), TlsError> {
+    ) -> Result<(Accepted<S>, Option<CertifiedSite>), TlsError> {
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await;
         let hello = hello.map_err(TlsError::Handshake)?;
         let configs = self.configs();
         let from_site = hello.client_hello().server_name() == Some(FEED_IDENTITY);
         let for_sites = configs.sites.as_ref().filter(|_| from_site);
-        let accepted = hello.into_stream(Arc::clone(for_sites.unwrap_or(&configs.mutual)));
+        let accepted = hello.into_stream(Arc::clone(&for_sites.unwrap_or(&configs.mutual).config));
         let stream = accepted.await.map_err(TlsError::Handshake)?;
-        let chain = stream.get_ref().1.peer_certificates();
-        let names = names_of(chain)?;
+        let chain = chain_of(&stream);
+        let names = names_of(&chain)?;
         if for_sites.is_none() {
             if names.iter().any(|name| name == NODE_IDENTITY) {
-                return Ok((stream, None));
+                return Ok((self.cluster_trust.guard(stream, chain), None));
             }
             let needs = NODE_IDENTITY;
             return Err(TlsError::WrongIdentity { needs, names });
@@ -90,9 +98,9 @@ impl Tls {
         };
         let site = CertifiedSite {
             name: name.to_owned(),
-            expires_unix: chain.map_or(0, expiry),
+            expires_unix: expiry(&chain),
         };
-        Ok((stream, Some(site)))
+        Ok((self.site_trust.guard(stream, chain), Some(site)))
     }
 }
 

@@ -34,8 +34,8 @@ pub struct Certificates {
     dir: tempfile::TempDir,
     ca: Ca,
     feed_ca: Ca,
-    /// The certificate and key used by the stub operator and by clients.
     operator_identity: Pair,
+    client_identity: Pair,
 }
 
 impl Certificates {
@@ -44,7 +44,9 @@ impl Certificates {
         let ca = Ca::new("standby loopback");
         let feed_ca = Ca::new("standby loopback feed");
         let operator_identity = issue(&ca, &[OPERATOR_IDENTITY])?;
+        let client_identity = issue(&ca, &["client.standby.dev"])?;
         Ok(Self {
+            client_identity,
             dir: tempfile::tempdir()?,
             ca,
             feed_ca,
@@ -64,6 +66,7 @@ impl Certificates {
         fs::write(dir.join("feed.crt"), certificate)?;
         fs::write(dir.join("feed.key"), key)?;
         fs::write(dir.join("feed-ca.crt"), &self.feed_ca.own.0)?;
+        fs::write(dir.join("site.key"), "loopback-site-secret")?;
         Ok(dir)
     }
 
@@ -191,7 +194,7 @@ impl Certificates {
 
     /// Client TLS settings for the node `name`, with a client certificate.
     pub fn mutual_client_config(&self, name: &str) -> ClientTlsConfig {
-        let (certificate, key) = &self.operator_identity;
+        let (certificate, key) = &self.client_identity;
         self.client_config(name)
             .identity(Identity::from_pem(certificate, key))
     }

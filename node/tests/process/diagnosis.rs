@@ -275,3 +275,24 @@ async fn only_root_may_run_top_and_a_noisy_client_of_a_follower_ranks_first() {
     let freed = async { while top(0, &short).await.is_err() {} };
     timeout(TIMEOUT, freed).await.expect("a run can start");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_log_names_failed_logins_refusals_and_snapshots() {
+    let (cluster, [mut root, mut user], _file) = start_with_users().await;
+    let guess = ConnectOptions::new().with_user("a", "guess");
+    assert!(
+        Client::connect([cluster.node(1).ha_url()], Some(guess))
+            .await
+            .is_err()
+    );
+    user.user_grant_role("a", "root").await.expect_err("denied");
+    root.snapshot().await.expect("a snapshot");
+    for line in [
+        json!({"message": "failed login", "user": "a"}),
+        json!({"message": "access refused", "user": "a", "method": "UserGrantRole"}),
+        json!({"message": "sending a snapshot", "user": "root"}),
+    ] {
+        logged(&cluster, 1, line).await;
+    }
+    assert!(!cluster.node(1).log().contains("guess"));
+}

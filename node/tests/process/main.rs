@@ -29,6 +29,7 @@ mod failover;
 mod feed;
 mod full_disk;
 mod ha;
+mod idle_connections;
 mod kill_loop;
 mod lifecycle;
 mod metrics;

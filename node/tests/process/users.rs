@@ -228,3 +228,53 @@ async fn a_replica_enforces_a_revocation_on_an_open_watch_after_a_failover() {
     assert_refused(next().await, "may no longer read a watched key");
     assert_refused(reader.get("a/1", local()).await, DENIED);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_watch_ends_with_the_password_that_opened_it() {
+    let (cluster, _password) = start().await;
+    let mut root = certified(&cluster, 0, Some("root")).await;
+    let login = ConnectOptions::new().with_user("a", "secret");
+    let mut by_token = connect(&cluster, 0, None, login).await.expect("log in");
+    let mut by_certificate = certified(&cluster, 0, Some("a")).await;
+    let mut stolen = by_token.watch("a/k", None).await.expect("watch");
+    let mut kept = by_certificate.watch("a/k", None).await.expect("watch");
+    for stream in [&mut stolen, &mut kept] {
+        assert!(
+            stream
+                .message()
+                .await
+                .expect("open")
+                .expect("a response")
+                .created()
+        );
+    }
+    root.user_change_password("a", "other")
+        .await
+        .expect("change");
+    root.put("a/k", "later", None).await.expect("put");
+    assert!(stolen.message().await.is_err());
+    assert_eq!(
+        kept.message()
+            .await
+            .expect("open")
+            .expect("a response")
+            .events()
+            .len(),
+        1
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_certificate_without_a_user_gets_only_the_health_checks() {
+    let (cluster, _password) = start().await;
+    let mut root = certified(&cluster, 0, Some("root")).await;
+    let lease = root.lease_grant(600, None).await.expect("grant").id();
+    let mut deleted = certified(&cluster, 0, Some("a")).await;
+    root.user_delete("a").await.expect("delete");
+    assert_refused(deleted.lease_grant(600, None).await, DENIED);
+    assert_refused(deleted.lease_keep_alive(lease).await, DENIED);
+    assert_refused(deleted.lease_time_to_live(lease, None).await, DENIED);
+    assert_refused(deleted.lease_revoke(lease).await, DENIED);
+    deleted.status().await.expect("status");
+    deleted.member_list().await.expect("members");
+}

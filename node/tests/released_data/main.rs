@@ -63,6 +63,7 @@ impl Fixture {
     /// Opens the volume, writes to it, and restarts.
     async fn check_volume(&self) -> Result<(TempDir, Node)> {
         let volume = self.unpack("data.tar.gz")?;
+        let had_segments = FjallEngine::has_segments(&volume.path().join("engine"));
         let node = Node::start(self.build(), volume.path())?;
         assert_eq!(node.contents().await?, self.contents()?);
         // Rebuilding the state from the log would give the same contents and hide an unreadable engine.
@@ -83,8 +84,11 @@ impl Fixture {
         let node = Node::start(self.build(), volume.path())?;
         assert_eq!(node.contents().await?, after_write);
         // An upgrade alone must not rule out a rollback.
-        assert!(!FjallEngine::has_segments(&volume.path().join("engine")));
-        if self.interface == Interface::Etcd {
+        assert_eq!(
+            FjallEngine::has_segments(&volume.path().join("engine")),
+            had_segments
+        );
+        if self.interface == Interface::Etcd && !had_segments {
             self.check_conversion().await?;
         }
         Ok((volume, node))
@@ -179,6 +183,29 @@ async fn the_migrated_volume_and_archive_of_a22bd781_are_whole_at_format_level_3
     let fixture = Fixture {
         node: FOLLOWER,
         ..Fixture::new("a22bd781/migrated", Interface::Etcd)
+    };
+    fixture.check_with_users().await
+}
+
+#[tokio::test]
+async fn the_etcd_volume_and_archive_of_e34420d0_are_whole_with_segments() -> Result<()> {
+    let fixture = Fixture::new("e34420d0/etcd", Interface::Etcd);
+    let volume = fixture.unpack("data.tar.gz")?;
+    assert!(FjallEngine::has_segments(&volume.path().join("engine")));
+    fixture.check_with_users().await
+}
+
+#[tokio::test]
+async fn the_zeo_volume_and_archive_of_e34420d0_are_whole() -> Result<()> {
+    let fixture = Fixture::new("e34420d0/zeo", Interface::Zeo);
+    fixture.check_volume_and_archive().await.map(drop)
+}
+
+#[tokio::test]
+async fn the_migrated_volume_and_archive_of_e34420d0_are_whole() -> Result<()> {
+    let fixture = Fixture {
+        node: FOLLOWER,
+        ..Fixture::new("e34420d0/migrated", Interface::Etcd)
     };
     fixture.check_with_users().await
 }

@@ -27,6 +27,7 @@ use std::sync::Arc;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use standby_diagnosis::top::Source;
+use standby_interface::Slot;
 use standby_zeo_protocol::{Call, Dict, Encode, Message, Tid, Value};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -94,6 +95,7 @@ pub(crate) async fn serve(
     term: Option<Arc<Term>>,
     stream: Box<dyn Stream>,
     peer: String,
+    slot: &Slot,
 ) {
     let ended = term
         .as_ref()
@@ -102,8 +104,12 @@ pub(crate) async fn serve(
     let source = shared.top.source(peer.clone());
     let stream = Box::new(source.meter(stream));
     let greeted = ended.run_until_cancelled(handshake::greet(&shared, stream, &peer));
-    let Some(link) = greeted.await.flatten() else {
+    let Some(Some(Some(link))) = slot.eviction().run_until_cancelled(greeted).await else {
         return;
+    };
+    slot.identify();
+    let Ok(_client) = Arc::clone(&shared.connection_slots).try_acquire_owned() else {
+        return shared.metrics.refused_connections.inc();
     };
     let (id, mailbox) = (shared.new_client_id(), Arc::new(Mailbox::default()));
     let mut connection = Connection {

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use standby_interface::tls::Trust;
 use standby_interface::{
     ConnectionLimits, ConnectionSlots, Interface, MachineError, ServeError, ServeParts, StateDir,
     TlsSource, warn_if_exposed,
@@ -21,12 +22,13 @@ use standby_store::engine::FjallOptions;
 use standby_store::scrub::Scrubbable;
 use standby_zeo_store::{Directory, HOT_KEYS_FROM, Reader, StoreOptions, ZeoState};
 
+use crate::limits::CONNECTIONS_MAX;
 use crate::{Access, Invalidations, Server, ServerParts};
 
-use limits::{FILES_PER_CONNECTION, REDIRECT_BEFORE_EXIT_MS};
+use limits::{FILES_PER_CONNECTION, HANDSHAKES_MAX, REDIRECT_BEFORE_EXIT_MS};
 use memory::Budget;
 pub use options::{Recovery, ZeoOptions};
-use ports::Acceptor;
+use ports::{Acceptor, PortTls};
 
 /// The ZEO interface of a node.
 pub struct Zeo {
@@ -84,7 +86,12 @@ impl Interface for Zeo {
         self: Arc<Self>,
         parts: ServeParts<()>,
     ) -> Result<impl Future<Output = Result<(), ServeError>> + Send + 'static, ServeError> {
-        let tls = self.standalone_tls()?.or(parts.tls);
+        let (config, trust) = match self.standalone_tls()? {
+            // These files are read only once.
+            Some(config) => (Some(config), Trust::default()),
+            None => (parts.tls, parts.host.client_trust()),
+        };
+        let tls = config.map(|config| PortTls { config, trust });
         let (port, read_only_port) = (parts.client_port, parts.read_only_port);
         if parts.standalone && tls.is_none() {
             [&port]
@@ -106,12 +113,17 @@ impl Interface for Zeo {
         })?;
         let server = self.server.get_or_init(|| server).clone();
         let slots = ConnectionSlots::new(ConnectionLimits {
-            // The server refuses connections beyond its own maximum.
-            max: usize::MAX,
+            // The server refuses clients beyond its own maximum.
+            max: CONNECTIONS_MAX + HANDSHAKES_MAX,
             files_each: FILES_PER_CONNECTION,
             memory_limit: self.options.memory_limit,
         });
-        let acceptor = |access| Acceptor::new(server.clone(), access, tls.clone(), slots.clone());
+        let acceptor = |access| Acceptor {
+            server: server.clone(),
+            access,
+            tls: tls.clone(),
+            connections: slots.clone(),
+        };
         let (writers, readers) = (acceptor(Access::ReadWrite), acceptor(Access::ReadOnly));
         // A standalone node is always primary, so its port is open once the start is logged.
         let always_open = parts.standalone.then(|| port.listen()).transpose()?;

@@ -9,7 +9,7 @@ pub use standby_zeo_protocol::limits::{
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 
-/// Client connections on all ports together. Further ones are closed at once.
+/// Clients on all ports together. Further ones are closed after the greeting.
 pub const CONNECTIONS_MAX: usize = 10_000;
 /// The size of a client's message: a record and its arguments.
 pub const MESSAGE_BYTES_MAX: usize = RECORD_BYTES_MAX + MIB;

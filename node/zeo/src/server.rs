@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use prometheus::Registry;
 use standby_diagnosis::top::Top;
-use standby_interface::{OrderedReplication, ReplicationError, Role, RoleInfo, ZeoStatus};
+use standby_interface::{OrderedReplication, ReplicationError, Role, RoleInfo, Slot, ZeoStatus};
 use standby_zeo_store::Reader;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, watch};
@@ -110,7 +110,7 @@ impl Server {
             packing: Arc::new(Semaphore::new(1)),
             schedule: Mutex::new(schedule),
             pack_failure: Mutex::default(),
-            connection_slots: Semaphore::new(CONNECTIONS_MAX),
+            connection_slots: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
             stopped: CancellationToken::new(),
             started: Timestamp::now(),
             client_ids: AtomicU64::new(0),
@@ -157,21 +157,24 @@ impl Server {
         }
     }
 
-    /// Serves one client until it disconnects. `peer` names it in the log.
+    /// Serves one client until it disconnects. `peer` names it in the log. It can be evicted from its
+    /// `slot` until it has answered the greeting.
     pub async fn serve_connection(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         access: Access,
         peer: String,
+        slot: &Slot,
     ) {
         let shared = &self.shared;
-        let Ok(_slot) = shared.connection_slots.try_acquire() else {
-            shared.metrics.refused_connections.inc();
-            return;
-        };
         let term = match access {
             Access::ReadOnly => None,
-            Access::ReadWrite => match self.await_term().await {
+            Access::ReadWrite => match slot
+                .eviction()
+                .run_until_cancelled(self.await_term())
+                .await
+                .flatten()
+            {
                 None => return,
                 term => term,
             },
@@ -181,6 +184,7 @@ impl Server {
             term,
             Box::new(stream),
             peer,
+            slot,
         ))
         .await;
     }

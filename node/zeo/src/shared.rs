@@ -43,7 +43,7 @@ pub(crate) struct Shared {
     pub(crate) schedule: Mutex<Schedule>,
     /// Why the last pack failed.
     pub(crate) pack_failure: Mutex<Option<String>>,
-    pub(crate) connection_slots: Semaphore,
+    pub(crate) connection_slots: Arc<Semaphore>,
     pub(crate) stopped: CancellationToken,
     pub(crate) started: Timestamp,
     pub(crate) client_ids: AtomicU64,

@@ -46,6 +46,12 @@ impl<'a> Access<'a> {
         Ok(())
     }
 
+    /// Requires a user that exists. A certificate outlives its user, and can have any name. Log
+    /// entries are not checked with this, so that old ones apply as they did.
+    pub fn existing_user(self) -> Checked {
+        permit(!self.store.enabled || self.store.users.contains_key(&self.caller()?.user))
+    }
+
     /// Requires the root role.
     pub fn admin(self) -> Checked {
         if !self.store.enabled {

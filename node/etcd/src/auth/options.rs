@@ -4,6 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use standby_interface::SiteSecrets;
+
 use super::jwt::Jwt;
 use super::password::Passwords;
 use super::tokens::{TokenKind, Tokens};
@@ -30,13 +32,18 @@ pub struct AuthOptions {
     /// node serves no client before that, and follows changes of the file.
     #[arg(long, env = "STANDBY_ROOT_PASSWORD_FILE", value_name = "FILE")]
     pub root_password_file: Option<PathBuf>,
+
+    /// Ties simple tokens to the site. The node provides it.
+    #[arg(skip)]
+    pub site_secrets: SiteSecrets,
 }
 
 impl AuthOptions {
     pub(crate) fn tokens(&self, cluster_id: u64) -> Tokens {
         let ttl_s = self.auth_token_ttl.filter(|ttl_s| *ttl_s > 0);
         let ttl = Duration::from_secs(ttl_s.unwrap_or(TOKEN_TTL_S));
-        Tokens::new(self.auth_token.clone().unwrap_or_default(), ttl, cluster_id)
+        let kind = self.auth_token.clone().unwrap_or_default();
+        Tokens::new(kind, ttl, cluster_id, self.site_secrets.clone())
     }
 
     pub(crate) fn passwords(&self) -> Passwords {

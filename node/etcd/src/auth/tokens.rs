@@ -3,6 +3,9 @@
 //! A simple token is signed with a replicated key, so every node accepts it and a login writes
 //! nothing to the log. The signature covers the user's password hash: a new password, or deleting
 //! the user, invalidates the token.
+//!
+//! Other sites and backups have that key too. So in a cluster, the token's nonce is a second signature,
+//! with a secret that stays in the site. Releases before 0.4.0 take it for a random nonce.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,6 +18,7 @@ use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use ring::hmac;
 use serde_json::json;
+use standby_interface::SiteSecrets;
 
 use super::jwt::Jwt;
 use super::store::AuthStore;
@@ -54,6 +58,8 @@ struct Session {
     /// The password hash and the signing key that it depends on, if any.
     password_hash: Option<Bytes>,
     token_key: Option<Bytes>,
+    /// The site's secret that has signed it, if any.
+    site_secret: Option<Bytes>,
 }
 
 impl Session {
@@ -73,6 +79,7 @@ pub(crate) struct Tokens {
     ttl: Duration,
     /// A cluster restored from a backup has the same key, but must not issue tokens for its source.
     cluster_id: u64,
+    site_secrets: SiteSecrets,
     /// By the token's SHA-256, so that a signature is verified once.
     sessions: Mutex<HashMap<[u8; 32], Session>>,
 }
@@ -83,11 +90,17 @@ pub(crate) fn new_token_key() -> Bytes {
 }
 
 impl Tokens {
-    pub(super) fn new(kind: TokenKind, ttl: Duration, cluster_id: u64) -> Self {
+    pub(super) fn new(
+        kind: TokenKind,
+        ttl: Duration,
+        cluster_id: u64,
+        site_secrets: SiteSecrets,
+    ) -> Self {
         Self {
             kind,
             ttl,
             cluster_id,
+            site_secrets,
             sessions: Mutex::default(),
         }
     }
@@ -106,8 +119,12 @@ impl Tokens {
             TokenKind::Simple if store.token_key.is_empty() => Err(AuthError::NotReady),
             TokenKind::Simple => {
                 let issued_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
-                let nonce: [u8; 8] = rand::random();
-                let body = [&issued_ms.to_be_bytes()[..], &nonce, name.as_bytes()].concat();
+                let issued = issued_ms.to_be_bytes();
+                let nonce = match self.site_secrets.get().first() {
+                    Some(secret) => site_signature(secret, issued, name),
+                    None => rand::random(),
+                };
+                let body = [&issued[..], &nonce, name.as_bytes()].concat();
                 let tag = hmac::sign(&signing_key(store), &self.message(hash, &body));
                 let [body, tag] = [&body[..], tag.as_ref()].map(|it| URL_SAFE_NO_PAD.encode(it));
                 Ok(format!("{body}.{tag}"))
@@ -134,7 +151,10 @@ impl Tokens {
         let mut id = [0; 32];
         id.copy_from_slice(digest(&SHA256, token).as_ref());
         let mut sessions = self.sessions.lock();
-        if let Some(session) = sessions.get_mut(&id).filter(|it| it.is_valid(store, now)) {
+        if let Some(session) = sessions.get_mut(&id)
+            && session.is_valid(store, now)
+            && self.is_of_this_site(session)
+        {
             return Ok(self.touch(session, now));
         }
         drop(sessions);
@@ -143,7 +163,8 @@ impl Tokens {
             TokenKind::Jwt(jwt) => verify_jwt(jwt, store, it, now),
             TokenKind::Off => None,
         });
-        let session = session.filter(|session| session.is_valid(store, now));
+        let session =
+            session.filter(|session| session.is_valid(store, now) && self.is_of_this_site(session));
         let mut session = session.ok_or(AuthError::InvalidToken)?;
         let caller = self.touch(&mut session, now);
         let mut sessions = self.sessions.lock();
@@ -152,6 +173,15 @@ impl Tokens {
         }
         sessions.insert(id, session);
         Ok(caller)
+    }
+
+    /// Whether the secret that has signed a token is still accepted.
+    fn is_of_this_site(&self, session: &Session) -> bool {
+        let accepted = self.site_secrets.get();
+        match &session.site_secret {
+            Some(secret) => accepted.contains(secret),
+            None => accepted.is_empty() || !self.are_simple(),
+        }
     }
 
     fn touch(&self, session: &mut Session, now: Duration) -> Caller {
@@ -174,13 +204,20 @@ impl Tokens {
         let (body, tag) = token.split_once('.')?;
         let [body, tag] = [body, tag].map(|it| URL_SAFE_NO_PAD.decode(it).ok());
         let (body, tag) = (body?, tag?);
-        let issued = Duration::from_millis(u64::from_be_bytes(*body.first_chunk()?));
-        let name = str::from_utf8(body.get(16..)?).ok()?;
+        let (&issued, rest) = body.split_first_chunk()?;
+        let (&nonce, name) = rest.split_first_chunk()?;
+        let name = str::from_utf8(name).ok()?;
         let hash = &store.users.get(name)?.record.password;
         hmac::verify(&signing_key(store), &self.message(hash, &body), &tag).ok()?;
+        // Compared as one number, so that the time taken reveals no prefix.
+        let has_signed = |secret: &&Bytes| {
+            u64::from_be_bytes(site_signature(secret, issued, name)) == u64::from_be_bytes(nonce)
+        };
+        let site_secret = self.site_secrets.get().iter().find(has_signed).cloned();
         Some(Session {
+            site_secret,
             caller: Caller::named(name),
-            expires: issued.saturating_add(self.ttl),
+            expires: Duration::from_millis(u64::from_be_bytes(issued)).saturating_add(self.ttl),
             password_hash: Some(hash.clone()),
             token_key: Some(store.token_key.clone()),
         })
@@ -189,6 +226,13 @@ impl Tokens {
 
 fn signing_key(store: &AuthStore) -> hmac::Key {
     hmac::Key::new(hmac::HMAC_SHA256, &store.token_key)
+}
+
+/// 64 bits suffice, because each guess takes a request to a node.
+fn site_signature(secret: &[u8], issued: [u8; 8], name: &str) -> [u8; 8] {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
+    let tag = hmac::sign(&key, &[&issued, name.as_bytes()].concat());
+    *tag.as_ref().first_chunk().expect("SHA-256 has 32 bytes")
 }
 
 /// Identifies a password hash. It cannot be used to test guesses, because it hides the salt.
@@ -219,6 +263,7 @@ fn verify_jwt(jwt: &Jwt, store: &AuthStore, token: &str, now: Duration) -> Optio
         expires: time("exp", Duration::MAX)?,
         password_hash,
         token_key: None,
+        site_secret: None,
     })
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use rustls::pki_types::CertificateDer;
 use socket2::{SockRef, TcpKeepalive};
 use standby_interface::limits::TLS_BUFFER_BYTES;
+use standby_interface::tls::Trust;
 use standby_interface::{ClientIdentity, Listener, Stream, TlsSource, limit_unsent};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::{TcpListener, TcpStream};
@@ -53,6 +54,8 @@ pub struct EndpointTls {
     pub config: TlsSource,
     /// Identifies clients.
     pub identify: Identify,
+    /// Closes connections whose certificate is withdrawn.
+    pub trust: Trust,
     /// Whether the port also serves clients that do not start a handshake.
     pub allows_plaintext: bool,
 }
@@ -100,9 +103,12 @@ impl EndpointTls {
         let stream = TlsAcceptor::from((self.config)())
             .accept_with(stream, limit)
             .await?;
-        let chain = stream.get_ref().1.peer_certificates();
-        let peer = chain.map(|chain| Peer::from((self.identify)(chain)));
-        Ok((Box::new(stream), peer))
+        let (_, session) = stream.get_ref();
+        let Some(chain) = session.peer_certificates().map(<[_]>::to_vec) else {
+            return Ok((Box::new(stream), None));
+        };
+        let peer = Peer::from((self.identify)(&chain));
+        Ok((Box::new(self.trust.guard(stream, chain)), Some(peer)))
     }
 }
 

@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use std::future::ready;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Once, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures::future::Either;
@@ -19,8 +19,8 @@ use parking_lot::Mutex;
 use rustls::CertificateError;
 use standby_diagnosis::top::Top;
 use standby_interface::tls::handshake_remedy;
-use standby_interface::{ConnectionLimits, ConnectionSlots, MemberInfo, Stream};
-use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
+use standby_interface::{ConnectionLimits, ConnectionSlots, MemberInfo, Slot, Stream};
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::body::Body;
@@ -118,14 +118,16 @@ impl ClientServer {
     async fn accept(
         &self,
         endpoint: &Endpoint,
-    ) -> Option<(Box<dyn Stream>, Option<SocketAddr>, OwnedSemaphorePermit)> {
+    ) -> Option<(Box<dyn Stream>, Option<SocketAddr>, Slot)> {
         // Refused clients reconnect at once, which would leave no CPU for the others.
         if self.memory.take_has_refused() {
             tokio::time::sleep(Duration::from_millis(ACCEPT_OVERLOAD_MS)).await;
         }
-        let slot = self.slots.acquire().await?;
         match endpoint.accept().await {
-            Ok((stream, address)) => Some((stream, address, slot)),
+            Ok((stream, address)) => {
+                let source = address.as_ref().map(SocketAddr::ip);
+                Some((stream, address, self.slots.acquire(source).await))
+            }
             Err(error) => {
                 tracing::warn!(%error, "accepting a client connection failed");
                 tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
@@ -173,7 +175,8 @@ struct Connection<S> {
     server: ClientServer,
     service: S,
     address: Option<SocketAddr>,
-    slot: OwnedSemaphorePermit,
+    /// The client counts as identified after a certificate or a request.
+    slot: Slot,
 }
 
 impl<S: Handler> Connection<S> {
@@ -182,7 +185,9 @@ impl<S: Handler> Connection<S> {
             return self.serve_http(stream, None, generation).await;
         };
         let limit = Duration::from_millis(CLIENT_HANDSHAKE_MS);
+        let eviction = self.slot.eviction();
         let handshake = tokio::select! {
+            () = eviction.cancelled() => return,
             () = generation.closing.cancelled() => return,
             handshake = tokio::time::timeout(limit, tls.handshake(stream)) => handshake,
         };
@@ -195,6 +200,10 @@ impl<S: Handler> Connection<S> {
 
     async fn serve_http(self, io: Box<dyn Stream>, peer: Option<Peer>, generation: Generation) {
         let (service, slot) = (self.service, self.slot);
+        if peer.is_some() {
+            slot.identify();
+        }
+        let (slot, eviction, first_request) = (&slot, slot.eviction(), Once::new());
         let rejected = Arc::new(Notify::new());
         let on_reject = Arc::clone(&rejected);
         let authority = Arc::new(OnceLock::new());
@@ -205,6 +214,7 @@ impl<S: Handler> Connection<S> {
         let source = || self.server.top.source(address);
         let io = shared.source.get_or_init(source).meter(io);
         let handler = hyper::service::service_fn(move |request: Request<Incoming>| {
+            first_request.call_once(|| slot.identify());
             if let Some(named) = request.uri().authority() {
                 first_authority.get_or_init(|| named.clone());
             }
@@ -225,6 +235,7 @@ impl<S: Handler> Connection<S> {
             biased;
             end = connection.as_mut() => Some(end),
             () = shared.aborted() => return tracing::debug!(peer = ?self.address, "closed a connection whose client did not read"),
+            () = eviction.cancelled() => return,
             () = generation.closing.cancelled() => None,
             () = not_primary::reconnect_delay(&rejected) => None,
             () = ha::must_move(self.server.rebalance.subscribe(), &authority) => None,
@@ -243,7 +254,6 @@ impl<S: Handler> Connection<S> {
         if let Some(Err(error)) = result {
             tracing::debug!(%error, "a client connection failed");
         }
-        drop(slot);
     }
 }
 

@@ -20,7 +20,7 @@ use crate::pb::commandpb::{AddUser, Disable, SetPassword};
 use crate::pb::etcdserverpb::auth_server::Auth;
 use crate::pb::etcdserverpb::{self as pb, ResponseHeader};
 use crate::state::Outcome;
-use crate::trace::AuthChange;
+use crate::trace::{AuthChange, Trace};
 
 type Answer<T> = Result<Response<T>, Status>;
 type Header = Option<ResponseHeader>;
@@ -178,8 +178,12 @@ impl<R: Replication<Outcome>> Auth for AuthService<R> {
         self.node.catch_up().await?;
         self.node.ensure_token_key().await?;
         let store = guard.enforced()?.ok_or(AuthError::NotEnabled)?;
-        let pb::AuthenticateRequest { name, password } = request.into_inner();
-        let token = guard.log_in(store, name, &password).await?;
+        let (who, pb::AuthenticateRequest { name, password }) = Credentials::split(request);
+        let logged_in = guard.log_in(store, name.clone(), &password).await;
+        if let (Err(error), Some(trace)) = (&logged_in, Trace::of(who.extensions())) {
+            trace.log_failed_login(&name, error);
+        }
+        let token = logged_in?;
         let header = Some(self.header());
         Ok(Response::new(pb::AuthenticateResponse { header, token }))
     }

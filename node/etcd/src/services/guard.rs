@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use bytes::Bytes;
 use standby_interface::Replication;
 use tokio::time::{Instant, sleep};
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
@@ -87,7 +88,36 @@ pub(super) fn root_role(access: Access<'_>) -> Result<(), AuthError> {
 
 /// The rule for calls that every user may make.
 pub(super) fn any_user(access: Access<'_>) -> Result<(), AuthError> {
-    access.identified()
+    access.existing_user()
+}
+
+/// The user of a watch stream. It outlives its token, but not the password that the token came from.
+pub(super) struct Watcher {
+    caller: Caller,
+    /// `None` if a certificate names the user.
+    password_hash: Option<Bytes>,
+}
+
+impl Watcher {
+    fn of(access: Access<'_>, who: &Credentials) -> Option<Self> {
+        let name = &access.caller?.user;
+        let user = access
+            .store
+            .users
+            .get(name)
+            .filter(|_| who.token().is_some());
+        Some(Self {
+            caller: Caller::named(name),
+            password_hash: user.map(|user| user.record.password.clone()),
+        })
+    }
+
+    fn has_current_password(&self, store: &AuthStore) -> bool {
+        self.password_hash.as_ref().is_none_or(|hash| {
+            let user = store.users.get(&self.caller.user);
+            user.is_some_and(|user| user.record.password == *hash)
+        })
+    }
 }
 
 fn unix_time() -> Duration {
@@ -165,26 +195,49 @@ impl Guard {
         Ok(caller)
     }
 
-    /// Whether a watch stream may still receive events for `keys`. `reader` keeps its user, because
-    /// a watch outlives its token.
+    /// Checks a new watch, and returns its user if auth is on.
+    pub(super) fn check_watch(
+        &self,
+        who: &Credentials,
+        key: &[u8],
+        range_end: &[u8],
+    ) -> Result<Option<Watcher>, AuthError> {
+        let mut watcher = None;
+        let checked = self.check(who, |access| {
+            watcher = Watcher::of(access, who);
+            access.range(Permission::Read, key, range_end)
+        });
+        // The stream goes on, so its end would not show this refusal.
+        if let (Err(_), Some(trace)) = (&checked, Trace::of(&who.extensions)) {
+            trace.log_refusal("Watch");
+        }
+        checked.map(|_| watcher)
+    }
+
+    /// Whether a watch stream may still receive events for `keys`. `watcher` keeps its user.
     pub(super) fn may_deliver<'a>(
         &self,
         who: &Credentials,
-        reader: &mut Option<Caller>,
+        watcher: &mut Option<Watcher>,
         mut keys: impl Iterator<Item = &'a [u8]>,
     ) -> bool {
         let Ok(Some(store)) = self.enforced() else {
             return true;
         };
-        if reader.is_none() {
-            *reader = self.identify(&store, who).ok().flatten();
+        if watcher.is_none() {
+            let caller = self.identify(&store, who).ok().flatten();
+            let access = Access {
+                store: &store,
+                caller: caller.as_ref(),
+            };
+            *watcher = Watcher::of(access, who);
         }
-        if let Some(reader) = reader {
-            reader.token_revision = None;
-        }
+        let current = watcher
+            .as_ref()
+            .filter(|watcher| watcher.has_current_password(&store));
         let access = Access {
             store: &store,
-            caller: reader.as_ref(),
+            caller: current.map(|watcher| &watcher.caller),
         };
         keys.all(|key| access.range(Permission::Read, key, &[]).is_ok())
     }
@@ -245,6 +298,21 @@ impl<R: Replication<Outcome>> Node<R> {
         Ok(self.guard().check(who, &rule)?)
     }
 
+    /// Like [`Self::authorize`], for a write. Its log entry names only the user, so a follower must
+    /// not forward it on the strength of a password that the primary has already replaced.
+    pub(super) async fn authorize_write(
+        &self,
+        who: &Credentials,
+        rule: impl Fn(Access<'_>) -> Result<(), AuthError>,
+    ) -> Result<Option<Caller>, EtcdError> {
+        let caller = self.authorize(who, &rule).await?;
+        if caller.is_none() || who.token().is_none() || self.role().role.is_primary() {
+            return Ok(caller);
+        }
+        Box::pin(self.catch_up()).await?;
+        Ok(self.guard().check(who, &rule)?)
+    }
+
     /// Returns the request's message if auth is off or its user has the root role.
     pub(super) async fn require_admin<T>(&self, request: Request<T>) -> Result<T, EtcdError> {
         let (who, message) = Credentials::split(request);
@@ -252,10 +320,11 @@ impl<R: Replication<Outcome>> Node<R> {
         Ok(message)
     }
 
-    /// Returns the request's message if auth is off or the request identifies a user.
+    /// Returns the request's message if auth is off or the request has any identity. As in etcd, that
+    /// need not be a user, so that health checks work with any trusted certificate.
     pub(super) async fn require_user<T>(&self, request: Request<T>) -> Result<T, EtcdError> {
         let (who, message) = Credentials::split(request);
-        self.authorize(&who, any_user).await?;
+        self.authorize(&who, |access| access.identified()).await?;
         Ok(message)
     }
 }

@@ -180,7 +180,7 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         validate::put(&request)?;
         // The keys of its lease are checked when it is applied.
         let rule = |access: Access<'_>| access.put(&request, &|_| None);
-        let caller = self.node.authorize(&who, rule).await?;
+        let caller = self.node.authorize_write(&who, rule).await?;
         // A follower may not have applied the value that is to be kept.
         if request.ignore_value && self.node.forwards() {
             self.node.barrier().await?;
@@ -213,7 +213,7 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         let (who, request) = Credentials::split(request);
         validate::delete_range(&request)?;
         let rule = |access: Access<'_>| access.delete(&request);
-        let caller = self.node.authorize(&who, rule).await?;
+        let caller = self.node.authorize_write(&who, rule).await?;
         let mut call = None;
         if request.prev_kv {
             call = Some(
@@ -238,7 +238,11 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         let limits = self.node.limits();
         validate::txn(&request, limits.txn_ops)?;
         let rule = |access: Access<'_>| access.txn(&request, &|_| None);
-        let caller = self.node.authorize(&who, rule).await?;
+        let caller = if is_read_only(&request) {
+            self.node.authorize(&who, rule).await?
+        } else {
+            self.node.authorize_write(&who, rule).await?
+        };
         let mut pad = || ignore_value::pad_txn(self.node.view(), &mut request, limits.bytes);
         // A follower may not have applied the values that are to be kept.
         if pad()? > 0 && self.node.forwards() {
@@ -286,7 +290,7 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         let (who, CompactionRequest { revision, physical }) = Credentials::split(request);
         // Without a caller the command counts as the node's own, so auth must really be off.
         self.node.barrier().await?;
-        let caller = self.node.authorize(&who, root_role).await?;
+        let caller = self.node.authorize_write(&who, root_role).await?;
         self.node.compact_as(revision, caller).await?;
         if physical && let Err(error) = self.sweep().await {
             // The compaction is committed. If the role was lost, the new primary finishes the

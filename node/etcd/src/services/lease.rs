@@ -267,7 +267,7 @@ impl<R: Replication<Outcome>> Node<R> {
         permission: Permission,
         id: Option<i64>,
     ) -> Result<(), AuthError> {
-        access.identified()?;
+        access.existing_user()?;
         let check = |keys: &_| access.keys(permission, keys);
         self.view().check_lease_keys(id, check)
     }
@@ -335,7 +335,7 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
         let (who, LeaseGrantRequest { ttl, id }) = Credentials::split(request);
-        let caller = self.node.authorize(&who, any_user).await?;
+        let caller = self.node.authorize_write(&who, any_user).await?;
         self.node.check_quota(QUOTA_LEASE_OVERHEAD_BYTES)?;
         if ttl > MAX_LEASE_TTL_S {
             return Err(EtcdError::LeaseTtlTooLarge.into());
@@ -359,7 +359,7 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;
         let (who, LeaseRevokeRequest { id }) = Credentials::split(request);
-        let caller = self.node.authorize(&who, any_user).await?;
+        let caller = self.node.authorize_write(&who, any_user).await?;
         let command = command::revoke_lease(id);
         match self.node.write_as(command, caller).await? {
             Outcome::RevokeLease(response) => {

@@ -28,6 +28,7 @@ use crate::pb::etcdserverpb::{
     MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest, StatusRequest, StatusResponse,
 };
 use crate::state::{Export, Outcome, ReadView};
+use crate::trace::Trace;
 
 /// etcdserverpb.Maintenance
 pub struct MaintenanceService<R> {
@@ -209,6 +210,9 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
         let (export, permit) = self.read_all(|view| Export::measure(view.image()?)).await?;
         // A new replica may have received the users, and the data, in between.
         self.node.guard().check(&who, root_role)?;
+        if let Some(trace) = Trace::of(who.extensions()) {
+            trace.log_snapshot();
+        }
         Ok(Response::new(snapshot::stream(export, permit)))
     }
 

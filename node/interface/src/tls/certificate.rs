@@ -2,11 +2,17 @@
 
 use rustls::CertificateError;
 use rustls::pki_types::UnixTime;
-use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
+use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate, X509Version};
 
 pub(super) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
     let parsed = X509Certificate::from_der(der);
     Ok(parsed.map_err(|_| CertificateError::BadEncoding)?.1)
+}
+
+/// Whether this is a CA, or a self-signed certificate of version 1, which cannot say so.
+pub(super) fn may_issue(certificate: &X509Certificate<'_>) -> bool {
+    let is_self_signed = certificate.issuer().as_raw() == certificate.subject().as_raw();
+    certificate.is_ca() || (certificate.version() == X509Version::V1 && is_self_signed)
 }
 
 /// The subject's common name, unless it is empty. Of several, Go takes the last.

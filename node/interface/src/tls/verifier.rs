@@ -16,7 +16,7 @@ use rustls::{
 };
 use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Certificate};
 
-use super::certificate::{check_validity, dns_names, parse};
+use super::certificate::{check_validity, dns_names, may_issue, parse};
 use super::pem::{NO_CERTIFICATE, PemError, PemFile, trusting};
 use super::provider::ALGORITHMS;
 use super::version_1::Version1;
@@ -24,13 +24,16 @@ use super::version_1::Version1;
 /// The DNS name that marks a node's certificate.
 pub const NODE_IDENTITY: &str = "node.standby.dev";
 
+/// The DNS names of the operator and the mirror, whose certificates are only for the control port.
+pub const CONTROL_IDENTITIES: [&str; 2] = ["operator.standby.dev", "mirror.standby.dev"];
+
 /// An issuer, or `None` for any, and a serial number.
 type Revocation = (Option<Vec<u8>>, Vec<u8>);
 
 /// Accepts a client certificate that is listed, or issued by a listed CA, unless it is revoked.
 #[derive(Debug, Default)]
 pub struct ClientVerifier {
-    /// Trusts the cluster's CA and the user's. `None` if every listed certificate is revoked.
+    /// Trusts the cluster's CA and the user's. `None` if only clients are listed.
     clients: Option<Arc<dyn ClientCertVerifier>>,
     /// Trusts only the cluster's CA, because the user's can put any name in a certificate.
     nodes: Option<Arc<dyn ClientCertVerifier>>,
@@ -100,8 +103,8 @@ impl ClientVerifier {
         Ok(this)
     }
 
-    /// Trusts the `certificates` of `file`. A revoked client's does not become a root: webpki lets
-    /// any root issue certificates, so its holder could replace it.
+    /// Trusts the `certificates` of `file`. A client's does not become a root: webpki lets any root
+    /// issue certificates, so its holder could choose any name.
     fn list(
         &mut self,
         file: &PemFile,
@@ -109,7 +112,10 @@ impl ClientVerifier {
         roots: &mut RootCertStore,
     ) -> Result<(), PemError> {
         for der in certificates {
-            if !parse(&der).is_ok_and(|it| !it.is_ca() && self.is_revoked(&it)) {
+            let is_client = |listed: X509Certificate<'_>| {
+                !may_issue(&listed) || (!listed.is_ca() && self.is_revoked(&listed))
+            };
+            if !parse(&der).is_ok_and(is_client) {
                 roots.add(der.clone()).map_err(|error| file.error(error))?;
             }
             self.listed.push(der);
@@ -132,14 +138,45 @@ impl ClientVerifier {
         })
     }
 
+    /// Logs each of the user's CAs that has expired, and returns whether there are any.
+    pub fn warn_of_expired_cas(&self, now: UnixTime) -> bool {
+        let expired = self.expired_cas(now);
+        for subject in &expired {
+            tracing::warn!(
+                subject,
+                "a trusted CA has expired; replace it, because the next release will refuse its \
+                 certificates"
+            );
+        }
+        !expired.is_empty()
+    }
+
+    fn expired_cas(&self, now: UnixTime) -> Vec<String> {
+        let listed = self.listed.iter();
+        let expired =
+            listed.filter(|der| check_validity(der, now) == Err(CertificateError::Expired));
+        let cas = expired.filter_map(|der| parse(der).ok()).filter(may_issue);
+        cas.map(|ca| ca.subject().to_string()).collect()
+    }
+
     /// Whether the cluster's CA has issued `chain` to a node.
     pub fn is_node(&self, chain: &[CertificateDer<'_>]) -> bool {
-        let (Some(nodes), Some((leaf, rest))) = (&self.nodes, chain.split_first()) else {
+        self.is_issued_by_cluster(chain, &[NODE_IDENTITY], UnixTime::now())
+    }
+
+    /// Whether the cluster's CA has issued `chain` for one of `identities`.
+    fn is_issued_by_cluster(
+        &self,
+        chain: &[CertificateDer<'_>],
+        identities: &[&str],
+        now: UnixTime,
+    ) -> bool {
+        let (Some(cluster), Some((leaf, rest))) = (&self.nodes, chain.split_first()) else {
             return false;
         };
         let names = dns_names(leaf).unwrap_or_default();
-        names.iter().any(|name| name == NODE_IDENTITY)
-            && (nodes.verify_client_cert(leaf, rest, UnixTime::now())).is_ok()
+        names.iter().any(|name| identities.contains(&name.as_str()))
+            && cluster.verify_client_cert(leaf, rest, now).is_ok()
     }
 
     /// Applies the revocation list and the allowed host names to a chain, which is not empty.
@@ -207,9 +244,12 @@ impl ClientCertVerifier for ClientVerifier {
             clients.verify_client_cert(leaf, intermediates, now)?;
         }
         let chain = [std::slice::from_ref(leaf), intermediates].concat();
+        if self.is_issued_by_cluster(&chain, &CONTROL_IDENTITIES, now) {
+            return Err(CertificateError::ApplicationVerificationFailure.into());
+        }
         match self.check_restrictions(&chain) {
             // The user's restrictions must not keep nodes from forwarding.
-            Err(error) if !self.is_node(&chain) => Err(error),
+            Err(error) if !self.is_issued_by_cluster(&chain, &[NODE_IDENTITY], now) => Err(error),
             _ => Ok(ClientCertVerified::assertion()),
         }
     }

@@ -9,7 +9,7 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, InconsistentKeys};
 use webpki::RawPublicKeyEntity;
 use x509_parser::prelude::{X509Certificate, X509Version};
 
-use super::certificate::parse;
+use super::certificate::{may_issue, parse};
 
 pub(super) struct Version1<'a>(X509Certificate<'a>);
 
@@ -28,10 +28,9 @@ impl<'a> Version1<'a> {
         algorithms: &WebPkiSupportedAlgorithms,
     ) -> bool {
         let name = issuer.subject().as_raw();
-        let is_old_root = issuer.version() == X509Version::V1 && issuer.issuer().as_raw() == name;
         let (signed, signature) = (&self.0.tbs_certificate, &self.0.signature_value.data);
         self.0.issuer().as_raw() == name
-            && (issuer.is_ca() || is_old_root)
+            && may_issue(issuer)
             && matches!(issuer.name_constraints(), Ok(None))
             && has_signed(issuer, algorithms.all, signed.as_ref(), signature)
     }

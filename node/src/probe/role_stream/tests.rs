@@ -5,12 +5,14 @@ use standby_relay::report::PING;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::TcpListener;
 
+use standby_interface::Slots;
+
 use super::*;
 
 struct Fixture {
     role: watch::Sender<RoleInfo>,
     streams: Arc<RoleStreams>,
-    probe_slots: Arc<Semaphore>,
+    probe_slots: Slots,
 }
 
 impl Fixture {
@@ -29,7 +31,7 @@ impl Fixture {
         Self {
             role,
             streams: Arc::new(streams),
-            probe_slots: Arc::new(Semaphore::new(1)),
+            probe_slots: Slots::new(1),
         }
     }
 
@@ -42,7 +44,7 @@ impl Fixture {
         let (stream, _) = listener.accept().await.unwrap();
         // As `dispatch` does.
         stream.peek(&mut [0]).await.unwrap();
-        let slot = Arc::clone(&self.probe_slots).try_acquire_owned().unwrap();
+        let slot = self.probe_slots.try_acquire(None).await.unwrap();
         let streams = Arc::clone(&self.streams);
         tokio::spawn(async move { streams.serve(stream, slot).await });
         BufReader::new(relay)

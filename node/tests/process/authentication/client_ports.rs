@@ -97,9 +97,7 @@ fn tls_flags(dir: &Path) -> [String; 3] {
 
 /// The configuration of an HTTP client that has a certificate.
 fn mutual(certificates: &Certificates) -> Arc<ClientConfig> {
-    let mut config = (*certificates.operator().expect("issue")).clone();
-    config.alpn_protocols.clear();
-    config.into()
+    certificates.peer("client.standby.dev").expect("issue")
 }
 
 async fn tls(config: Arc<ClientConfig>, address: &str) -> TlsStream<TcpStream> {

@@ -137,3 +137,13 @@ async fn connections_over_the_limit_are_reset_and_the_others_kept() {
     let (mut client, mut server) = node.connect(&relay).await;
     assert_relays(&mut client, &mut server).await;
 }
+
+#[tokio::test]
+async fn an_idle_connection_makes_way_for_a_client() {
+    let (node, relay) = MockNode::with_relay(&["--max-connections=1"]).await;
+    let mut idle = TcpStream::connect(relay.address()).await.expect("connect");
+    relay.wait_for("connections", 1).await.expect("accepted");
+    let _client = greet(&relay, 7).await;
+    assert_reset(&mut idle).await;
+    node.accept(7).await;
+}

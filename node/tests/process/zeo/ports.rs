@@ -144,7 +144,9 @@ async fn both_ports_use_the_cluster_certificates_without_alpn() {
         .expect("start");
     let certificates = cluster.certificates().expect("the cluster uses TLS");
     // It offers a protocol that the port does not know, which a server with ALPN would refuse.
-    let with_certificate = certificates.operator().expect("a client certificate");
+    let mut with_certificate = (*certificates.user("a").expect("a client certificate")).clone();
+    with_certificate.alpn_protocols = vec![b"unknown".to_vec()];
+    let with_certificate = std::sync::Arc::new(with_certificate);
     let anonymous = certificates.anonymous().expect("a configuration");
     let node = cluster.node(0);
     for address in [node.client_address(), node.read_only_address()] {

@@ -13,8 +13,7 @@ pub(super) const BUFFERS_DIVISOR: u64 = 8;
 /// Queued invalidations get the memory limit divided by this.
 pub(super) const INVALIDATIONS_DIVISOR: u64 = 16;
 
-/// Maximum number of connections per port that are accepted but not yet served. Others wait in the
-/// kernel's accept queue.
+/// The connections that are accepted beyond the server's maximum, until they answer the greeting.
 pub(super) const HANDSHAKES_MAX: usize = 4_096;
 /// The file descriptors that a connection may hold: its socket, and a blob in transfer.
 pub(super) const FILES_PER_CONNECTION: u64 = 2;

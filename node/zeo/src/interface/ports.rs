@@ -4,71 +4,63 @@
 //! refused its connection, but abandons one that accepted it and then failed.
 
 use std::io;
-use std::sync::Arc;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rustls::ServerConnection;
 use socket2::TcpKeepalive;
 use standby_interface::limits::TLS_BUFFER_BYTES;
+use standby_interface::tls::Trust;
 use standby_interface::{
-    ConnectionSlots, Listener, Port, Role, RoleInfo, Stream, TlsSource, limit_unsent,
+    ConnectionSlots, Listener, Port, Role, RoleInfo, Slot, Stream, TlsSource, limit_unsent,
 };
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use super::limits::{
-    ACCEPT_RETRY_MS, CLIENT_DEAD_AFTER_MS, HANDSHAKES_MAX, HOLD_MS, KEEPALIVE_MS,
-    REDIRECT_DELAY_MS, REDIRECT_MS, TLS_HANDSHAKE_MS,
+    ACCEPT_RETRY_MS, CLIENT_DEAD_AFTER_MS, HOLD_MS, KEEPALIVE_MS, REDIRECT_DELAY_MS, REDIRECT_MS,
+    TLS_HANDSHAKE_MS,
 };
 use crate::{Access, Server};
 
+/// The TLS settings of both ports.
+#[derive(Clone)]
+pub(super) struct PortTls {
+    pub config: TlsSource,
+    pub trust: Trust,
+}
+
 /// Hands the connections of one port to the server.
 pub(super) struct Acceptor {
-    server: Server,
-    access: Access,
-    tls: Option<TlsSource>,
-    handshakes: Arc<Semaphore>,
-    /// Shared by both ports.
-    connections: ConnectionSlots,
+    pub server: Server,
+    pub access: Access,
+    pub tls: Option<PortTls>,
+    /// Shared by both ports. A client counts as identified after a certificate, or once it has
+    /// answered the greeting.
+    pub connections: ConnectionSlots,
 }
 
 /// A connection that the server does not count yet.
 struct Accepted {
     stream: Box<dyn Stream>,
     peer: String,
-    tls: Option<TlsSource>,
-    _slot: OwnedSemaphorePermit,
+    tls: Option<PortTls>,
 }
 
 impl Acceptor {
-    pub(super) fn new(
-        server: Server,
-        access: Access,
-        tls: Option<TlsSource>,
-        connections: ConnectionSlots,
-    ) -> Self {
-        Self {
-            server,
-            access,
-            tls,
-            handshakes: Arc::new(Semaphore::new(HANDSHAKES_MAX)),
-            connections,
-        }
-    }
-
     /// Serves connections until the future is dropped.
     pub(super) async fn serve(&self, listener: &Listener) {
-        while let Some((accepted, connection)) = self.accept(listener).await {
+        loop {
+            let (accepted, slot) = self.accept(listener).await;
             let (server, access) = (self.server.clone(), self.access);
             tokio::spawn(async move {
-                let _held = connection;
                 let peer = accepted.peer.clone();
-                if let Some(stream) = accepted.handshake().await {
-                    server.serve_connection(stream, access, peer).await;
+                if let Some(stream) = accepted.handshake(&slot).await {
+                    server.serve_connection(stream, access, peer, &slot).await;
                 }
             });
         }
@@ -114,11 +106,11 @@ impl Acceptor {
     /// client with one address then dials again at once, whereas a refusal or a failed TLS handshake
     /// makes it wait for more than a second.
     async fn redirect(&self, listener: &Listener) {
-        while let Some((accepted, connection)) = self.accept(listener).await {
+        loop {
+            let (accepted, slot) = self.accept(listener).await;
             tokio::spawn(async move {
-                let _held = connection;
                 sleep(Duration::from_millis(REDIRECT_DELAY_MS)).await;
-                if let Some(mut stream) = accepted.handshake().await {
+                if let Some(mut stream) = accepted.handshake(&slot).await {
                     // The connection closes either way.
                     let limit = Duration::from_millis(REDIRECT_DELAY_MS);
                     let _ = timeout(limit, stream.shutdown()).await;
@@ -128,21 +120,17 @@ impl Acceptor {
     }
 
     /// Also returns the slot to hold until the connection closes.
-    async fn accept(&self, listener: &Listener) -> Option<(Accepted, OwnedSemaphorePermit)> {
-        // Connections over a limit wait in the kernel's accept queue.
-        let connection = self.connections.acquire().await?;
-        let slot = Arc::clone(&self.handshakes).acquire_owned().await.ok()?;
+    async fn accept(&self, listener: &Listener) -> (Accepted, Slot) {
         loop {
             match accept_stream(listener).await {
-                Ok((stream, peer)) => {
-                    let tls = self.tls.clone();
+                Ok((stream, address)) => {
                     let accepted = Accepted {
                         stream,
-                        peer,
-                        tls,
-                        _slot: slot,
+                        peer: address.map_or("unix".to_owned(), |address| address.to_string()),
+                        tls: self.tls.clone(),
                     };
-                    return Some((accepted, connection));
+                    let source = address.as_ref().map(SocketAddr::ip);
+                    return (accepted, self.connections.acquire(source).await);
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a client connection");
@@ -155,15 +143,23 @@ impl Acceptor {
 
 impl Accepted {
     /// Completes the TLS handshake, if the port uses TLS.
-    async fn handshake(self) -> Option<Box<dyn Stream>> {
+    async fn handshake(self, slot: &Slot) -> Option<Box<dyn Stream>> {
         let Some(tls) = self.tls else {
             return Some(self.stream);
         };
         let limit = |tls: &mut ServerConnection| tls.set_buffer_limit(Some(TLS_BUFFER_BYTES));
-        let handshake = TlsAcceptor::from(tls()).accept_with(self.stream, limit);
+        let handshake = TlsAcceptor::from((tls.config)()).accept_with(self.stream, limit);
         let peer = self.peer;
-        match timeout(Duration::from_millis(TLS_HANDSHAKE_MS), handshake).await {
-            Ok(Ok(stream)) => return Some(Box::new(stream)),
+        let handshake = timeout(Duration::from_millis(TLS_HANDSHAKE_MS), handshake);
+        match slot.eviction().run_until_cancelled(handshake).await? {
+            Ok(Ok(stream)) => {
+                let (_, session) = stream.get_ref();
+                let Some(chain) = session.peer_certificates().map(<[_]>::to_vec) else {
+                    return Some(Box::new(stream));
+                };
+                slot.identify();
+                return Some(Box::new(tls.trust.guard(stream, chain)));
+            }
             Ok(Err(error)) if is_refused_certificate(&error) => {
                 tracing::warn!(peer, %error, "rejected a client's certificate");
             }
@@ -184,7 +180,7 @@ async fn until(role: &mut watch::Receiver<RoleInfo>, wanted: impl Fn(Role) -> bo
     role.wait_for(|info| wanted(info.role)).await.is_ok()
 }
 
-async fn accept_stream(listener: &Listener) -> io::Result<(Box<dyn Stream>, String)> {
+async fn accept_stream(listener: &Listener) -> io::Result<(Box<dyn Stream>, Option<SocketAddr>)> {
     match listener {
         Listener::Tcp(listener) => {
             let (stream, peer) = listener.accept().await?;
@@ -193,11 +189,11 @@ async fn accept_stream(listener: &Listener) -> io::Result<(Box<dyn Stream>, Stri
                 // A socket that rejects options is about to close anyway.
                 tracing::debug!(%error, "cannot set options on a client socket");
             }
-            Ok((Box::new(stream), peer.to_string()))
+            Ok((Box::new(stream), Some(peer)))
         }
         Listener::Unix(listener) => {
             let (stream, _) = listener.accept().await?;
-            Ok((Box::new(stream), "unix".to_owned()))
+            Ok((Box::new(stream), None))
         }
     }
 }

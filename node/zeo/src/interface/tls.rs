@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustls::ServerConfig;
+use rustls::pki_types::UnixTime;
 use rustls::sign::SingleCertAndKey;
 use standby_interface::tls::{ClientVerifier, PemError, PemFile};
 
@@ -18,8 +19,10 @@ pub(super) fn server_config(
     let chain = PemFile::read("--zeo-tls-cert", certificate)?;
     let key = key.map(|key| PemFile::read("--zeo-tls-key", key));
     let identity = chain.with_key(key.transpose()?.as_ref().unwrap_or(&chain))?;
+    let verifier = ClientVerifier::like_runzeo("--zeo-tls-ca", ca)?;
+    verifier.warn_of_expired_cas(UnixTime::now());
     Ok(ServerConfig::builder()
-        .with_client_cert_verifier(Arc::new(ClientVerifier::like_runzeo("--zeo-tls-ca", ca)?))
+        .with_client_cert_verifier(Arc::new(verifier))
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity))))
 }
 

@@ -237,8 +237,9 @@ impl Node {
         let (client, accepted) = tokio::io::duplex(64 << 10);
         let server = self.server.clone();
         tokio::spawn(async move {
+            let slot = standby_interface::Slots::new(1).acquire(None).await;
             server
-                .serve_connection(accepted, access, "test".to_owned())
+                .serve_connection(accepted, access, "test".to_owned(), &slot)
                 .await;
         });
         client

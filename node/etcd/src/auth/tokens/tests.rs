@@ -20,7 +20,12 @@ fn store() -> AuthStore {
 }
 
 fn node(kind: &TokenKind) -> Tokens {
-    Tokens::new(kind.clone(), Duration::from_secs(10), 1)
+    Tokens::new(
+        kind.clone(),
+        Duration::from_secs(10),
+        1,
+        SiteSecrets::default(),
+    )
 }
 
 fn new_password() -> Change {
@@ -53,7 +58,7 @@ fn a_simple_token_is_valid_on_every_node_of_its_cluster_and_use_extends_it() {
     }
     assert_eq!(other.identify(&store, token, at(37)), INVALID);
     assert_eq!(node(&kind).identify(&store, token, at(10)), INVALID);
-    let restored = Tokens::new(kind, Duration::from_secs(10), 2);
+    let restored = Tokens::new(kind, Duration::from_secs(10), 2, SiteSecrets::default());
     assert_eq!(restored.identify(&store, token, at(0)), INVALID);
 }
 
@@ -157,4 +162,26 @@ fn bad_token_options_name_the_cause() {
         let error = token_kind(flag).unwrap_err();
         assert!(error.contains(cause), "{flag}: {error}");
     }
+}
+
+#[test]
+fn the_replicated_key_alone_signs_no_token_for_a_site() {
+    let store = store();
+    let site = |secrets: &str| {
+        let tokens = node(&TokenKind::Simple);
+        tokens.site_secrets.set(secrets);
+        tokens
+    };
+    let (home, a) = (site("home"), Ok(Caller::named("a")));
+    let token_of = |issuer: &Tokens| issuer.issue(&store, "a", at(0)).unwrap().into_bytes();
+    for outsider in [site("other"), site("")] {
+        assert_eq!(home.identify(&store, &token_of(&outsider), at(1)), INVALID);
+    }
+    let token = token_of(&home);
+    // A node without the secret stands for an earlier release.
+    for peer in [&home, &site("next home"), &site("")] {
+        assert_eq!(peer.identify(&store, &token, at(1)), a);
+    }
+    home.site_secrets.set("next");
+    assert_eq!(home.identify(&store, &token, at(2)), INVALID);
 }

@@ -17,14 +17,12 @@ use tonic::{Code, Status, Streaming};
 
 use super::Parts;
 use super::history::{self, CatchUp};
-use crate::auth::{Access, Permission};
 use crate::call::Call;
-use crate::command::Caller;
 use crate::error::AuthError;
 use crate::limits::WATCH_FRAGMENT_BYTES;
 use crate::pb::etcdserverpb::watch_request::RequestUnion;
 use crate::pb::etcdserverpb::{WatchCreateRequest, WatchRequest};
-use crate::services::guard::Credentials;
+use crate::services::guard::{Credentials, Watcher};
 use crate::watch::{Item, WatchStream};
 
 pub(super) struct Responses {
@@ -35,7 +33,7 @@ pub(super) struct Responses {
     inbound: Option<Streaming<WatchRequest>>,
     who: Credentials,
     /// The user who created the stream's watches.
-    reader: Option<Caller>,
+    watcher: Option<Watcher>,
     catch_up: CatchUp,
     ticker: Interval,
     /// Resolves with the final status.
@@ -64,7 +62,7 @@ impl Responses {
             stream,
             inbound: Some(inbound),
             who,
-            reader: None,
+            watcher: None,
             catch_up: CatchUp::default(),
             ticker,
             end: end.boxed(),
@@ -149,7 +147,7 @@ impl Responses {
     /// replica accepts watches before it has received any user.
     fn may_deliver(&mut self, item: &Item) -> bool {
         let keys = (item.events().iter()).filter_map(|event| Some(&event.kv.as_ref()?.key[..]));
-        (self.parts.guard).may_deliver(&self.who, &mut self.reader, keys)
+        (self.parts.guard).may_deliver(&self.who, &mut self.watcher, keys)
     }
 
     fn create(&mut self, create: &WatchCreateRequest) {
@@ -159,9 +157,12 @@ impl Responses {
         } else {
             &create.key
         };
-        let rule = |access: Access<'_>| access.range(Permission::Read, key, &create.range_end);
-        match self.parts.guard.check(&self.who, rule) {
-            Ok(caller) => self.reader = caller,
+        match self
+            .parts
+            .guard
+            .check_watch(&self.who, key, &create.range_end)
+        {
+            Ok(watcher) => self.watcher = watcher,
             // A negative revision is refused below, which comes first in etcd.
             Err(error) if create.start_revision >= 0 => {
                 return self.stream.reject(error.cancel_reason());

@@ -92,3 +92,37 @@ fn only_zeo_needs_a_revocation_list_of_every_ca() {
     assert_eq!(verify(&etcd, &ca.issue(1, "client", &[])), Ok(()));
     assert!(verify(&zeo, &ca.issue(1, "client", &[])).is_err());
 }
+
+#[test]
+fn a_listed_client_logs_in_but_cannot_issue() {
+    let ca = Ca::new("ca");
+    let client = Ca::from_client("client", ca.issue(7, "client", &[]));
+    for verifier in verifiers(&[&client.own], &[]) {
+        assert_eq!(verify(&verifier, &client.own), Ok(()));
+        assert!(verify(&verifier, &client.issue(8, "root", &[])).is_err());
+    }
+}
+
+#[test]
+fn an_expired_ca_is_named() {
+    let ca = Ca::new("old");
+    let [verifier, _] = verifiers(&[&ca.own, &ca.issue(1, "client", &[])], &[]);
+    assert!(verifier.expired_cas(UnixTime::now()).is_empty());
+    let later = UnixTime::since_unix_epoch(Duration::from_secs(1 << 40));
+    assert_eq!(verifier.expired_cas(later), ["CN=old"]);
+}
+
+#[test]
+fn the_operator_and_the_mirror_are_no_clients() {
+    let (cluster, user) = (Ca::new("cluster"), Ca::new("user"));
+    let file = |ca: &Ca| PemFile::new("--flag", "ca.crt".into(), ca.own.0.clone().into_bytes());
+    let verifier = ClientVerifier::like_etcd(Some(&file(&cluster)), Some(&file(&user)), None, None);
+    let verifier = verifier.unwrap().unwrap();
+    for identity in CONTROL_IDENTITIES {
+        assert!(verify(&verifier, &cluster.issue(1, "a", &[identity])).is_err());
+        // The names mean nothing in a certificate of the user's CA.
+        assert_eq!(verify(&verifier, &user.issue(1, "a", &[identity])), Ok(()));
+    }
+    let client = cluster.issue(1, "a", &["client.standby.dev"]);
+    assert_eq!(verify(&verifier, &client), Ok(()));
+}
