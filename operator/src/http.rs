@@ -15,8 +15,8 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use socket2::{Domain, Socket, Type};
+use standby_slots::Slots;
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
@@ -93,19 +93,18 @@ async fn bind(address: SocketAddr) -> std::io::Result<TcpListener> {
     TcpListener::bind(address).await
 }
 
-/// Accepts a bounded number of concurrent connections; the rest wait in the kernel's backlog.
-/// Keep-alive is off, so that no client can hold a slot that the kubelet's probes need.
+/// Accepts a bounded number of concurrent connections. Keep-alive is off and any connection may be
+/// evicted, so that no client can hold a slot that the kubelet's probes need.
 async fn accept(listener: TcpListener, router: Router) {
-    let slots = Arc::new(Semaphore::new(HTTP_CONNECTIONS_MAX));
+    let slots = Slots::new(HTTP_CONNECTIONS_MAX);
     let service = TowerToHyperService::new(router);
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new())
         .header_read_timeout(ms(HTTP_HEADER_MS))
         .keep_alive(false);
-    // Acquiring fails only on a closed semaphore, and this one is never closed.
-    while let Ok(slot) = slots.clone().acquire_owned().await {
-        let stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
+    loop {
+        let (stream, address) = match listener.accept().await {
+            Ok(accepted) => accepted,
             Err(error) => {
                 warn!(%error, "failed to accept an HTTP connection");
                 tokio::time::sleep(ms(HTTP_ACCEPT_RETRY_MS)).await;
@@ -113,7 +112,8 @@ async fn accept(listener: TcpListener, router: Router) {
             }
         };
         let connection = http.serve_connection(TokioIo::new(stream), service.clone());
-        tokio::spawn(async move {
+        let slot = slots.acquire(Some(address.ip())).await;
+        tokio::spawn(slot.eviction().run_until_cancelled_owned(async move {
             // The timeout also covers clients that never read the response.
             match timeout(ms(HTTP_CONNECTION_MS), connection).await {
                 Ok(Ok(())) => {}
@@ -121,7 +121,7 @@ async fn accept(listener: TcpListener, router: Router) {
                 Err(_) => debug!("HTTP connection timed out"),
             }
             drop(slot);
-        });
+        }));
     }
 }
 

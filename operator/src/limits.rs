@@ -43,6 +43,17 @@ pub const API_QUEUE_TIMEOUT_MS: u64 = 30_000;
 pub const API_CONNECT_MS: u64 = 1_500;
 /// Timeout for one page of a list.
 pub const API_LIST_MS: u64 = 30_000;
+/// The number of objects in one page of a list, which is in memory as a whole.
+pub const API_LIST_PAGE_OBJECTS: u32 = 100;
+
+/// Maximum nesting of an object that is parsed. `serde_json` stops at 128, including the list around it.
+pub const OBJECT_DEPTH_MAX: usize = 64;
+/// Maximum number of objects, lists and scalars in an object that is parsed.
+pub const OBJECT_VALUES_MAX: usize = 32_768;
+/// Maximum size of its JSON.
+pub const OBJECT_BYTES_MAX: usize = 512 << 10;
+/// The number of warnings about such objects that are remembered, so that each is logged once.
+pub const OBJECT_WARNINGS_REMEMBERED: usize = 1_024;
 
 /// Server-side timeout of a watch, after which it is resumed. kube abandons a dead watch 5 s after this.
 pub const WATCH_SECONDS: u32 = 30;
@@ -85,7 +96,7 @@ pub const DONE_QUEUED_MAX: usize = 8;
 pub const CHANGES_QUEUED_MAX: usize = 1_024;
 
 /// Maximum number of concurrent HTTP connections: the kubelet's two probes, and metrics scrapers.
-pub const HTTP_CONNECTIONS_MAX: usize = 64;
+pub const HTTP_CONNECTIONS_MAX: usize = 256;
 /// Timeout for reading the headers of an HTTP request.
 pub const HTTP_HEADER_MS: u64 = 5_000;
 /// Maximum lifetime of an HTTP connection. It equals Prometheus' default scrape timeout.
@@ -100,4 +111,4 @@ pub const WORKERS_MAX: usize = 4;
 pub const SHUTDOWN_MS: u64 = 3_000;
 
 /// HTTP connections that the kernel queues until they are accepted.
-pub const HTTP_BACKLOG: i32 = 128;
+pub const HTTP_BACKLOG: i32 = 1_024;

@@ -50,6 +50,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 fn main() -> anyhow::Result<()> {
     let flags = Flags::parse();
     init_logging(&flags)?;
+    nodes::containment::abort_on_other_panics();
     flags.lease_times().check()?;
     raise_file_limit();
     rustls::crypto::ring::default_provider()

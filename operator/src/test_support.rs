@@ -209,7 +209,10 @@ pub fn storing_context(existing: &[(&str, Value)]) -> (Context, Store) {
 
 /// An object that is labeled as belonging to `cluster`.
 pub fn labeled(cluster: &str) -> Value {
-    json!({"metadata": {"labels": {names::LABEL_CLUSTER: cluster}}})
+    json!({"metadata": {"labels": {
+        names::LABEL_CLUSTER: cluster,
+        "app.kubernetes.io/managed-by": names::MANAGED_BY,
+    }}})
 }
 
 /// The keys of the stored objects.

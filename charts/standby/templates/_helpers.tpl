@@ -99,7 +99,7 @@ annotations:
 # Publish the nodes' names to kube-dns, which does not read EndpointSlices.
 - apiGroups: [""]
   resources: [endpoints]
-  verbs: [create, patch, delete]
+  verbs: [get, create, patch, delete]
 # OpenShift only: publish pod addresses.
 - apiGroups: [""]
   resources: [endpoints/restricted]

@@ -29,7 +29,11 @@ use crate::wire::{Counts, MeteredStream, count};
 struct Shared {
     cluster: Mutex<Cluster>,
     changed: watch::Sender<u64>,
+    falsifier: Option<Falsifier>,
 }
+
+/// Changes a report just before it is sent.
+pub type Falsifier = Arc<dyn Fn(&mut v1::Report) + Send + Sync>;
 
 impl Shared {
     fn cluster(&self) -> MutexGuard<'_, Cluster> {
@@ -55,9 +59,15 @@ pub struct Fleet {
     clusters: HashMap<String, Arc<Shared>>,
     endpoints: HashMap<(String, String), Endpoint>,
     counts: Arc<Counts>,
+    falsifiers: HashMap<String, Falsifier>,
 }
 
 impl Fleet {
+    /// Makes the nodes of `cluster`, which has none yet, send wrong reports.
+    pub fn falsify(&mut self, cluster: String, falsifier: Falsifier) {
+        self.falsifiers.insert(cluster, falsifier);
+    }
+
     /// Executes a command.
     pub async fn execute(&mut self, command: Command) -> Answer {
         let done = match command {
@@ -75,10 +85,12 @@ impl Fleet {
     async fn add(&mut self, member: Member) -> Result<()> {
         let tls = TlsAcceptor::from(Arc::new(identity(&member)?));
         let key = (member.name.cluster.clone(), member.name.pod.clone());
+        let falsifier = self.falsifiers.remove(&member.name.cluster);
         let shared = self.clusters.entry(member.name.cluster).or_insert_with(|| {
             Arc::new(Shared {
                 cluster: Mutex::default(),
                 changed: watch::Sender::new(0),
+                falsifier,
             })
         });
         let id = NodeId::new(member.name.pod, member.volume);
@@ -245,7 +257,12 @@ impl ControlPort {
 
     fn send_report(&self, operator: &mut Operator, report: &v1::Report) -> Result<()> {
         count(&self.counts.reports);
-        Ok(operator.send(report)?)
+        let Some(falsify) = &self.shared.falsifier else {
+            return Ok(operator.send(report)?);
+        };
+        let mut wrong = report.clone();
+        falsify(&mut wrong);
+        Ok(operator.send(&wrong)?)
     }
 
     fn execute(&self, command: v1::Order) -> Result<()> {

@@ -47,6 +47,19 @@ pub const ANNOTATION_RENEW_AT: &str = "standby.dev/renew-at";
 pub const ANNOTATION_ROTATE_CA: &str = "standby.dev/rotate-ca";
 /// CA Secret annotation: since when every certificate has been consistent with this CA (RFC 3339).
 pub const ANNOTATION_CA_SETTLED: &str = "standby.dev/ca-settled-at";
+/// CA Secret annotation: the administrator sets it to `true` to let a new cluster use a CA that the
+/// operator did not create.
+pub const ANNOTATION_USE_CA: &str = "standby.dev/use-ca";
+/// CA Secret annotation: the value of [`ANNOTATION_REVOKE_CERTIFICATES`] that was last acted on.
+pub const ANNOTATION_REVOCATION_STARTED: &str = "standby.dev/revocation-started";
+/// CA Secret annotation: the value of [`ANNOTATION_REVOKE_CERTIFICATES`] whose CA was last dropped.
+pub const ANNOTATION_REVOCATION_FINISHED: &str = "standby.dev/revocation-finished";
+/// Pod annotation: when a revocation last changed the pod's certificates. The change makes the kubelet
+/// update their files at once.
+pub const ANNOTATION_CERTIFICATES_CHANGED: &str = "standby.dev/certificates-changed-at";
+/// Request: replace the cluster's CAs within minutes, and so withdraw every certificate that they have
+/// issued. Each new value, such as the current time, does that once.
+pub const ANNOTATION_REVOKE_CERTIFICATES: &str = "standby.dev/revoke-certificates";
 /// Request, `<pod>@<epoch>`: promote this node after a failure in `failover.mode: Manual`. Void in
 /// any other epoch.
 pub const ANNOTATION_PROMOTE: &str = "standby.dev/promote";

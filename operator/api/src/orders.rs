@@ -4,7 +4,7 @@
 use crate::{backup, migration, names, site};
 
 /// The requests that act within one site. [`all`] adds those for a site as a whole, for backups,
-/// for scrubs and for a cutover.
+/// for certificates, for scrubs and for a cutover.
 pub const ALL: [&str; 7] = [
     names::ANNOTATION_ACCEPT_DATA_LOSS,
     names::ANNOTATION_ACCEPT_RECOVERY,
@@ -26,7 +26,11 @@ const BACKUP: [&str; 2] = [backup::ANNOTATION_BACKUP, backup::ANNOTATION_VERIFY_
 
 /// Every request annotation, in alphabetical order.
 pub fn all() -> impl Iterator<Item = &'static str> {
-    let others = [names::ANNOTATION_SCRUB, migration::ANNOTATION_CUTOVER];
+    let others = [
+        names::ANNOTATION_REVOKE_CERTIFICATES,
+        names::ANNOTATION_SCRUB,
+        migration::ANNOTATION_CUTOVER,
+    ];
     let mut all = [&ALL[..], &SITE, &BACKUP, &others].concat();
     all.sort_unstable();
     all.into_iter()

@@ -119,6 +119,8 @@ pub const API_RESPONSIVE_MS: u64 = 500;
 pub const API_CHECK_VALID_MS: u64 = 1_000;
 /// How long a pod may be terminating on an unreachable host before it is force-deleted.
 pub const POD_TERMINATING_MAX_MS: u64 = 60_000;
+/// How long another controller's finalizer may hold a deleted pod or PVC before the cluster is stalled.
+pub const FINALIZER_STALLS_AFTER_MS: u64 = 60_000;
 /// Maximum interval between reconciles when nothing changes.
 pub const REPLAN_MAX_MS: u64 = 15_000;
 /// Minimum delay of a timed requeue.

@@ -1,8 +1,10 @@
 //! Converts a node's report from its protobuf form to the core's type.
 
+mod bounds;
+
 use jiff::Timestamp;
 use standby_control::{ConvertError, v1};
-use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
+use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View, ViewError};
 use standby_operator_core::model::{
     Capabilities, CpuPressure, FeedFailure, FeedReport, FeedState, KvHash, LinkLoss, LinkState,
     NodeReport, NodeRole, Peer, Pressure, PrimaryLink, ScrubFinding, ScrubPass, ScrubReport,
@@ -18,6 +20,12 @@ pub enum ReportError {
     /// A field is invalid.
     #[error("report: {0}")]
     Part(#[from] ConvertError),
+    /// A field is beyond what any node reports.
+    #[error("report: {0} is too large")]
+    TooLarge(&'static str),
+    /// The node's view is one that no operator records.
+    #[error("report: the view breaks a rule: {0}")]
+    View(#[from] ViewError),
 }
 
 /// Converts a report that was received at `at` from the pod with UID `pod_uid`.
@@ -26,6 +34,10 @@ pub fn report(
     pod_uid: &str,
     at: Micros,
 ) -> Result<NodeReport, ReportError> {
+    bounds::check(&report)?;
+    bounds::cap_amounts(&mut report);
+    let view = report.view.take().map(View::try_from).transpose()?;
+    view.as_ref().map(View::check).transpose()?;
     let role = match report.role() {
         v1::Role::Unspecified => NodeRole::Unassigned,
         v1::Role::Follower => NodeRole::Follower,
@@ -42,10 +54,7 @@ pub fn report(
         run: report.run,
         role,
         // Match the recorded form, which keeps data loss in an annotation and not in the view.
-        view: report
-            .view
-            .map(|view| View::try_from(view).map(View::without_loss))
-            .transpose()?,
+        view: view.map(View::without_loss),
         last: Position::new(Epoch(report.log_last_epoch), Index(report.log_last_index)),
         durable: Index(report.durable_index),
         commit: Index(report.commit_index),

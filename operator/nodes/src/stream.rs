@@ -1,6 +1,7 @@
 //! The heartbeat stream to one node: the I/O around the core's [`Session`] and [`NodeLink`].
 
 mod connection;
+mod pacing;
 mod task;
 #[cfg(test)]
 mod tests;
@@ -23,8 +24,10 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{Instrument, debug, info, info_span, warn};
 
+use self::pacing::Pacing;
 pub use self::task::{TaskReport, TaskStream};
 use crate::clock::{Clock, duration, ms};
+use crate::containment::{Panic, contain};
 use crate::convert;
 use crate::tls::{IdentityError, OperatorTls};
 
@@ -99,6 +102,7 @@ impl NodeStream {
             session: Session::new(heartbeat),
             link: link.clone(),
             commands: receiver,
+            pacing: Pacing::default(),
         };
         let stop = CancellationToken::new();
         let stopped = stop.clone();
@@ -184,6 +188,7 @@ struct Task {
     session: Session,
     link: Arc<Mutex<NodeLink>>,
     commands: watch::Receiver<Commands>,
+    pacing: Pacing,
 }
 
 impl Task {
@@ -191,7 +196,10 @@ impl Task {
         // A repeated error is logged once, not on every attempt.
         let mut last_error = String::new();
         while let Some(tls) = self.identity().await {
-            match self.connect(&tls).await {
+            match contain(self.connect(&tls))
+                .await
+                .unwrap_or_else(|panic| Err(panic.into()))
+            {
                 Ok(()) => debug!("the session was closed"),
                 Err(error) => {
                     let message = error.to_string();
@@ -241,6 +249,7 @@ impl Task {
             tokio::select! {
                 report = node.recv() => {
                     let Some(report) = report? else { return Ok(()) };
+                    self.pacing.charge(&report).await;
                     self.on_report(report)?;
                 }
                 changed = self.commands.changed() => {
@@ -313,6 +322,8 @@ enum SessionError {
     Session(#[from] session::SessionError),
     #[error("{0}")]
     Report(#[from] convert::ReportError),
+    #[error("internal error: {0}")]
+    Panic(#[from] Panic),
     #[error("timed out")]
     Timeout,
 }

@@ -1,10 +1,11 @@
 //! Runs one actor per cluster, and wakes actors when their objects or this replica's role change.
 //! The loop makes no API calls itself, because a slow call would delay all wake-ups.
 
-use std::collections::HashMap;
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use standby_operator_core::reconciler::limits::RETRY_MAX_MS;
+use standby_operator_core::status::after_internal_error;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -13,11 +14,12 @@ use tracing::{error, warn};
 
 use crate::context::Context;
 use crate::controller::actor::Actor;
-use crate::controller::apply::finalizers;
+use crate::controller::apply::{finalizers, status};
 use crate::k8s::cache::Change;
 use crate::key::Key;
 use crate::leader::leadership::Role;
 use crate::limits::ms;
+use crate::nodes::containment::contain;
 
 /// Runs the actors until `stop` is canceled.
 pub async fn run(context: Arc<Context>, stop: CancellationToken) {
@@ -58,7 +60,7 @@ struct Actors {
     context: Arc<Context>,
     stop: CancellationToken,
     running: JoinSet<Key>,
-    known: HashMap<Key, tokio::task::AbortHandle>,
+    known: HashSet<Key>,
     /// The background task that releases orphaned views. At most one runs at a time.
     releasing: Option<AbortOnDropHandle<()>>,
 }
@@ -69,7 +71,7 @@ impl Actors {
             context,
             stop,
             running: JoinSet::new(),
-            known: HashMap::new(),
+            known: HashSet::new(),
             releasing: None,
         }
     }
@@ -105,7 +107,7 @@ impl Actors {
             return;
         }
         let mut orphans = self.context.caches.terminating_views();
-        orphans.retain(|key| !self.known.contains_key(key));
+        orphans.retain(|key| !self.known.contains(key));
         self.releasing = (!orphans.is_empty()).then(|| {
             let task = release_all(self.context.clone(), orphans);
             AbortOnDropHandle::new(tokio::spawn(task))
@@ -113,7 +115,7 @@ impl Actors {
     }
 
     fn changed(&mut self, key: Key) {
-        if self.known.contains_key(&key) {
+        if self.known.contains(&key) {
             self.context.wakers.wake(&key);
         } else if self.context.caches.cluster(&key).is_some() {
             self.start(key);
@@ -121,37 +123,61 @@ impl Actors {
     }
 
     fn start(&mut self, key: Key) {
-        if self.known.contains_key(&key) {
+        if !self.known.insert(key.clone()) {
             return;
         }
         let actor = Box::new(Actor::new(self.context.clone(), key.clone()));
-        let (stop, finished_key) = (self.stop.clone(), key.clone());
-        let handle = self.running.spawn(async move {
-            actor.run(stop).await;
-            finished_key
+        let (context, stop) = (self.context.clone(), self.stop.clone());
+        self.running.spawn(async move {
+            supervise(&context, &key, Box::pin(actor.run(stop.clone())), &stop).await;
+            key
         });
-        self.known.insert(key, handle);
     }
 
     fn finished(&mut self, finished: Result<Key, tokio::task::JoinError>) {
-        match finished {
-            Ok(key) => {
-                self.known.remove(&key);
-                self.context.wakers.forget(&key);
-                self.context.reachability.forget(&key);
-                // A new resource with the same name may exist by now.
-                if !self.stop.is_cancelled() && self.context.caches.cluster(&key).is_some() {
-                    self.start(key);
-                }
-            }
-            Err(failure) => {
-                // A panic means a broken invariant. Release builds abort, and another replica takes
-                // over.
-                error!(%failure, "a cluster's actor failed");
-                self.known.retain(|_, handle| !handle.is_finished());
-            }
+        // Actors are canceled only together with this loop, and their panics are contained.
+        let Ok(key) = finished else { return };
+        self.known.remove(&key);
+        self.context.wakers.forget(&key);
+        self.context.reachability.forget(&key);
+        if self.context.caches.cluster(&key).is_none() {
+            self.context.metrics.forget(&key);
+        } else if !self.stop.is_cancelled() {
+            // The actor has panicked, or a new resource has taken the name.
+            self.start(key);
         }
     }
+}
+
+/// Runs an actor. A panic means a broken invariant, so the cluster is marked as stalled, and rests
+/// before a new actor starts from what the API server and the nodes know.
+async fn supervise(
+    context: &Context,
+    key: &Key,
+    actor: impl Future<Output = ()>,
+    stop: &CancellationToken,
+) {
+    let Err(panic) = contain(actor).await else {
+        return;
+    };
+    error!(namespace = %key.namespace, cluster = %key.name, %panic, "restarting a cluster's actor");
+    context.leadership.set_silent_host(key, None);
+    context.reachability.forget(key);
+    if context.leadership.role() == Role::Leader
+        && let Some(Ok(resource)) = context.caches.cluster(key)
+    {
+        let stalled = after_internal_error(&resource, &panic.0, context.clock.moment().wall);
+        let report = async {
+            context.metrics.record_status(key, &stalled);
+            status::write(context, key, &stalled).await
+        };
+        // The stored status may be what caused the panic.
+        if let Ok(Err(error)) = contain(Box::pin(report)).await {
+            warn!(%error, "cannot mark the cluster as stalled");
+        }
+    }
+    stop.run_until_cancelled(tokio::time::sleep(ms(RETRY_MAX_MS)))
+        .await;
 }
 
 #[cfg(test)]

@@ -4,7 +4,6 @@ use axum::http::Request;
 use http_body_util::BodyExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::Instant;
 use tower::ServiceExt;
 
 async fn get_path(router: Router, path: &str) -> (StatusCode, String) {
@@ -55,22 +54,22 @@ async fn silent_connection_is_closed() {
     assert!(closed.is_ok(), "the connection is still open");
 }
 
-#[tokio::test(start_paused = true)]
-async fn concurrent_connections_are_limited() {
-    let started = Instant::now();
-    let (address, _silent) = serving(HTTP_CONNECTIONS_MAX).await;
-    let mut one_more = TcpStream::connect(address).await.expect("connected");
+#[tokio::test]
+async fn a_probe_evicts_the_oldest_idle_connection() {
+    let (address, mut silent) = serving(HTTP_CONNECTIONS_MAX).await;
+    let mut probe = TcpStream::connect(address).await.expect("connected");
     let request = b"GET /healthz HTTP/1.1\r\nhost: a\r\n\r\n";
-    one_more.write_all(request).await.expect("sent");
+    probe.write_all(request).await.expect("sent");
     let mut received = String::new();
-    let response = one_more.read_to_string(&mut received);
-    timeout(ms(HTTP_CONNECTION_MS * 2), response)
+    probe
+        .read_to_string(&mut received)
         .await
-        .expect("in time")
         .expect("a response");
     assert!(received.starts_with("HTTP/1.1 200"), "{received}");
-    let waited = started.elapsed();
-    assert!(waited >= ms(HTTP_HEADER_MS), "served after {waited:?}");
+    assert_eq!(silent[0].read(&mut [0]).await.expect("closed"), 0);
+    // Had the probe waited for the timeout, the others would be closed too.
+    let newest = silent.last().expect("a connection").try_read(&mut [0]);
+    assert_eq!(newest.unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
 }
 
 #[tokio::test]

@@ -202,8 +202,22 @@ where
     call_api(policy, what, Box::pin(response)).await
 }
 
+/// What an apply does with fields that another client has set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnConflict {
+    /// Take them over. Only for an object that is known to be the cluster's.
+    Overwrite,
+    /// Fail, because an object that was expected to be absent would be another's.
+    Fail,
+}
+
 /// Applies the complete desired state of an object with server-side apply.
-pub async fn apply<K>(client: &Client, object: &K, policy: CallPolicy) -> Result<K, ApiError>
+pub async fn apply<K>(
+    client: &Client,
+    object: &K,
+    on_conflict: OnConflict,
+    policy: CallPolicy,
+) -> Result<K, ApiError>
 where
     K: Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()>
         + Serialize
@@ -214,7 +228,8 @@ where
     let namespace = object.namespace().unwrap_or_default();
     let name = object.name_any();
     let api: Api<K> = Api::namespaced(client.clone(), &namespace);
-    let params = PatchParams::apply(MANAGER).force();
+    let mut params = PatchParams::apply(MANAGER);
+    params.force = on_conflict == OnConflict::Overwrite;
     let what = format!("apply {} {name}", K::kind(&()));
     let patch = Patch::Apply(object);
     call_hedged(policy, what, || api.patch(&name, &params, &patch)).await

@@ -1,8 +1,10 @@
 //! Kubernetes API clients. Each kind of traffic has its own connections, so that none can block
 //! another.
 
+use kube::client::ClientBuilder;
 use kube::{Client, Config};
 
+use super::sanitize;
 use crate::limits::{API_CONNECT_MS, WATCH_READ_TIMEOUT_MS, ms};
 
 /// One client per kind of traffic.
@@ -22,17 +24,21 @@ impl Clients {
         // Callers do their own retries and must see errors at once. kube's retries can delay an
         // error by minutes.
         config.default_retry = false;
-        let calls = Client::try_from(config.clone())?;
-        let election = Client::try_from(config.clone())?;
+        let calls = client(config.clone())?;
+        let election = client(config.clone())?;
         config.read_timeout = Some(ms(WATCH_READ_TIMEOUT_MS));
         // Measure the read timeout from the request, not from the connection's last use.
         config.reset_reader_on_write = true;
         Ok(Self {
             calls,
-            watches: Client::try_from(config)?,
+            watches: client(config)?,
             election,
         })
     }
+}
+
+fn client(config: Config) -> kube::Result<Client> {
+    ClientBuilder::try_from(config).map(sanitize::client)
 }
 
 #[cfg(test)]

@@ -5,3 +5,4 @@ pub mod call;
 pub mod clients;
 pub mod host;
 pub mod priority_limiter;
+pub mod sanitize;

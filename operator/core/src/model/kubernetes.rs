@@ -112,6 +112,27 @@ impl PodFacts {
     }
 }
 
+/// A deleted pod or PVC that waits for finalizers of other controllers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HeldByFinalizers {
+    /// `pod` or `PVC`.
+    pub kind: &'static str,
+    /// The finalizers, separated by commas.
+    pub finalizers: String,
+    /// When this operator first saw that.
+    pub since: Micros,
+}
+
+impl std::fmt::Display for HeldByFinalizers {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (kind, finalizers) = (self.kind, &self.finalizers);
+        write!(
+            f,
+            "its {kind} is being deleted, and waits for the finalizer {finalizers}"
+        )
+    }
+}
+
 /// The state of a PVC.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[allow(clippy::struct_excessive_bools, reason = "independent flags")]

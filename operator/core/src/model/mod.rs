@@ -27,7 +27,7 @@ pub use event::Event;
 pub use feed::{
     FEATURE_FEED, FeedFailure, FeedReport, FeedState, SiteSubscriber, Subscription, Superseded,
 };
-pub use kubernetes::{Container, HostFacts, PodFacts, PvcFacts};
+pub use kubernetes::{Container, HeldByFinalizers, HostFacts, PodFacts, PvcFacts};
 pub use mirror::{MirrorAnswer, MirrorConfig, MirrorGoal, MirrorReport};
 pub use moment::Moment;
 pub use observation::{Colocation, NodeFacts, Observation, Recorded, Stream, role_in};

@@ -49,6 +49,8 @@ pub struct NodeFacts {
     pub pvc_created_for_cluster: bool,
     /// The pod, or the PVC if there is no pod, was created for a node that never takes over.
     pub never_promoted: bool,
+    /// What keeps the deleted pod, or else the deleted PVC, from going away.
+    pub held: Option<super::HeldByFinalizers>,
     /// The pod's host.
     pub host: HostFacts,
     /// The control stream to the node.

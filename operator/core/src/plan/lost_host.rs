@@ -154,7 +154,11 @@ impl Planner<'_> {
     /// A process that is blocked on its disk cannot be killed, and no other process can use the
     /// volume meanwhile.
     pub(super) fn warn_pod_stuck_terminating(&mut self, name: &str, pod: &PodFacts, since: Micros) {
-        if self.wait_since(since, limits::POD_STUCK_MS)
+        // A pod whose process has ended can only be waiting for a finalizer, which the status names.
+        let facts = self.ctx.observation.any_node(name);
+        if pod.is_terminated() && facts.is_some_and(|facts| facts.held.is_some()) {
+            self.wait_since(since, limits::FINALIZER_STALLS_AFTER_MS);
+        } else if self.wait_since(since, limits::POD_STUCK_MS)
             && let Some(host) = &pod.host
         {
             let message = format!(

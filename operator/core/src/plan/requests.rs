@@ -9,7 +9,7 @@ use crate::model::{Observation, PhaseExt};
 use crate::rules::switchover::{self, Readiness};
 use crate::rules::{Context, candidates, data_loss};
 use crate::spec::requests::{DataLossApproval, NodeRequest, RecoveryApproval};
-use crate::tracker::Tracker;
+use crate::tracker::{Tracker, Writer};
 
 /// The outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,9 +106,26 @@ fn verdict(ctx: Context<'_>, situation: &Situation, name: &str) -> Option<Verdic
         }
         "fence" => fence(observation),
         "restart" => restart(observation),
+        "revoke-certificates" => revocation(ctx),
         "paused" if requests.paused => done("the operator changes nothing"),
         _ => super::site::verdict(observation, situation, name)?,
     })
+}
+
+fn revocation(ctx: Context<'_>) -> Verdict {
+    let requests = &ctx.observation.cluster.requests;
+    if ctx.tracker.finished_revocation == requests.revoke_certificates {
+        done("no Secret trusts the earlier CAs any more")
+    } else if requests.paused {
+        accepted("waiting: the cluster is paused")
+    } else if let Some(refusal) = ctx.tracker.refusals.get(Writer::Objects) {
+        accepted(format!(
+            "the CAs are being replaced, but: {}",
+            refusal.message
+        ))
+    } else {
+        accepted("the CAs are being replaced")
+    }
 }
 
 /// The verdict for a request that names an epoch other than the recorded one.

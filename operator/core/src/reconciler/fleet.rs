@@ -3,6 +3,11 @@
 //! One cluster of the lowest wave goes first. Once it has stayed `Ready` for the soak time, a limited
 //! number go at once, wave by wave. The decision needs only the resources, so a new leader continues
 //! where the last one stopped.
+//!
+//! A tenant can make its own clusters fail on any image. So the failures of one namespace hold up only
+//! that namespace, and it takes a second one to stop the upgrade for all.
+
+use std::collections::BTreeSet;
 
 use standby_api::v1alpha1::{StandbyCluster, UpgradeState};
 
@@ -49,6 +54,19 @@ impl Standing {
             state,
         })
     }
+
+    fn namespace(&self) -> &str {
+        self.name.split('/').next().unwrap_or_default()
+    }
+
+    /// How the status of `reader` may refer to this cluster. Tenants do not learn each other's names.
+    fn name_for(&self, reader: &Self) -> &str {
+        if self.namespace() == reader.namespace() {
+            &self.name
+        } else {
+            "a cluster in another namespace"
+        }
+    }
 }
 
 /// Checks that the waiting cluster `name` may start. `fleet` includes it. The error says what it waits
@@ -57,23 +75,31 @@ pub fn admit(name: &str, fleet: &[Standing], settings: &Settings) -> Result<(), 
     use UpgradeState::{Complete, Soaking, Stopped, Updating, Waiting};
     let own = fleet.iter().find(|it| it.name == name);
     let own = own.ok_or("waiting for its status to be written")?;
+    let stopped_clusters = fleet.iter().filter(|other| other.state == Stopped);
+    let failing: BTreeSet<&str> = stopped_clusters.map(Standing::namespace).collect();
+    let is_set_aside = |other: &Standing| {
+        failing.len() == 1
+            && failing.contains(other.namespace())
+            && other.namespace() != own.namespace()
+            && matches!(other.state, Stopped | Waiting)
+    };
     let others = |states: &'static [UpgradeState]| {
-        let all = fleet.iter();
-        all.filter(move |it| it.name != name && states.contains(&it.state))
+        let all = fleet.iter().filter(|other| !is_set_aside(other));
+        all.filter(move |other| other.name != name && states.contains(&other.state))
     };
     let ahead = || others(&[Waiting]).filter(|it| *it < own);
     let stopped = |it: &Standing| {
         format!(
             "the upgrade of {} has stopped: correct the node image, or set spec.image to take a \
              cluster out of the upgrade",
-            it.name
+            it.name_for(own)
         )
     };
     if others(&[Complete]).next().is_none() {
         let first = others(&[Updating, Stopped, Soaking]).min();
         return match first.or_else(|| ahead().min()) {
             Some(first) if first.state == Stopped => Err(stopped(first)),
-            Some(first) => Err(format!("{} tries the image first", first.name)),
+            Some(first) => Err(format!("{} tries the image first", first.name_for(own))),
             None => Ok(()),
         };
     }
@@ -98,3 +124,6 @@ pub fn admit(name: &str, fleet: &[Standing], settings: &Settings) -> Result<(), 
             )),
     }
 }
+
+#[cfg(test)]
+mod tests;

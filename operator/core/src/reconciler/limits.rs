@@ -42,6 +42,8 @@ pub const REAPPLY_INTERVAL_MS: u64 = 600_000;
 pub const REAPPLY_BACKOFF_DIVISOR: u64 = 10;
 /// Minimum time between applies while another writer keeps modifying a Service, to avoid a hot loop.
 pub const REAPPLY_DRIFT_MIN_MS: u64 = 5_000;
+/// Interval between applies while certificates are being revoked. Each takes at most one step.
+pub const REAPPLY_REVOKING_MS: u64 = 3_000;
 /// How long the caches may lag behind an executed action. The action is not repeated within this time.
 pub const CACHE_LAG_MS: u64 = 1_000;
 /// Requeue interval while background work is deferred in favor of a failover.

@@ -269,6 +269,11 @@ impl Reconciler {
         &mut self.tracker.refusals
     }
 
+    /// Records that no certificate from before the revocation `request` is trusted any more.
+    pub fn on_revocation_finished(&mut self, request: String) {
+        self.tracker.finished_revocation = Some(request);
+    }
+
     /// The cluster's own lane of background work. The driver reports to it when a batch starts and finishes.
     pub fn background(&mut self) -> &mut BackgroundWork {
         &mut self.background

@@ -8,6 +8,7 @@ use standby_core::ClusterId;
 use super::pod_specs::PodSpecs;
 use crate::model::{Action, Observation};
 use crate::plan::Plan;
+use crate::spec::requests::Requests;
 use crate::spec::sites::Role;
 use crate::spec::validate::{
     Invalid, InvalidCluster, Settings, ValidatedCluster, validate, validate_for_failover,
@@ -76,7 +77,8 @@ impl ActiveSpec {
         };
         let validated = validate(resource, context.settings, id);
         match validated.and_then(|cluster| check_names(cluster, context)) {
-            Ok(cluster) => {
+            Ok(mut cluster) => {
+                cluster.certificates.revocation = requested_revocation(resource);
                 (self.error, self.partial) = (None, false);
                 if self.validated.as_ref() != Some(&cluster) {
                     self.validated = Some(cluster);
@@ -166,6 +168,14 @@ impl ActiveSpec {
             valid.protected = true;
             self.derive();
         }
+        // A leak does not wait for the spec to be corrected.
+        let revocation = requested_revocation(resource);
+        if let Some(valid) = &mut self.validated
+            && valid.certificates.revocation != revocation
+        {
+            valid.certificates.revocation = revocation;
+            self.derive();
+        }
         let consequence = if self.partial {
             "until this is fixed, the operator only fails over and recreates missing pods"
         } else {
@@ -178,6 +188,10 @@ impl ActiveSpec {
     pub(super) fn suffices_for(&self, action: &Action, observation: &Observation) -> bool {
         !self.partial || (!self.undecodable && action.restarts_existing_node(observation))
     }
+}
+
+fn requested_revocation(resource: &StandbyCluster) -> Option<String> {
+    Requests::read(resource.metadata.annotations.as_ref()?).revoke_certificates
 }
 
 /// Group `eu` of cluster `db` would have the same pods and Service as a cluster named `db-eu`.

@@ -4,6 +4,9 @@
 //! the new CA while still trusting the old one; drop the old CA. Each phase starts only after all
 //! certificates have matched the previous phase for long enough that every process has reloaded
 //! them.
+//!
+//! A revocation takes the same steps a minute apart instead of a week. The CA's Secret records which
+//! request it has started and finished, so a new leader continues it, and none is executed twice.
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::ByteString;
@@ -12,9 +15,12 @@ use serde_json::{Value, json};
 use standby_api::names;
 
 use super::limits;
-use super::pki::{Authority, PkiError, can_reissue, renewal_time, secret_text, write_times};
+use super::pki::{
+    Authority, PkiError, can_reissue, renewal_time, secret_text, site_secret, write_times,
+};
 use super::secret_keys::{
-    KEY_CA_NEXT, KEY_CA_NEXT_PRIVATE, KEY_CA_OLD, KEY_CERTIFICATE, KEY_PRIVATE,
+    KEY_CA_NEXT, KEY_CA_NEXT_PRIVATE, KEY_CA_OLD, KEY_CA_OLD_SITE_SECRET, KEY_CERTIFICATE,
+    KEY_PRIVATE,
 };
 
 /// A step of a CA rotation.
@@ -57,6 +63,15 @@ pub fn due(secret: &Secret, now: Timestamp) -> Option<Step> {
     };
     let overlap = SignedDuration::from_hours(limits::CA_OVERLAP_DAYS * 24);
     let has_passed = |overlap| since.checked_add(overlap).is_ok_and(|until| now >= until);
+    if is_revoking(secret) {
+        let step = if next.is_some() {
+            Step::Switch
+        } else {
+            Step::Drop
+        };
+        let overlap = SignedDuration::from_secs(limits::REVOCATION_OVERLAP_SECONDS);
+        return has_passed(overlap).then_some(step);
+    }
     let reload = SignedDuration::from_mins(limits::EXPIRED_CA_OVERLAP_MINUTES);
     match next {
         // Applications that check the CA's dates cannot connect until the switch.
@@ -64,6 +79,61 @@ pub fn due(secret: &Secret, now: Timestamp) -> Option<Step> {
         Some(_) => has_passed(overlap).then_some(Step::Switch),
         None => has_passed(overlap).then_some(Step::Drop),
     }
+}
+
+/// Whether a revocation has started, and its CA is still trusted.
+#[must_use]
+pub fn is_revoking(secret: &Secret) -> bool {
+    let started = annotation(secret, names::ANNOTATION_REVOCATION_STARTED);
+    started.is_some() && started != annotation(secret, names::ANNOTATION_REVOCATION_FINISHED)
+}
+
+/// The value of the last request for a revocation that was started on this CA.
+#[must_use]
+pub fn last_revocation(secret: &Secret) -> Option<&String> {
+    annotation(secret, names::ANNOTATION_REVOCATION_STARTED)
+}
+
+/// Builds the merge patch that starts the revocation `request`. It discards the next CA of a rotation
+/// in progress, whose key may have leaked too.
+///
+/// # Errors
+/// If a CA cannot be generated.
+pub fn start_revocation(
+    secret: &Secret,
+    request: &str,
+    cluster: &str,
+    namespace: &str,
+    now: Timestamp,
+) -> Result<Value, PkiError> {
+    let mut patch = patch(secret, Step::Introduce, cluster, namespace, now)?;
+    let annotations = &mut patch["metadata"]["annotations"];
+    annotations[names::ANNOTATION_REVOCATION_STARTED] = json!(request);
+    annotations[names::ANNOTATION_REVOCATION_FINISHED] = Value::Null;
+    Ok(patch)
+}
+
+/// Builds the merge patch that replaces a CA at once for the revocation `request`. The feed CA needs
+/// no overlap, because no write waits for the feed.
+#[must_use]
+pub fn replace(secret: &Secret, request: &str, successor: &Authority) -> Value {
+    json!({
+        "metadata": {
+            "resourceVersion": secret.metadata.resource_version,
+            "annotations": {
+                names::ANNOTATION_REVOCATION_STARTED: request,
+                names::ANNOTATION_REVOCATION_FINISHED: request,
+            },
+        },
+        "data": {
+            KEY_CERTIFICATE: bytes(successor.certificate_pem()),
+            KEY_PRIVATE: bytes(successor.key_pem()),
+        },
+    })
+}
+
+fn bytes(text: &str) -> Value {
+    json!(ByteString(text.as_bytes().to_vec()))
 }
 
 /// Whether the issuing CA has expired. The local clock may be ahead, so the API server's last write,
@@ -87,7 +157,6 @@ pub fn patch(
     namespace: &str,
     now: Timestamp,
 ) -> Result<Value, PkiError> {
-    let bytes = |text: &str| json!(ByteString(text.as_bytes().to_vec()));
     let required = |key: &'static str| {
         secret_text(secret, key).ok_or(PkiError::Missing {
             secret: secret.metadata.name.clone().unwrap_or_default(),
@@ -112,10 +181,14 @@ pub fn patch(
             KEY_CERTIFICATE: bytes(&required(KEY_CA_NEXT)?),
             KEY_PRIVATE: bytes(&required(KEY_CA_NEXT_PRIVATE)?),
             KEY_CA_OLD: bytes(&required(KEY_CERTIFICATE)?),
+            KEY_CA_OLD_SITE_SECRET: bytes(&site_secret(&required(KEY_PRIVATE)?)),
             KEY_CA_NEXT: null,
             KEY_CA_NEXT_PRIVATE: null,
         }),
-        Step::Drop => json!({ KEY_CA_OLD: null }),
+        Step::Drop => {
+            annotations = json!({ names::ANNOTATION_REVOCATION_FINISHED: last_revocation(secret) });
+            json!({ KEY_CA_OLD: null, KEY_CA_OLD_SITE_SECRET: null })
+        }
     };
     annotations[names::ANNOTATION_CA_SETTLED] = settled;
     Ok(json!({
@@ -131,7 +204,9 @@ fn annotation<'a>(secret: &'a Secret, name: &str) -> Option<&'a String> {
     secret.metadata.annotations.as_ref()?.get(name)
 }
 
-fn rotation_requested(secret: &Secret) -> bool {
+/// Whether the administrator has asked for a rotation that has not begun.
+#[must_use]
+pub fn rotation_requested(secret: &Secret) -> bool {
     annotation(secret, names::ANNOTATION_ROTATE_CA).is_some_and(|value| value == "true")
 }
 

@@ -11,6 +11,9 @@ use super::service::{self, Access, PORT_NAME_CLIENT};
 use super::{feed, limits, meta};
 use crate::spec::validate::ValidatedCluster;
 
+/// The label that ties a slice to its Service.
+pub const LABEL_SERVICE_NAME: &str = "kubernetes.io/service-name";
+
 /// The address family of a slice. It is immutable, so each family has its own slice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Family {
@@ -190,7 +193,7 @@ fn slice_of<'a>(
     targets: impl Iterator<Item = &'a Target>,
 ) -> EndpointSlice {
     let mut labels = meta::labels(cluster);
-    labels.insert("kubernetes.io/service-name".to_owned(), service.to_owned());
+    labels.insert(LABEL_SERVICE_NAME.to_owned(), service.to_owned());
     labels.insert(
         "endpointslice.kubernetes.io/managed-by".to_owned(),
         names::MANAGED_BY.to_owned(),

@@ -67,6 +67,8 @@ pub const CA_VALID_DAYS: i64 = 3_650;
 pub const CA_OVERLAP_DAYS: i64 = 7;
 /// How long the new CA is only trusted if the current one has expired: until the nodes have loaded it.
 pub const EXPIRED_CA_OVERLAP_MINUTES: i64 = 5;
+/// The overlap in a revocation. Two of them, and a kubelet's slowest sync of 90 s, fit in five minutes.
+pub const REVOCATION_OVERLAP_SECONDS: i64 = 60;
 /// Lifetime of node and operator certificates. They are renewed after two thirds of it.
 pub const CERTIFICATE_VALID_DAYS: i64 = 365;
 /// Lifetime of client certificates. It is longer because many applications read their TLS files

@@ -12,6 +12,8 @@ use crate::spec::validate::ValidatedCluster;
 
 /// The label that identifies a release. Cleanup tools delete an ownerless object that has it.
 pub const LABEL_RELEASE: &str = "app.kubernetes.io/instance";
+/// The label that names the tool which has created an object.
+pub const LABEL_MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 pub(super) const LABEL_COMPONENT: &str = "app.kubernetes.io/component";
 
 /// The name of the pod and PVC with this serial number. Serial numbers start at 1.
@@ -102,7 +104,7 @@ pub fn labels(cluster: &ValidatedCluster) -> BTreeMap<String, String> {
     for (key, value) in [
         ("app.kubernetes.io/name", names::APP_NAME),
         (LABEL_RELEASE, &cluster.name),
-        ("app.kubernetes.io/managed-by", names::MANAGED_BY),
+        (LABEL_MANAGED_BY, names::MANAGED_BY),
         ("app.kubernetes.io/version", &cluster.version),
     ] {
         labels.insert(key.to_owned(), value.to_owned());
@@ -128,6 +130,22 @@ pub fn owner(cluster: &ValidatedCluster) -> OwnerReference {
         uid: cluster.uid.clone(),
         controller: Some(true),
         block_owner_deletion: Some(true),
+    }
+}
+
+/// Whether the operator has created `object` for a cluster of this name. The labels decide, because
+/// a restore keeps them and drops the owner. If a user has removed them, the owner does.
+#[must_use]
+pub fn is_own(cluster: &ValidatedCluster, object: &ObjectMeta) -> bool {
+    let label = |key: &str| object.labels.as_ref()?.get(key).map(String::as_str);
+    let mut owners = object.owner_references.iter().flatten();
+    match owners.find(|owner| owner.controller == Some(true)) {
+        Some(controller) if controller.uid == cluster.uid => true,
+        Some(controller) if controller.kind != "StandbyCluster" => false,
+        _ => {
+            label(names::LABEL_CLUSTER) == Some(&cluster.name)
+                && label(LABEL_MANAGED_BY) == Some(names::MANAGED_BY)
+        }
     }
 }
 

@@ -6,7 +6,7 @@
 
 mod subject;
 
-use std::fmt;
+use std::fmt::{self, Write as _};
 use std::net::{IpAddr, Ipv4Addr};
 
 use jiff::{SignedDuration, Timestamp};
@@ -15,13 +15,17 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
 };
+use sha2::{Digest as _, Sha256};
 use x509_parser::extensions::GeneralName;
 
 pub use self::subject::{
     SAN_ARCHIVER, SAN_CLIENT, SAN_FEED, SAN_MIRROR, SAN_NODE, SAN_OPERATOR, Subject, extra_names,
 };
 use super::limits;
-use super::secret_keys::{KEY_CA_NEXT, KEY_CA_OLD, KEY_CERTIFICATE, KEY_PRIVATE};
+use super::secret_keys::{
+    KEY_CA_NEXT, KEY_CA_NEXT_PRIVATE, KEY_CA_OLD, KEY_CA_OLD_SITE_SECRET, KEY_CERTIFICATE,
+    KEY_PRIVATE, KEY_SITE_SECRETS,
+};
 
 /// The organization in every certificate's subject.
 const ORGANIZATION: &str = "Standby";
@@ -66,6 +70,8 @@ pub struct Authority {
     key_pem: String,
     /// The other CAs that are trusted during a rotation.
     also_trusted: Vec<String>,
+    /// The site secrets of those CAs.
+    other_site_secrets: Vec<String>,
     issuer: Issuer<'static, KeyPair>,
 }
 
@@ -128,6 +134,7 @@ impl Authority {
             certificate_pem,
             key_pem,
             also_trusted: Vec::new(),
+            other_site_secrets: Vec::new(),
             issuer: Issuer::new(params, key),
         })
     }
@@ -150,9 +157,12 @@ impl Authority {
         let key = KeyPair::from_pem(&key_pem).map_err(fail)?;
         let issuer = Issuer::from_ca_cert_pem(&certificate_pem, key).map_err(fail)?;
         let also_trusted = [KEY_CA_NEXT, KEY_CA_OLD];
+        let next = secret_text(secret, KEY_CA_NEXT_PRIVATE).map(|key| site_secret(&key));
+        let old = secret_text(secret, KEY_CA_OLD_SITE_SECRET);
         Ok(Self {
             certificate_pem,
             key_pem,
+            other_site_secrets: next.into_iter().chain(old).collect(),
             also_trusted: also_trusted
                 .iter()
                 .filter_map(|key| secret_text(secret, key))
@@ -175,6 +185,21 @@ impl Authority {
             all.push_str(other);
         }
         all
+    }
+
+    /// The site secret of each trusted CA, one to a line, starting with the one that nodes sign with.
+    /// They rotate with the CAs, so nodes accept each other's tokens throughout.
+    pub(super) fn site_secrets(&self) -> String {
+        let mut lines = vec![site_secret(&self.key_pem)];
+        lines.extend_from_slice(&self.other_site_secrets);
+        lines.join("\n")
+    }
+
+    /// Returns the reason to replace the site secrets in a node's Secret, if there is one.
+    #[must_use]
+    pub fn site_secrets_renewal(&self, node: &Secret) -> Option<Renewal> {
+        let is_current = secret_text(node, KEY_SITE_SECRETS) == Some(self.site_secrets());
+        (!is_current).then_some(Renewal::Incomplete(KEY_SITE_SECRETS))
     }
 
     pub(super) fn key_pem(&self) -> &str {
@@ -277,6 +302,15 @@ impl fmt::Debug for Issued {
             .field("renew_at", &self.renew_at)
             .finish_non_exhaustive()
     }
+}
+
+/// A secret for the nodes of a site, which reveals nothing about the CA's key that it derives from.
+pub(super) fn site_secret(ca_key_pem: &str) -> String {
+    let digest = Sha256::digest(format!("standby site secret\n{ca_key_pem}"));
+    digest.iter().fold(String::new(), |mut hex, byte| {
+        write!(hex, "{byte:02x}").expect("writing to a string cannot fail");
+        hex
+    })
 }
 
 /// The DNS names and IP addresses of a certificate, without duplicates.

@@ -8,8 +8,8 @@ use standby_api::{names, site};
 
 use super::meta;
 use super::pki::{Authority, Issued};
-pub use super::secret_keys::{KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
-use super::secret_keys::{KEY_FEED_CA, KEY_FEED_CERTIFICATE, KEY_FEED_PRIVATE};
+pub use super::secret_keys::{KEY_CA, KEY_CERTIFICATE, KEY_FEED_CA, KEY_PRIVATE};
+use super::secret_keys::{KEY_FEED_CERTIFICATE, KEY_FEED_PRIVATE, KEY_SITE_SECRETS};
 use crate::spec::validate::ValidatedCluster;
 
 /// The name of the Secret that holds the cluster's CA with its key; only the operator reads it.
@@ -69,6 +69,14 @@ pub fn named_authority(cluster: &ValidatedCluster, name: String, authority: &Aut
         (KEY_PRIVATE, authority.key_pem()),
     ];
     let mut secret = secret(cluster, name, meta::labels(cluster), &data);
+    // A new CA has issued nothing that an earlier request could mean.
+    secret.metadata.annotations = cluster.certificates.revocation.as_ref().map(|request| {
+        let keys = [
+            names::ANNOTATION_REVOCATION_STARTED,
+            names::ANNOTATION_REVOCATION_FINISHED,
+        ];
+        keys.map(|key| (key.to_owned(), request.clone())).into()
+    });
     if cluster.protected {
         secret.metadata.owner_references = None;
         let labels = secret.metadata.labels.get_or_insert_default();
@@ -122,6 +130,13 @@ pub fn node(cluster: &ValidatedCluster, pod: &str, issued: &Issued) -> Secret {
         meta::instance_labels(cluster, pod),
         issued,
     )
+}
+
+/// Adds the site's secrets to a node's Secret.
+pub fn add_site_secrets(node: &mut Secret, authority: &Authority) {
+    let secrets = ByteString(authority.site_secrets().into_bytes());
+    let data = node.data.get_or_insert_default();
+    data.insert(KEY_SITE_SECRETS.to_owned(), secrets);
 }
 
 /// Adds the feed port's certificate to a node's Secret.

@@ -13,6 +13,11 @@ pub const KEY_CA_NEXT: &str = "next.crt";
 pub const KEY_CA_NEXT_PRIVATE: &str = "next.key";
 /// Key of the previous CA: still trusted, but no longer issuing.
 pub const KEY_CA_OLD: &str = "old.crt";
+/// Key of the site secret that was derived from the previous CA's private key.
+pub const KEY_CA_OLD_SITE_SECRET: &str = "old-site.key";
+
+/// Key, in a node's Secret, of the secrets that tie etcd's tokens to this site.
+pub const KEY_SITE_SECRETS: &str = "site.key";
 
 /// Key, in a node's Secret, of the certificate that the feed port presents to other sites.
 pub const KEY_FEED_CERTIFICATE: &str = "feed.crt";

@@ -21,6 +21,8 @@ pub struct Certificates {
     pub server_secret: Option<String>,
     /// The Secret with further CAs that the client ports trust.
     pub client_ca_secret: Option<ClientCaSecret>,
+    /// The value of the request to revoke all certificates.
+    pub revocation: Option<String>,
 }
 
 /// Whether `name` is a lower-case DNS name without a trailing dot.
@@ -55,6 +57,7 @@ pub(super) fn validate(cluster: &str, tls: &Tls, errors: &mut Vec<Invalid>) -> C
     let mut certificates = Certificates {
         extra_names,
         cluster_domain: None,
+        revocation: None,
         server_secret: tls.server_secret.as_ref().map(|it| it.name.clone()),
         client_ca_secret: tls.client_ca_secret.clone(),
     };

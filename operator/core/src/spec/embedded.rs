@@ -1,5 +1,6 @@
 //! Parses the Kubernetes types that the CRD embeds without a schema. The API server neither checks
-//! nor prunes them, so a typo would otherwise be ignored.
+//! nor prunes them, so a typo would otherwise be ignored. Nor does it limit their size, and an empty
+//! list entry of three bytes can take kilobytes once it is parsed.
 
 use k8s_openapi::api::core::v1::PodSpec;
 use serde::Serialize;
@@ -8,6 +9,55 @@ use serde_json::{Value, json};
 
 use super::invalid::Invalid;
 
+/// Maximum number of objects, lists and scalars in an embedded object.
+const VALUES_MAX: usize = 2_048;
+/// Maximum number of entries in each of its lists.
+const LIST_ENTRIES_MAX: usize = 256;
+/// Maximum total length of its keys and strings.
+const TEXT_BYTES_MAX: usize = 64 << 10;
+
+/// Returns `given` if it is small enough to parse, and otherwise appends an error.
+pub(super) fn within_limits<'a>(
+    field: &str,
+    given: &'a Value,
+    errors: &mut Vec<Invalid>,
+) -> Option<&'a Value> {
+    let checked = check_size(given).map_err(|problem| errors.push(Invalid::field(field, problem)));
+    checked.ok().map(|()| given)
+}
+
+fn check_size(given: &Value) -> Result<(), String> {
+    let (mut pending, mut values, mut text_bytes) = (vec![given], 0, 0);
+    while let Some(value) = pending.pop() {
+        match value {
+            Value::Array(entries) if entries.len() > LIST_ENTRIES_MAX => {
+                let length = entries.len();
+                return Err(format!(
+                    "has a list of {length} entries; the limit is {LIST_ENTRIES_MAX}"
+                ));
+            }
+            Value::Array(entries) => pending.extend(entries),
+            Value::Object(fields) => {
+                text_bytes += fields.keys().map(String::len).sum::<usize>();
+                pending.extend(fields.values());
+            }
+            Value::String(text) => text_bytes += text.len(),
+            Value::Null | Value::Bool(_) | Value::Number(_) => {}
+        }
+        values += 1;
+        if values > VALUES_MAX {
+            return Err(format!("has more than {VALUES_MAX} values"));
+        }
+        if text_bytes > TEXT_BYTES_MAX {
+            return Err(format!(
+                "has more than {} KiB of text",
+                TEXT_BYTES_MAX >> 10
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// Parses `given`, the value of `field`. Appends an error if it is malformed, and one for each
 /// unknown field in it.
 pub(super) fn parse<T: DeserializeOwned + Serialize>(
@@ -15,7 +65,7 @@ pub(super) fn parse<T: DeserializeOwned + Serialize>(
     given: &Value,
     errors: &mut Vec<Invalid>,
 ) -> Option<T> {
-    match T::deserialize(given) {
+    match T::deserialize(within_limits(field, given, errors)?) {
         Ok(parsed) => {
             report_unknown(field, given, &json!(parsed), errors);
             Some(parsed)

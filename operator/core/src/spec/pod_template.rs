@@ -84,6 +84,7 @@ impl PodTemplate {
 pub(super) fn validate(given: Option<&Value>, errors: &mut Vec<Invalid>) -> PodTemplate {
     let known_errors = errors.len();
     let mut overlay = PodSpec::default();
+    let given = given.and_then(|given| embedded::within_limits(ROOT, given, errors));
     for (name, value) in given.into_iter().flat_map(members) {
         let field = format!("{ROOT}.{name}");
         match name {

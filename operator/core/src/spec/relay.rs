@@ -52,7 +52,9 @@ pub struct Relay {
 /// The result is boxed because most clusters have no relay, and a pod spec is large.
 pub(super) fn validate(given: &standby_api::Relay, errors: &mut Vec<Invalid>) -> Box<Relay> {
     let mut relay = Box::<Relay>::default();
-    for (name, value) in given.pod_template.iter().flat_map(members) {
+    let template = given.pod_template.as_ref();
+    let template = template.and_then(|template| embedded::within_limits(ROOT, template, errors));
+    for (name, value) in template.into_iter().flat_map(members) {
         match name {
             "metadata" => parse_metadata(value, &mut relay, errors),
             "spec" => relay.overlay = parse_spec(value, errors),

@@ -154,6 +154,8 @@ pub struct Requests {
     pub paused: bool,
     /// Verify every copy, once for each value.
     pub scrub: Option<String>,
+    /// Withdraw every certificate, once for each value.
+    pub revoke_certificates: Option<String>,
     /// A step of the move from the followed etcd.
     pub cutover: Option<CutoverRequest>,
     /// The requests that concern the site as a whole.
@@ -183,6 +185,10 @@ impl Requests {
                 continue;
             }
             let error = requests.parse(annotation, value).err();
+            // The status has no rows for more, and a resource can have thousands of annotations.
+            if error == Some(RequestError::Unknown) && requests.given.len() >= names::ORDERS_MAX {
+                continue;
+            }
             requests.given.push(RawRequest {
                 name: short(annotation).to_owned(),
                 value: value.to_owned(),
@@ -220,13 +226,18 @@ impl Requests {
                     _ => return Err(RequestError::TrueOrFalse),
                 }
             }
-            ANNOTATION_BACKUP | ANNOTATION_VERIFY_BACKUP | names::ANNOTATION_SCRUB => {
+            ANNOTATION_BACKUP
+            | ANNOTATION_VERIFY_BACKUP
+            | names::ANNOTATION_SCRUB
+            | names::ANNOTATION_REVOKE_CERTIFICATES => {
                 if value.chars().count() > REQUEST_LENGTH_MAX {
                     let (field, max) = ("the value", REQUEST_LENGTH_MAX);
                     return Err(RequestError::Length { field, max });
                 }
                 if annotation == names::ANNOTATION_SCRUB {
                     self.scrub = Some(value.to_owned());
+                } else if annotation == names::ANNOTATION_REVOKE_CERTIFICATES {
+                    self.revoke_certificates = Some(value.to_owned());
                 }
             }
             ANNOTATION_CUTOVER => {

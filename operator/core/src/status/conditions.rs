@@ -89,8 +89,9 @@ pub(super) fn conditions(
     let link = site_link(inputs).map(|(_, link)| link);
     let link = link.filter(|link| link.reason.needs_intervention());
     let stalled = with_problem(stalled, link.map(|it| (Reason::SiteLinkBroken, it.message)));
-    let refusal = refusals::stalling(inputs).map(|it| (Reason::ObjectRefused, it.to_owned()));
+    let refusal = refusals::stalling(inputs).map(|message| (Reason::ObjectRefused, message));
     let stalled = with_problem(stalled, refusal);
+    let stalled = with_problem(stalled, pending_finalizer(inputs));
     let rolled_back = observation.cluster.desired.rolled_back;
     let rolled_back = rolled_back.then(|| (HealthReason::RolledBack, Hold::RolledBack.why()));
     let stalled = with_problem(stalled, rolled_back);
@@ -106,6 +107,29 @@ pub(super) fn conditions(
     .into_iter()
     .map(|(kind, state)| condition(inputs, kind, &state))
     .collect()
+}
+
+/// A node whose replacement has long been waiting for another controller. Replica groups never affect
+/// their cluster (V12).
+fn pending_finalizer(inputs: Inputs<'_>) -> Option<(HealthReason, String)> {
+    let limit = Micros::from_millis(limits::FINALIZER_STALLS_AFTER_MS);
+    let observation = inputs.observation;
+    let is_replica = observation.cluster.sites.is_replica();
+    let replicas = observation.replicas.iter().filter(|_| is_replica);
+    observation
+        .nodes
+        .iter()
+        .chain(replicas)
+        .find_map(|(name, facts)| {
+            let held = facts.held.as_ref()?;
+            (inputs.moment.now.since(held.since) >= limit).then(|| {
+                let advice = "check the controller that owns it, or remove the finalizer";
+                (
+                    HealthReason::FinalizerPending,
+                    format!("{name}: {held}; {advice}"),
+                )
+            })
+        })
 }
 
 /// The state of the link to other sites, with the type of its condition.

@@ -90,6 +90,9 @@ pub(super) fn slow_condition(inputs: Inputs<'_>) -> Option<Condition> {
 /// Describes what a healthy node is doing (`Ok`), or what is wrong with it (`Err`).
 fn check_health(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> Result<&'static str, String> {
     let observation = inputs.observation;
+    if let Some(held) = facts.held.as_ref().filter(|_| facts.live().is_none()) {
+        return Err(held.to_string());
+    }
     let pod = facts.pod.as_ref().ok_or("it has no pod")?;
     if let Some(mismatch) = Mismatch::of(observation, facts) {
         return Err(mismatch.describe(name));

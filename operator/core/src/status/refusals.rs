@@ -28,9 +28,16 @@ pub(super) fn of_nodes(inputs: Inputs<'_>) -> Option<&str> {
     Some(&inputs.tracker.refusals.get(writer)?.message)
 }
 
-/// The message of a refusal that has lasted long enough to need manual intervention.
-pub(super) fn stalling(inputs: Inputs<'_>) -> Option<&str> {
+/// The worst refusal, once it has lasted long enough to need manual intervention. Those of the objects
+/// that derive from the spec follow it, so that every taken name is listed at once.
+pub(super) fn stalling(inputs: Inputs<'_>) -> Option<String> {
     let limit = Micros::from_millis(limits::REFUSAL_STALLS_AFTER_MS);
-    let refusal = worst(inputs).filter(|it| inputs.moment.now.since(it.since) >= limit)?;
-    Some(&refusal.message)
+    let worst = worst(inputs).filter(|refusal| inputs.moment.now.since(refusal.since) >= limit)?;
+    let others =
+        [Writer::Objects, Writer::Budget].map(|writer| inputs.tracker.refusals.get(writer));
+    let others = others.into_iter().flatten().filter(|other| *other != worst);
+    let messages = std::iter::once(worst)
+        .chain(others)
+        .map(|refusal| refusal.message.as_str());
+    Some(messages.collect::<Vec<_>>().join("; and "))
 }

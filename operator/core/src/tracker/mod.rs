@@ -61,6 +61,8 @@ pub(crate) struct Contact {
 /// The planner's state for one cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Tracker {
+    /// The last request to revoke certificates that is known to be complete.
+    pub(crate) finished_revocation: Option<String>,
     /// The last epoch for which some node had adopted exactly the recorded view.
     pub confirmed_epoch: Option<Epoch>,
     /// The last epoch that this operator recorded itself, when no later view existed.

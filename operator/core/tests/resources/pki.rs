@@ -431,3 +431,53 @@ fn rotation_step_reissues_certificates() {
         Some(Renewal::OtherAuthority)
     );
 }
+
+#[test]
+fn a_revocation_drops_every_earlier_ca_within_minutes_and_only_once() {
+    let step = |stored: &Secret, step, at| {
+        patched(
+            stored,
+            &ca_rotation::patch(stored, step, "db", "shop", at).expect("a patch"),
+        )
+    };
+    // The key of a rotation's next CA has leaked too.
+    let rotating = step(
+        &secret::authority(&cluster(), &authority()),
+        Step::Introduce,
+        now(),
+    );
+    let leaked = [rotating.clone(), step(&rotating, Step::Switch, now())].map(|stored| {
+        let ca = Authority::from_secret(&stored).expect("a CA");
+        ca.issue(&Subject::Client, now()).expect("a certificate")
+    });
+    let start = ca_rotation::start_revocation(&rotating, "1", "db", "shop", now());
+    let (mut stored, mut at) = (patched(&rotating, &start.expect("a patch")), now());
+    let site_secrets = |stored: &Secret| {
+        let mut node = Secret::default();
+        secret::add_site_secrets(&mut node, &Authority::from_secret(stored).expect("a CA"));
+        String::from_utf8(node.data.expect("data")["site.key"].0.clone()).expect("text")
+    };
+    while ca_rotation::is_revoking(&stored) {
+        at += SignedDuration::from_secs(5);
+        assert!(at < now() + SignedDuration::from_mins(3));
+        if let Some(due) = ca_rotation::due(&stored, at) {
+            let before = site_secrets(&stored);
+            stored = step(&stored, due, at);
+            let after = site_secrets(&stored);
+            // Nodes with the files of adjacent steps accept each other's tokens.
+            assert!(after.contains(before.lines().next().expect("a secret")));
+            assert!(before.contains(after.lines().next().expect("a secret")));
+        }
+    }
+    let bundle = Authority::from_secret(&stored).expect("a CA").bundle_pem();
+    assert!(leaked.iter().all(|issued| !trusts(&bundle, issued)));
+    assert_eq!(
+        ca_rotation::last_revocation(&stored).expect("recorded"),
+        "1"
+    );
+    assert_eq!(ca_rotation::due(&stored, at + days(30)), None);
+
+    // The next rotation is a slow one again.
+    let stored = step(&step(&stored, Step::Introduce, at), Step::Settle, at);
+    assert_eq!(ca_rotation::due(&stored, at + days(6)), None);
+}

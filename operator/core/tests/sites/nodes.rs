@@ -242,6 +242,7 @@ impl Site {
         let facts = |(serial, (name, node)): (u32, (&String, &Node))| {
             let pod = node.pod.as_ref();
             let facts = NodeFacts {
+                held: None,
                 pod: pod.map(|pod| PodFacts {
                     uid: pod.uid.clone(),
                     built_from: Some(pod.built_from.clone()),

@@ -206,6 +206,7 @@ pub fn observed(view: Option<View>) -> Observation {
         nodes.insert(
             format!("db-{serial}"),
             NodeFacts {
+                held: None,
                 pod: Some(PodFacts {
                     role_label: role.map(Into::into),
                     ..pod(serial)

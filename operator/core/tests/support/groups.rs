@@ -43,6 +43,7 @@ fn member(serial: u32) -> NodeFacts {
     report.capabilities.features = vec!["feed".into()];
     report.feed.subscription = Some(streaming());
     NodeFacts {
+        held: None,
         pod: Some(PodFacts {
             role_label: Some("replica".into()),
             ..pod(10 + serial)

@@ -171,6 +171,7 @@ impl Operator {
                 .as_ref()
                 .map(|process| format!("c-{}", process.run));
             let facts = NodeFacts {
+                held: None,
                 pod: Some(PodFacts {
                     uid: format!("pod-{at}"),
                     ip: Some(format!("10.0.0.{at}")),

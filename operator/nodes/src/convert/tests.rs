@@ -115,3 +115,29 @@ fn scrub_findings_are_significant_and_progress_is_not() {
     assert!(clean.is_clean_for("first") && !clean.is_clean_for("second"));
     assert!(!damaged.is_clean_for("first"));
 }
+
+#[test]
+fn values_that_no_view_can_hold_are_refused() {
+    let node = |serial: u32| v1::NodeId::from(&NodeId::new(format!("db-{serial}"), "v"));
+    let with_view = |epoch, complete| {
+        let view = v1::View {
+            cluster_id: "c".into(),
+            epoch,
+            primary: Some(node(0)),
+            complete: (0..complete).map(node).collect(),
+            ..v1::View::default()
+        };
+        let given = v1::Report {
+            node: Some(node(0)),
+            view: Some(view),
+            ..v1::Report::default()
+        };
+        report(given, "uid", Micros(0))
+    };
+    assert!(with_view((1 << 62) - 1, 2).is_ok());
+    assert!(matches!(
+        with_view(1 << 63, 2),
+        Err(ReportError::TooLarge(_))
+    ));
+    assert!(matches!(with_view(1, 11), Err(ReportError::View(_))));
+}

@@ -12,7 +12,7 @@ use tokio_rustls::client::TlsStream;
 
 use super::{SessionError, Target};
 use crate::clock::ms;
-use crate::limits::NODE_HANDSHAKE_MS;
+use crate::limits::{NODE_HANDSHAKE_MS, REPORT_BYTES_MAX};
 use crate::tls::OperatorTls;
 
 /// A session with a node. Dropping it closes the connection. The TLS state is boxed, or each future
@@ -32,5 +32,5 @@ pub(super) async fn open(target: &Target, tls: &OperatorTls) -> Result<Connectio
         .await
         .map_err(|_| SessionError::Timeout)?
         .map_err(SessionError::Handshake)?;
-    Ok(OperatorSession::new(Box::new(encrypted)))
+    Ok(OperatorSession::new(Box::new(encrypted)).with_message_limit(REPORT_BYTES_MAX))
 }

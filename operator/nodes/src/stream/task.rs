@@ -16,8 +16,10 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{Instrument, info_span, warn};
 
+use super::pacing::Pacing;
 use super::{SessionError, StreamConfig, Target, connection};
 use crate::clock::{duration, ms};
+use crate::containment::contain;
 use crate::limits::{TASK_RETRY_MS, TASK_SESSION_TIMEOUT_MS};
 
 /// What one kind of pod reports.
@@ -105,7 +107,9 @@ impl<R: TaskReport> Task<R> {
                 return;
             };
             let ended = match Box::pin(connection::open(&self.target, &tls)).await {
-                Ok(session) => self.exchange(session).await,
+                Ok(session) => contain(self.exchange(session))
+                    .await
+                    .unwrap_or_else(|panic| Err(panic.into())),
                 Err(error) => Err(error),
             };
             if self.report.lock().take().is_some() {
@@ -129,11 +133,13 @@ impl<R: TaskReport> Task<R> {
         let mut ticks = tokio::time::interval(duration(self.shared.heartbeat));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         self.config.mark_changed();
+        let mut pacing = Pacing::default();
         let (mut sequence, mut reported_at) = (0, Instant::now());
         loop {
             let order = tokio::select! {
                 report = session.recv() => {
                     let Some(report) = report? else { return Ok(()) };
+                    pacing.charge(&report).await;
                     reported_at = Instant::now();
                     self.on_report(report);
                     None

@@ -333,6 +333,7 @@ fn task(
 ) -> Task {
     let clock = Clock::start();
     Task {
+        pacing: super::Pacing::default(),
         target: Target {
             pod: "db-1".into(),
             uid: "uid".into(),

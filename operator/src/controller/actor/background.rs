@@ -22,6 +22,7 @@ use tracing::info;
 use super::work::{self, Budget, Work, WorkDone};
 use super::{Actor, Done};
 use crate::controller::apply::endpoints;
+use crate::controller::apply::pki::Revocation;
 use crate::controller::observe::{self, Orphan};
 use crate::limits::{
     ADOPT_RETRY_MS, REAPPLY_PER_CLUSTER_MS, SANDBOX_LOOKUP_AFTER_MS, STATUS_INTERVAL_MS,
@@ -115,6 +116,10 @@ impl Actor {
         }
         if let Some((cluster, rejected)) = done.objects {
             written.objects.record_apply(cluster, rejected, now);
+            written.objects.revoking = done.revocation == Revocation::InProgress;
+        }
+        if let Revocation::Finished(request) = done.revocation {
+            self.reconciler.on_revocation_finished(request);
         }
         if done.certificates_outdated {
             written.objects = ApplySchedule::default();

@@ -18,8 +18,9 @@ use crate::limits::{EVENT_DELAY_MS, EVENT_NOTE_BYTES_MAX, ms};
 pub(super) fn intervention_event(error: &StepError) -> Option<Event> {
     match error {
         StepError::NameTaken { .. }
-        | StepError::GroupNameTaken { .. }
-        | StepError::RouteNameTaken { .. } => {
+        | StepError::Foreign(_)
+        | StepError::ForeignService(_)
+        | StepError::ForeignCa { .. } => {
             Some(Event::new(EventReason::NameTaken, error.to_string()))
         }
         StepError::LeftOver { .. } => {
@@ -28,6 +29,7 @@ pub(super) fn intervention_event(error: &StepError) -> Option<Event> {
         StepError::UserSecret { .. }
         | StepError::NodeVolume { .. }
         | StepError::NoDaemonSets
+        | StepError::CannotRotate { .. }
         | StepError::PodRefused { .. }
         | StepError::NoVolume { .. } => {
             Some(Event::new(EventReason::ObjectRefused, error.to_string()))
@@ -51,6 +53,18 @@ fn is_persistent(status: &Status) -> bool {
     let rejected = (400..500).contains(&status.code) && !transient;
     // An unreachable webhook is reported as an internal server error.
     rejected || (status.code == 500 && status.message.contains("webhook"))
+}
+
+/// Describes a failed write of the read-write slice to the reconciler.
+pub(super) fn endpoint_failure(error: StepError) -> ApiFailure {
+    match error {
+        StepError::Api(error) => api_failure(error),
+        taken => ApiFailure {
+            kind: FailureKind::Rejected,
+            message: taken.to_string(),
+            event: intervention_event(&taken),
+        },
+    }
 }
 
 /// Describes a failed call on the failover path to the reconciler.

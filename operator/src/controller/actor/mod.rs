@@ -30,11 +30,11 @@ use self::background::Written;
 use self::backup::BackupPods;
 use self::work::WorkDone;
 use crate::context::Context;
-use crate::controller::apply::finalizers;
+use crate::controller::apply::{StepError, finalizers};
 use crate::controller::observe::{FirstSeen, Volumes};
-use crate::k8s::call::ApiError;
 use crate::key::Key;
 use crate::limits::DONE_QUEUED_MAX;
+use crate::nodes::containment::{Panic, contain};
 use crate::nodes::stream::NodeStream;
 use crate::nodes::tls::OperatorTls;
 
@@ -58,11 +58,13 @@ pub struct Actor {
 /// The result of a task that the actor spawned.
 enum Done {
     /// A write of a read-write slice, with the new `resourceVersion`.
-    Endpoint(Family, Result<Option<String>, ApiError>),
+    Endpoint(Family, Result<Option<String>, StepError>),
     /// A batch of background work.
     Work(Box<WorkDone>),
     /// A batch for a route, the replica groups or the backup pods.
     Batch(Box<BatchDone>),
+    /// The task has panicked, so its lane would wait for ever.
+    Panicked(Panic),
 }
 
 impl Actor {
@@ -149,7 +151,9 @@ impl Actor {
         let sender = self.done_sender.clone();
         let deliver = async move {
             // Fails only if the actor has exited.
-            let _ = sender.send(task.await).await;
+            let _ = sender
+                .send(contain(task).await.unwrap_or_else(Done::Panicked))
+                .await;
         };
         tokio::spawn(deliver.in_current_span());
     }
@@ -157,11 +161,13 @@ impl Actor {
     fn on_done(&mut self, done: Done) {
         match done {
             Done::Endpoint(family, result) => {
-                let input = Input::EndpointWritten(family, result.map_err(events::api_failure));
+                let input =
+                    Input::EndpointWritten(family, result.map_err(events::endpoint_failure));
                 for effect in self.reconciler.handle(input, self.context.clock.moment()) {
                     self.execute_now(effect);
                 }
             }
+            Done::Panicked(Panic(message)) => std::panic::resume_unwind(Box::new(message)),
             Done::Work(done) => self.on_work_done(*done),
             Done::Batch(done) => {
                 let now = self.context.clock.now();

@@ -51,6 +51,10 @@ impl Actor {
         self.context.leadership.set_silent_host(&self.key, None);
         let gauge = &self.context.metrics.monitored_clusters;
         gauge.sub(i64::from(connected));
+        if !connected {
+            // The leader may have revoked this identity since it was read.
+            self.tls.send_replace(None);
+        }
         self.reconciler.take_over();
         leads
     }

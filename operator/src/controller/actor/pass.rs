@@ -111,10 +111,15 @@ impl Actor {
         let (resource, decode_error) = match cached {
             Ok(resource) => (resource, None),
             Err(invalid) => {
-                let mut resource = StandbyCluster::new(&key.name, StandbyClusterSpec::for_unread());
-                resource.metadata = invalid.metadata;
-                // A failover must publish the port that the nodes listen on.
-                resource.spec.interface = context.caches.served_interface(key).unwrap_or_default();
+                let invalid = *invalid;
+                let resource = invalid.remainder.unwrap_or_else(|| {
+                    let mut spec = StandbyClusterSpec::for_unread();
+                    // A failover must publish the port that the nodes listen on.
+                    spec.interface = context.caches.served_interface(key).unwrap_or_default();
+                    let mut resource = StandbyCluster::new(&key.name, spec);
+                    resource.metadata = invalid.metadata;
+                    resource
+                });
                 (resource, Some(invalid.error))
             }
         };

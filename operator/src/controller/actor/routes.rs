@@ -3,17 +3,25 @@
 use k8s_openapi::api::core::v1::Endpoints;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use standby_operator_core::reconciler::background::{RouteBatch, RouteDone, RouteObjects};
+use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::warn;
 
 use super::events::intervention_event;
 use super::refusals::write_result;
 use crate::context::Context;
+use crate::controller::apply::objects::apply_own;
+use crate::controller::apply::services::apply_service;
 use crate::controller::apply::{StepError, endpoints, routes};
-use crate::k8s::call::{BACKGROUND, apply};
 
 pub(super) async fn run(context: &Context, batch: RouteBatch) -> RouteDone {
     let write_slices = async || {
-        let written = publish(context, batch.slices.as_ref()?, batch.endpoints()).await;
+        let written = publish(
+            context,
+            &batch.cluster,
+            batch.slices.as_ref()?,
+            batch.endpoints(),
+        )
+        .await;
         Some(write_result(context, "routes", written))
     };
     let (mut objects, mut slices) = (None, None);
@@ -22,7 +30,7 @@ pub(super) async fn run(context: &Context, batch: RouteBatch) -> RouteDone {
     }
     if let Some(wanted) = &batch.objects {
         let applied = match wanted {
-            RouteObjects::Service(it) => routes::service(context, &batch.cluster, it).await,
+            RouteObjects::Service(service) => apply_service(context, &batch.cluster, service).await,
             // Boxed because a `DaemonSet` is large, and few clusters have one.
             RouteObjects::Relay => Box::pin(routes::relay(context, &batch.cluster)).await,
         };
@@ -40,14 +48,14 @@ pub(super) async fn run(context: &Context, batch: RouteBatch) -> RouteDone {
 
 async fn publish(
     context: &Context,
+    cluster: &ValidatedCluster,
     slices: &[EndpointSlice],
     for_kube_dns: Option<Endpoints>,
 ) -> Result<(), StepError> {
-    endpoints::write_slices(context, slices).await?;
+    endpoints::write_slices(context, cluster, slices).await?;
     if let Some(object) = for_kube_dns
-        && let Err(error) = apply(&context.client, &object, BACKGROUND).await
+        && let Err(error) = apply_own(context, cluster, &object).await
     {
-        let error = StepError::from(error);
         if intervention_event(&error).is_none() {
             return Err(error);
         }

@@ -12,6 +12,7 @@ use super::events::intervention_event;
 use super::refusals::Outcomes;
 use super::telemetry;
 use crate::context::Context;
+use crate::controller::apply::pki::Revocation;
 use crate::controller::apply::{StepError, actions, adopt, endpoints, pki, status, storage};
 use crate::controller::observe::{Orphan, Volumes};
 use crate::key::Key;
@@ -25,6 +26,8 @@ pub(super) struct WorkDone {
     pub(super) renewed: bool,
     /// The spec for which the objects were applied, and whether any was rejected.
     pub(super) objects: Option<(Arc<ValidatedCluster>, bool)>,
+    /// How far a revocation of certificates has come, if the objects were applied.
+    pub(super) revocation: Revocation,
     /// The CA may have changed, so all certificates must be checked.
     pub(super) certificates_outdated: bool,
     pub(super) slices: Option<Vec<Digest>>,
@@ -195,11 +198,12 @@ async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
             context.metrics.per_cluster.sweep_certificates(key);
         }
         done.objects = Some((work.cluster.clone(), outcome.failed.is_some()));
+        done.revocation = outcome.revocation;
         done.tls = outcome.tls;
     }
     if let Some(budget) = work.budget {
         let written = actions::budget(context, &work.cluster, budget.0).await;
-        let unanswered = written.as_ref().is_err_and(|error| !error.is_rejection());
+        let unanswered = matches!(&written, Err(StepError::Api(error)) if !error.is_rejection());
         let step = ("budget", Writer::Budget, Impact::Indirect);
         done.budget = done.check_write(context, step, written).map(|()| budget);
         done.state_unknown |= done.budget.is_none();
@@ -216,7 +220,7 @@ async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
     }
     reload_identity(context, key, work, done).await;
     if let Some(slices) = &work.slices {
-        let written = endpoints::write_slices(context, &slices.changed).await;
+        let written = endpoints::write_slices(context, &work.cluster, &slices.changed).await;
         let step = ("slices", Writer::ReadSlices, Impact::Clients);
         let written = done.check_write(context, step, written);
         done.slices = written.map(|()| slices.all.clone());

@@ -22,11 +22,12 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use standby_operator_core::tracker::Impact;
 use tracing::{info, warn};
 
-use super::objects::{Object, create, exactly, ignore_gone};
+use super::objects::{Object, apply_own, create, exactly, ignore_gone};
 use super::pki::ApplyOutcome;
+use super::services::apply_service;
 use super::{StepError, feed, finalizers, pki, pods, storage, user_secrets, view};
 use crate::context::Context;
-use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, MANAGER_ROLE, apply, call_api};
+use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, MANAGER_ROLE, call_api};
 use crate::key::Key;
 
 /// Applies the objects derived from the spec alone. A rejected object does not block the others.
@@ -50,13 +51,11 @@ pub async fn objects(
             Access::ReadWrite => Impact::Writes,
             Access::ReadOnly | Access::Read => Impact::Clients,
         };
-        outcome.check_needed(impact, apply(&context.client, &wanted, BACKGROUND).await);
+        outcome.check_needed(impact, apply_service(context, cluster, &wanted).await);
     }
     outcome.check(feed::service(context, cluster).await);
     outcome.check(match network_policy::network_policy(cluster) {
-        Some(wanted) => apply(&context.client, &wanted, BACKGROUND)
-            .await
-            .map(|_| ()),
+        Some(wanted) => apply_own(context, cluster, &wanted).await,
         None => remove::<NetworkPolicy>(context, cluster).await,
     });
     outcome.check(user_secrets::check(context, cluster).await);
@@ -69,13 +68,11 @@ pub async fn budget(
     context: &Context,
     cluster: &ValidatedCluster,
     min_available: Option<usize>,
-) -> Result<(), ApiError> {
+) -> Result<(), StepError> {
     match min_available {
         Some(pods) => {
             let budget = pdb::pod_disruption_budget(cluster, pods);
-            apply(&context.client, &budget, BACKGROUND)
-                .await
-                .map(|_| ())
+            apply_own(context, cluster, &budget).await
         }
         None => remove::<PodDisruptionBudget>(context, cluster).await,
     }
@@ -83,7 +80,7 @@ pub async fn budget(
 
 /// Deletes the object named after the cluster if the operator manages it. A user may have created
 /// their own instead.
-async fn remove<K: Object>(context: &Context, cluster: &ValidatedCluster) -> Result<(), ApiError> {
+async fn remove<K: Object>(context: &Context, cluster: &ValidatedCluster) -> Result<(), StepError> {
     let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let what = |verb| format!("{verb} {} {}", K::kind(&()), cluster.name);
     let found = call_api(BACKGROUND, what("get"), api.get_metadata_opt(&cluster.name)).await?;
@@ -95,14 +92,10 @@ async fn remove<K: Object>(context: &Context, cluster: &ValidatedCluster) -> Res
         uid: ours.uid(),
         resource_version: None,
     });
-    ignore_gone(
-        call_api(
-            BACKGROUND,
-            what("delete"),
-            api.delete(&cluster.name, &exactly),
-        )
-        .await,
-    )
+    let delete = api.delete(&cluster.name, &exactly);
+    Ok(ignore_gone(
+        call_api(BACKGROUND, what("delete"), delete).await,
+    )?)
 }
 
 /// Adds the finalizer to the cluster, so that its PVCs can be retained before they are
@@ -250,7 +243,20 @@ async fn set_pvc_owner(
     node: &str,
     own: bool,
 ) -> Result<(), ApiError> {
-    let metadata = json!({"ownerReferences": own.then(|| vec![meta::owner(cluster)])});
+    let key = Key {
+        namespace: cluster.namespace.clone(),
+        name: cluster.name.clone(),
+    };
+    let cached = context.caches.pvcs(&key);
+    let cached = cached.iter().filter(|pvc| pvc.name_any() == node);
+    // The patch replaces the whole list, in which another tool may have added itself.
+    let owners = cached.flat_map(|pvc| pvc.owner_references());
+    let mut owners: Vec<_> = owners
+        .filter(|owner| owner.kind != "StandbyCluster")
+        .cloned()
+        .collect();
+    owners.extend(own.then(|| meta::owner(cluster)));
+    let metadata = json!({"ownerReferences": (!owners.is_empty()).then_some(owners)});
     let verb = if own { "own" } else { "retain" };
     patch_pvc_metadata(context, cluster, node, verb, metadata).await
 }

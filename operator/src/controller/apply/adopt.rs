@@ -35,15 +35,17 @@ pub async fn orphan(
 }
 
 /// Gives the cluster's Secrets their owners. Secrets are not cached, so the one that is adopted last
-/// stands for all: `authority`, the CA's, or the operator's if the cluster is protected.
+/// stands for all: `authority`, the CA's, or the operator's if that one gets no owner.
 pub(super) async fn secrets(
     context: &Context,
     cluster: &ValidatedCluster,
     authority: &Secret,
     pods: &[String],
 ) -> Result<(), ApiError> {
-    let are_orphans = if cluster.protected {
+    if cluster.protected {
         retain_authorities(context, cluster).await?;
+    }
+    let are_orphans = if cluster.protected || !meta::is_own(cluster, &authority.metadata) {
         let found = read(context, cluster, &secret::operator_name(&cluster.name)).await?;
         found.is_some_and(|found| is_orphan(cluster, &found))
     } else {
@@ -121,8 +123,7 @@ async fn read(
 /// Whether the operator created an object for a cluster of this name, and it has lost its owner.
 /// One that the user created is not labeled, and must outlive the cluster.
 fn is_orphan(cluster: &ValidatedCluster, object: &impl ResourceExt) -> bool {
-    object.owner_references().is_empty()
-        && object.labels().get(names::LABEL_CLUSTER) == Some(&cluster.name)
+    object.owner_references().is_empty() && meta::is_own(cluster, object.meta())
 }
 
 /// Sets the owner together with `metadata`, whose UID keeps the patch from reaching a successor.

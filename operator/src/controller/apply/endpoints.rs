@@ -7,8 +7,10 @@ use standby_operator_core::resources::endpoint_slice::{self, Family};
 use standby_operator_core::resources::service::Access;
 use standby_operator_core::spec::validate::ValidatedCluster;
 
+use super::StepError;
+use super::services::apply_slice;
 use crate::context::Context;
-use crate::k8s::call::{ApiError, BACKGROUND, CallPolicy, apply};
+use crate::k8s::call::{BACKGROUND, CallPolicy};
 
 /// Writes the read-write slice and returns its new `resourceVersion`. If `version` is given, the write is conditional on it.
 pub async fn read_write(
@@ -17,15 +19,15 @@ pub async fn read_write(
     endpoint: &Endpoint,
     version: Option<String>,
     policy: CallPolicy,
-) -> Result<Option<String>, ApiError> {
+) -> Result<Option<String>, StepError> {
     let mut slice = endpoint_slice::read_write(cluster, endpoint.family, endpoint.primary.as_ref());
     slice.metadata.resource_version = version;
-    let written = match apply(&context.client, &slice, policy).await {
+    let written = match apply_slice(context, cluster, &slice, policy).await {
         // Adopting a restored slice may need permissions that the operator lacks, and no failover
         // may depend on that.
         Err(refusal) if refusal.is_forbidden() => {
             slice.metadata.owner_references = None;
-            let unowned = apply(&context.client, &slice, policy).await;
+            let unowned = apply_slice(context, cluster, &slice, policy).await;
             unowned.map_err(|error| if error.is_forbidden() { refusal } else { error })?
         }
         written => written?,
@@ -57,10 +59,19 @@ pub fn read_slices(
     slices
 }
 
-/// Writes slices in the background.
-pub async fn write_slices(context: &Context, slices: &[EndpointSlice]) -> Result<(), ApiError> {
+/// Writes slices in the background. A foreign Service does not keep the others from theirs.
+pub async fn write_slices(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    slices: &[EndpointSlice],
+) -> Result<(), StepError> {
+    let mut outcome = Ok(());
     for slice in slices {
-        apply(&context.client, slice, BACKGROUND).await?;
+        match apply_slice(context, cluster, slice, BACKGROUND).await {
+            Ok(_) => {}
+            Err(error @ StepError::Api(_)) => return Err(error),
+            Err(taken) => outcome = outcome.and(Err(taken)),
+        }
     }
-    Ok(())
+    outcome
 }

@@ -25,7 +25,7 @@ pub async fn release(context: &Context, cluster: &ValidatedCluster) -> Result<()
         name: cluster.name.clone(),
     };
     let clusters: Api<StandbyCluster> = Api::namespaced(context.client.clone(), &key.namespace);
-    let read = clusters.get_opt(&key.name);
+    let read = clusters.get_metadata_opt(&key.name);
     let Some(found) = call_api(BACKGROUND, "read the StandbyCluster", read).await? else {
         return Ok(());
     };
@@ -98,7 +98,11 @@ pub async fn namespace_is_terminating(context: &Context, name: &str) -> bool {
 }
 
 /// Removes the operator's finalizer if present, conditional on the object's `resourceVersion`.
-async fn drop_finalizer<K>(api: &Api<K>, key: &Key, object: &K) -> Result<bool, ApiError>
+async fn drop_finalizer<K>(
+    api: &Api<K>,
+    key: &Key,
+    object: &impl Resource,
+) -> Result<bool, ApiError>
 where
     K: Resource + serde::de::DeserializeOwned + Clone + std::fmt::Debug,
 {

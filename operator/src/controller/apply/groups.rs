@@ -1,11 +1,9 @@
 //! Writes and removes the Service, endpoints, disruption budget and policy of a replica group.
 
 use k8s_openapi::api::core::v1::{Secret, Service};
-use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use standby_api::names;
-use standby_operator_core::resources::endpoint_slice::{self, Family};
 use standby_operator_core::resources::group::GroupObjects;
 use standby_operator_core::resources::service::{self, Access};
 use standby_operator_core::resources::{meta, secret};
@@ -14,8 +12,9 @@ use tracing::info;
 
 use super::StepError;
 use super::objects::{Object, apply_own, delete_own};
+use super::services::{apply_service, apply_slice, delete_slices};
 use crate::context::Context;
-use crate::k8s::call::{BACKGROUND, apply};
+use crate::k8s::call::BACKGROUND;
 
 /// Writes the objects that differ from `written`, or all of them if that is `None`. No slice is
 /// written if the Service has another owner, whose clients would be routed to the group.
@@ -31,11 +30,11 @@ pub async fn write(
         policy = set(context, group, wanted.policy.as_ref()).await;
     }
     if written.is_none_or(|it| it.service != wanted.service) {
-        apply_own(context, group, &wanted.service).await?;
+        apply_service(context, group, &wanted.service).await?;
     }
     for slice in &wanted.slices {
         if written.is_none_or(|it| !it.slices.contains(slice)) {
-            apply(&context.client, slice, BACKGROUND).await?;
+            apply_slice(context, group, slice, BACKGROUND).await?;
         }
     }
     if written.is_none_or(|it| it.budget != wanted.budget) {
@@ -54,16 +53,13 @@ pub async fn remove(
     info!(prefix, "deleting the objects of a removed group");
     delete_own::<PodDisruptionBudget>(context, cluster, prefix).await?;
     delete_own::<NetworkPolicy>(context, cluster, prefix).await?;
-    for family in [Family::V4, Family::V6] {
-        let name = endpoint_slice::name(prefix, Access::ReadOnly, family);
-        delete_own::<EndpointSlice>(context, cluster, &name).await?;
-    }
+    let service = service::name(prefix, Access::ReadOnly);
+    delete_slices(context, cluster, &service).await?;
     for serial in 1..=names::INSTANCES_MAX.unsigned_abs() {
         let name = secret::node_name(&meta::pod_name(prefix, serial));
         delete_own::<Secret>(context, cluster, &name).await?;
     }
-    let name = service::name(prefix, Access::ReadOnly);
-    Ok(delete_own::<Service>(context, cluster, &name).await?)
+    Ok(delete_own::<Service>(context, cluster, &service).await?)
 }
 
 /// Applies the object that is named after the group, or deletes it if it is `None`.

@@ -4,15 +4,17 @@
 
 pub mod actions;
 pub mod adopt;
+mod authority;
 pub mod backup;
 pub mod endpoints;
 pub mod feed;
 pub mod finalizers;
 pub mod groups;
-mod objects;
+pub mod objects;
 pub mod pki;
 mod pods;
 pub mod routes;
+pub mod services;
 pub mod status;
 pub mod storage;
 mod user_secrets;
@@ -52,27 +54,36 @@ rename the cluster, or delete that {kind} if neither it nor its data is needed"
         /// The cluster's name.
         cluster: String,
     },
-    /// A foreign object has the name that a replica group needs.
+    /// Foreign objects have names that the cluster needs. Each is given as its kind and name.
     #[error(
-        "cannot create {kind} {name}: one exists that does not belong to this cluster, and the operator leaves it \
-alone. Delete it if it is unused, or rename the group"
+        "cannot create {}: each name is taken by an object that does not belong to this cluster, and the operator \
+leaves it alone. Delete that object if it is unused, or rename the cluster or group",
+        .0.join(", ")
     )]
-    GroupNameTaken {
-        /// The kind of the foreign object.
-        kind: String,
+    Foreign(Vec<String>),
+    /// Endpoints would send the clients of a foreign Service to this cluster.
+    #[error(
+        "Service {0} does not belong to this cluster, so the operator publishes no endpoints for it"
+    )]
+    ForeignService(String),
+    /// A foreign Secret has the name of a CA.
+    #[error(
+        "Secret {secret} does not belong to this cluster, and the operator leaves it alone. If it is a CA that is to \
+sign this cluster's certificates, annotate it with {annotation}=true. Otherwise rename the cluster",
+        annotation = standby_api::names::ANNOTATION_USE_CA
+    )]
+    ForeignCa {
         /// Its name.
-        name: String,
+        secret: String,
     },
-    /// A foreign object has the name of `NAME-ha`, `NAME-nodes` or the relay.
+    /// The administrator has asked to replace a CA that another tool manages.
     #[error(
-        "cannot create {kind} {name}: one exists that does not belong to this cluster, and the operator leaves it \
-alone. Delete or rename it if clients need the operator's"
+        "the CA in Secret {secret} is not replaced, because the operator did not create it. Withdraw the request, and \
+replace it with the tool that did"
     )]
-    RouteNameTaken {
-        /// The kind of the foreign object.
-        kind: String,
+    CannotRotate {
         /// Its name.
-        name: String,
+        secret: String,
     },
     /// The operator's role predates the relay.
     #[error(
@@ -124,4 +135,11 @@ delete it if it remains"
         /// The object's name.
         secret: String,
     },
+}
+
+impl StepError {
+    /// Whether the operator lacks a permission.
+    fn is_forbidden(&self) -> bool {
+        matches!(self, Self::Api(error) if error.is_forbidden())
+    }
 }

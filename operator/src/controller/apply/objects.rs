@@ -1,21 +1,26 @@
 //! Creates, applies and deletes objects of any kind, and leaves those of other owners alone.
+//!
+//! An object is written only after it was found to be absent or the cluster's own, in a cache or by a
+//! read. [`meta::is_own`] decides that.
 
 use std::fmt::Debug;
 
 use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::{Api, DeleteParams, PostParams, Preconditions};
 use kube::{Resource, ResourceExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use standby_api::names;
+use standby_operator_core::resources::meta;
 use standby_operator_core::spec::validate::ValidatedCluster;
 
 use super::StepError;
 use crate::context::Context;
-use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, apply, call_api};
+use crate::k8s::call::{ApiError, BACKGROUND, CallPolicy, MANAGER, OnConflict, apply, call_api};
 
 /// A kind whose objects live in the cluster's namespace.
-pub(super) trait Object:
+pub trait Object:
     Resource<Scope = NamespaceResourceScope, DynamicType = ()>
     + Serialize
     + DeserializeOwned
@@ -64,33 +69,67 @@ pub(super) async fn create<K: Object>(
     })
 }
 
-/// The UID of an existing object, and whether it is labeled as the cluster's.
-pub(super) async fn find<K: Object>(
+pub(super) async fn read_metadata<K: Object>(
     context: &Context,
     cluster: &ValidatedCluster,
     name: &str,
-) -> Result<Option<(String, bool)>, ApiError> {
+    policy: CallPolicy,
+) -> Result<Option<ObjectMeta>, ApiError> {
     let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let what = format!("read {} {name}", K::kind(&()));
-    let found = call_api(BACKGROUND, what, api.get_metadata_opt(name)).await?;
-    Ok(found.map(|found| {
-        let is_ours = found.labels().get(names::LABEL_CLUSTER) == Some(&cluster.name);
-        (found.uid().unwrap_or_default(), is_ours)
-    }))
+    let found = call_api(policy, what, api.get_metadata_opt(name)).await?;
+    Ok(found.map(|found| found.metadata))
 }
 
-pub(super) async fn apply_own<K: Object>(
+/// The UID of the object `name`, if it exists. Fails if it is not the cluster's.
+pub(super) async fn own_uid<K: Object>(
     context: &Context,
-    group: &ValidatedCluster,
+    cluster: &ValidatedCluster,
+    name: &str,
+) -> Result<Option<String>, StepError> {
+    let found = read_metadata::<K>(context, cluster, name, BACKGROUND).await?;
+    check_own::<K>(cluster, name, found.as_ref())?;
+    Ok(found.map(|found| found.uid.unwrap_or_default()))
+}
+
+fn check_own<K: Object>(
+    cluster: &ValidatedCluster,
+    name: &str,
+    found: Option<&ObjectMeta>,
+) -> Result<(), StepError> {
+    if found.is_none_or(|found| meta::is_own(cluster, found)) {
+        return Ok(());
+    }
+    Err(StepError::Foreign(vec![format!("{} {name}", K::kind(&()))]))
+}
+
+/// Creates `object` or updates the cluster's own. Fails if another has its name.
+pub async fn apply_own<K: Object>(
+    context: &Context,
+    cluster: &ValidatedCluster,
     object: &K,
 ) -> Result<(), StepError> {
-    let name = object.name_any();
-    if let Some((_, false)) = find::<K>(context, group, &name).await? {
-        let kind = K::kind(&()).into_owned();
-        return Err(StepError::GroupNameTaken { kind, name });
-    }
-    apply(&context.client, object, BACKGROUND).await?;
-    Ok(())
+    let found = read_metadata::<K>(context, cluster, &object.name_any(), BACKGROUND).await?;
+    let applied = apply_over(context, cluster, object.clone(), found.as_ref(), BACKGROUND);
+    applied.await.map(drop)
+}
+
+/// Like [`apply_own`], if the caller has just read the object as `found`. Returns it as stored.
+pub(super) async fn apply_over<K: Object>(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    mut object: K,
+    found: Option<&ObjectMeta>,
+    policy: CallPolicy,
+) -> Result<K, StepError> {
+    check_own::<K>(cluster, &object.name_any(), found)?;
+    // Another client may create or replace the object after the read. Then the write must fail.
+    object.meta_mut().uid = found.and_then(|found| found.uid.clone());
+    let on_conflict = match found {
+        Some(_) => OnConflict::Overwrite,
+        None => OnConflict::Fail,
+    };
+    Ok(apply(&context.client, &object, on_conflict, policy).await?)
 }
 
 pub(super) async fn delete_own<K: Object>(
@@ -98,9 +137,11 @@ pub(super) async fn delete_own<K: Object>(
     cluster: &ValidatedCluster,
     name: &str,
 ) -> Result<(), ApiError> {
-    let Some((uid, true)) = find::<K>(context, cluster, name).await? else {
+    let found = read_metadata::<K>(context, cluster, name, BACKGROUND).await?;
+    let Some(own) = found.filter(|found| meta::is_own(cluster, found)) else {
         return Ok(());
     };
+    let uid = own.uid.unwrap_or_default();
     let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let params = DeleteParams::default().preconditions(exactly(&uid));
     let what = format!("delete {} {name}", K::kind(&()));

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
-use kube::ResourceExt;
-use kube::api::{Api, Patch, PatchParams, PostParams};
+use kube::api::Api;
 use standby_api::site::site_secret_name;
 use standby_operator_core::resources::pki::{
     Authority, Issued, PkiError, Renewal, Subject, extra_names,
@@ -16,9 +15,12 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use standby_operator_core::tracker::Impact;
 use tracing::info;
 
-use super::{StepError, adopt};
+pub use super::authority::Revocation;
+use super::authority::{self, Ca, create, get, is_left_over};
+use super::objects::apply_over;
+use super::{StepError, adopt, pods};
 use crate::context::Context;
-use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, TAKEOVER, apply, call_api};
+use crate::k8s::call::{BACKGROUND, TAKEOVER, call_api};
 use crate::key::Key;
 use crate::nodes::tls::OperatorTls;
 
@@ -28,10 +30,12 @@ use crate::nodes::tls::OperatorTls;
 pub struct ApplyOutcome {
     /// The operator's TLS identity, if it was issued or read.
     pub tls: Option<Arc<OperatorTls>>,
-    /// The first of the errors with the highest impact.
+    /// The first of the errors with the highest impact. Taken names are listed together.
     pub failed: Option<StepError>,
     /// What `failed` means for clients.
     pub impact: Impact,
+    /// How far a revocation of certificates has come.
+    pub revocation: Revocation,
     /// A certificate was issued.
     issued_any: bool,
     /// One of the requested pods has no certificate.
@@ -53,9 +57,14 @@ impl ApplyOutcome {
         match result {
             Ok(value) => Some(value),
             Err(error) => {
-                if self.failed.is_none() || impact > self.impact {
-                    (self.failed, self.impact) = (Some(error.into()), impact);
+                match (&mut self.failed, error.into()) {
+                    (Some(StepError::Foreign(taken)), StepError::Foreign(more)) => {
+                        taken.extend(more)
+                    }
+                    (Some(_), _) if impact <= self.impact => {}
+                    (failed, error) => *failed = Some(error),
                 }
+                self.impact = self.impact.max(impact);
                 None
             }
         }
@@ -70,36 +79,6 @@ impl From<StepError> for ApplyOutcome {
             ..Self::default()
         }
     }
-}
-
-/// Reads a Secret, and records when its certificate expires.
-async fn get(context: &Context, namespace: &str, name: &str) -> Result<Option<Secret>, StepError> {
-    let secrets: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
-    let what = format!("read Secret {name}");
-    let found = call_api(BACKGROUND, what, secrets.get_opt(name)).await?;
-    Ok(found.inspect(|secret| context.metrics.per_cluster.record_certificate(secret)))
-}
-
-/// Uses create instead of apply, so that only one of two racing operators succeeds. This also
-/// avoids overwriting an earlier cluster's Secret, which is about to be garbage-collected.
-async fn create(context: &Context, secret: &Secret) -> Result<Secret, ApiError> {
-    let namespace = secret.namespace().unwrap_or_default();
-    let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &namespace);
-    let params = PostParams {
-        field_manager: Some(MANAGER.into()),
-        ..PostParams::default()
-    };
-    let what = format!("create Secret {}", secret.name_any());
-    call_api(BACKGROUND, what, secrets.create(&params, secret)).await
-}
-
-/// Whether a Secret is owned by an earlier cluster with the same name instead of the one with this
-/// `uid`.
-fn is_left_over(secret: &Secret, uid: &str) -> bool {
-    let owners = secret.owner_references().iter();
-    let clusters = owners.filter(|owner| owner.kind == "StandbyCluster");
-    let uids: Vec<&str> = clusters.map(|owner| owner.uid.as_str()).collect();
-    !uids.is_empty() && !uids.contains(&uid)
 }
 
 /// Reads the operator's TLS identity for the cluster with this `uid`, if it exists. A new leader
@@ -117,7 +96,7 @@ pub async fn identity(
         secrets.get_opt(&name),
     )
     .await?;
-    let ours = found.filter(|found| !is_left_over(found, uid));
+    let ours = found.filter(|found| !is_left_over(found, &key.name, uid));
     Ok(ours.as_ref().and_then(OperatorTls::from_secret))
 }
 
@@ -128,7 +107,7 @@ pub async fn ensure(
     cluster: &ValidatedCluster,
     pods: &[String],
 ) -> Result<(), StepError> {
-    let (authority, _) = authority(context, cluster).await?;
+    let (authority, _) = authority::load(context, cluster, Ca::Cluster).await?;
     // The next apply of all objects reports a broken feed CA, which must not keep a pod from starting.
     let feed = feed_authority(context, cluster).await.ok().flatten();
     let outcome = leaves(context, cluster, &authority, feed.as_ref(), pods).await;
@@ -145,16 +124,22 @@ pub async fn ensure_all(
     cluster: &ValidatedCluster,
     pods: &[String],
 ) -> Result<ApplyOutcome, StepError> {
-    let (authority, stored) = authority(context, cluster).await?;
+    let (authority, stored) = authority::load(context, cluster, Ca::Cluster).await?;
+    let feed_revoked = authority::revoke_feed(context, cluster).await;
     let feed = feed_authority(context, cluster).await;
     let usable_feed = feed.as_ref().ok().and_then(Option::as_ref);
     let mut outcome = leaves(context, cluster, &authority, usable_feed, pods).await;
+    outcome.check(feed_revoked);
     let all_current = !outcome.issued_any && outcome.failed.is_none();
     if let Some(stored) = &stored {
-        if all_current {
-            outcome.check(rotate(context, cluster, stored).await);
+        if outcome.issued_any && ca_rotation::last_revocation(stored).is_some() {
+            pods::refresh_secret_files(context, cluster).await;
         }
+        let rotated = authority::rotate(context, cluster, stored, all_current).await;
+        outcome.revocation = outcome.check(rotated).unwrap_or_default();
         outcome.check(adopt::secrets(context, cluster, stored, pods).await);
+    } else if let Some(request) = &cluster.certificates.revocation {
+        outcome.revocation = Revocation::Finished(request.clone());
     }
     if let Some(feed) = outcome.check(feed).flatten() {
         for site in cluster.sites.listed() {
@@ -173,7 +158,9 @@ pub async fn renew(
 ) -> Result<ApplyOutcome, StepError> {
     let exists = async |name: String| {
         let found = get(context, &cluster.namespace, &name).await?;
-        Ok::<_, StepError>(found.is_some_and(|found| !is_left_over(&found, &cluster.uid)))
+        Ok::<_, StepError>(
+            found.is_some_and(|found| !is_left_over(&found, &cluster.name, &cluster.uid)),
+        )
     };
     for name in [
         secret::authority_name(&cluster.name),
@@ -190,7 +177,7 @@ pub async fn renew(
             with_secret.push(pod.clone());
         }
     }
-    let (authority, _) = authority(context, cluster).await?;
+    let (authority, _) = authority::load(context, cluster, Ca::Cluster).await?;
     let feed_name = secret::feed_authority_name(&cluster.name);
     let feed = if cluster.needs_feed_ca() && exists(feed_name).await? {
         feed_authority(context, cluster).await?
@@ -206,33 +193,6 @@ pub async fn renew(
         }
     }
     Ok(outcome)
-}
-
-/// Performs the next step of a CA rotation, if one is due.
-async fn rotate(
-    context: &Context,
-    cluster: &ValidatedCluster,
-    stored: &Secret,
-) -> Result<(), StepError> {
-    let now = Timestamp::now();
-    let Some(step) = ca_rotation::due(stored, now) else {
-        return Ok(());
-    };
-    let name = secret::authority_name(&cluster.name);
-    let patch = ca_rotation::patch(stored, step, &cluster.name, &cluster.namespace, now)?;
-    info!(secret = name, ?step, "rotating the CA");
-    let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let params = PatchParams {
-        field_manager: Some(MANAGER.into()),
-        ..PatchParams::default()
-    };
-    let patch = Patch::Merge(patch);
-    let call = secrets.patch_metadata(&name, &params, &patch);
-    match call_api(BACKGROUND, format!("rotate {name}"), call).await {
-        // Another writer performed the step. The next reconcile sees the result.
-        Err(error) if error.is_conflict() => Ok(()),
-        other => Ok(other.map(|_| ())?),
-    }
 }
 
 /// Ensures the certificates of clients, nodes, the archiver, the mirror and the operator.
@@ -285,20 +245,9 @@ async fn leaves(
     let operator = leaf(context, cluster, authority, &name, &subject, operator).await;
     if let Some((own, issued)) = outcome.check(operator) {
         outcome.issued_any |= issued;
-        let tls = OperatorTls::from_secret(&own)
-            .expect("a valid or newly issued certificate Secret has all keys");
-        outcome.tls = Some(Arc::new(tls));
+        outcome.tls = OperatorTls::from_secret(&own).map(Arc::new);
     }
     outcome
-}
-
-/// Returns the cluster's CA, and its Secret if that already existed.
-async fn authority(
-    context: &Context,
-    cluster: &ValidatedCluster,
-) -> Result<(Authority, Option<Secret>), StepError> {
-    let name = secret::authority_name(&cluster.name);
-    named_authority(context, cluster, name, &cluster.name).await
 }
 
 /// Returns the CA that other sites and the feed port trust, if the spec has a feed or backups.
@@ -309,44 +258,8 @@ async fn feed_authority(
     if !cluster.needs_feed_ca() {
         return Ok(None);
     }
-    let name = secret::feed_authority_name(&cluster.name);
-    let holder = format!("feed.{}", cluster.name);
-    let (authority, _) = named_authority(context, cluster, name, &holder).await?;
+    let (authority, _) = authority::load(context, cluster, Ca::Feed).await?;
     Ok(Some(authority))
-}
-
-/// Loads or creates the CA in the Secret `name`. An existing CA is never replaced, because
-/// certificates depend on it. Fails while an earlier cluster's Secret still exists.
-async fn named_authority(
-    context: &Context,
-    cluster: &ValidatedCluster,
-    name: String,
-    holder: &str,
-) -> Result<(Authority, Option<Secret>), StepError> {
-    let ours = |found: &Secret| !is_left_over(found, &cluster.uid);
-    let found = get(context, &cluster.namespace, &name).await?;
-    if let Some(found) = found.filter(ours) {
-        return Ok((Authority::from_secret(&found)?, Some(found)));
-    }
-    let created = Authority::new(holder, &cluster.namespace, Timestamp::now())?;
-    match create(
-        context,
-        &secret::named_authority(cluster, name.clone(), &created),
-    )
-    .await
-    {
-        Ok(_) => {
-            info!(secret = name, "created a CA");
-            return Ok((created, None));
-        }
-        Err(error) if error.is_conflict() => {}
-        Err(error) => return Err(error.into()),
-    }
-    // Another operator replica may have created it in the meantime.
-    let found = get(context, &cluster.namespace, &name).await?;
-    let found = found.filter(ours);
-    let found = found.ok_or(StepError::LeftOver { secret: name })?;
-    Ok((Authority::from_secret(&found)?, Some(found)))
 }
 
 /// Ensures a node's Secret, which also holds the feed port's certificate if there is a feed CA.
@@ -361,10 +274,12 @@ async fn node_leaf(
     let names = extra_names(cluster, pod);
     let renewal = |stored: &Secret, now| {
         let own = authority.renewal_with(stored, &subject, &names, now);
+        let own = own.or_else(|| authority.site_secrets_renewal(stored));
         own.or_else(|| feed?.renewal(stored, &Subject::Feed, now))
     };
     let issue = |now| {
         let mut node = secret::node(cluster, pod, &authority.issue_with(&subject, &names, now)?);
+        secret::add_site_secrets(&mut node, authority);
         if let Some(feed) = feed {
             secret::add_feed(&mut node, &feed.issue(&Subject::Feed, now)?);
         }
@@ -409,7 +324,8 @@ async fn ensure_secret(
     let found = get(context, &cluster.namespace, name).await?;
     let belongs_to_earlier = found
         .as_ref()
-        .is_some_and(|found| is_left_over(found, &cluster.uid));
+        .is_some_and(|found| is_left_over(found, &cluster.name, &cluster.uid));
+    let existing = found.as_ref().map(|found| found.metadata.clone());
     let why = match found {
         Some(_) if belongs_to_earlier => {
             "the existing one belongs to an earlier cluster".to_owned()
@@ -423,7 +339,8 @@ async fn ensure_secret(
     info!(secret = name, %why, "issuing a certificate");
     let secret = issue(now)?;
     if !belongs_to_earlier {
-        return Ok((apply(&context.client, &secret, BACKGROUND).await?, true));
+        let applied = apply_over(context, cluster, secret, existing.as_ref(), BACKGROUND);
+        return Ok((applied.await?, true));
     }
     let secret = create(context, &secret).await;
     let secret = secret.map_err(|error| {

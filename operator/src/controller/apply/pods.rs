@@ -1,9 +1,10 @@
-//! The writes to pods that depend on their volumes: creation, and the autoscaler's annotation.
+//! Creates and annotates pods.
 
 use k8s_openapi::api::core::v1::{NodeSelector, Pod};
 use kube::ResourceExt;
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use serde_json::json;
+use standby_api::names::ANNOTATION_CERTIFICATES_CHANGED;
 use standby_operator_core::resources::backup::Task;
 use standby_operator_core::resources::pod::eviction::{self, ANNOTATION_SAFE_TO_EVICT, Update};
 use standby_operator_core::resources::pod::{pin_to_volume, pod};
@@ -241,12 +242,33 @@ async fn mark(context: &Context, cluster: &ValidatedCluster, pod: &Pod) -> Resul
         }
         _ => return Ok(()),
     };
+    annotate(context, cluster, pod, ANNOTATION_SAFE_TO_EVICT, value).await
+}
+
+/// Makes the kubelets update the files of the pods' Secrets now. They do that whenever a pod changes,
+/// and otherwise within 90 s, which is all that a failure costs.
+pub(super) async fn refresh_secret_files(context: &Context, cluster: &ValidatedCluster) {
+    for pod in context.caches.pods(&key_of(cluster)) {
+        let now = Some(jiff::Timestamp::now().to_string());
+        if let Err(error) =
+            annotate(context, cluster, &pod, ANNOTATION_CERTIFICATES_CHANGED, now).await
+        {
+            warn!(%error, "cannot set {ANNOTATION_CERTIFICATES_CHANGED}");
+        }
+    }
+}
+
+async fn annotate(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    pod: &Pod,
+    key: &str,
+    value: Option<String>,
+) -> Result<(), ApiError> {
+    let name = pod.name_any();
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), &cluster.namespace);
     // The UID keeps the patch from a successor, which may have another volume.
-    let patch = Patch::Merge(json!({"metadata": {
-        "uid": pod.uid(),
-        "annotations": {ANNOTATION_SAFE_TO_EVICT: value},
-    }}));
+    let patch = Patch::Merge(json!({"metadata": {"uid": pod.uid(), "annotations": {key: value}}}));
     let params = PatchParams {
         field_manager: Some(MANAGER.into()),
         ..PatchParams::default()

@@ -1,9 +1,8 @@
-//! Writes the Services `NAME-ha` and `NAME-nodes`, and writes and removes the per-host relay.
+//! Writes and removes the per-host relay.
 
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
-use kube::ResourceExt;
 use kube::api::{Api, DeleteParams};
 use standby_api::addresses;
 use standby_operator_core::resources::relay;
@@ -12,30 +11,17 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
 use super::StepError;
-use super::objects::{Object, delete_own, exactly, find, ignore_gone};
+use super::objects::{apply_own, delete_own, exactly, ignore_gone, own_uid};
+use super::services::apply_service;
 use crate::context::Context;
-use crate::k8s::call::{BACKGROUND, apply, call_api};
-
-/// Applies a Service, unless one with its name belongs to another owner.
-pub async fn service(
-    context: &Context,
-    cluster: &ValidatedCluster,
-    service: &Service,
-) -> Result<(), StepError> {
-    let name = service.name_any();
-    if !context.caches.has_service(&cluster.namespace, &name) {
-        own_uid::<Service>(context, cluster, &name).await?;
-    }
-    apply(&context.client, service, BACKGROUND).await?;
-    Ok(())
-}
+use crate::k8s::call::{BACKGROUND, call_api};
 
 /// Makes the relay's objects match the spec. No pod runs without its `NetworkPolicy`, and the
 /// Service comes first and goes last, because it is how a removed relay is found.
 pub async fn relay(context: &Context, cluster: &ValidatedCluster) -> Result<(), StepError> {
     let name = addresses::relay_name(&cluster.name);
     let running = match own_uid::<DaemonSet>(context, cluster, &name).await {
-        Err(StepError::Api(error)) if error.is_forbidden() => return Err(StepError::NoDaemonSets),
+        Err(error) if error.is_forbidden() => return Err(StepError::NoDaemonSets),
         other => other?,
     };
     let policy_name = relay::policy_name(&cluster.name);
@@ -48,13 +34,12 @@ pub async fn relay(context: &Context, cluster: &ValidatedCluster) -> Result<(), 
         return Ok(delete_own::<Service>(context, cluster, &name).await?);
     };
     // A refused Service must not keep a stricter policy from the pods that already run.
-    let published = service(context, cluster, &wanted).await;
+    let published = apply_service(context, cluster, &wanted).await;
     if published.is_err() && running.is_none() {
         return published;
     }
     if let Some(policy) = relay::policy(cluster) {
-        own_uid::<NetworkPolicy>(context, cluster, &policy_name).await?;
-        apply(&context.client, &policy, BACKGROUND).await?;
+        apply_own(context, cluster, &policy).await?;
     } else {
         delete_own::<NetworkPolicy>(context, cluster, &policy_name).await?;
     }
@@ -64,7 +49,7 @@ pub async fn relay(context: &Context, cluster: &ValidatedCluster) -> Result<(), 
         && relay_image(context, cluster, &name).await?.as_ref() == Some(&specified.image);
     // Relays to which an earlier release has given the newest image do not go back.
     if let Some(daemon_set) = relay::daemon_set(if is_ahead { &specified } else { cluster }) {
-        apply(&context.client, &daemon_set, BACKGROUND).await?;
+        apply_own(context, cluster, &daemon_set).await?;
     } else if let Some(uid) = running {
         stop(context, cluster, &name, &uid).await?;
     }
@@ -99,21 +84,6 @@ async fn stop(
     let what = format!("delete DaemonSet {name}");
     let deleted = call_api(BACKGROUND, what, api.delete(name, &params)).await;
     Ok(ignore_gone(deleted)?)
-}
-
-/// The UID of the object `name`, if it exists. Fails if it is not the cluster's.
-async fn own_uid<K: Object>(
-    context: &Context,
-    cluster: &ValidatedCluster,
-    name: &str,
-) -> Result<Option<String>, StepError> {
-    match find::<K>(context, cluster, name).await? {
-        Some((_, false)) => Err(StepError::RouteNameTaken {
-            kind: K::kind(&()).into_owned(),
-            name: name.to_owned(),
-        }),
-        found => Ok(found.map(|(uid, _)| uid)),
-    }
 }
 
 #[cfg(test)]

@@ -365,12 +365,8 @@ async fn endpoint_write_is_conditional_on_the_last_written_version() {
     let (method, body) = serve(&mut server, 409, failure(409, "Conflict")).await;
     assert_eq!(method, Method::PATCH);
     assert_eq!(body["metadata"]["resourceVersion"], "7");
-    assert!(
-        run.await
-            .expect("task finishes")
-            .expect_err("the version is stale")
-            .is_conflict()
-    );
+    let written = run.await.expect("task finishes");
+    assert!(matches!(written, Err(StepError::Api(error)) if error.is_conflict()));
 }
 
 #[tokio::test]

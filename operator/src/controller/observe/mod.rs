@@ -18,7 +18,9 @@ use kube::{Resource, ResourceExt};
 use serde_json::Value;
 use standby_api::{StandbyView, names};
 use standby_core::{ClusterId, Micros};
-use standby_operator_core::model::{Container, HostFacts, NodeFacts, PodFacts, PvcFacts};
+use standby_operator_core::model::{
+    Container, HeldByFinalizers, HostFacts, NodeFacts, PodFacts, PvcFacts,
+};
 use standby_operator_core::resources::{meta, pod::CONTAINER};
 use standby_operator_core::spec::groups::member_of;
 use standby_operator_core::spec::validate::bytes;
@@ -37,6 +39,9 @@ pub use volumes::Volumes;
 const LABEL_ZONE: &str = "topology.kubernetes.io/zone";
 /// The PVC annotation that names the host for which the volume was provisioned.
 const ANNOTATION_SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+
+/// Kubernetes' own finalizer, which holds a PVC only while a pod uses it.
+const FINALIZER_PVC_PROTECTION: &str = "kubernetes.io/pvc-protection";
 
 /// Maximum length of a pod message copied from Kubernetes, in characters.
 const MESSAGE_CHARS_MAX: usize = 300;
@@ -63,10 +68,10 @@ impl FirstSeen {
         holds.then(|| self.since(what, now))
     }
 
-    /// Drops the entries of deleted pods.
+    /// Drops the entries of deleted pods and PVCs.
     fn retain_pods(&mut self, uids: &BTreeSet<&str>) {
         self.0.retain(|what, _| {
-            let about_pods = ["pod/", "deleting/", "ready/", "sandbox/"];
+            let about_pods = ["pod/", "deleting/", "ready/", "sandbox/", "held/"];
             let uid = about_pods.iter().find_map(|kind| what.strip_prefix(kind));
             uid.is_none_or(|uid| uids.contains(uid))
         });
@@ -161,6 +166,7 @@ pub fn nodes(
             let node = nodes.entry(name).or_default();
             node.pvc_created_for_cluster = cluster_id.is_some_and(|id| id == uid);
             node.never_promoted = meta::is_never_promoted(pvc.labels());
+            node.held = held_by_finalizers("PVC", &*pvc, seen, now);
             node.pvc = Some(facts);
         }
     }
@@ -182,12 +188,38 @@ pub fn nodes(
         pod.cordoned = host.as_deref().is_some_and(is_cordoned);
         pod.zone = host.and_then(|host| host.labels().get(LABEL_ZONE).cloned());
         facts.never_promoted = meta::is_never_promoted(object.labels());
+        // A deleted PVC waits for its pod anyway.
+        facts.held = held_by_finalizers("pod", &*object, seen, now);
         facts.pod = Some(pod);
     }
-    let pods = nodes.values().filter_map(|facts| facts.pod.as_ref());
-    let uids: BTreeSet<&str> = pods.map(|pod| pod.uid.as_str()).collect();
-    seen.retain_pods(&uids);
+    let pods = nodes
+        .values()
+        .filter_map(|facts| Some(facts.pod.as_ref()?.uid.as_str()));
+    let pvcs = nodes
+        .values()
+        .filter_map(|facts| Some(facts.pvc.as_ref()?.uid.as_str()));
+    seen.retain_pods(&pods.chain(pvcs).collect());
     nodes
+}
+
+/// The finalizers of other controllers on a pod or PVC that is being deleted, if it has any.
+fn held_by_finalizers(
+    kind: &'static str,
+    object: &impl Resource,
+    seen: &mut FirstSeen,
+    now: Micros,
+) -> Option<HeldByFinalizers> {
+    object.meta().deletion_timestamp.as_ref()?;
+    let all = object.finalizers().iter().map(String::as_str);
+    let foreign: Vec<&str> = all
+        .filter(|name| *name != FINALIZER_PVC_PROTECTION)
+        .collect();
+    let what = format!("held/{}", object.uid().unwrap_or_default());
+    Some(HeldByFinalizers {
+        kind,
+        since: seen.held_since(what, !foreign.is_empty(), now)?,
+        finalizers: foreign.join(", ").chars().take(MESSAGE_CHARS_MAX).collect(),
+    })
 }
 
 /// The UID of the `StandbyCluster` that owns an object.

@@ -230,3 +230,38 @@ async fn follower_only_reads_the_identity_of_clusters_on_the_leaders_host() {
     running.abort();
     stop.cancel();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_panic_stalls_its_cluster_and_says_so() {
+    let cluster = json!({"apiVersion": "standby.dev/v1alpha1", "kind": "StandbyCluster",
+        "metadata": {"name": "db", "namespace": "shop"}, "spec": {"storage": {"size": "1Gi"}},
+        "status": {"epoch": 7}});
+    let watches = mock_client(move |_, uri, _| {
+        let items = uri.contains("/standbyclusters").then(|| cluster.clone());
+        (!uri.contains("watch=")).then(|| (200, list("Some", items.as_slice())))
+    });
+    let stop = CancellationToken::new();
+    let (context, mut api) = context_with(Caches::start(
+        &watches,
+        &[],
+        ViewWatermarks::default(),
+        &stop,
+    ));
+    context.caches.ready(&context.readiness).await;
+    let (key, actor) = (crate::test_support::key(), async {
+        panic!("a broken invariant")
+    });
+    let write = crate::test_support::serve(&mut api, 404, failure(404, "NotFound"));
+    let ((), (_, written)) = tokio::join!(supervise(&context, &key, actor, &stop), write);
+    let stalled = &written["status"]["conditions"][3];
+    assert_eq!(
+        [&stalled["type"], &stalled["status"], &stalled["reason"]],
+        ["Stalled", "True", "InternalError"]
+    );
+    assert!(
+        stalled["message"]
+            .to_string()
+            .contains("a broken invariant")
+    );
+    assert_eq!(written["status"]["epoch"], 7);
+}

@@ -2,6 +2,7 @@
 //! recorded view is always read live. Lookups are by name, so that a reconcile costs the same
 //! however many clusters exist.
 
+mod parsed;
 mod prune;
 mod relays;
 mod stores;
@@ -24,6 +25,7 @@ use standby_api::v1alpha1::{Interface, StandbyCluster, StandbyView};
 use standby_core::View;
 use standby_operator_core::reconciler::fleet::Standing;
 use standby_operator_core::resources::endpoint_slice::{self, Family};
+use standby_operator_core::resources::meta::LABEL_MANAGED_BY;
 use standby_operator_core::resources::service::{self, Access};
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
@@ -31,6 +33,7 @@ use tracing::warn;
 
 use crate::http::Readiness;
 use crate::k8s::cache::view_watermark::ViewWatermarks;
+use crate::k8s::sanitize::ANNOTATION_OMITTED;
 use crate::key::Key;
 use crate::limits::CHANGES_QUEUED_MAX;
 
@@ -68,13 +71,15 @@ pub struct Caches {
     synced: SyncTracker,
 }
 
-/// A `StandbyCluster` that could not be deserialized.
+/// A `StandbyCluster` that could not be read as it is stored.
 #[derive(Clone, Debug)]
 pub struct InvalidCluster {
-    /// The deserialization error.
+    /// What is wrong with it.
     pub error: String,
     /// The object's metadata.
     pub metadata: ObjectMeta,
+    /// The rest of the object, if only an oversized field is missing.
+    pub remainder: Option<StandbyCluster>,
 }
 
 impl Caches {
@@ -90,6 +95,10 @@ impl Caches {
         let (changes, _) = broadcast::channel(CHANGES_QUEUED_MAX);
         let synced = SyncTracker::default();
         let labeled = watcher::Config::default().labels(names::LABEL_CLUSTER);
+        // A user may label a pod or PVC as a node's. Other objects count only if the operator made them.
+        let (cluster_label, manager) = (names::LABEL_CLUSTER, names::MANAGED_BY);
+        let own = format!("{cluster_label},{LABEL_MANAGED_BY}={manager}");
+        let own = watcher::Config::default().labels(&own);
         let watch = Watch {
             client,
             namespaces,
@@ -131,7 +140,7 @@ impl Caches {
                     Some(key)
                 },
             ),
-            slices: watch.scoped(&labeled, &slice_lists, |slice: &EndpointSlice, _| {
+            slices: watch.scoped(&own, &slice_lists, |slice: &EndpointSlice, _| {
                 cluster_of(slice)
             }),
             slice_lists,
@@ -139,8 +148,8 @@ impl Caches {
             pods: watch.scoped(&labeled, &Arc::default(), move |o, gone| pods.saw(o, gone)),
             pvcs: watch.scoped(&labeled, &Arc::default(), move |o, gone| pvcs.saw(o, gone)),
             hosts: watch.hosts(hosts_version.clone()),
-            services: services(&watch, &labeled, services_of.clone()),
-            relays: Relays::start(&watch, &labeled),
+            services: services(&watch, &own, services_of.clone()),
+            relays: Relays::start(&watch, &own),
             pods_of,
             pvcs_of,
             services_of,
@@ -202,13 +211,18 @@ impl Caches {
             return None;
         }
         let found = self.clusters.get(&key.namespace, &key.name)?;
-        Some(match &found.0 {
-            Ok(cluster) => Ok(cluster.clone()),
-            Err(invalid) => Err(Box::new(InvalidCluster {
-                error: invalid.error.clone(),
-                metadata: invalid.metadata.clone(),
-            })),
-        })
+        let invalid = |error: &String, remainder| InvalidCluster {
+            error: error.clone(),
+            metadata: found.meta().clone(),
+            remainder,
+        };
+        Some(
+            match (&found.0, found.annotations().get(ANNOTATION_OMITTED)) {
+                (Ok(cluster), None) => Ok(cluster.clone()),
+                (parsed, Some(problem)) => Err(Box::new(invalid(problem, parsed.clone().ok()))),
+                (Err(unparsable), None) => Err(Box::new(invalid(&unparsable.error, None))),
+            },
+        )
     }
 
     /// The cached view object. Use it only for immutable fields.
@@ -257,6 +271,12 @@ impl Caches {
     #[must_use]
     pub fn has_service(&self, namespace: &str, name: &str) -> bool {
         self.services.get(namespace, name).is_some()
+    }
+
+    /// Whether an `EndpointSlice` with this name belongs to any cluster.
+    #[must_use]
+    pub fn has_slice(&self, namespace: &str, name: &str) -> bool {
+        self.slices.get(namespace, name).is_some()
     }
 
     /// The interface that a cluster's read-write Service was built for, if that Service exists.

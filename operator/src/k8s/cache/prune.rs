@@ -16,9 +16,14 @@ use kube::{Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use standby_api::names;
 use standby_api::v1alpha1::{StandbyCluster, StandbyView};
+use standby_operator_core::resources::backup;
 use standby_operator_core::resources::endpoint_slice::{self, Family};
 use standby_operator_core::resources::pod::CONTAINER;
 use standby_operator_core::resources::service::Access;
+use standby_operator_core::spec::relay;
+
+/// The containers whose status the operator reads. A pod can have thousands of others.
+const OWN_CONTAINERS: [&str; 3] = [CONTAINER, backup::CONTAINER, relay::CONTAINER];
 
 /// An object that can be cached.
 pub(super) trait Prune:
@@ -68,8 +73,12 @@ impl Prune for Pod {
             pod_ip: status.pod_ip,
             pod_ips: status.pod_ips.filter(|all| all.len() > 1).map(shrink),
             conditions: status.conditions.map(shrink),
-            container_statuses: (status.container_statuses)
-                .map(|all| all.into_iter().map(container_state).collect()),
+            container_statuses: (status.container_statuses).map(|all| {
+                let own = all
+                    .into_iter()
+                    .filter(|status| OWN_CONTAINERS.contains(&status.name.as_str()));
+                shrink(own.map(container_state).collect())
+            }),
             ..PodStatus::default()
         });
         // The status has a place for the spec's image, where a `Container` would take a kilobyte.

@@ -6,7 +6,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use futures::{Stream, StreamExt, stream};
+use futures::{Stream, StreamExt, TryStreamExt, stream};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::Node;
 use kube::runtime::reflector::{self, Store};
@@ -21,12 +21,13 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use super::parsed::{Parsed, without_unreadable};
 use super::prune::Prune;
 use super::stores::Scoped;
 use super::synced::SyncTracker;
 use crate::k8s::host::{cordoned, host_ready};
 use crate::key::Key;
-use crate::limits::{API_LIST_MS, WATCH_SECONDS, ms};
+use crate::limits::{API_LIST_MS, API_LIST_PAGE_OBJECTS, WATCH_SECONDS, ms};
 
 /// A change notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -152,7 +153,7 @@ impl Watch<'_> {
     where
         K: Prune + Resource<Scope = NamespaceResourceScope>,
     {
-        let apis: Vec<(Option<&str>, Api<K>)> = if self.namespaces.is_empty() {
+        let apis: Vec<(Option<&str>, Api<Parsed<K>>)> = if self.namespaces.is_empty() {
             vec![(None, Api::all(self.client.clone()))]
         } else {
             self.namespaces
@@ -179,7 +180,7 @@ impl Watch<'_> {
         let known = Arc::<Mutex<KnownHosts>>::default();
         let (changed, listed) = (version.clone(), known.clone());
         self.run(
-            (None, Api::<Node>::all(self.client.clone())),
+            (None, Api::<Parsed<Node>>::all(self.client.clone())),
             watcher::Config::default(),
             move |host, gone| {
                 if !known.lock().saw(host, gone) {
@@ -198,7 +199,7 @@ impl Watch<'_> {
 
     fn run<K>(
         &self,
-        (namespace, api): (Option<&str>, Api<K>),
+        (namespace, api): (Option<&str>, Api<Parsed<K>>),
         config: watcher::Config,
         change: impl Fn(&K, bool) -> Option<Change> + Send + Sync + 'static,
         listed: impl Fn() + Send + Sync + 'static,
@@ -209,15 +210,13 @@ impl Watch<'_> {
         let (store, writer) = reflector::store();
         let (changes, stop) = (self.changes.clone(), self.stop.clone());
         let sync = self.synced.expect(namespace, &K::plural(&()));
-        let config = config.timeout(WATCH_SECONDS);
+        let config = config
+            .timeout(WATCH_SECONDS)
+            .page_size(API_LIST_PAGE_OBJECTS);
         tokio::spawn(async move {
             let events = relisting(api, config)
                 .default_backoff()
-                .modify(|object: &mut K| {
-                    // Managed fields make up most of a small object.
-                    object.managed_fields_mut().clear();
-                    object.prune();
-                })
+                .try_filter_map(|event| std::future::ready(Ok(without_unreadable(event))))
                 .reflect(writer);
             let mut events = std::pin::pin!(events.take_until(stop.cancelled_owned()));
             while let Some(event) = events.next().await {

@@ -24,5 +24,9 @@ string_enum! {
         SingleZone = "SingleZone",
         /// `Stalled`: the first pod of the current spec failed, and has the last healthy spec again.
         RolledBack = "RolledBack",
+        /// `Stalled`: another controller's finalizer holds a deleted pod or PVC.
+        FinalizerPending = "FinalizerPending",
+        /// `Ready`, `Available`, `Safe`, `Stalled`: a bug in the operator keeps it from reconciling this cluster.
+        InternalError = "InternalError",
     }
 }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use standby_core::{Backoff, Micros};
 
-use crate::reconciler::limits::{REAPPLY_BACKOFF_DIVISOR, REAPPLY_DRIFT_MIN_MS, RETRY_MIN_MS};
+use crate::reconciler::limits::{
+    REAPPLY_BACKOFF_DIVISOR, REAPPLY_DRIFT_MIN_MS, REAPPLY_REVOKING_MS, RETRY_MIN_MS,
+};
 use crate::spec::validate::ValidatedCluster;
 
 /// When the objects were last applied, and whether they need to be applied again.
@@ -14,6 +16,8 @@ pub struct ApplySchedule {
     last: Option<(Arc<ValidatedCluster>, Micros)>,
     /// The API server rejected one of the objects.
     rejected: bool,
+    /// A revocation of certificates has further steps to take.
+    pub revoking: bool,
     /// The cache has contained a Service. Without permission to list Services it stays empty.
     services_visible: bool,
     /// Number of applies since the objects were last stable.
@@ -47,7 +51,7 @@ impl ApplySchedule {
         self.services_visible |= services.iter().any(Option::is_some);
         let changed =
             self.services_visible && services.iter().any(|matches| *matches != Some(true));
-        if !changed && !self.rejected {
+        if !changed && !self.rejected && !self.revoking {
             // Reset the backoff only after a while, because a competing writer takes time to revert
             // the Service.
             if now.since(at) >= Micros(every.0 / REAPPLY_BACKOFF_DIVISOR) {
@@ -85,6 +89,9 @@ impl ApplySchedule {
     }
 
     fn backoff(&self, every: Micros) -> Micros {
+        if self.revoking {
+            return Micros::from_millis(REAPPLY_REVOKING_MS);
+        }
         let least = if self.rejected {
             0
         } else {

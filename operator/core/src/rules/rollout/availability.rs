@@ -42,6 +42,9 @@ impl<'a> Serving<'a> {
             primary,
         } = self;
         let facts = observation.node(name).ok_or("it does not exist yet")?;
+        if let Some(held) = &facts.held {
+            return Err(held.to_string());
+        }
         let pod = facts.pod.as_ref().ok_or("it has no pod")?;
         if pod.deleting_since.is_some() {
             return Err("its pod is being deleted".into());

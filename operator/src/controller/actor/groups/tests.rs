@@ -55,6 +55,7 @@ async fn rejected_work_for_a_group_does_not_fail_the_batch_of_the_cluster() {
     for _ in 0..2 {
         match actor.done.recv().await.expect("two batches") {
             Done::Work(done) => assert_eq!((done.failed, done.actions.len()), (None, 6)),
+            Done::Panicked(panic) => panic!("{panic}"),
             Done::Batch(done) => {
                 let now = actor.context.clock.now();
                 let events = actor.reconciler.finish_batch(*done, now);

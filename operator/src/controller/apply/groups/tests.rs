@@ -1,3 +1,4 @@
+use standby_operator_core::resources::endpoint_slice::Family;
 use standby_operator_core::resources::group::group_objects;
 
 use super::*;

@@ -1,5 +1,6 @@
 use http::Method;
 use jiff::SignedDuration;
+use kube::ResourceExt;
 use serde_json::json;
 
 use super::*;

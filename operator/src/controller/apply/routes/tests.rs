@@ -51,14 +51,16 @@ async fn a_foreign_object_is_left_alone_and_no_relay_starts() {
     ] {
         let (context, store) = storing_context(&[(foreign, labeled("other"))]);
         let error = relay(&context, &with_relay()).await.unwrap_err();
-        assert!(matches!(error, StepError::RouteNameTaken { .. }), "{error}");
+        assert!(matches!(error, StepError::Foreign(_)), "{error}");
         let mut left = store.lock().clone();
         assert_eq!(left.remove(foreign), Some(labeled("other")));
         assert!(!left.contains_key("daemonsets/db-relay"));
     }
     let (context, store) = storing_context(&[("services/db-ha", labeled("other"))]);
     let wanted = forwarding(&cluster()).unwrap();
-    let error = service(&context, &cluster(), &wanted).await.unwrap_err();
+    let error = apply_service(&context, &cluster(), &wanted)
+        .await
+        .unwrap_err();
     assert!(error.to_string().contains("Service db-ha"), "{error}");
     assert_eq!(store.lock()["services/db-ha"], labeled("other"));
 }
