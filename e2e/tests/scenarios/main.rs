@@ -10,6 +10,7 @@ mod migration;
 mod runner;
 mod storage;
 mod support;
+mod tenants;
 mod zeo;
 
 use std::process::ExitCode;
@@ -35,6 +36,7 @@ scenarios! {
     // From the least to the most disruptive.
     lifecycle::install: Core,
     lifecycle::bad_resources: Core.etcd_only(),
+    tenants::neighbors: Core.etcd_only(),
     failover::unsafe_view: Core,
     clients::writes_from_everywhere: AllFailures.etcd_only(),
     failover::primary_killed: Core,
@@ -171,6 +173,11 @@ scenarios! {
     lifecycle::eviction_refused: AllFailures,
     failover::preferred_primary: AllFailures,
     clients::certificates_renewed: AllFailures,
+    clients::certificates_revoked: AllFailures.both_interfaces().timeout(support::backups::TIMEOUT),
+    tenants::foreign_secrets: AllFailures.etcd_only(),
+    tenants::odd_objects: AllFailures.etcd_only(),
+    tenants::idle_connections: AllFailures.both_interfaces(),
+    tenants::foreign_finalizer: AllFailures.etcd_only(),
     clients::auth_tenants: AllFailures.etcd_only(),
     lifecycle::hibernate: AllFailures,
     lifecycle::adopt: AllFailures,

@@ -3,6 +3,7 @@
 pub mod auth_tenants;
 pub mod cert_manager;
 pub mod certificates_renewed;
+pub mod certificates_revoked;
 pub mod clients_partitioned;
 pub mod connect;
 pub mod dual_stack;

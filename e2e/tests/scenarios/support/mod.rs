@@ -13,6 +13,7 @@ pub mod patroni;
 pub mod registry;
 pub mod sites;
 pub mod slow_nodes;
+pub mod tenants;
 pub mod troubleshooting;
 pub mod velero;
 pub mod volumes;
