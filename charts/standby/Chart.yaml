@@ -12,21 +12,16 @@ annotations:
   artifacthub.io/license: Apache-2.0
   artifacthub.io/operator: "true"
   artifacthub.io/operatorCapabilities: Deep Insights
+  artifacthub.io/containsSecurityUpdates: "true"
   artifacthub.io/changes: |
     - kind: added
-      description: Rewinds of etcd keys or a ZEO database in the running cluster
-    - kind: added
-      description: Deletion protection, restore on creation, and backups to a PVC
-    - kind: added
-      description: Staged upgrades, and a trial of each new pod spec on one pod
-    - kind: added
-      description: Offline repair of a damaged only copy
-    - kind: changed
-      description: New etcd clusters have format level 5, which 0.2.0 cannot open
-    - kind: changed
-      description: The chart creates ValidatingAdmissionPolicies
+      description: Revocation of a cluster's certificates within five minutes
+    - kind: security
+      description: One tenant's objects or nodes could stop failovers for all clusters
+    - kind: security
+      description: Idle connections could get nodes and the operator restarted
     - kind: fixed
-      description: Scaling down or deleting a PVC could destroy the last intact copy
+      description: The operator overwrote other applications' objects that had the names of a cluster's
   artifacthub.io/crds: |
     - kind: StandbyCluster
       version: v1alpha1
