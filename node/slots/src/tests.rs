@@ -18,7 +18,10 @@ async fn the_oldest_connection_of_the_busiest_address_is_evicted() {
     for source in [KUBELET, SCRAPER, SCRAPER, SCRAPER, KUBELET, SCRAPER] {
         connections.push(idle(&slots, source).await);
     }
-    let evicted: Vec<_> = connections.iter().map(|it| it.is_cancelled()).collect();
+    let evicted: Vec<_> = connections
+        .iter()
+        .map(CancellationToken::is_cancelled)
+        .collect();
     // The last newcomer finds two of each address, and the older address loses.
     assert_eq!(evicted, [true, true, false, false, false, false]);
 }
@@ -48,7 +51,7 @@ async fn identified_connections_keep_their_slots() {
     let slot = slots.acquire(SCRAPER).await;
     slot.identify();
     assert!(slots.try_acquire(KUBELET).await.is_none());
-    let waiting = timeout(Duration::from_secs(60), slots.acquire(KUBELET));
+    let waiting = timeout(Duration::from_mins(1), slots.acquire(KUBELET));
     assert!(waiting.await.is_err());
     assert!(!slot.eviction().is_cancelled());
     drop(slot);

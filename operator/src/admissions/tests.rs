@@ -6,7 +6,7 @@ fn a_slot_is_taken_before_the_cache_shows_it() {
     let fleet = |first| {
         let standing = |(name, state): (&str, _)| Standing {
             wave: 0,
-            name: name.to_owned(),
+            name: format!("shop/{name}"),
             state,
         };
         move || {
@@ -16,7 +16,7 @@ fn a_slot_is_taken_before_the_cache_shows_it() {
         }
     };
     let (deferred, waiting) = (fleet(UpgradeState::Deferred), fleet(UpgradeState::Waiting));
-    assert_eq!(admissions.request("b", deferred, &settings), Ok(()));
-    let verdict = admissions.request("a", waiting, &settings);
-    assert_eq!(verdict, Err("b tries the image first".to_owned()));
+    assert_eq!(admissions.request("shop/b", deferred, &settings), Ok(()));
+    let verdict = admissions.request("shop/a", waiting, &settings);
+    assert_eq!(verdict, Err("shop/b tries the image first".to_owned()));
 }

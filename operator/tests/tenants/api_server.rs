@@ -111,7 +111,7 @@ impl ApiServer {
 
     fn watch(self, plural: String, selector: String, after: usize) -> Response {
         let changed = self.changed.subscribe();
-        let changes = futures::stream::unfold(
+        let history = futures::stream::unfold(
             (self, changed, after),
             async |(server, mut changed, next)| {
                 loop {
@@ -123,7 +123,7 @@ impl ApiServer {
                 }
             },
         );
-        let events = changes.filter_map(move |(kind, change, object)| {
+        let events = history.filter_map(move |(kind, change, object)| {
             let line = || format!("{{\"type\":\"{change}\",\"object\":{object}}}\n");
             let is_wanted = kind == plural && is_selected(&object, &selector);
             std::future::ready(is_wanted.then(line).map(Ok::<_, Infallible>))

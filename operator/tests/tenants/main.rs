@@ -89,7 +89,7 @@ async fn run(seed: u64) {
         .to_owned();
     kubelet.kill(HEALTHY, &primary).await;
     let has_failed_over = || {
-        let slice = api.get("endpointslices", HEALTHY, "db-rw-ipv4");
+        let slice = api.get("endpointslices", HEALTHY, "db-rw");
         let target = slice["endpoints"][0]["targetRef"]["name"].as_str();
         target.is_some_and(|target| target != primary)
             && has_condition(&status(HEALTHY, "db"), "Available", "AcceptsWrites")

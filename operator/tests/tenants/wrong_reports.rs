@@ -138,14 +138,14 @@ fn change_value(value: &mut Value, kind: &Kind, random: &mut StdRng) {
         }
         Value::Bool(flag) => *flag = !*flag,
         Value::U64(old) if random.random() => {
-            *old = old.wrapping_add_signed(random.random_range(-2..3))
+            *old = old.wrapping_add_signed(random.random_range(-2..3));
         }
         Value::U64(old) => *old = number,
         Value::I64(old) => *old = number.cast_signed(),
         Value::U32(old) => *old = u32::try_from(number).unwrap_or(u32::MAX),
         Value::EnumNumber(old) => *old = random.random_range(-1..12),
         Value::String(old) if random.random_ratio(1, 20) => {
-            *old = "\u{e9}".repeat(random.random_range(0..2_000))
+            *old = "\u{e9}".repeat(random.random_range(0..2_000));
         }
         Value::String(old) => (*TEXTS.choose(random).unwrap()).clone_into(old),
         _ => panic!("the protocol has a new kind of field: {kind:?}"),

@@ -188,7 +188,7 @@ fn one_cluster_soaks_and_then_each_wave_takes_the_slots() {
 fn clusters_that_cannot_update_delay_no_other_and_spec_changes_need_no_slot() {
     let window =
         json!({"maintenance": {"windows": [{"schedule": "0 0 29 2 *", "durationMinutes": 1}]}});
-    let mut fleet = Fleet::new([window].into_iter().chain(vec![json!({}); 6]));
+    let mut fleet = Fleet::new([window].into_iter().chain(vec![json!({}); 7]));
     let paused = [("standby.dev/paused".to_owned(), "true".to_owned())];
     fleet.clusters[1].resource.metadata.annotations = Some(paused.into());
     fleet.clusters[2].resource.spec.hibernated = true;
@@ -201,45 +201,49 @@ fn clusters_that_cannot_update_delay_no_other_and_spec_changes_need_no_slot() {
         (vec![0, 1, 2, 3], vec![4])
     );
 
-    fleet.clusters[5].resource.spec.image = Some("own".into());
-    let annotations = &mut fleet.clusters[6].resource.spec.pod_metadata.annotations;
+    // The upgrade stops for all once it has failed in a second namespace.
+    fleet.run(15);
+    fleet.clusters[6].resource.spec.image = Some("own".into());
+    let annotations = &mut fleet.clusters[7].resource.spec.pod_metadata.annotations;
     annotations.insert("restart".into(), "1".into());
     fleet.run(25);
-    assert_eq!(fleet.pods_with("own"), [5; 5]);
+    assert_eq!(fleet.pods_with("own"), [6; 5]);
     assert_eq!(
-        (fleet.clusters[6].deletions, fleet.clusters[6].images()),
+        (fleet.clusters[7].deletions, fleet.clusters[7].images()),
         (4, vec![OLD.into(); 5])
     );
 
     assert_eq!(
         (fleet.in_state("Repairing"), fleet.pods_with(WRONG)),
-        (vec![3], vec![3, 4])
+        (vec![3], vec![3, 4, 5])
     );
 
-    // The stopped cluster tries the corrected tag, although another ranks before it.
+    // The stopped clusters try the corrected tag, although another ranks before them.
     fleet.start_operator(NEW);
     fleet.run(25);
-    assert_eq!(fleet.pods_with(NEW), [4; 5]);
+    assert_eq!(fleet.pods_with(NEW), [[4; 5], [5; 5]].concat());
     assert!(fleet.clusters[3].is_ready());
 }
 
 #[test]
 fn a_cluster_of_two_gets_its_old_pod_back_and_keeps_its_slot() {
-    let mut fleet = Fleet::new([json!({}), json!({})]);
-    fleet.clusters[0].resource.spec.instances = 2;
+    let mut fleet = Fleet::new(vec![json!({}); 3]);
+    for cluster in &mut fleet.clusters {
+        cluster.resource.spec.instances = 2;
+    }
     fleet.run(3);
     let before = fleet.deletions();
     for _ in 0..2 {
         fleet.start_operator(WRONG);
-        fleet.run(15);
+        fleet.run(30);
         assert_eq!(
             (fleet.pods_with(WRONG), fleet.deletions() - before),
-            (vec![], 2)
+            (vec![], 4)
         );
         assert!(fleet.clusters[0].is_ready());
         assert_eq!(
             (fleet.in_state("Stopped"), fleet.in_state("Waiting")),
-            (vec![0], vec![1])
+            (vec![0, 1], vec![2])
         );
     }
     let status = json!(fleet.clusters[0].resource.status).to_string();

@@ -324,6 +324,10 @@ impl<R: Replication<Outcome>> Node<R> {
     /// need not be a user, so that health checks work with any trusted certificate.
     pub(super) async fn require_user<T>(&self, request: Request<T>) -> Result<T, EtcdError> {
         let (who, message) = Credentials::split(request);
+        #[expect(
+            clippy::redundant_closure_for_method_calls,
+            reason = "the method's path fixes a lifetime"
+        )]
         self.authorize(&who, |access| access.identified()).await?;
         Ok(message)
     }

@@ -41,8 +41,8 @@ impl Client {
         self.chain
             .split_first()
             .is_none_or(|(leaf, intermediates)| {
-                let verified = verifier.verify_client_cert(leaf, intermediates, self.accepted_at);
-                verified.is_ok()
+                let result = verifier.verify_client_cert(leaf, intermediates, self.accepted_at);
+                result.is_ok()
             })
     }
 

@@ -59,7 +59,7 @@ impl ApplyOutcome {
             Err(error) => {
                 match (&mut self.failed, error.into()) {
                     (Some(StepError::Foreign(taken)), StepError::Foreign(more)) => {
-                        taken.extend(more)
+                        taken.extend(more);
                     }
                     (Some(_), _) if impact <= self.impact => {}
                     (failed, error) => *failed = Some(error),

@@ -345,6 +345,14 @@ async fn cluster_is_not_released_if_retaining_pvcs_failed() {
     assert!(server.next_request().await.is_none(), "nothing is released");
 }
 
+/// Answers the reads of a Service and its slice, which the caches lack.
+async fn serve_owners_of_slice(server: &mut Server) {
+    for _ in 0..2 {
+        let (method, _) = serve(server, 200, crate::test_support::labeled("db")).await;
+        assert_eq!(method, Method::GET);
+    }
+}
+
 #[tokio::test]
 async fn endpoint_write_is_conditional_on_the_last_written_version() {
     let (context, mut server) = context();
@@ -362,6 +370,7 @@ async fn endpoint_write_is_conditional_on_the_last_written_version() {
         )
         .await
     });
+    serve_owners_of_slice(&mut server).await;
     let (method, body) = serve(&mut server, 409, failure(409, "Conflict")).await;
     assert_eq!(method, Method::PATCH);
     assert_eq!(body["metadata"]["resourceVersion"], "7");
@@ -379,8 +388,10 @@ async fn endpoint_is_published_even_if_its_slice_may_not_be_adopted() {
     let run = tokio::spawn(async move {
         endpoints::read_write(&context, &cluster(), &endpoint, None, call::FAILOVER).await
     });
+    serve_owners_of_slice(&mut server).await;
     let (_, owned) = serve(&mut server, 403, failure(403, "Forbidden")).await;
     assert_eq!(owned["metadata"]["ownerReferences"][0]["uid"], "c0ffee");
+    serve_owners_of_slice(&mut server).await;
     let (_, unowned) = serve_echo(&mut server).await;
     assert_eq!(unowned["metadata"]["ownerReferences"], Value::Null);
     run.await.expect("task finishes").expect("it is published");
@@ -439,10 +450,12 @@ async fn serve_certificates(server: &mut Server, pod: &str) {
         pod,
     };
     let node = ca.issue_with(&node, &extra_names(&cluster(), pod), now);
+    let mut node = secret::node(&cluster(), pod, &node.expect("certificate is issued"));
+    secret::add_site_secrets(&mut node, &ca);
     for stored in [
         secret::authority(&cluster(), &ca),
         secret::client(&cluster(), &issue(&Subject::Client)),
-        secret::node(&cluster(), pod, &node.expect("certificate is issued")),
+        node,
         secret::operator(&cluster(), &issue(&Subject::Operator)),
     ] {
         let stored = serde_json::to_value(&stored).expect("json");
@@ -498,6 +511,7 @@ async fn budget_is_applied_or_removed() {
         actions::budget(&context, &cluster(), None).await
     });
     let written = json!({"metadata": {"name": "db"}});
+    serve(&mut server, 404, failure(404, "NotFound")).await;
     let (method, body) = serve(&mut server, 200, written).await;
     assert_eq!(method, Method::PATCH);
     assert_eq!(body["spec"]["minAvailable"], 3);

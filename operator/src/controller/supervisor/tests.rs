@@ -225,7 +225,8 @@ async fn follower_only_reads_the_identity_of_clusters_on_the_leaders_host() {
     let as_leader = calls_as(Role::Leader).await;
     let has = |part| as_leader.iter().any(|call| call.contains(part));
     assert!(has("/standbyviews/db") && has("/gone-"), "{as_leader:?}");
-    assert!(!has("/secrets/"), "{as_leader:?}");
+    // No node has accepted that identity, so it may have been revoked.
+    assert_eq!(as_leader.iter().filter(|call| *call == read).count(), 1);
     assert_eq!(context.metrics.is_leader.get(), 1);
     running.abort();
     stop.cancel();

@@ -2,7 +2,7 @@ use http::Method;
 
 use super::*;
 use crate::controller::apply::finalizers;
-use crate::test_support::{cluster, context, failure, serve, storing_context};
+use crate::test_support::{cluster, context, failure, labeled, serve, storing_context};
 
 fn secret_named(name: &str, labels: &Value) -> Value {
     json!({"metadata": {"name": name, "uid": name, "labels": labels}})
@@ -26,7 +26,7 @@ async fn adopted_pod_is_marked() {
 #[tokio::test]
 async fn restored_secrets_are_adopted_with_the_ca_last_and_foreign_ones_are_not() {
     let (context, mut server) = context();
-    let ours = json!({names::LABEL_CLUSTER: "db"});
+    let ours = labeled("db")["metadata"]["labels"].take();
     let authority = serde_json::from_value(secret_named("db-ca", &ours)).expect("a Secret");
     let run = tokio::spawn(async move { secrets(&context, &cluster(), &authority, &[]).await });
     serve(&mut server, 200, secret_named("db-client-tls", &ours)).await;
@@ -49,7 +49,7 @@ async fn restored_secrets_are_adopted_with_the_ca_last_and_foreign_ones_are_not(
 async fn cas_of_a_protected_cluster_lose_their_owner_and_are_not_adopted() {
     let mut cluster = cluster();
     cluster.protected = true;
-    let orphan = |name| secret_named(name, &json!({names::LABEL_CLUSTER: "db"}));
+    let orphan = |name| secret_named(name, &labeled("db")["metadata"]["labels"]);
     let other = json!({"apiVersion": "v1", "kind": "ConfigMap", "name": "other", "uid": "other"});
     let mut feed = orphan("db-feed-ca");
     feed["metadata"]["ownerReferences"] = json!([meta::owner(&cluster), other]);

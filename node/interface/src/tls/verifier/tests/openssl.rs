@@ -87,11 +87,17 @@ fn version_1_client_needs_a_valid_unrevoked_certificate_of_an_unconstrained_ca()
     let [etcd, zeo] = verifiers(&[&fixture("ca")], &[(&same_name, 7)]);
     assert_eq!(verify(&etcd, &client), REVOKED);
     assert!(verify(&zeo, &client).is_err());
-    for issuer in [&same_name.own, &fixture("no-ca"), &fixture("constrained")] {
+    for issuer in [&same_name.own, &fixture("constrained")] {
         for verifier in verifiers(&[issuer], &[]) {
             let error = verify(&verifier, &client).unwrap_err();
             assert!(handshake_remedy(&error).unwrap().contains("version 1"));
         }
+    }
+    for verifier in verifiers(&[&fixture("no-ca")], &[]) {
+        assert_eq!(
+            verify(&verifier, &client),
+            Err(CertificateError::UnknownIssuer.into())
+        );
     }
 }
 
