@@ -73,6 +73,8 @@ impl Kubelet {
         let ip = Ipv4Addr::new(127, self.subnet[0], self.subnet[1], serial);
         let pem =
             |key: &str| String::from_utf8(secret.data.as_ref().unwrap()[key].0.clone()).unwrap();
+        // Pod names end in 1, 2 and 3, so the nodes of a cluster get different hosts.
+        let host = format!("host-{}", name.bytes().next_back().unwrap() % 3);
         let node = Name {
             cluster: namespace,
             pod: name,
@@ -98,7 +100,7 @@ impl Kubelet {
         pvc["spec"]["volumeName"] = pvc["metadata"]["uid"].clone();
         pvc["status"] = json!({"phase": "Bound", "capacity": {"storage": "1Gi"}});
         self.api.store("persistentvolumeclaims", pvc);
-        stored["spec"]["nodeName"] = json!(format!("host-{}", serial % 3));
+        stored["spec"]["nodeName"] = json!(host);
         stored["status"] = json!({
             "phase": "Running",
             "podIP": ip,
