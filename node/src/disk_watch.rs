@@ -1,6 +1,7 @@
 //! Monitors the volume. Refuses writes before the disk is completely full, accepts them again once
 //! space is freed, and exits if the volume's files are deleted.
 
+pub(crate) mod blobs;
 pub(crate) mod restart;
 
 use std::error::Error;

@@ -310,3 +310,8 @@ pub const SCRUB_FINDINGS_MAX: usize = 16;
 pub const SCRUB_REQUESTS_MAX: usize = 8;
 /// Maximum size of a scrub request.
 pub const SCRUB_REQUEST_BYTES_MAX: usize = 256;
+
+/// Minimum time between two measurements of ZEO's blobs.
+pub const BLOB_MEASURE_MIN_MS: u64 = 10_000;
+/// After a measurement of the blobs, its thread rests this many times as long as it took.
+pub const BLOB_MEASURE_REST_FACTOR: u32 = 200;

@@ -19,7 +19,7 @@ use standby_store::log::Log;
 use standby_store::volume::{Committed, MetadataFile, Restore, Volume, VolumeError};
 
 use self::plan::{Findings, Plan};
-use self::state::{State, Stopped, has_files};
+use self::state::{State, Stopped, damaged_zeo_files, has_files};
 use crate::config::InterfaceName;
 use crate::replication::Capabilities;
 use crate::state::is_corruption;
@@ -30,6 +30,10 @@ pub(crate) const ADVICE: &str = "keep this volume unless another node is in sync
 const STATE_LOST: &str = "the state is damaged or lost, and the log cannot rebuild it";
 const STATE_LOST_ADVICE: &str = "keep this volume until another node, a backup or a volume \
     snapshot has replaced it (see \"The only copy is damaged\" in docs/troubleshooting.md)";
+const REPAIRED_WITH_LOSS: &str = "repaired, with a new volume ID: approve its forced promotion or, \
+    if the node is standalone, restart its clients";
+const DAMAGE_REMAINS: &str = "these files cannot be repaired from this volume; the node serves what \
+    is intact (see \"Damaged data\" in docs/zeo.md)";
 
 /// The flags of `repair`.
 #[derive(Debug, Args)]
@@ -103,7 +107,31 @@ impl RepairOptions {
              command with --accept-data-loss{flag}",
             plan.losses.join("; ")
         );
-        apply(&mut volume, &found, plan, state)
+        let has_lost = !plan.losses.is_empty();
+        let mut report = apply(&mut volume, &found, plan, state)?;
+        let remaining = match found.interface {
+            InterfaceName::Etcd => Vec::new(),
+            InterfaceName::Zeo => damaged_zeo_files(&volume, self.zeo_blob_dir.as_deref())?,
+        };
+        if has_lost {
+            report.push(REPAIRED_WITH_LOSS.to_owned());
+        } else if remaining.is_empty() {
+            let outcome = if report.is_empty() {
+                "found nothing to repair"
+            } else {
+                "repaired without loss"
+            };
+            report.push(outcome.to_owned());
+        }
+        if !remaining.is_empty() {
+            report.extend(
+                remaining
+                    .iter()
+                    .map(|file| format!("{} is damaged", file.display())),
+            );
+            report.push(DAMAGE_REMAINS.to_owned());
+        }
+        Ok(report)
     }
 
     fn claimed(&self) -> Option<NodeId> {
@@ -137,7 +165,11 @@ impl RepairOptions {
         let files = interfaces_with_files(volume);
         let interface = plan::interface(&files, recorded, self.interface)?;
 
-        let log = Log::inspect(&volume.log_dir())?;
+        let log = if identity.view_stored || view.is_some() {
+            Log::inspect_existing(&volume.log_dir())?
+        } else {
+            Log::inspect(&volume.log_dir())?
+        };
         let stopped = Stopped {
             volume,
             interface,
@@ -195,7 +227,6 @@ fn apply(
     plan: Plan,
     mut state: State,
 ) -> anyhow::Result<Vec<String>> {
-    let has_lost = !plan.losses.is_empty();
     let mut report = plan.losses;
     // First, because only these need much disk space.
     let is_built = state.prepare(volume, &mut report)?;
@@ -231,15 +262,6 @@ fn apply(
             "rewrote the log up to entry {last}; the old one is {kept}"
         ));
     }
-    let outcome = if has_lost {
-        "repaired, with a new volume ID: approve its forced promotion or, if the node is \
-         standalone, restart its clients"
-    } else if report.is_empty() {
-        "found nothing to repair"
-    } else {
-        "repaired without loss"
-    };
-    report.push(outcome.to_owned());
     Ok(report)
 }
 

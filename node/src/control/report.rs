@@ -87,6 +87,7 @@ impl Session {
             scrub: Some(self.shared.scrub.report.lock().clone()),
             quota_used_percent: self.shared.quota_used_percent.load(Ordering::Relaxed),
             data_bytes: number(&self.shared.state_disk_bytes),
+            blob_bytes: *self.shared.blob_bytes.lock(),
             awaits_conversion: conversion == Conversion::Waiting,
             converting: conversion == Conversion::Running,
             has_holes: self.shared.has_holes.load(Ordering::Relaxed),

@@ -37,6 +37,26 @@ fn engine_in(dir: &Path, interface: InterfaceName) -> PathBuf {
 
 pub(super) fn has_files(dir: &Path, interface: InterfaceName) -> bool {
     FjallEngine::exists(&engine_in(dir, interface))
+        || (interface == InterfaceName::Zeo && ZeoSalvage::has_record_files(dir))
+}
+
+/// Verifies the record files and blobs of a state that the log cannot rebuild.
+pub(super) fn damaged_zeo_files(
+    volume: &Volume,
+    blob_dir: Option<&Path>,
+) -> anyhow::Result<Vec<PathBuf>> {
+    if Log::inspect(&volume.log_dir())?.base == Position::START {
+        return Ok(Vec::new());
+    }
+    let (interface, _state) =
+        open_offline_in::<Zeo>(volume, &volume.engine_dir(), &zeo_options(blob_dir))?;
+    let mut damaged = Vec::new();
+    for files in interface.files() {
+        files
+            .scrub(0..=u64::MAX, &mut damaged)
+            .context("cannot verify the state")?;
+    }
+    Ok(damaged.into_iter().map(|(_, path)| path).collect())
 }
 
 enum Salvage {
@@ -119,14 +139,9 @@ impl Stopped<'_> {
             let is_in_log = rebuilds && at_least.is_some_and(|it| it <= log.last.index);
             return Ok(if is_in_log { State::default() } else { state });
         }
-        let zeo = ZeoOptions {
-            blob_dir: self.blob_dir.map(Path::to_owned),
-            memory_limit: cgroup_memory_limit(),
-            ..ZeoOptions::default()
-        };
         let applied = match self.interface {
             InterfaceName::Etcd => self.checkpoint::<Etcd>(dir, &etcd_options()),
-            InterfaceName::Zeo => self.checkpoint::<Zeo>(dir, &zeo),
+            InterfaceName::Zeo => self.checkpoint::<Zeo>(dir, &zeo_options(self.blob_dir)),
         };
         match applied {
             Err(error) if is_corruption(&error) && rebuilds => Ok(State::default()),
@@ -217,6 +232,14 @@ fn etcd_options() -> EtcdOptions {
     EtcdOptions {
         memory_limit: cgroup_memory_limit(),
         ..EtcdOptions::default()
+    }
+}
+
+fn zeo_options(blob_dir: Option<&Path>) -> ZeoOptions {
+    ZeoOptions {
+        blob_dir: blob_dir.map(Path::to_owned),
+        memory_limit: cgroup_memory_limit(),
+        ..ZeoOptions::default()
     }
 }
 

@@ -127,6 +127,8 @@ pub struct Shared {
     pub disk_total: AtomicU64,
     /// The state's size on disk at the start or the last checkpoint.
     pub state_disk_bytes: AtomicU64,
+    /// The disk space of ZEO's blobs, once it has been measured.
+    pub blob_bytes: Mutex<Option<u64>>,
     /// The disk's inodes at the last poll.
     pub inodes: Mutex<Inodes>,
     /// What a ZEO server last published.
@@ -213,6 +215,7 @@ impl Shared {
             disk_free: AtomicU64::new(u64::MAX),
             disk_total: AtomicU64::new(u64::MAX),
             state_disk_bytes: AtomicU64::new(0),
+            blob_bytes: Mutex::default(),
             inodes: Mutex::default(),
             zeo: Mutex::default(),
             terminating: AtomicBool::new(false),

@@ -91,6 +91,9 @@ pub(super) fn start<I: Interface>(
     if is_intact {
         Quarantine::of(&volume).remove_when_replaced(Arc::clone(&shared), reader.clone())?;
     }
+    if config.interface == InterfaceName::Zeo && !config.standalone {
+        disk_watch::blobs::start(volume.engine_dir().join("blobs"), Arc::clone(&shared))?;
+    }
     let interface = Arc::new(interface);
     crate::scrub::start(&volume, &reader, &interface, &shared.scrub)?;
     let stored_epoch = replica.epoch().max(replica.log().last().epoch);
@@ -205,7 +208,13 @@ fn open_log(config: &Config, volume: &Volume) -> anyhow::Result<(LogWriter, LogR
         cache_bytes: usize::try_from(cache_bytes)?,
         ..default
     };
-    let opened = retry_while_disk_full("opening the log", || Log::open(&dir, options))?;
+    // The log is opened before the first view is stored.
+    let open = if volume.identity().view_stored {
+        Log::open_existing
+    } else {
+        Log::open
+    };
+    let opened = retry_while_disk_full("opening the log", || open(&dir, options))?;
     if let Some(torn) = &opened.2.torn {
         tracing::info!(after = %torn.after, bytes = torn.bytes, "truncated a torn tail of the log");
     }

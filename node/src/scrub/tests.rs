@@ -48,6 +48,7 @@ impl Fixture {
     fn segment(&self, at: usize) -> PathBuf {
         let entries = fs::read_dir(&self.log.dir).unwrap();
         let mut paths: Vec<_> = entries.map(|it| it.unwrap().path()).collect();
+        paths.retain(|path| path.extension().is_some());
         paths.sort();
         paths.remove(at)
     }

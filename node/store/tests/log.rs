@@ -174,7 +174,8 @@ fn released_segments_are_recycled() {
         writer.release_excess(Index(round * 8 + 1), 0).unwrap();
         max = max.max(disk.names().len());
     }
-    assert!(max <= 5, "{max} files");
+    // Five segments and spares, and the sync mark.
+    assert!(max <= 6, "{max} files");
     assert!(writer.base().index > Index(300));
     assert!(writer.base().index < Index(313));
     let (base, epochs) = (writer.base(), writer.epochs());

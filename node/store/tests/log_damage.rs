@@ -5,10 +5,11 @@
 mod support;
 
 use standby_core::{Index, Position};
+use standby_store::disk::Disk as _;
 use standby_store::log::{
     FRAME_HEADER_BYTES, FRAMES_START, FrameContext, Log, LogError, frame_bytes,
 };
-use support::{FaultyDisk, Rng, at, entries, entry, open, read_all, try_open};
+use support::{Fault, FaultyDisk, Rng, at, entries, entry, open, read_all, try_open};
 
 #[test]
 fn torn_tail_is_truncated_at_any_offset() {
@@ -144,12 +145,7 @@ fn one_bad_header_copy_is_tolerated_and_two_are_damage() {
     writer.append(&entries(1, 1..=40, 900)).unwrap();
     writer.sync().unwrap();
     drop(writer);
-    let segments: Vec<_> = disk
-        .names()
-        .into_iter()
-        .filter(|name| name.ends_with(".segment"))
-        .collect();
-    for (number, name) in segments.iter().enumerate() {
+    for (number, name) in disk.segments().iter().enumerate() {
         for copies in [&[0][..], &[4096], &[0, 4096]] {
             let flipped = disk.copy();
             flipped.edit(name, |bytes| {
@@ -191,7 +187,7 @@ fn damage_persists_until_the_log_is_truncated_or_reset() {
     writer.append(&entries(1, 1..=40, 900)).unwrap();
     writer.sync().unwrap();
     drop(writer);
-    disk.edit(&disk.names()[0], |bytes| bytes[8192 + 2000] ^= 1);
+    disk.edit(&disk.segments()[0], |bytes| bytes[8192 + 2000] ^= 1);
     for _ in 0..3 {
         let (.., recovered) = open(&disk);
         assert_eq!(recovered.last, at(1, 2));
@@ -210,6 +206,49 @@ fn damage_persists_until_the_log_is_truncated_or_reset() {
     let (.., recovered) = open(&reset);
     assert_eq!((recovered.base, recovered.last), (at(2, 50), at(2, 50)));
     assert_eq!(recovered.damaged, None);
+}
+
+#[test]
+fn lost_zeroed_or_outdated_newest_segment_is_damage() {
+    let disk = FaultyDisk::default();
+    let (mut writer, ..) = open(&disk);
+    writer.append(&entries(1, 1..=10, 900)).unwrap();
+    writer.sync().unwrap();
+    let name = disk.newest_segment();
+    let outdated = disk.content(&name);
+    writer.append(&entries(1, 11..=12, 900)).unwrap();
+    writer.sync().unwrap();
+    drop(writer);
+    for contents in [None, Some(vec![0; outdated.len()]), Some(outdated)] {
+        let damaged = disk.copy();
+        match contents {
+            None => damaged.remove(&name).unwrap(),
+            Some(contents) => damaged.edit(&name, |bytes| *bytes = contents),
+        }
+        let salvaged = Log::salvage_on(&damaged, at(1, 1), &mut |_| Ok(())).unwrap();
+        assert_eq!(
+            (salvaged.is_lossless(), salvaged.highest),
+            (false, Index(12))
+        );
+        // A start must not erase the proof, and neither must a truncation that is interrupted.
+        for access in 0.. {
+            let copy = damaged.copy();
+            let (mut writer, _, recovered) = open(&copy);
+            assert!(recovered.damaged.is_some());
+            copy.fail_at(copy.accesses() + access, Fault::Torn(0));
+            let truncated = writer.truncate_after(recovered.last.index);
+            copy.kill();
+            let is_truncated = copy.newest_segment() > name;
+            assert!(
+                open(&copy).2.damaged.is_some() || is_truncated,
+                "access {access}"
+            );
+            if truncated.is_ok() {
+                assert_eq!(open(&copy).2.damaged, None);
+                break;
+            }
+        }
+    }
 }
 
 #[test]

@@ -18,7 +18,7 @@ for_each_interface!(
     node_with_a_damaged_log_discards_its_volume_and_resyncs,
     node_with_a_damaged_state_rebuilds_it_from_its_log,
     only_copy_sends_a_snapshot_in_place_of_a_damaged_log_entry,
-    only_copy_resumes_from_its_state_once_the_damaged_log_is_moved,
+    node_without_its_log_discards_its_volume_and_resyncs,
     only_copy_replays_a_torn_journal_but_refuses_a_damaged_one,
 );
 
@@ -55,7 +55,10 @@ pub async fn serve_alone(cluster: &mut LoopbackCluster, at: usize) {
 async fn restart_without_log(cluster: &mut LoopbackCluster, at: usize) {
     catch_up(cluster, at).await;
     shut_down(cluster, at);
-    std::fs::remove_dir_all(cluster.node(at).data_dir().join("log")).expect("remove the log");
+    let data = cluster.node(at).data_dir();
+    // The repaired log begins after the state.
+    damage_log(data);
+    crate::repair::repair_standalone(data, &[]).expect("repaired without loss");
     cluster.start_node(at).await.expect("restart");
 }
 
@@ -140,22 +143,23 @@ async fn only_copy_sends_a_snapshot_in_place_of_a_damaged_log_entry<W: Workload>
     }
 }
 
-/// The procedure in the manual of 0.2.0, which `repair` replaces.
-async fn only_copy_resumes_from_its_state_once_the_damaged_log_is_moved<W: Workload>() {
-    let mut cluster = start::<W>(1).await;
-    create_all(&mut client::<W>(&cluster, 0).await, 0..1).await;
-    shut_down(&mut cluster, 0);
-    let data = cluster.node(0).data_dir().to_owned();
-    damage_log(&data);
-    cluster.start_node(0).await.expect("start");
-    let refuses = cluster.wait(0, "a refusal", |report| !report.doubt.is_empty());
-    refuses.await.expect("the node detects the damage");
-    cluster.kill(0).expect("the node is running");
+async fn node_without_its_log_discards_its_volume_and_resyncs<W: Workload>() {
+    let mut cluster = used_cluster::<W>().await;
+    let before = cluster.id(2).await.expect("the node reports its ID");
+    cluster.kill(2).expect("the node is running");
+    std::fs::remove_dir_all(cluster.node(2).data_dir().join("log")).expect("remove the log");
 
-    std::fs::rename(data.join("log"), data.join("log.damaged")).expect("move the log");
-    serve_alone(&mut cluster, 0).await;
-    let answer = client::<W>(&cluster, 0).await.read(0).await;
-    assert_eq!(answer.expect("readable"), Some(value(0)));
+    cluster.run_until_exit(2).await.expect("the node exits");
+    assert!(
+        cluster
+            .node(2)
+            .log()
+            .contains("every file of the log is missing")
+    );
+    cluster.start_node(2).await.expect("restart");
+    assert_ne!(cluster.id(2).await.expect("an ID").volume, before.volume);
+    catch_up(&cluster, 2).await;
+    assert_holds::<W>(&cluster, 2, 50).await;
 }
 
 async fn only_copy_replays_a_torn_journal_but_refuses_a_damaged_one<W: Workload>() {

@@ -62,6 +62,14 @@ fn repair(data: &Path, id: &NodeId, flag: &str) -> Result<String, String> {
     run(Command::new(binary()).args(args).current_dir(data))
 }
 
+/// Runs `repair` without the flags that identify a node.
+pub fn repair_standalone(data: &Path, flags: &[&str]) -> Result<String, String> {
+    run(Command::new(binary())
+        .args(["repair", "--data-dir"])
+        .arg(data)
+        .args(flags))
+}
+
 #[track_caller]
 fn assert_says(output: &str, text: &str) {
     assert!(output.contains(text), "expected {text:?} in: {output}");

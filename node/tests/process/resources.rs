@@ -9,8 +9,9 @@ use etcd_client::{Client, CompactionOptions, DeleteOptions, GetOptions, Txn, Txn
 use standby_testkit::Interface;
 use tokio::net::TcpStream;
 
-use crate::support::{SMALL_SEGMENTS, binary, client, create_all, start_with};
-use crate::workload::Workload;
+use crate::damage::commit_blobs;
+use crate::support::{SMALL_SEGMENTS, binary, catch_up, client, create_all, shut_down, start_with};
+use crate::workload::{Workload, Zeo};
 
 /// Timeout for a line to appear in a node's log.
 const TIMEOUT: Duration = Duration::from_mins(5);
@@ -135,6 +136,24 @@ async fn report_names_memory_as_the_cause_of_refused_writes() {
     assert!(report.quota_reached && !report.disk_full);
     let sized = cluster.wait(0, "the data's size", |report| report.data_bytes > 1);
     sized.await.expect("the node reports it");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn zeo_node_reports_the_size_of_its_blobs() {
+    let mut cluster = start_with::<Zeo>(2, &[SMALL_SEGMENTS]).await;
+    let empty = cluster.wait(1, "a measurement", |report| report.blob_bytes.is_some());
+    empty.await.expect("the node measures at its start");
+    let before = cluster
+        .fresh_report(1)
+        .await
+        .expect("the node reports")
+        .blob_bytes;
+    commit_blobs(&cluster).await;
+    catch_up(&cluster, 1).await;
+    shut_down(&mut cluster, 1);
+    cluster.start_node(1).await.expect("restart");
+    let grown = cluster.wait(1, "more blobs", |report| report.blob_bytes > before);
+    grown.await.expect("the blobs count");
 }
 
 /// Puts 32-byte keys with 16-byte values until they are refused. Returns how many were stored.

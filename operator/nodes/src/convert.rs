@@ -123,6 +123,7 @@ fn take_storage(report: &mut v1::Report) -> StorageReport {
         inodes_low: report.inodes_low,
         quota_used_percent: report.quota_used_percent,
         data_bytes: report.data_bytes,
+        blob_bytes: report.blob_bytes,
         importing: zeo.importing,
         mirroring: report.mirroring,
         awaits_conversion: report.awaits_conversion,

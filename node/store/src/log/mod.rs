@@ -15,6 +15,7 @@ mod recovery;
 mod scrub;
 mod segment;
 mod segment_pool;
+mod sync_mark;
 mod writer;
 
 pub use frame::{
@@ -27,6 +28,7 @@ pub use scrub::LogFiles;
 pub use segment::FRAMES_START;
 pub use writer::LogWriter;
 
+use std::fmt;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -88,10 +90,9 @@ pub struct TornTail {
 }
 
 /// The location of corruption in the log.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("log segment {segment:016x} is damaged at byte {offset}, after entry {after}: {reason}")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
-    /// The segment's number, which is also its file name.
+    /// The segment's number, which is also its file name. Zero if no file is left to tell it.
     pub segment: u64,
     /// Byte offset in the segment file.
     pub offset: u64,
@@ -100,6 +101,26 @@ pub struct Damage {
     /// Which check failed.
     pub reason: &'static str,
 }
+
+impl fmt::Display for Damage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            segment,
+            offset,
+            after,
+            reason,
+        } = self;
+        if *segment == 0 {
+            return f.write_str(reason);
+        }
+        write!(
+            f,
+            "log segment {segment:016x} is damaged at byte {offset}, after entry {after}: {reason}"
+        )
+    }
+}
+
+impl std::error::Error for Damage {}
 
 /// An error from the log.
 #[derive(Debug, thiserror::Error)]
@@ -229,6 +250,17 @@ impl Log {
     ) -> Result<(LogWriter, LogReader, Recovered), LogError> {
         let disk = DirectoryDisk::open(dir).map_err(LogError::io("open the log's directory"))?;
         Self::open_on(Arc::new(disk), options)
+    }
+
+    /// Like [`Log::open`], for a log that has been opened before. A missing one is then damaged.
+    pub fn open_existing(
+        dir: &Path,
+        options: LogOptions,
+    ) -> Result<(LogWriter, LogReader, Recovered), LogError> {
+        options.check()?;
+        let disk = DirectoryDisk::open(dir).map_err(LogError::io("open the log's directory"))?;
+        let found = recovery::recover(&disk)?.expecting_segments();
+        LogWriter::start(Arc::new(disk), &options, found)
     }
 
     /// Like [`Log::open`], on the given disk.

@@ -18,6 +18,7 @@ use super::segment::{
     FRAMES_START, FileKind, Header, HeaderError, Segment, StartKind, parse_name, read_mark,
     segment_name, spare_name,
 };
+use super::sync_mark::SyncMark;
 use super::{Damage, LogError, Recovered, TornTail};
 use crate::disk::{Disk, DiskFile};
 use crate::limits::{SCAN_CHUNK_BYTES, SEGMENT_MAX_BYTES};
@@ -47,6 +48,7 @@ pub(super) struct Scanned {
     pub has_torn_tail: bool,
     pub torn: Option<TornTail>,
     pub damaged: Option<Damage>,
+    sync_mark: Option<SyncMark>,
 }
 
 impl Scanned {
@@ -63,7 +65,23 @@ impl Scanned {
             has_torn_tail: false,
             torn: None,
             damaged: None,
+            sync_mark: None,
         }
+    }
+
+    /// A log has a segment from its first opening on. If it has none now, they were lost.
+    pub(super) fn expecting_segments(mut self) -> Self {
+        if self.segments.is_empty() && self.damaged.is_none() {
+            let reason = "every file of the log is missing or has lost its header";
+            self.damaged = Some(damage((0, 0), self.last, reason));
+        }
+        self
+    }
+
+    /// The offset up to which the sync mark says that `segment` is durable.
+    fn marked_offset(&self, segment: u64) -> u32 {
+        let mark = self.sync_mark.filter(|mark| mark.segment == segment);
+        mark.map_or(FRAMES_START, |mark| mark.offset)
     }
 
     pub(super) fn recovered(&self) -> Recovered {
@@ -92,10 +110,22 @@ pub(super) fn recover(disk: &dyn Disk) -> Result<Scanned, LogError> {
     discard_uninitialized(&mut candidates, &mut found)?;
     let live = discard_superseded(candidates, &mut found);
     read_chain(live, &mut found)?;
+    let newest = found.segments.last().map(|segment| segment.header.id);
+    if let Some(mark) = found.sync_mark
+        && newest < Some(mark.segment)
+        && found.damaged.is_none()
+    {
+        let reason = "the file is missing or has lost its header";
+        found.damaged = Some(damage((mark.segment, 0), found.last, reason));
+    }
     Ok(found)
 }
 
 fn list(disk: &dyn Disk, found: &mut Scanned) -> Result<Vec<Candidate>, LogError> {
+    found.sync_mark = SyncMark::read(disk).map_err(LogError::io("read the sync mark"))?;
+    if let Some(mark) = found.sync_mark {
+        found.next_id = mark.segment.saturating_add(1);
+    }
     let mut candidates = Vec::new();
     for name in disk
         .list()
@@ -300,7 +330,8 @@ fn read_segment(
         Some(_) => {}
         None => {
             let tail = scan.tail(context, segment.end)?;
-            found.known_durable = known_durable.max(tail.known_durable);
+            let marked = found.marked_offset(segment.header.id);
+            found.known_durable = known_durable.max(tail.known_durable).max(marked);
             if segment.size < segment.header.size {
                 let reason = "the file is shorter than its header records";
                 found.damaged = Some(damage(end, found.last, reason));

@@ -20,6 +20,7 @@ use super::segment::{
     FRAMES_START, Header, Segment, StartKind, segment_name, spare_name, write_mark,
 };
 use super::segment_pool::SegmentPool;
+use super::sync_mark::{SyncMark, SyncMarkFile};
 use super::{Damage, LogError};
 use crate::disk::Disk;
 use crate::limits::{FRAME_PAYLOAD_MAX_BYTES, WRITE_BUFFER_RETAINED_BYTES};
@@ -36,6 +37,7 @@ pub struct LogWriter {
     durable: u32,
     /// The offset recorded in the newest segment's mark.
     marked: u32,
+    sync_mark: SyncMarkFile,
     poisoned: bool,
     damaged: Option<Damage>,
     /// Segment files after the damage, kept until the log is truncated or reset.
@@ -346,10 +348,25 @@ impl LogWriter {
         if self.durable == self.end {
             return Ok(());
         }
-        let file = self.newest(|newest| Arc::clone(&newest.file));
+        let (file, segment) = self.newest(|newest| (Arc::clone(&newest.file), newest.header.id));
         file.sync().map_err(LogError::io("sync a segment"))?;
         self.durable = self.end;
-        Ok(())
+        if self.damaged.is_some() {
+            // The mark may be the only proof of the damage, which must last until the truncation.
+            return Ok(());
+        }
+        self.write_sync_mark(segment, self.last().index)
+    }
+
+    /// Records that the newest segment is durable through the entry `index`.
+    fn write_sync_mark(&mut self, segment: u64, index: Index) -> Result<(), LogError> {
+        let mark = SyncMark {
+            segment,
+            offset: self.durable,
+            index,
+        };
+        let written = self.sync_mark.write(self.disk.as_ref(), mark);
+        written.map_err(LogError::io("write the sync mark"))
     }
 
     /// Durably starts a segment. Earlier segments must be durable, unless this one supersedes them.
@@ -379,6 +396,7 @@ impl LogWriter {
             .and_then(|()| spare.file.sync())
             .map_err(LogError::io("write a segment's header"))?;
         (self.end, self.durable, self.marked) = (FRAMES_START, FRAMES_START, FRAMES_START);
+        self.write_sync_mark(id, base.index)?;
         Ok(Segment::new(header, spare.file, size))
     }
 

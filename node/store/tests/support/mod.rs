@@ -154,12 +154,15 @@ impl FaultyDisk {
         self.0.lock().names.keys().cloned().collect()
     }
 
-    /// The name of the newest segment file.
+    /// The names of the segment files, oldest first.
+    pub fn segments(&self) -> Vec<String> {
+        let mut names = self.names();
+        names.retain(|name| name.ends_with(".segment"));
+        names
+    }
+
     pub fn newest_segment(&self) -> String {
-        self.names()
-            .into_iter()
-            .rfind(|name| name.ends_with(".segment"))
-            .unwrap()
+        self.segments().pop().unwrap()
     }
 
     pub fn content(&self, name: &str) -> Vec<u8> {

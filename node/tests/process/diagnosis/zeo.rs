@@ -122,3 +122,19 @@ async fn conflicts_and_holders_of_the_lock_are_logged_and_counted() {
     let hold = json!({"message": "long hold of the commit lock", "label": "zope-1"});
     logged(&cluster, 0, hold).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn client_that_hangs_after_its_vote_is_named_while_it_holds_the_lock() {
+    let cluster = crate::support::start::<Zeo>(2).await;
+    let Zeo(mut writer) = client(&cluster, 0).await;
+    writer
+        .call("set_client_label", ("zope-2",))
+        .await
+        .expect("labeled");
+    let id = writer.begin();
+    writer.store(id, (Oid(1), Tid::ZERO, b"record"));
+    writer.vote(id).await.expect("vote");
+    let hold = json!({"message": "the commit lock is still held", "label": "zope-2"});
+    logged(&cluster, 0, hold).await;
+    writer.finish(id).await.expect("the hold had not ended");
+}

@@ -251,6 +251,30 @@ async fn zeo_index_is_rebuilt_from_the_record_files() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lost_zeo_index_keeps_the_record_files_and_counts_as_packed() {
+    let (mut cluster, data, id) = only_copy::<Zeo>().await;
+    release_log::<Zeo>(&data, &id);
+    write_to_log_only::<Zeo>(&mut cluster, &data, KEYS..KEYS).await;
+    fs::remove_dir_all(data.join("engine/index")).expect("remove the index");
+    assert_start_advises_repair(&mut cluster).await;
+
+    assert_says(
+        &repair(&data, &id, ACCEPT).expect("repaired"),
+        "counts as packed",
+    );
+    force_promotion(&mut cluster, &id).await;
+    assert_holds::<Zeo>(&cluster, 1, KEYS).await;
+    let Zeo(mut reader) = client(&cluster, 1).await;
+    let undoable = reader.call("undoLog", (0, 100)).await.expect("listed");
+    let undoable = undoable.as_slice().expect("a list");
+    assert_eq!(
+        undoable.len(),
+        1,
+        "only the transaction that begins the new history"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "scans a 64 MiB log many times; part of the full tier"]
 async fn damaged_zeo_stage_is_refilled_from_the_log_or_ends_it() {
     for is_logged in [true, false] {

@@ -64,6 +64,14 @@ pub trait FileSystem: Send + Sync + 'static {
     /// Lists the record files and stages.
     fn list(&self) -> io::Result<Vec<FileName>>;
 
+    /// Whether there is a record file.
+    fn has_records(&self) -> io::Result<bool> {
+        let names = self.list()?;
+        Ok(names
+            .iter()
+            .any(|name| matches!(name, FileName::Records(_))))
+    }
+
     /// Makes the contents and names of these files durable.
     fn sync(&self, names: &[FileName]) -> io::Result<()>;
 }

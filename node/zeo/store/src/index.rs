@@ -91,6 +91,12 @@ pub(crate) struct FileInfo {
 pub(crate) struct Changes(Batch);
 
 impl Changes {
+    pub fn of_empty_store() -> Self {
+        let mut changes = Self::default();
+        changes.put_meta(&Meta::default());
+        changes
+    }
+
     pub fn is_full(&self) -> bool {
         self.0.changes.len() >= INDEX_BATCH
     }
@@ -183,9 +189,10 @@ impl Index {
         Ok(self.0.persist()?)
     }
 
-    /// Atomically and durably removes everything.
+    /// Atomically and durably becomes the index of an empty store.
     pub fn clear(&self) -> Result<()> {
         self.0.begin_resync()?;
+        self.0.write_resync(Changes::of_empty_store().0)?;
         Ok(self.0.finish_resync()?)
     }
 

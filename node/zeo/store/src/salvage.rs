@@ -12,17 +12,21 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use standby_core::{Entry, Index as LogIndex, Position};
-use standby_store::engine::{AfterBreak, Batch, Engine as _, FjallEngine, FjallOptions, Remains};
+use standby_store::engine::{
+    AfterBreak, Batch, Engine as _, FjallEngine, FjallOptions, Gap, Remains,
+};
 use standby_zeo_protocol::{Oid, Tid};
 
 use self::records::Records;
 use self::stages::Stages;
 use crate::error::{Result, StoreError};
-use crate::files::Directory;
+use crate::files::{Directory, FileSystem as _};
 use crate::index::{Changes, FILE, FileInfo, HOT_KEYS_FROM, Index, META, decode_file};
 use crate::limits::{INDEX_BATCH, OID_BLOCK, OID_JUMP_MAX};
 use crate::meta::{Meta, PackPoint};
+use crate::store::INDEX_EMPTY;
 
 /// Passes each readable log entry after a position to a function.
 pub type ReadLog<'a> = &'a dyn Fn(Position, &mut dyn FnMut(Entry)) -> io::Result<()>;
@@ -42,6 +46,11 @@ pub struct Salvage {
 }
 
 impl Salvage {
+    /// Whether the store in `dir` has any record file, even if it has no index.
+    pub fn has_record_files(dir: &Path) -> bool {
+        std::fs::read_dir(dir.join("records")).is_ok_and(|mut files| files.next().is_some())
+    }
+
     /// Examines the store in `dir`, whose log begins after `base`. Returns `None` if its index and
     /// its stages are intact.
     pub fn plan(
@@ -49,7 +58,12 @@ impl Salvage {
         base: Position,
         log: ReadLog<'_>,
     ) -> Result<Option<Self>> {
-        let remains = Remains::read(&dir.join("index"), HOT_KEYS_FROM, AfterBreak::Keep)?;
+        let index_dir = dir.join("index");
+        if !FjallEngine::exists(&index_dir) {
+            // A start would create this empty index too.
+            FjallEngine::open(&index_dir, &FjallOptions::with_hot_keys_from(HOT_KEYS_FROM))?;
+        }
+        let mut remains = Remains::read(&index_dir, HOT_KEYS_FROM, AfterBreak::Keep)?;
         let (mut stored, mut listed) = (None, BTreeMap::new());
         for pair in remains.pairs() {
             let (key, value) = pair?;
@@ -60,6 +74,14 @@ impl Salvage {
             }
         }
         let files = Directory::open(dir, blob_dir)?;
+        if stored.is_none() && remains.gaps.is_empty() && files.has_records()? {
+            remains.is_damaged = true;
+            remains.gaps.push(Gap {
+                cause: INDEX_EMPTY.to_owned(),
+                from: Bytes::new(),
+                through: None,
+            });
+        }
         let meta = stored.clone().unwrap_or_default();
         let stages = Stages::examine(&files, &meta, base, log)?;
         if !remains.is_damaged && stages.are_intact() {
@@ -117,6 +139,15 @@ impl Salvage {
                  ones are lost",
                 summary.last
             ));
+            // Any transaction may have been packed. Undoing one would take a missing earlier revision
+            // for the creation of its object, and delete that.
+            summary.pack = PackPoint {
+                tid: summary.last,
+                sequence: summary.pack.sequence + 1,
+            };
+            let loss = "the time of the last pack is lost, so all history counts as packed: older \
+                        revisions are removed, and no earlier transaction can be undone";
+            self.losses.push(loss.to_owned());
             meta.stages.clear();
             (self.applied, self.stages) = (None, Stages::default());
         }

@@ -24,6 +24,8 @@ use crate::scanner::Scanner;
 use crate::view::{Overlay, RecordFile, Shared, View};
 use crate::writer::{Unsynced, Writer};
 
+pub(crate) const INDEX_EMPTY: &str = "the index is empty, although there are record files";
+
 /// What the last checkpoint stored.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Durable {
@@ -51,7 +53,7 @@ impl Store {
         options: StoreOptions,
     ) -> Result<Self> {
         let index = Index(engine);
-        let meta = index.meta()?.unwrap_or_default();
+        let meta = load_meta(&index, &*files)?;
         let mut view = View::default();
         view.publish(&meta);
         let damage = Damage::default();
@@ -340,6 +342,19 @@ impl Durable {
             pack: meta.summary.pack,
         }
     }
+}
+
+/// A store has metadata before it has its first file. So files without metadata are what remains after
+/// the index was lost, and must not be taken for the leftovers of a crash.
+fn load_meta(index: &Index, files: &dyn FileSystem) -> Result<Meta> {
+    if let Some(meta) = index.meta()? {
+        return Ok(meta);
+    }
+    if files.has_records()? {
+        return Err(StoreError::damaged(INDEX_EMPTY));
+    }
+    index.write_durably(&mut Changes::of_empty_store())?;
+    Ok(Meta::default())
 }
 
 /// Opens a file and drops what was written after the last checkpoint.

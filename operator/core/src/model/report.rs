@@ -221,6 +221,8 @@ pub struct StorageReport {
     pub quota_used_percent: u32,
     /// The size of the state, without the log and ZEO's blobs. Zero if the node does not report it.
     pub data_bytes: u64,
+    /// The disk space of ZEO's blobs, if the node has measured it.
+    pub blob_bytes: Option<u64>,
     /// `None` if the node's build cannot scrub.
     pub scrub: Option<ScrubReport>,
 }
@@ -321,6 +323,7 @@ impl NodeReport {
         report.disk_free_bytes = 0;
         report.received_bytes = 0;
         report.storage.data_bytes = 0;
+        report.storage.blob_bytes = report.storage.blob_bytes.map(|_| 0);
         report.storage.tid_ahead_seconds = report.storage.tid_ahead_seconds.min(1);
         report.storage.quota_used_percent /= 10;
         if let Some(scrub) = &mut report.storage.scrub

@@ -146,6 +146,9 @@ fn the_data_must_fit_whatever_the_old_class_has_provided() {
         (Zeo, 5, (5_000, 300, 200), ""),
         (Zeo, 5, (5_000, 2_000, 10), "raise storage.size"),
         (Zeo, 1, (100_000, 50_000, 900), "raise storage.size"),
+        (Zeo, 1, (100_000, 50_000, 100), ""),
+        // These records alone would fit.
+        (Zeo, 1, (100_000, 50_000, 300), "raise storage.size"),
     ] {
         let mut observation = changing_class(size * GIB);
         observation.cluster.desired.interface = interface;
@@ -154,6 +157,7 @@ fn the_data_must_fit_whatever_the_old_class_has_provided() {
             report.capabilities.features.push("zeo".into());
             (report.disk_total_bytes, report.disk_free_bytes) = (total << 20, (total - used) << 20);
             report.storage.data_bytes = data << 20;
+            report.storage.blob_bytes = Some(data << 20);
         }
         let plan = planned(&observation);
         let deletes = has_action(&plan, |it| matches!(it, Action::DeletePvc { .. }));

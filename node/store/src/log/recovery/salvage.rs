@@ -49,6 +49,11 @@ impl Log {
         Ok(recover(&open(dir)?)?.recovered())
     }
 
+    /// Returns what [`Log::open_existing`] would find, and changes no file.
+    pub fn inspect_existing(dir: &Path) -> Result<Recovered, LogError> {
+        Ok(recover(&open(dir)?)?.expecting_segments().recovered())
+    }
+
     /// Finds the entries in `dir` that continue a state at `applied`. With `copy`, which must be an
     /// empty directory, it also writes them there as a durable log. It keeps none after `through`.
     pub fn salvage(
@@ -90,9 +95,9 @@ impl Log {
         through: Option<Index>,
         keep: Keep<'_>,
     ) -> Result<Salvaged, LogError> {
-        let mut unused = Scanned::empty();
-        let mut candidates = list(disk, &mut unused)?;
-        discard_uninitialized(&mut candidates, &mut unused)?;
+        let mut listed = Scanned::empty();
+        let mut candidates = list(disk, &mut listed)?;
+        discard_uninitialized(&mut candidates, &mut listed)?;
         let mut salvage = Salvage {
             found: Salvaged {
                 last: applied,
@@ -100,11 +105,18 @@ impl Log {
                 has_end: false,
             },
             has_diverged: false,
+            end: (0, FRAMES_START),
             through,
             keep,
         };
-        for (candidate, limit) in discard_superseded(candidates, &mut unused) {
+        for (candidate, limit) in discard_superseded(candidates, &mut listed) {
             salvage.found.has_end = salvage.read(&candidate, limit)?;
+        }
+        if let Some(mark) = listed.sync_mark
+            && salvage.end < (mark.segment, mark.offset)
+        {
+            salvage.found.has_end = false;
+            salvage.found.highest = salvage.found.highest.max(mark.index);
         }
         Ok(salvage.found)
     }
@@ -114,6 +126,8 @@ struct Salvage<'a> {
     found: Salvaged,
     /// The log has another entry at the index of `found.last`, so it does not continue that one.
     has_diverged: bool,
+    /// The segment and offset at which the valid frames end.
+    end: (u64, u32),
     through: Option<Index>,
     keep: Keep<'a>,
 }
@@ -165,6 +179,7 @@ impl Salvage<'_> {
             offset += u32::try_from(frame.bytes).expect("the frame lies within the segment");
             (end, has_bad_frame) = (offset, false);
         }
+        self.end = (header.id, end);
         let mark = read_mark(segment.file.as_ref(), context);
         let mark = mark.map_err(LogError::io("read a segment"))?;
         Ok(!has_bad_frame && mark <= end && segment.size >= header.size)

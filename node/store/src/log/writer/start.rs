@@ -12,6 +12,7 @@ use crate::log::reader::{LogReader, State};
 use crate::log::recovery::{LooseFile, Scanned};
 use crate::log::segment::{FRAMES_START, Segment};
 use crate::log::segment_pool::SegmentPool;
+use crate::log::sync_mark::SyncMarkFile;
 use crate::log::{LogError, LogOptions, Recovered};
 
 impl LogWriter {
@@ -45,6 +46,7 @@ impl LogWriter {
             segment_bytes: options.segment_bytes,
             end,
             durable: FRAMES_START,
+            sync_mark: SyncMarkFile::default(),
             marked: FRAMES_START,
             poisoned: false,
             damaged: found.damaged,
@@ -104,6 +106,6 @@ impl LogWriter {
             .map_err(LogError::io("sync the log's directory"))?;
         self.durable = newest.end;
         self.marked = known_durable;
-        Ok(())
+        self.write_sync_mark(newest.header.id, self.last().index)
     }
 }

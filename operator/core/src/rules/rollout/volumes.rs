@@ -101,12 +101,13 @@ pub(crate) fn check_data_fits(observation: &Observation, name: &str) -> Result<(
     let needed = match desired.interface {
         // The default quota is half of what the headroom leaves.
         Interface::Etcd => reported.or(used).map(|bytes| bytes.saturating_mul(2)),
-        // The reported size lacks the blobs.
-        Interface::Zeo => used.or(reported),
+        Interface::Zeo => {
+            used.or_else(|| Some(reported?.saturating_add(source.storage.blob_bytes?)))
+        }
     };
     let needed = needed.ok_or_else(|| {
         Delay::Blocked(format!(
-            "the image of {} does not report the size of the data: update it first",
+            "{} does not report the size of the data yet: if that lasts, update its image",
             source.node.name
         ))
     })?;
