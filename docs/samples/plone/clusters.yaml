@@ -42,6 +42,8 @@ spec:
     limits:
       memory: 1Gi
   zeo:
+    # Clients lock storages in the order of these names, so equal ones can deadlock.
+    storageName: archive
     pack:
       schedule: "0 3 * * 6"
       keepDays: 7

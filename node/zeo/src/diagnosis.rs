@@ -21,16 +21,21 @@ pub(crate) fn lock_held(holder: Option<&Source>, duration: Duration, waiting: us
     if let Some(holder) = holder {
         holder.count_client(None, &Load::of_time(duration));
     }
-    if duration < SLOW_REQUEST {
-        return;
+    if duration >= SLOW_REQUEST {
+        log_hold("long hold of the commit lock", holder, duration, waiting);
     }
+}
+
+/// Like [`lock_held`], for a hold that has not ended.
+pub(crate) fn lock_still_held(holder: Option<&Source>, duration: Duration, waiting: usize) {
+    log_hold("the commit lock is still held", holder, duration, waiting);
+}
+
+fn log_hold(message: &'static str, holder: Option<&Source>, duration: Duration, waiting: usize) {
     request_log::write(Kind::Slow, || {
         let (address, label) = holder.map_or(("pack".to_owned(), None), client);
         let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-        move || {
-            tracing::warn!(target: TARGET, millis, address, label, waiting,
-                "long hold of the commit lock");
-        }
+        move || tracing::warn!(target: TARGET, millis, address, label, waiting, "{message}")
     });
 }
 

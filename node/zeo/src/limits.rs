@@ -41,6 +41,8 @@ pub const MERGE_BATCH_TIME: Duration = Duration::from_millis(50);
 /// How long the commit lock is kept for a client that is expected to vote. After a vote with
 /// conflicts, it is multiplied by the number of votes.
 pub const LOCK_KEPT: Duration = Duration::from_secs(1);
+/// The interval at which a hold of the lock is logged while it lasts.
+pub const LOCK_REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// The longest interval between checks of the lock's deadline.
 pub const LOCK_POLL: Duration = Duration::from_millis(250);
 /// Unanswered `tpc_finish` calls of one connection. Its further requests wait.

@@ -20,7 +20,7 @@ use crate::commit::{ClientId, Coordinator, Refusal, Step, Transaction, Vote, Vot
 use crate::diagnosis;
 use crate::errors::{Failure, storage_error, transaction_error};
 use crate::invalidations::Mailbox;
-use crate::limits::{LOCK_POLL, QUIESCE_POLL};
+use crate::limits::{LOCK_POLL, LOCK_REPORT_INTERVAL, QUIESCE_POLL};
 use crate::space::{Claim, Need, Space};
 
 /// Why a connection is closed when its transaction times out.
@@ -62,6 +62,25 @@ impl State {
             diagnosis::lock_held(source, now.saturating_sub(since), waiting);
         }
         result
+    }
+
+    /// Reports a hold that has lasted another interval since `reported`, and returns whether it did.
+    fn report_lasting_hold(&self, now: Duration, reported: Duration) -> bool {
+        let is_due = |since: Duration| now >= since.max(reported) + LOCK_REPORT_INTERVAL;
+        let Some((client, since)) = self
+            .coordinator
+            .holder()
+            .filter(|(_, since)| is_due(*since))
+        else {
+            return false;
+        };
+        let source = self.sources.get(&client).map(Arc::as_ref);
+        diagnosis::lock_still_held(
+            source,
+            now.saturating_sub(since),
+            self.coordinator.waiting(),
+        );
+        true
     }
 
     fn wake(&self, granted: Option<ClientId>) {
@@ -222,8 +241,9 @@ impl Term {
         Ok(allocation.oids)
     }
 
-    /// Takes the lock from holders whose time is up. Never returns.
+    /// Takes the lock from holders whose time is up, and reports those that keep it long. Never returns.
     pub(crate) async fn enforce_deadlines(&self) {
+        let mut reported = Duration::ZERO;
         loop {
             let now = self.started.elapsed();
             let deadline = {
@@ -233,6 +253,9 @@ impl Term {
                     mailbox.close(TIMED_OUT);
                 }
                 state.wake(expired.granted);
+                if state.report_lasting_hold(now, reported) {
+                    reported = now;
+                }
                 state.coordinator.deadline()
             };
             // Polling keeps timers off the commit path.

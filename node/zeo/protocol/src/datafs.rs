@@ -91,6 +91,19 @@ pub enum FileError {
     /// The file ends inside the transaction that starts at this offset.
     #[error("truncated at offset {0}: the transaction that starts there is incomplete")]
     Truncated(u64),
+    /// An intact record is larger than the limit.
+    #[error(
+        "object {oid} has a record of {bytes} bytes in transaction {tid}, but the limit is {} MiB",
+        crate::limits::RECORD_BYTES_MAX >> 20
+    )]
+    RecordTooLarge {
+        /// The object.
+        oid: Oid,
+        /// The transaction that wrote the record.
+        tid: Tid,
+        /// The record's size.
+        bytes: u64,
+    },
     /// A structure is invalid or past a limit.
     #[error("invalid at offset {offset}: {problem}")]
     Invalid {

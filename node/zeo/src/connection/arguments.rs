@@ -75,9 +75,14 @@ impl<'a> Arguments<'a> {
         self.get(index, "a transaction ID of 8 bytes", Value::as_tid)
     }
 
-    /// The serial of a store, for which `None` means a new object.
+    /// The serial of a store. `FileStorage` ignores that of a new object, so tools also send `None`,
+    /// the number 0 or an empty string for it.
     pub(super) fn serial(self, index: usize) -> Result<Tid, Exception> {
-        Ok(self.optional(index, Self::tid)?.unwrap_or(Tid::ZERO))
+        match self.value(index) {
+            Value::None | Value::Int(0) => Ok(Tid::ZERO),
+            Value::Bytes(text) | Value::Str(text) if text.is_empty() => Ok(Tid::ZERO),
+            _ => self.tid(index),
+        }
     }
 
     pub(super) fn bytes(self, index: usize) -> Result<Bytes, Exception> {

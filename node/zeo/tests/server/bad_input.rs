@@ -122,6 +122,33 @@ async fn a_bad_change_fails_the_vote_and_leaves_the_connection_usable() {
 }
 
 #[tokio::test]
+async fn new_object_may_have_any_empty_serial() {
+    let node = Node::start();
+    let mut client = node.client().await;
+    let (id, data) = (client.begin(), Value::Bytes("data".into()));
+    let serials = [
+        Value::None,
+        Value::Int(0),
+        Value::Bytes("".into()),
+        Value::Str("".into()),
+    ];
+    for (oid, serial) in (1..).zip(&serials) {
+        client.one_way("storea", (Oid(oid), serial, &data, id));
+    }
+    client.vote(id).await.unwrap();
+    client.finish(id).await.unwrap();
+    for oid in 1..=4 {
+        assert!(
+            client
+                .load_before(Oid(oid), Tid::MAX)
+                .await
+                .unwrap()
+                .is_some()
+        );
+    }
+}
+
+#[tokio::test]
 async fn interleaved_blob_uploads_commit_nothing_and_name_the_cure() {
     let log = tempfile::NamedTempFile::new().unwrap();
     let node = Node::with(ServerOptions {

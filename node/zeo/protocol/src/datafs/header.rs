@@ -104,8 +104,11 @@ impl RecordHeader {
             .ok()
             .filter(|&len| len <= RECORD_BYTES_MAX)
         else {
-            let problem = format!("a record has {data_len} bytes; the limit is {RECORD_BYTES_MAX}");
-            return invalid(offset, problem);
+            return Err(FileError::RecordTooLarge {
+                oid: Oid(oid),
+                tid: Tid(tid),
+                bytes: data_len,
+            });
         };
         Ok(Self {
             oid: Oid(oid),

@@ -86,6 +86,36 @@ fn a_wrong_hint_does_not_change_the_data() {
 }
 
 #[test]
+fn a_record_past_the_limit_names_its_object() {
+    // The first transaction of the sample, with a longer record. Untouched zeros take no memory.
+    const RECORD_AT: usize = 30;
+    let data_len: u64 = (256 << 20) + 1;
+    let transaction_len = (RECORD_AT - STARTS[0] + 42) as u64 + data_len;
+    let end = STARTS[0] + usize::try_from(transaction_len).unwrap();
+    let mut file = vec![0; end + 8];
+    file[..RECORD_AT + 42].copy_from_slice(&sample()[..RECORD_AT + 42]);
+    for (at, word) in [
+        (STARTS[0] + 8, transaction_len),
+        (RECORD_AT + 34, data_len),
+        (end, transaction_len),
+    ] {
+        file[at..at + 8].copy_from_slice(&word.to_be_bytes());
+    }
+    let error = read_all(&file).unwrap_err();
+    assert!(
+        matches!(
+            error,
+            FileError::RecordTooLarge {
+                oid: Oid(9),
+                tid: Tid(1),
+                ..
+            }
+        ),
+        "{error}"
+    );
+}
+
+#[test]
 fn every_truncation_inside_a_transaction_names_its_start() {
     let file = sample();
     for len in (4..file.len()).filter(|len| !STARTS.contains(len)) {

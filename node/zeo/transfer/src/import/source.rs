@@ -324,6 +324,10 @@ fn with_remedy(path: &Path, cause: FileError) -> TransferError {
             "if this is a copy, copy it again; otherwise `python -m ZODB.fsrecover` copies the \
              intact transactions into a new file. Keep this one"
         }
+        FileError::RecordTooLarge { .. } => {
+            "if the object still has that size, delete it or move its data into a blob. Then pack \
+             the database with 0 days, which removes the record, and import it again"
+        }
         FileError::Magic if is_repozo => "`repozo --recover` turns a backup into a Data.fs",
         _ => return TransferError::File { path, cause },
     };
