@@ -237,8 +237,8 @@ impl Volume {
                 Outcome::Refusal(_) => report.contains("cannot be repaired"),
             },
         };
-        let story = || format!("the node says: {refusal}\n  repair says: {report:?}");
-        is_reported.then_some(()).ok_or_else(story)
+        let failure = || format!("the node says: {refusal}\n  repair says: {report:?}");
+        is_reported.then_some(()).ok_or_else(failure)
     }
 }
 
@@ -309,8 +309,8 @@ async fn run_matrix<W: Contents>(flags: &'static [&'static str], step: usize) {
             .map_or_else(|| fs::remove_file(&path), |bytes| fs::write(&path, bytes))
             .expect("damage the file");
         count += 1;
-        if let Err(story) = damaged.check::<W>().await {
-            failures.push(format!("{} {damage:?}: {story}", file.display()));
+        if let Err(failure) = damaged.check::<W>().await {
+            failures.push(format!("{} {damage:?}: {failure}", file.display()));
         }
     }
     println!("{count} trials on {} files", files.len());

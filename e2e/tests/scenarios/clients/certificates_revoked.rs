@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use kube::ResourceExt;
 use standby_api::OrderOutcome;
 use standby_e2e::database::NODE_CONTAINER;
-use standby_e2e::error::{Error, Result, ensure};
+use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
 use standby_e2e::fixture::{Fixture, start_workload};
 use standby_e2e::kubernetes::pod_address;
@@ -18,10 +18,12 @@ use crate::runner::TestEnv;
 
 const COMMAND: &str = r#"kubectl annotate --overwrite standbycluster db standby.dev/revoke-certificates="$(date +%s)""#;
 const LIMIT: Duration = Duration::from_mins(5);
-/// An HTTP/2 client's first bytes, and then a ping, which keeps the connection in use.
-const ETCD_GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
-const ETCD_PING: &[u8] = b"\0\0\x08\x06\0\0\0\0\0pingping";
-const ZEO_GREETING: &[u8] = b"\0\0\0\x02Z5";
+/// A watch through the JSON gateway. An HTTP/2 client would have to answer the node's pings.
+const ETCD_GREETING: &[u8] = b"POST /v3/watch HTTP/1.1\r\nHost: db\r\nContent-Length: 33\r\n\r\n\
+    {\"create_request\":{\"key\":\"YQ==\"}}";
+/// The handshake, and the pickled call `register('1', True)`.
+const ZEO_GREETING: &[u8] =
+    b"\0\0\0\x02Z5\0\0\0\x1d\x80\x03(K\x01\x89X\x08\0\0\0registerX\x01\0\0\x001\x88\x86t.";
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     ensure(
@@ -50,16 +52,15 @@ pub async fn run(env: &TestEnv) -> Result<()> {
             .stderr(Stdio::null());
         client.kill_on_drop(true).spawn()
     };
-    let is_etcd = port == 2379;
-    let (greeting, ping) = if is_etcd {
-        (ETCD_GREETING, ETCD_PING)
+    let greeting = if port == 2379 {
+        ETCD_GREETING
     } else {
-        (ZEO_GREETING, &[][..])
+        ZEO_GREETING
     };
 
     let (open, started) = (connect()?, Instant::now());
     env.cluster.api.shell(&env.namespace, COMMAND).await?;
-    wait_until_closed(open, greeting, ping, LIMIT).await?;
+    wait_until_closed(open, greeting, LIMIT).await?;
     let closed_after = started.elapsed();
     eprintln!("the leaked certificate's connection was closed after {closed_after:.0?}");
     // Until the CA is dropped, nothing else may close that connection.
@@ -75,7 +76,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         },
     )
     .await?;
-    wait_until_closed(connect()?, greeting, ping, Duration::from_secs(5)).await?;
+    wait_until_closed(connect()?, greeting, Duration::from_secs(5)).await?;
 
     let load = start_workload(&db).await?;
     let mut fixture = Fixture::with_load(db, load).await?;
@@ -92,26 +93,12 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     fixture.finish().await.map(drop)
 }
 
-async fn wait_until_closed(
-    mut client: Child,
-    greeting: &[u8],
-    ping: &[u8],
-    limit: Duration,
-) -> Result<()> {
+async fn wait_until_closed(mut client: Child, greeting: &[u8], limit: Duration) -> Result<()> {
     let mut input = client.stdin.take().expect("standard input is a pipe");
-    let (started, mut message) = (Instant::now(), greeting);
-    while started.elapsed() < limit {
-        // A write fails once the client has exited, which the wait then sees.
-        let _ = input.write_all(message).await;
-        message = ping;
-        if tokio::time::timeout(Duration::from_secs(1), client.wait())
-            .await
-            .is_ok()
-        {
-            return Ok(());
-        }
-    }
-    Err(Error::Unexpected(format!(
-        "the leaked certificate still works after {limit:?}"
-    )))
+    // The write fails if the client has already exited, which the wait then sees.
+    let _ = input.write_all(greeting).await;
+    let exited = tokio::time::timeout(limit, client.wait()).await;
+    ensure(exited.is_ok(), || {
+        format!("the leaked certificate still works after {limit:?}")
+    })
 }
