@@ -125,7 +125,7 @@ async fn conflicts_and_holders_of_the_lock_are_logged_and_counted() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn client_that_hangs_after_its_vote_is_named_while_it_holds_the_lock() {
-    let cluster = crate::support::start::<Zeo>(2).await;
+    let cluster = start_with::<Zeo>(2, &[SMALL_SEGMENTS, JSON_LOG]).await;
     let Zeo(mut writer) = client(&cluster, 0).await;
     writer
         .call("set_client_label", ("zope-2",))
