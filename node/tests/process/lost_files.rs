@@ -313,7 +313,7 @@ async fn run_matrix<W: Contents>(flags: &'static [&'static str], step: usize) {
             failures.push(format!("{} {damage:?}: {failure}", file.display()));
         }
     }
-    println!("{count} trials on {} files", files.len());
+    eprintln!("{count} trials on {} files", files.len());
     assert!(
         count > Damage::ALL.len() && failures.is_empty(),
         "{}",
