@@ -38,6 +38,8 @@ def once(db: ZODB.DB, work: Callable[[Any], T]) -> T:
     manager = transaction.TransactionManager()
     connection = db.open(manager)
     try:
+        # Opening a connection does not honor `server_sync`, but beginning a transaction does.
+        manager.begin()
         result = work(connection.root())
         manager.commit()
         return result

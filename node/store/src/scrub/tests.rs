@@ -46,7 +46,10 @@ fn assert_finds_damage(files: &dyn Scrubbable, path: &Path, offsets: &[usize]) {
 
 fn first_file(dir: &Path) -> PathBuf {
     let paths = fs::read_dir(dir).unwrap().map(|it| it.unwrap().path());
-    paths.min().unwrap()
+    paths
+        .filter(|path| !path.ends_with(".synced"))
+        .min()
+        .unwrap()
 }
 
 fn append(log: &mut LogWriter, count: usize) {
