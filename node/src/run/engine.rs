@@ -65,6 +65,10 @@ pub(super) fn start<I: Interface>(
     let replays = |applied| recovery::continues(&recovered, applied);
     let (interface, state) = state::open::<I>(&volume, options, (can_rebuild, &replays), &flags)?;
     let reconciled = reconcile(&volume, state.applied(), &mut log, &recovered)?;
+    if let Some(refusal) = reconciled.refusal.as_ref().filter(|_| config.standalone) {
+        // No other node will ever resync this one, so its clients would wait without end.
+        anyhow::bail!("{refusal}; {ADVICE}");
+    }
     let is_intact = reconciled.refusal.is_none();
     let clock = Clock::start();
     let run = uuid::Uuid::new_v4().simple().to_string();

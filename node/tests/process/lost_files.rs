@@ -161,13 +161,6 @@ impl Volume {
             if node.try_wait().expect("poll the node").is_some() {
                 return Err(read_log().lines().last().unwrap_or_default().to_owned());
             }
-            if let Some(refusal) = read_log()
-                .lines()
-                .find(|line| line.contains("cannot become primary"))
-            {
-                node.kill().await.expect("end the node");
-                return Err(refusal.to_owned());
-            }
             // A read of a key that was never written does not meet damaged values.
             if let Ok(mut client) = W::connect_to(&address).await
                 && client.read(KEYS).await.is_ok()

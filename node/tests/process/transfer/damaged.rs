@@ -40,7 +40,12 @@ fn only_copy(damaged: &[&str]) -> Workspace {
     workspace
         .run("import Data.fs --data-dir data")
         .expect("imported");
+    // The repaired log begins after the state, so it cannot rebuild that.
     fs::remove_dir_all(workspace.path("data/log")).expect("remove the log");
+    let refusal = workspace.run("export out.fs --data-dir data").unwrap_err();
+    assert!(refusal.contains("standby-node repair"), "{refusal}");
+    let repaired = workspace.run("repair --data-dir data --accept-data-loss");
+    repaired.expect("repaired");
     for text in damaged {
         damage_record(&workspace.path("data"), text);
     }
