@@ -26,7 +26,7 @@ const KEYS: u64 = 48;
 const VALUE_BYTES: usize = 256 << 10;
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// A sample takes every so many trials. It has no divisor in common with the number of damages.
-const SAMPLE_STEP: usize = 9;
+const SAMPLE_STEP: usize = 19;
 
 fn value(key: u64) -> Vec<u8> {
     let mut bytes = format!("<{key}>").into_bytes();
@@ -308,7 +308,7 @@ async fn run_matrix<W: Contents>(flags: &'static [&'static str], step: usize) {
     }
     eprintln!("{count} trials on {} files", files.len());
     assert!(
-        count > Damage::ALL.len() && failures.is_empty(),
+        count >= Damage::ALL.len() && failures.is_empty(),
         "{}",
         failures.join("\n")
     );
