@@ -42,7 +42,9 @@ fn only_copy(damaged: &[&str]) -> Workspace {
         .expect("imported");
     // The repaired log begins after the state, so it cannot rebuild that.
     fs::remove_dir_all(workspace.path("data/log")).expect("remove the log");
-    let refusal = workspace.run("export out.fs --data-dir data").unwrap_err();
+    let refusal = workspace
+        .run("export out.fs --data-dir data")
+        .expect_err("the log is missing");
     assert!(refusal.contains("standby-node repair"), "{refusal}");
     let repaired = workspace.run("repair --data-dir data --accept-data-loss");
     repaired.expect("repaired");
