@@ -326,7 +326,8 @@ fn with_remedy(path: &Path, cause: FileError) -> TransferError {
         }
         FileError::RecordTooLarge { .. } => {
             "if the object still has that size, delete it or move its data into a blob. Then pack \
-             the database with 0 days, which removes the record, and import it again"
+             the database with 0 days, which removes the record, and import it again. Copy the \
+             file and its blobs first, because that pack removes all history"
         }
         FileError::Magic if is_repozo => "`repozo --recover` turns a backup into a Data.fs",
         _ => return TransferError::File { path, cause },
