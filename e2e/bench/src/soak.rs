@@ -1,5 +1,8 @@
 //! `soak`: injects random faults round after round. Each round uses a fresh cluster, has its
 //! history checked, and must end Ready without manual intervention.
+//!
+//! The rounds take turns between the e2e tests' load, which uses TLS and also reads from each node,
+//! and the mixes of etcd's robustness tests.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,13 +16,14 @@ use serde::Serialize;
 use crate::save;
 use standby_e2e::cargo::Profile;
 use standby_e2e::cluster::Cluster;
-use standby_e2e::database::manifest;
+use standby_e2e::database::{Database, manifest};
 use standby_e2e::error::{Error, Result, ensure};
 use standby_e2e::faults;
 use standby_e2e::faults::catalog::{ALL, FaultKind};
 use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::{CLUSTER_READY_TIMEOUT, SOAK_ROUND_TIMEOUT};
-use standby_e2e::load::checked::Outcome;
+use standby_e2e::load::checked::{CheckedWorkload, Outcome};
+use standby_e2e::load::etcd::robustness::{self, RobustnessLoad, plaintext_manifest};
 use standby_e2e::operator;
 use standby_e2e::progress::Progress;
 
@@ -42,6 +46,8 @@ struct Results {
     seed: u64,
     minutes: f64,
     rounds: usize,
+    /// The rounds that ended with a verdict, by their load.
+    verdicts: BTreeMap<&'static str, usize>,
     faults: BTreeMap<&'static str, usize>,
     /// Faults that were drawn but had no target.
     faults_not_done: usize,
@@ -54,11 +60,13 @@ struct Results {
     watch_events: usize,
     /// Rounds whose history shows a lost write, a stale read, or a duplicated or missed event.
     violations: usize,
-    /// Rounds that did not become Ready again by themselves.
+    /// Rounds that did not become Ready again by themselves, or that ended without a verdict.
     stuck: usize,
     problems: Vec<String>,
 }
 
+/// The name of the e2e tests' load in the results.
+const CHECKED_LOAD: &str = "CheckedLoad";
 /// The number of faults injected into each cluster.
 const FAULTS_PER_ROUND: usize = 4;
 /// The maximum duration of a fault.
@@ -121,7 +129,10 @@ async fn round(
     random: &mut StdRng,
     results: &mut Results,
 ) -> Result<()> {
-    let mut fixture = Fixture::start(cluster, name, &manifest("db")).await?;
+    let mix = robustness::MIXES
+        .get((results.rounds - 1) % (robustness::MIXES.len() + 1))
+        .copied();
+    let mut fixture = start(cluster, name, mix).await?;
     let mut guards = Vec::new();
     for number in 0..FAULTS_PER_ROUND {
         let kind = *ALL.choose(random).expect("the catalog is not empty");
@@ -156,9 +167,21 @@ async fn round(
     results.failovers += fixture.db.status().await?.failovers.len();
     fixture.recover().await?;
     let outcome = fixture.load.check(name).await?;
-    eprintln!("       {}", outcome.summary);
+    let load = mix.unwrap_or(CHECKED_LOAD);
+    eprintln!("       {load}: {}", outcome.summary);
+    *results.verdicts.entry(load).or_default() += 1;
     add(results, name, &outcome);
     Ok(())
+}
+
+/// Creates a cluster under one of etcd's mixes or, without one, under the e2e tests' load.
+async fn start<'a>(cluster: &'a Cluster, name: &str, mix: Option<&str>) -> Result<Fixture<'a>> {
+    let Some(mix) = mix else {
+        return Fixture::start(cluster, name, &manifest("db")).await;
+    };
+    let db = Database::apply(cluster, name, &plaintext_manifest("db")).await?;
+    let load: Box<dyn CheckedWorkload> = Box::new(RobustnessLoad::start(&db, mix).await?);
+    Fixture::with_load(db, load).await
 }
 
 fn record_gap(fixture: &Fixture<'_>, kind: FaultKind, results: &mut Results) {

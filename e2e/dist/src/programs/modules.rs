@@ -146,11 +146,11 @@ pub const BENCHMARK: Module = Module {
     ..DEFAULTS
 };
 
-/// The history checker, used by the e2e tests and `soak`.
+/// The history checker of the e2e tests, and etcd's robustness traffic for `soak`.
 pub const HISTORY_CHECKER: Module = Module {
     directory: "judge",
     title: "history checker",
-    programs: &[("judge", ".")],
+    programs: &[("judge", "."), ("robustness", "./robustness")],
     ..DEFAULTS
 };
 

@@ -37,6 +37,12 @@ pub struct Verdict {
     pub watch_events: usize,
     /// The number of revisions created.
     pub revisions: usize,
+    /// The number of acknowledged compactions.
+    #[serde(default)]
+    pub compactions: usize,
+    /// The number of acknowledged lease revocations.
+    #[serde(default)]
+    pub revocations: usize,
     /// The result of porcupine's linearizability check.
     pub linearizable: String,
     /// The result of etcd's watch checks.
@@ -53,8 +59,11 @@ impl std::fmt::Display for Verdict {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "{} acknowledged, {} in doubt ({} applied), {} reads, {} events; checked in {:.1} s",
+            "{} acknowledged ({} compactions, {} revocations), {} in doubt ({} applied), \
+             {} reads, {} events; checked in {:.1} s",
             self.acknowledged,
+            self.compactions,
+            self.revocations,
             self.in_doubt,
             self.in_doubt_applied,
             self.reads,

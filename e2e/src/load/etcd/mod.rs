@@ -8,6 +8,7 @@
 mod checker;
 mod client;
 mod record;
+pub mod robustness;
 mod watcher;
 
 use std::collections::BTreeMap;
