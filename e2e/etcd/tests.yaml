@@ -40,6 +40,9 @@ partial:
       - e2e/TestConnectionRejectMessage
 
 notApplicable:
+  - reason: runs scripts against Cilium's in-memory store, without a server
+    tests:
+      - cilium-kvstore/TestScript
   - reason: skips itself in etcd's suite, which has no body for it
     tests:
       - common/TestDowngradeWithNoAuth

@@ -1,5 +1,6 @@
-//! `cargo xtask conformance etcd`: runs the published tests of etcd and of Kubernetes' storage layer
-//! against a standalone node, or a cluster if a test starts several members.
+//! `cargo xtask conformance etcd`: runs the published tests of etcd, and of the storage layers of
+//! Kubernetes, Cilium and Vitess, against a standalone node, or a cluster if a test starts several
+//! members.
 
 mod runner;
 mod selection;
@@ -95,14 +96,13 @@ impl Report {
 /// Runs the selected tests, and fails unless all of them pass.
 pub async fn run(options: &Options) -> Result<Counts> {
     let progress = Progress::new();
-    // The quick subset has none of Kubernetes' tests, which take minutes to compile.
+    // The quick subset has only etcd's own tests, because the others take minutes to compile.
     let programs = programs::build_conformance(!options.quick, &progress)?;
-    let suites = if options.quick {
-        &runner::SUITES[..2]
-    } else {
-        &runner::SUITES[..]
-    };
-    let mut tests = Selection::read()?.plan(runner::list(&programs, suites).await?)?;
+    let mut suites = runner::ETCD_SUITES.to_vec();
+    if !options.quick {
+        suites.extend(runner::USER_SUITES);
+    }
+    let mut tests = Selection::read()?.plan(runner::list(&programs, &suites).await?)?;
     tests.retain(|test| is_selected(test, options));
     if options.quick {
         tests.iter_mut().for_each(Test::keep_quick_case);

@@ -17,8 +17,21 @@ use crate::limits::{COMMAND_TIMEOUT, CONFORMANCE_TEST_TIMEOUT, LOG_TAIL_LINES};
 use crate::paths::repository;
 use crate::programs::{self, Programs};
 
-/// etcd's two suites, then Kubernetes'. Each has a test binary named `SUITE.test`.
-pub const SUITES: [&str; 4] = ["common", "e2e", "kube-etcd3", "kube-factory"];
+/// etcd's own suites. Each suite has a test binary named `SUITE.test`.
+pub const ETCD_SUITES: [&str; 2] = ["common", "e2e"];
+/// The suites of programs that store their data in etcd.
+pub const USER_SUITES: [&str; 7] = [
+    "kube-etcd3",
+    "kube-factory",
+    "cilium-kvstore",
+    "cilium-store",
+    "cilium-allocator",
+    "cilium-doublewrite",
+    "vitess-etcd2topo",
+];
+
+/// The port on which Cilium's tests expect a running server.
+const CILIUM_PORT: &str = "4002";
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Outcome {
@@ -62,6 +75,9 @@ impl Runner {
         link(programs::etcd_fixtures()?, "fixtures")?;
         link(programs.path("etcdctl"), "bin/etcdctl")?;
         link(programs.path("etcdutl"), "bin/etcdutl")?;
+        if !options.quick {
+            link(programs.path("vtctldclient"), "bin/vtctldclient")?;
+        }
         if let Some(node) = &options.node {
             link(repository().join("e2e/etcd/shim"), "bin/etcd")?;
             link(node.clone(), "bin/standby-node")?;
@@ -121,11 +137,21 @@ impl Runner {
 
     fn command(&self, test: &Test) -> Command {
         let binary = binary(&self.programs, test.suite);
-        let mut command = if self.isolated {
-            in_namespaces(&binary)
+        let needs_server = test.suite.starts_with("cilium-");
+        let program = if needs_server {
+            let wrapper = repository().join("e2e/etcd/with-server");
+            wrapper.display().to_string()
         } else {
-            Command::new(binary)
+            binary.clone()
         };
+        let mut command = if self.isolated {
+            in_namespaces(&program)
+        } else {
+            Command::new(program)
+        };
+        if needs_server {
+            command.args([CILIUM_PORT, &binary]);
+        }
         let bin = self.root.path().join("bin").display().to_string();
         let path = std::env::var("PATH").unwrap_or_default();
         let seconds = CONFORMANCE_TEST_TIMEOUT.as_secs();
@@ -133,9 +159,11 @@ impl Runner {
         command
             .env_clear()
             .env("PATH", format!("{bin}:{path}:/usr/sbin:/sbin"))
+            // Without this, Cilium's tests skip themselves.
+            .env("INTEGRATION_TESTS", "true")
             .args(["-test.v", &format!("-test.timeout={seconds}s")])
             .arg(format!("-test.run={}", pattern(test)));
-        if !test.suite.starts_with("kube-") {
+        if ETCD_SUITES.contains(&test.suite) {
             command.arg(format!("-bin-dir={bin}"));
         }
         command

@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 
+use super::runner::USER_SUITES;
 use crate::error::{Error, Result};
 use crate::paths::repository;
 
@@ -107,8 +108,14 @@ impl Selection {
             let (cases, reason) = (it.cases.clone(), it.reason.clone());
             (&it.tests, Plan::RunCases { cases, reason })
         });
+        // The quick subset does not build the suites of etcd's users.
+        let has_users = tests.iter().any(|test| USER_SUITES.contains(&test.suite));
+        let is_built = |name: &&String| {
+            let suite = name.split('/').next().unwrap_or_default();
+            has_users || !USER_SUITES.contains(&suite)
+        };
         for (names, plan) in exceptions.chain(excluded).chain(partial) {
-            for name in names {
+            for name in names.iter().filter(is_built) {
                 let test = find(&mut tests, name)?;
                 if test.plan != Plan::Run {
                     return Err(invalid(name, "is listed twice"));
@@ -116,10 +123,7 @@ impl Selection {
                 test.plan = plan.clone();
             }
         }
-        // The quick subset lists no tests of Kubernetes.
-        let has_kube = tests.iter().any(|test| test.suite.starts_with("kube-"));
-        let is_listed = |name: &&String| has_kube || !name.starts_with("kube-");
-        for name in self.alone.iter().filter(is_listed) {
+        for name in self.alone.iter().filter(is_built) {
             find(&mut tests, name)?.alone = true;
         }
         for name in &self.quick {

@@ -13,8 +13,8 @@ use standby_e2e_base::error::{Error, Result, ensure};
 use standby_e2e_base::progress::Progress;
 
 use self::modules::{
-    BENCHMARK, CERT_MANAGER, DEFAULT_CLIENT, ETCD_TESTS, HISTORY_CHECKER, KUBE_STORAGE_TESTS,
-    LOCAL_PATH, MODULES, Module, S3_SERVER, VELERO,
+    BENCHMARK, CERT_MANAGER, CILIUM_TESTS, DEFAULT_CLIENT, ETCD_TESTS, HISTORY_CHECKER,
+    KUBE_STORAGE_TESTS, LOCAL_PATH, MODULES, Module, S3_SERVER, VELERO, VITESS_TESTS,
 };
 
 /// The locations of programs, by name.
@@ -110,13 +110,16 @@ pub fn build_history_checker(progress: &Progress) -> Result<Programs> {
     Programs::default().with(&HISTORY_CHECKER, progress)
 }
 
-/// Builds etcd's tools and tests, and optionally Kubernetes' storage tests, unless they are cached.
-pub fn build_conformance(kubernetes: bool, progress: &Progress) -> Result<Programs> {
+/// Builds etcd's tools and tests, and optionally the tests of its users, unless they are cached.
+pub fn build_conformance(with_users: bool, progress: &Progress) -> Result<Programs> {
     let programs = build_etcd(progress)?.with(&ETCD_TESTS, progress)?;
-    if kubernetes {
-        return programs.with(&KUBE_STORAGE_TESTS, progress);
+    if !with_users {
+        return Ok(programs);
     }
-    Ok(programs)
+    programs
+        .with(&KUBE_STORAGE_TESTS, progress)?
+        .with(&CILIUM_TESTS, progress)?
+        .with(&VITESS_TESTS, progress)
 }
 
 /// The directory with the certificates of etcd's tests, in Go's module cache.

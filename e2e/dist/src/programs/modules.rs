@@ -188,6 +188,46 @@ pub const KUBE_STORAGE_TESTS: Module = Module {
     ..DEFAULTS
 };
 
+/// The tests of Cilium's key-value store, used by `conformance etcd`.
+pub const CILIUM_TESTS: Module = Module {
+    directory: "cilium",
+    title: "Cilium's kvstore tests",
+    programs: &[
+        (
+            "cilium-kvstore.test",
+            "github.com/cilium/cilium/pkg/kvstore",
+        ),
+        (
+            "cilium-store.test",
+            "github.com/cilium/cilium/pkg/kvstore/store",
+        ),
+        (
+            "cilium-allocator.test",
+            "github.com/cilium/cilium/pkg/kvstore/allocator",
+        ),
+        (
+            "cilium-doublewrite.test",
+            "github.com/cilium/cilium/pkg/kvstore/allocator/doublewrite",
+        ),
+    ],
+    ..DEFAULTS
+};
+
+/// The tests of Vitess' topology service and the client that one of them runs, used by
+/// `conformance etcd`.
+pub const VITESS_TESTS: Module = Module {
+    directory: "vitess",
+    title: "Vitess' etcd2topo tests",
+    programs: &[
+        (
+            "vitess-etcd2topo.test",
+            "vitess.io/vitess/go/vt/topo/etcd2topo",
+        ),
+        ("vtctldclient", "vitess.io/vitess/go/cmd/vtctldclient"),
+    ],
+    ..DEFAULTS
+};
+
 /// The default volume provisioner of k3s and kind.
 pub const LOCAL_PATH: Module = Module {
     directory: "localpath",
