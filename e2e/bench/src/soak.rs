@@ -86,6 +86,7 @@ pub async fn run(options: &Options) -> Result<()> {
         seed: options.seed,
         ..Results::default()
     };
+    let mut namespaces = Vec::new();
     while Instant::now() < end {
         results.rounds += 1;
         let name = format!("soak-{}", results.rounds);
@@ -100,13 +101,19 @@ pub async fn run(options: &Options) -> Result<()> {
         }
         faults::heal(&cluster).await?;
         operator::scale_operator(&cluster, 2).await?;
-        namespace.remove().await?;
+        // Kubernetes may take minutes to notice that a namespace is empty, so no round waits for that.
+        namespace.delete().await?;
+        namespaces.push(namespace);
         results.minutes = started.elapsed().as_secs_f64() / 60.0;
         report(&progress, &results, options.json.as_deref())?;
     }
     ensure(results.violations == 0 && results.stuck == 0, || {
         results.problems.join("\n")
-    })
+    })?;
+    for namespace in namespaces {
+        namespace.remove().await?;
+    }
+    Ok(())
 }
 
 fn report(progress: &Progress, results: &Results, json: Option<&Path>) -> Result<()> {
