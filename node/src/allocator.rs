@@ -16,6 +16,12 @@ const PURGE_ABOVE_PERCENT: u64 = 65;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
+/// jemalloc's default is four arenas for each CPU of the host, however small the container is. Each
+/// keeps its own metadata and free pages.
+// SAFETY: jemalloc declares this symbol as a weak pointer to a C string.
+#[unsafe(export_name = "_rjem_malloc_conf")]
+static OPTIONS: &[u8; 10] = b"narenas:8\0";
+
 /// Starts a thread that returns free pages whenever the process nears `limit_bytes`.
 pub fn purge_near(limit_bytes: u64) -> std::io::Result<()> {
     let threshold_bytes = limit_bytes / 100 * PURGE_ABOVE_PERCENT;

@@ -61,7 +61,7 @@ pub fn start(
     ORIGIN.get_or_init(|| (cluster_id.unwrap_or_default().to_owned(), name.to_owned()));
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(std::io::stderr);
+        .with_writer(|| standby_stderr::Stderr);
     match format {
         LogFormat::Json => lines.event_format(JsonLines).init(),
         LogFormat::Text => lines.with_ansi(std::io::stderr().is_terminal()).init(),

@@ -2,6 +2,7 @@
 
 mod feed;
 mod gauges;
+mod log_lines;
 pub mod meters;
 mod scrub;
 
@@ -13,6 +14,7 @@ use standby_interface::RoleInfo;
 use tokio::sync::watch;
 
 use self::gauges::NodeMetrics;
+use self::log_lines::DroppedLogLines;
 use crate::replication::Shared;
 
 /// Registers the node's metrics, and spawns the task that follows its role.
@@ -37,6 +39,7 @@ pub(crate) fn register(
     shared.meters.register(registry)?;
     scrub::register(registry, &shared.scrub)?;
     standby_interface::request_log::register(registry)?;
+    registry.register(Box::new(DroppedLogLines::new()?))?;
     registry.register(Box::new(PullingGauge::new(
         "etcd_server_has_leader",
         "1 while a live primary is known.",

@@ -85,6 +85,15 @@ pub enum EtcdError {
          with a limit, or raise the memory limit"
     )]
     ResponseTooLarge,
+    /// Specific to Standby in its wording. etcd refuses such a message too.
+    #[error(
+        "standby: the response is larger than gRPC's limit of 2 GiB; read fewer keys at a time with a limit"
+    )]
+    ListingTooLarge,
+    /// Specific to Standby: a compaction's deletions could no longer wait for a listing, or a resync
+    /// replaced the state.
+    #[error("standby: the listing's revision was removed before it was read to its end; retry")]
+    ListingExpired,
     /// Specific to Standby: the response outgrew the memory only after the write was committed.
     #[error(
         "standby: the write was applied, but its response does not fit in the node's free memory"
@@ -111,9 +120,10 @@ impl EtcdError {
             | Self::RequestTooLarge
             | Self::TxnTooDeep => Code::InvalidArgument,
             Self::Compacted | Self::FutureRevision | Self::LeaseTtlTooLarge => Code::OutOfRange,
-            Self::NoSpace | Self::TooManyRequests | Self::ResponseTooLarge => {
-                Code::ResourceExhausted
-            }
+            Self::NoSpace
+            | Self::TooManyRequests
+            | Self::ResponseTooLarge
+            | Self::ListingTooLarge => Code::ResourceExhausted,
             Self::Corrupt => Code::DataLoss,
             Self::LeaseNotFound => Code::NotFound,
             Self::LeaseExists
@@ -128,6 +138,7 @@ impl EtcdError {
             | Self::Timeout
             | Self::Level(_)
             | Self::Mirroring
+            | Self::ListingExpired
             | Self::NotApplied => Code::Unavailable,
             Self::Storage(_) | Self::ResponseDropped => Code::Internal,
             Self::Auth(error) => error.code(),

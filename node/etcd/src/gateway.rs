@@ -4,6 +4,7 @@
 mod decode;
 mod documents;
 mod encode;
+mod listing;
 mod reply;
 mod routes;
 mod scanner;
@@ -25,6 +26,7 @@ use tonic::body::Body;
 use crate::call::Call;
 use crate::error::EtcdError;
 use crate::limits::{GATEWAY_BODY_MS, GATEWAY_QUEUED_MS};
+use crate::listing::ListingBody;
 use crate::server::messages::{Item, Messages};
 use crate::server::{Handler, MessageLimits};
 
@@ -54,6 +56,10 @@ impl Gateway {
 
     pub(crate) fn serves(path: &str) -> bool {
         routes::without_version(path).is_some()
+    }
+
+    pub(crate) fn is_watch(path: &str) -> bool {
+        routes::without_version(path) == Some("watch")
     }
 
     /// Answers a request whose path it [`serves`](Self::serves) by calling `services`.
@@ -88,7 +94,8 @@ impl Gateway {
         } else {
             Body::new(Full::new(single_request(documents, route).await?))
         };
-        let Ok(response) = services.call(grpc_request(&parts, route, body)).await;
+        let Ok(mut response) = services.call(grpc_request(&parts, route, body)).await;
+        let listed = response.extensions_mut().remove::<ListingBody>();
         let mut responses = Responses::new(response, invalid_request, permit);
         if route.streams_responses {
             return Ok(response_stream(responses, Arc::clone(route), reply).await);
@@ -103,7 +110,13 @@ impl Gateway {
             return Err(EtcdError::ResponseTooLarge.into());
         }
         let json = encode::to_json(&route.response, &message, ("", ""))?;
-        Ok(Reply::success(Body::new(Full::new(json))))
+        let Some(listed) = listed else {
+            return Ok(Reply::success(Body::new(Full::new(json))));
+        };
+        let mut response = Reply::success(Body::empty());
+        let body = listing::to_json(listed, &json, self.routes.key_value.clone());
+        response.extensions_mut().insert(body);
+        Ok(response)
     }
 
     async fn admit(&self) -> Result<Option<OwnedSemaphorePermit>, EtcdError> {

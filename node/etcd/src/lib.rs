@@ -16,6 +16,7 @@ pub mod http;
 pub mod interface;
 pub mod lessor;
 pub mod limits;
+mod listing;
 pub mod memory;
 mod metrics;
 pub mod pb;

@@ -1,6 +1,7 @@
 //! Size limits, timeouts and configuration defaults of this crate.
 
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 /// Default of the largest request written to the log. This is etcd's, which clients may rely on.
 pub const MAX_REQUEST_BYTES: usize = 3 * 512 * 1024;
@@ -407,9 +408,9 @@ pub const BUDGET_BYTES: RangeInclusive<u64> = 16 << 20..=1 << 30;
 pub const RESERVATION_STEP_BYTES: u64 = 8 << 10;
 /// A response up to this size may use the part of the budget that large ones must leave.
 pub const SMALL_RESPONSE_BYTES: u64 = 64 << 10;
-/// A range that needs more memory than this waits for a turn.
-pub const INLINE_READ_BYTES: u64 = 256 << 10;
-/// So does one that visits more keys.
+/// A read up to this size never waits for a turn, however small the frames are.
+pub const INLINE_READ_BYTES_MIN: usize = 8 << 10;
+/// A read that visits more keys waits for a turn.
 pub const INLINE_READ_KEYS: usize = 2_048;
 /// Ranges that are read at once outside a turn. Each takes a thread.
 pub const INLINE_READS_MAX: usize = 16;
@@ -429,13 +430,30 @@ pub const FRAMES_DEFAULT_BYTES: u64 = 64 << 20;
 /// At least this much of a reloaded response is kept.
 pub const RELOAD_WINDOW_BYTES: usize = 256 << 10;
 /// A connection may have this many calls even when the node has too many.
-pub const CALLS_PER_CONNECTION_MIN: usize = 4;
+pub const CALLS_PER_CONNECTION_MIN: u64 = 4;
 /// Connections read no requests while this many refused calls wait to be answered.
 pub const REFUSALS_MAX: u64 = 256;
 /// A connection may have this many slots even when the node has too many.
 pub const SLOTS_PER_CONNECTION_MIN: u64 = 8;
 /// A stream's waiting requests are decoded in chunks of this size.
 pub const BACKLOG_CHUNK_BYTES: usize = 4 << 10;
+
+// Listings: large ranges that are encoded as their clients read them.
+
+/// A listing is encoded in windows of this size, each of which ends with a whole record.
+pub const LISTING_WINDOW_BYTES: usize = 256 << 10;
+/// The maximum number of keys that a listing copies while it holds the index's lock.
+pub const LISTING_BATCH_KEYS: usize = 256;
+/// The maximum total size of those keys.
+pub const LISTING_BATCH_BYTES: usize = 64 << 10;
+/// The maximum number of those batches in one turn.
+pub const LISTING_BATCHES_PER_TURN: usize = 16;
+/// The size of the largest listing. gRPC's clients and etcd's server allow no larger message.
+pub const LISTING_BYTES_MAX: usize = i32::MAX as usize;
+/// A listing whose client has taken no window for this long no longer delays a compaction's sweep.
+pub const LISTING_STALL: Duration = Duration::from_mins(1);
+/// How long listings may delay one sweep.
+pub const SWEEP_DELAY_MAX: Duration = Duration::from_mins(10);
 
 // Memory, if the process has a limit.
 
@@ -447,6 +465,8 @@ pub const MEMORY_BLOCK_CACHE_MAX_BYTES: u64 = 1 << 30;
 pub const MEMORY_MEMTABLE_DIVISOR: u64 = 64;
 /// Requests in flight get the limit divided by this.
 pub const MEMORY_REQUESTS_DIVISOR: u64 = 8;
+/// A request in flight exists in up to this many copies: received, decoded, logged and applied.
+pub const MEMORY_REQUEST_COPIES: u64 = 4;
 /// A nested transaction may have one comparison or operation for each this many bytes of the limit.
 pub const MEMORY_PER_OPERATION_BYTES: u64 = 8 << 10;
 /// The index may take what is left after the limit divided by this, and [`MEMORY_RESERVE_BYTES`].
@@ -471,6 +491,10 @@ pub const MEMORY_PER_SLOT_BYTES: u64 = 16 << 10;
 pub const MEMORY_CONNECTION_BYTES: u64 = 32 << 10;
 /// Memory charged for a call in progress.
 pub const MEMORY_CALL_BYTES: u64 = 8 << 10;
+/// Memory charged for an open watch stream with one watcher.
+pub const MEMORY_WATCH_STREAM_BYTES: u64 = 10 << 10;
+/// Minimum interval between warnings that watch streams are refused.
+pub const WATCH_STREAMS_WARNING_EVERY: Duration = Duration::from_mins(1);
 /// Unwritten frames get the limit divided by this.
 pub const MEMORY_FRAMES_DIVISOR: u64 = 32;
 /// Requests up to this size may exceed the share of requests by a quarter.

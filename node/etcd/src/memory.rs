@@ -1,130 +1,51 @@
-//! Divides the process's memory limit among the key index, caches, requests and responses.
+//! Tracks the use of the process's memory limit, and decides what still fits.
 //!
-//! The index is counted by an estimate and not by the allocator, so the count is the same on every
-//! node and after a restart.
+//! The limit is divided into [shares](shares). The keys have the largest, and most stores leave much
+//! of it unused. That part is lent to responses, requests and watch streams, which must give it
+//! back as the keys grow. Responses and requests end by themselves, and watch streams are closed.
 
 mod allowance;
+mod counted;
+mod footprint;
+mod shares;
 
-use std::ops::{Add, Sub};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
+use parking_lot::Mutex;
 use standby_interface::budget::Budget;
 use standby_interface::limits::MEMORY_MIN_BYTES;
 use standby_store::engine::FjallOptions;
 use tokio::sync::Semaphore;
 
 use crate::limits::{
-    BUDGET_BYTES, BUDGET_DEFAULT_BYTES, BUDGET_DIVISOR, FRAME_BYTES, FRAMES_DEFAULT_BYTES,
-    INLINE_READS_MAX, MEMORY_BLOCK_CACHE_MAX_BYTES, MEMORY_CACHE_DIVISOR, MEMORY_CALL_BYTES,
-    MEMORY_CONNECTION_BYTES, MEMORY_FRAMES_DIVISOR, MEMORY_GENERATION_BYTES, MEMORY_KEY_BYTES,
-    MEMORY_KEY_ROUNDING_BYTES_MAX, MEMORY_MEMTABLE_DIVISOR, MEMORY_OVERDRAFT_DIVISOR,
-    MEMORY_PER_CALL_BYTES, MEMORY_PER_SLOT_BYTES, MEMORY_PER_WAITING_READ_BYTES,
-    MEMORY_PER_WATCHER_BYTES, MEMORY_PER_WRITE_BYTES, MEMORY_REQUESTS_DIVISOR,
-    MEMORY_RESERVE_BYTES, MEMORY_RESERVE_DIVISOR, MEMORY_RESPONSES_RESERVE_DIVISOR,
-    MEMORY_TINY_REQUEST_BYTES, MEMORY_UNRESERVED_BYTES, MEMORY_VERSION_BYTES, RECORD_CACHE_BYTES,
-    REFUSALS_MAX, SLOTS_PER_CONNECTION_MIN,
+    BUDGET_BYTES, BUDGET_DEFAULT_BYTES, BUDGET_DIVISOR, CALLS_PER_CONNECTION_MIN, FRAME_BYTES,
+    FRAMES_DEFAULT_BYTES, INLINE_READS_MAX, MEMORY_CALL_BYTES, MEMORY_CONNECTION_BYTES,
+    MEMORY_PER_WRITE_BYTES, MEMORY_REQUEST_COPIES, MEMORY_WATCH_STREAM_BYTES, RECORD_CACHE_BYTES,
+    REFUSALS_MAX, SLOTS_PER_CONNECTION_MIN, WATCH_STREAMS_WARNING_EVERY,
 };
 
 pub use allowance::Allowance;
-
-/// The estimated memory of a part of the state.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Footprint {
-    /// Keys and leases, as if each key had one version.
-    live: u64,
-    /// Keys of which a compaction has left only their deletion.
-    tombstones: u64,
-    keys: u64,
-    /// The generations of the keys whose versions are stored outside the tree.
-    generations: u64,
-    versions: u64,
-}
-
-impl Footprint {
-    pub fn live(bytes: u64) -> Self {
-        Self {
-            live: bytes,
-            ..Self::default()
-        }
-    }
-
-    /// A key in the index, without its versions.
-    pub fn key(key: &[u8], generations: usize) -> Self {
-        let bytes = key.len() as u64;
-        let rounding = (bytes / 3).min(MEMORY_KEY_ROUNDING_BYTES_MAX);
-        Self {
-            keys: 1,
-            generations: generations as u64,
-            ..Self::live(MEMORY_KEY_BYTES + bytes + rounding)
-        }
-    }
-
-    /// Like [`Footprint::key`], for a key that has only its deletion.
-    pub fn tombstone(key: &[u8]) -> Self {
-        Self {
-            tombstones: Self::key(key, 0).live,
-            keys: 1,
-            ..Self::default()
-        }
-    }
-
-    pub fn versions(count: usize) -> Self {
-        Self {
-            versions: count as u64,
-            ..Self::default()
-        }
-    }
-
-    /// The versions beyond each key's first.
-    fn history(self) -> u64 {
-        (self.versions - self.keys) * MEMORY_VERSION_BYTES
-            + self.generations * MEMORY_GENERATION_BYTES
-    }
-
-    pub fn total(self) -> u64 {
-        self.live + self.tombstones + self.history()
-    }
-
-    fn combine(self, other: Self, with: fn(u64, u64) -> u64) -> Self {
-        Self {
-            live: with(self.live, other.live),
-            tombstones: with(self.tombstones, other.tombstones),
-            keys: with(self.keys, other.keys),
-            generations: with(self.generations, other.generations),
-            versions: with(self.versions, other.versions),
-        }
-    }
-}
-
-impl Add for Footprint {
-    type Output = Self;
-
-    fn add(self, other: Self) -> Self {
-        self.combine(other, u64::add)
-    }
-}
-
-impl Sub for Footprint {
-    type Output = Self;
-
-    fn sub(self, other: Self) -> Self {
-        self.combine(other, u64::sub)
-    }
-}
+pub(crate) use allowance::Attempt;
+pub(crate) use counted::Counted;
+pub use counted::RequestMemory;
+pub(crate) use footprint::Footprint;
+use shares::EtcdShares;
 
 /// The process's memory limit and its use. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Memory {
-    limit: Option<u64>,
     used: Arc<Used>,
     /// Created on first use, because most instances serve no clients.
     budget: Arc<OnceLock<Budget>>,
-    inline_reads: Arc<OnceLock<Semaphore>>,
 }
 
 #[derive(Debug, Default)]
 struct Used {
+    limit: Option<u64>,
+    /// `None` without a limit.
+    shares: Option<EtcdShares>,
     state: AtomicU64,
     /// The parts of `state` that a compaction would free.
     tombstones: AtomicU64,
@@ -136,75 +57,102 @@ struct Used {
     requests: Arc<AtomicU64>,
     connections: Arc<AtomicU64>,
     calls: Arc<AtomicU64>,
+    watch_streams: Arc<AtomicU64>,
+    peak_watch_streams: AtomicU64,
+    /// When refused watch streams were last logged.
+    warned: Mutex<Option<Instant>>,
     slots: Arc<AtomicU64>,
     refusals: Arc<AtomicU64>,
     has_refused: AtomicBool,
     /// The size of the frames that connections have taken but not written.
     frames: Arc<AtomicU64>,
+    inline_reads: OnceLock<Semaphore>,
 }
 
 impl Used {
-    /// The memory of one response that is alone, under `limit`.
-    fn response_max(&self, limit: u64) -> u64 {
-        let usable = limit - reserve(limit) / MEMORY_RESPONSES_RESERVE_DIVISOR;
-        // A state beyond its share, as after lowering the limit, must stay readable.
-        let state = load(&self.state).min(limit - reserve(limit));
-        let clients = load(&self.connections) * MEMORY_CONNECTION_BYTES
+    /// What the keys leave of their share. It is 0 for a state beyond that, as after lowering the
+    /// limit, which must stay readable.
+    fn unused_by_keys(&self, shares: &EtcdShares) -> u64 {
+        shares.keys_bytes.saturating_sub(load(&self.state))
+    }
+
+    fn watch_streams_bytes(&self) -> u64 {
+        load(&self.watch_streams) * MEMORY_WATCH_STREAM_BYTES
+    }
+
+    fn connections_bytes(&self) -> u64 {
+        load(&self.connections) * MEMORY_CONNECTION_BYTES
+    }
+
+    /// The memory of one response that is alone; `None` without a limit.
+    fn response_max(&self) -> Option<u64> {
+        let shares = self.shares.as_ref()?;
+        let clients = self.connections_bytes()
+            + self.watch_streams_bytes()
             + load(&self.calls) * MEMORY_CALL_BYTES;
-        (usable - state)
-            .saturating_sub(clients)
-            .max(*BUDGET_BYTES.start())
+        let free = (shares.responses_bytes + self.unused_by_keys(shares)).saturating_sub(clients);
+        Some(free.max(*BUDGET_BYTES.start()))
+    }
+
+    /// How many watch streams fit if other things take `other_bytes` of their share. They may always
+    /// be as many as other calls.
+    fn watch_streams_max(&self, shares: &EtcdShares, other_bytes: u64) -> u64 {
+        let bytes = shares.watch_streams_bytes + self.unused_by_keys(shares);
+        (bytes.saturating_sub(other_bytes) / MEMORY_WATCH_STREAM_BYTES).max(shares.calls)
     }
 }
 
-fn load(bytes: &AtomicU64) -> u64 {
-    bytes.load(Ordering::Relaxed)
-}
-
-/// The part of `limit` that the state must leave to everything else.
-const fn reserve(limit: u64) -> u64 {
-    limit / MEMORY_RESERVE_DIVISOR + MEMORY_RESERVE_BYTES
+fn load(amount: &AtomicU64) -> u64 {
+    amount.load(Ordering::Relaxed)
 }
 
 impl Memory {
     /// Divides `limit` bytes. Without a limit, nothing is refused and caches have their full size.
     #[must_use]
     pub fn new(limit: Option<u64>) -> Self {
+        let limit = limit.map(|limit| limit.max(MEMORY_MIN_BYTES));
+        let used = Used {
+            limit,
+            shares: limit.map(EtcdShares::of),
+            ..Used::default()
+        };
         Self {
-            limit: limit.map(|limit| limit.max(MEMORY_MIN_BYTES)),
-            ..Self::default()
+            used: Arc::new(used),
+            budget: Arc::default(),
         }
     }
 
     /// The limit in bytes.
     #[must_use]
-    pub const fn limit(&self) -> Option<u64> {
-        self.limit
+    pub fn limit(&self) -> Option<u64> {
+        self.used.limit
     }
 
-    fn share(&self, divisor: u64) -> u64 {
-        self.limit.map_or(u64::MAX, |limit| limit / divisor)
+    /// One of the shares, which is unbounded without a limit.
+    fn share(&self, pick: impl FnOnce(&EtcdShares) -> u64) -> u64 {
+        self.used.shares.as_ref().map_or(u64::MAX, pick)
     }
 
     /// Fits the engine's cache, memtables and unsynced segments to the limit.
     pub(crate) fn size_engine(&self, options: &FjallOptions) -> FjallOptions {
-        let cache = |limit| MEMORY_BLOCK_CACHE_MAX_BYTES.min(limit / MEMORY_CACHE_DIVISOR);
-        let share = self.share(MEMORY_MEMTABLE_DIVISOR);
+        let Some(shares) = &self.used.shares else {
+            return options.clone();
+        };
         FjallOptions {
-            cache_bytes: self.limit.map_or(options.cache_bytes, cache),
-            memtable_bytes: options.memtable_bytes.min(share),
-            segment_bytes: options.segment_bytes.min(share),
+            cache_bytes: shares.block_cache_bytes,
+            memtable_bytes: options.memtable_bytes.min(shares.memtable_bytes),
+            segment_bytes: options.segment_bytes.min(shares.memtable_bytes),
             ..options.clone()
         }
     }
 
     pub(crate) fn record_cache_bytes(&self) -> usize {
-        let share = usize::try_from(self.share(MEMORY_CACHE_DIVISOR));
+        let share = usize::try_from(self.share(|shares| shares.record_cache_bytes));
         share.map_or(RECORD_CACHE_BYTES, |share| share.min(RECORD_CACHE_BYTES))
     }
 
     pub(crate) fn watchers_max(&self) -> usize {
-        usize::try_from(self.share(MEMORY_PER_WATCHER_BYTES)).unwrap_or(usize::MAX)
+        usize::try_from(self.share(|shares| shares.watchers)).unwrap_or(usize::MAX)
     }
 
     /// Publishes the state's size.
@@ -213,7 +161,8 @@ impl Memory {
         used.state.store(state.total(), Ordering::Relaxed);
         used.tombstones.store(state.tombstones, Ordering::Relaxed);
         used.history.store(state.history(), Ordering::Relaxed);
-        (used.is_fully_compacted).store(is_fully_compacted, Ordering::Relaxed);
+        used.is_fully_compacted
+            .store(is_fully_compacted, Ordering::Relaxed);
     }
 
     /// The estimated memory of the key index and the leases.
@@ -222,8 +171,20 @@ impl Memory {
         load(&self.used.state)
     }
 
+    /// The smallest limit at which the state would not be [full](Memory::is_full).
+    pub(crate) fn needed_limit(&self) -> u64 {
+        EtcdShares::limit_for(
+            self.state_bytes()
+                .saturating_sub(load(&self.used.tombstones)),
+        )
+    }
+
     pub(crate) fn state_max(&self) -> u64 {
-        self.limit.map_or(u64::MAX, |limit| limit - reserve(limit))
+        self.share(|shares| shares.keys_bytes)
+    }
+
+    fn overdraft_bytes(&self) -> u64 {
+        self.share(|shares| shares.overdraft_bytes)
     }
 
     /// Whether the state may not grow.
@@ -233,7 +194,7 @@ impl Memory {
     #[must_use]
     pub fn is_full(&self) -> bool {
         let (state, max) = (self.state_bytes(), self.state_max());
-        let is_overdrawn = state.saturating_sub(max) >= self.share(MEMORY_OVERDRAFT_DIVISOR);
+        let is_overdrawn = state.saturating_sub(max) >= self.overdraft_bytes();
         state.saturating_sub(load(&self.used.tombstones)) >= max
             || (is_overdrawn && !self.used.is_fully_compacted.load(Ordering::Relaxed))
     }
@@ -241,12 +202,14 @@ impl Memory {
     /// Whether the state is over its share with tombstones that a compaction can free now.
     pub(crate) fn needs_tombstones_freed(&self) -> bool {
         self.state_bytes() >= self.state_max()
-            && load(&self.used.tombstones) >= self.share(MEMORY_OVERDRAFT_DIVISOR)
+            && load(&self.used.tombstones) >= self.overdraft_bytes()
             && !self.used.is_fully_compacted.load(Ordering::Relaxed)
     }
 
     pub(crate) fn record_compaction(&self, state: Footprint) {
-        (self.used.at_compaction).store(state.total(), Ordering::Relaxed);
+        self.used
+            .at_compaction
+            .store(state.total(), Ordering::Relaxed);
     }
 
     /// Whether the state has grown since the last compaction, and well past the size at which a
@@ -254,7 +217,7 @@ impl Memory {
     pub(crate) fn needs_sweep(&self) -> bool {
         let state = self.state_bytes();
         state > load(&self.used.at_compaction)
-            && state.saturating_sub(self.state_max()) / 2 >= self.share(MEMORY_OVERDRAFT_DIVISOR)
+            && state.saturating_sub(self.state_max()) / 2 >= self.overdraft_bytes()
     }
 
     /// Whether at most an eighth of the state's share is left and a compaction is likely to free
@@ -266,34 +229,37 @@ impl Memory {
     }
 
     /// An empty reservation for a request; `None` without a limit.
-    pub(crate) fn request(&self) -> Option<Reservation> {
-        Some(Reservation {
-            counted: Counted::new(&self.used.requests, 0),
-            max: self.limit? / MEMORY_REQUESTS_DIVISOR,
-        })
+    pub(crate) fn request(&self) -> Option<RequestMemory> {
+        let shares = self.used.shares.as_ref()?;
+        let unused = self.used.unused_by_keys(shares);
+        let borrowed =
+            unused.saturating_sub(self.used.watch_streams_bytes()) / MEMORY_REQUEST_COPIES;
+        Some(RequestMemory::new(
+            &self.used.requests,
+            shares.requests_bytes + borrowed,
+        ))
     }
 
     /// The memory that all responses and queued watch events share.
     #[must_use]
     pub fn budget(&self) -> &Budget {
         self.budget.get_or_init(|| {
-            let (limit, used) = (self.limit, Arc::clone(&self.used));
-            let share = move |limit| used.response_max(limit) / BUDGET_DIVISOR;
+            let used = Arc::clone(&self.used);
             Budget::new(move || {
-                let bytes = limit.map_or(BUDGET_DEFAULT_BYTES, &share);
+                let share = used.response_max().map(|bytes| bytes / BUDGET_DIVISOR);
+                let bytes = share.unwrap_or(BUDGET_DEFAULT_BYTES);
                 bytes.clamp(*BUDGET_BYTES.start(), *BUDGET_BYTES.end())
             })
         })
     }
 
-    /// The memory that one response may take.
+    /// The memory that one response may take, unless it is a listing.
     pub(crate) fn response_max(&self) -> u64 {
-        self.limit
-            .map_or(u64::MAX, |limit| self.used.response_max(limit))
+        self.used.response_max().unwrap_or(u64::MAX)
     }
 
-    /// Half of that. It is for a revision's watch events, and for trying a write's reads, so that
-    /// they still fit when it is applied.
+    /// The memory for one revision's watch events, or for the values that a write returns. It is half
+    /// of [`Memory::response_max`], so that the values still fit later, when the write is applied.
     pub(crate) fn half_response_max(&self) -> u64 {
         (self.response_max() / 2).max(MEMORY_PER_WRITE_BYTES)
     }
@@ -301,7 +267,8 @@ impl Memory {
     /// What the response of a write that is being applied may take. Applying cannot wait.
     pub(crate) fn write_response(&self) -> Allowance {
         let reserved = self.budget.get().map_or(0, Budget::reserved);
-        Allowance::up_to((self.response_max().saturating_sub(reserved)).max(MEMORY_PER_WRITE_BYTES))
+        let free = self.response_max().saturating_sub(reserved);
+        Allowance::up_to(free.max(MEMORY_PER_WRITE_BYTES))
     }
 
     pub(crate) fn count_connection(&self) -> Counted {
@@ -312,6 +279,42 @@ impl Memory {
         Counted::new(&self.used.calls, 1)
     }
 
+    pub(crate) fn count_watch_stream(&self) -> Counted {
+        let counted = Counted::new(&self.used.watch_streams, 1);
+        let open = load(&self.used.watch_streams);
+        self.used
+            .peak_watch_streams
+            .fetch_max(open, Ordering::Relaxed);
+        counted
+    }
+
+    /// Whether the newest watch stream is one too many. It logs that from time to time.
+    pub(crate) fn refuses_watch_stream(&self) -> bool {
+        let used = &self.used;
+        let max = self.share(|shares| used.watch_streams_max(shares, used.connections_bytes()));
+        if load(&used.watch_streams) <= max {
+            return false;
+        }
+        let mut warned = used.warned.lock();
+        if warned.is_none_or(|at| at.elapsed() >= WATCH_STREAMS_WARNING_EVERY) {
+            *warned = Some(Instant::now());
+            tracing::warn!(
+                max,
+                "refusing new watch streams; raise the memory limit, or share streams among watches"
+            );
+        }
+        true
+    }
+
+    /// Whether the keys have grown into the memory that open watch streams borrowed from them.
+    /// Connections are not counted here, so that streams at the limit survive a few new ones.
+    pub(crate) fn must_close_watch_stream(&self) -> bool {
+        let max = self.share(|shares| self.used.watch_streams_max(shares, 0));
+        // Every connection may have a few streams beyond the limit.
+        let exempt = load(&self.used.connections) * CALLS_PER_CONNECTION_MIN;
+        load(&self.used.watch_streams) > max.saturating_add(exempt)
+    }
+
     pub(crate) fn count_slots(&self) -> Counted {
         Counted::new(&self.used.slots, 0)
     }
@@ -319,7 +322,8 @@ impl Memory {
     /// Adds to a connection's slots. Returns false if all connections have too many, and this one
     /// more than its share.
     pub(crate) fn add_slot(&self, slots: &mut Counted) -> bool {
-        let max = self.share(MEMORY_PER_SLOT_BYTES);
+        // A watch stream is charged for its slot, which it leaves behind when it ends.
+        let max = self.share(|shares| shares.slots + load(&self.used.peak_watch_streams));
         // Earlier connections keep their larger shares, so all shares add up to more than `max`.
         let share = max / 4 / load(&self.used.connections).max(1);
         slots.add(1) <= max || slots.amount <= share.max(SLOTS_PER_CONNECTION_MIN)
@@ -343,88 +347,32 @@ impl Memory {
         Counted::new(&self.used.frames, bytes as u64)
     }
 
-    /// The maximum number of concurrent calls; `None` without a limit.
-    pub(crate) fn calls_max(&self) -> Option<u64> {
-        Some(self.limit? / MEMORY_PER_CALL_BYTES)
+    /// The limit on concurrent calls that a connection announces; `None` without a memory limit. A
+    /// client queues further calls, and is not refused.
+    pub(crate) fn calls_per_connection_max(&self) -> Option<u32> {
+        u32::try_from(self.used.shares.as_ref()?.calls).ok()
     }
 
     pub(crate) fn has_too_many_calls(&self) -> bool {
-        self.calls_max()
-            .is_some_and(|max| load(&self.used.calls) > max)
+        load(&self.used.calls) > self.share(|shares| shares.calls)
     }
 
     pub(crate) fn has_too_many_waiting_reads(&self) -> bool {
-        self.budget().waiting() as u64 >= self.share(MEMORY_PER_WAITING_READ_BYTES)
+        self.budget().waiting() as u64 >= self.share(|shares| shares.waiting_reads)
     }
 
     /// The permits for reading a range outside a turn.
     pub(crate) fn inline_reads(&self) -> &Semaphore {
-        (self.inline_reads).get_or_init(|| Semaphore::new(INLINE_READS_MAX))
+        self.used
+            .inline_reads
+            .get_or_init(|| Semaphore::new(INLINE_READS_MAX))
     }
 
     /// The size of the next frame of a response. It shrinks as unwritten frames fill their share.
     pub(crate) fn frame_bytes(&self) -> usize {
-        let share = self
-            .limit
-            .map_or(FRAMES_DEFAULT_BYTES, |limit| limit / MEMORY_FRAMES_DIVISOR);
+        let shares = self.used.shares.as_ref();
+        let share = shares.map_or(FRAMES_DEFAULT_BYTES, |shares| shares.frames_bytes);
         let halves = usize::try_from(load(&self.used.frames) / (share / 2)).unwrap_or(usize::MAX);
         FRAME_BYTES[halves.min(FRAME_BYTES.len() - 1)]
-    }
-}
-
-/// An amount that is part of a total until this is dropped.
-#[derive(Debug)]
-pub(crate) struct Counted {
-    total: Arc<AtomicU64>,
-    amount: u64,
-}
-
-impl Counted {
-    fn new(total: &Arc<AtomicU64>, amount: u64) -> Self {
-        total.fetch_add(amount, Ordering::Relaxed);
-        let total = Arc::clone(total);
-        Self { total, amount }
-    }
-
-    /// Returns the new total.
-    fn add(&mut self, amount: u64) -> u64 {
-        self.amount += amount;
-        self.total.fetch_add(amount, Ordering::Relaxed) + amount
-    }
-}
-
-impl Drop for Counted {
-    fn drop(&mut self) {
-        self.total.fetch_sub(self.amount, Ordering::Relaxed);
-    }
-}
-
-/// Memory taken from the share of requests until this is dropped.
-#[derive(Debug)]
-pub struct Reservation {
-    counted: Counted,
-    max: u64,
-}
-
-impl Reservation {
-    /// Takes `bytes` more, and returns whether they fit. Small requests may exceed the share, so
-    /// that large ones cannot lock them out. One that is alone fits, because its size is limited.
-    pub fn grow(&mut self, bytes: u64) -> bool {
-        let total = self.counted.add(bytes);
-        let max = match self.bytes() {
-            ..=MEMORY_TINY_REQUEST_BYTES => u64::MAX,
-            own if own <= MEMORY_UNRESERVED_BYTES => self.max + self.max / 4,
-            own => self.max.max(own),
-        };
-        total <= max
-    }
-
-    pub(crate) const fn bytes(&self) -> u64 {
-        self.counted.amount
-    }
-
-    /// Returns all of it to the share.
-    pub(crate) fn clear(&mut self) {
-        self.counted = Counted::new(&self.counted.total, 0);
     }
 }

@@ -7,6 +7,8 @@
 mod gateway;
 #[path = "client_port/gzip.rs"]
 mod gzip;
+#[path = "client_port/listing.rs"]
+mod listing;
 #[path = "client_port/real_clients.rs"]
 mod real_clients;
 mod support;

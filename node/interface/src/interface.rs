@@ -224,7 +224,7 @@ pub trait Host: Send + Sync + 'static {
 
     /// Publishes the memory that the state takes, and whether writes are refused because of it.
     /// Returns the previous value of `full`.
-    fn set_memory(&self, state_bytes: u64, full: bool) -> bool;
+    fn set_memory(&self, state_bytes: u64, needed_limit_bytes: u64, full: bool) -> bool;
 
     /// Publishes the status of a ZEO server.
     fn set_zeo_status(&self, _status: ZeoStatus) {}

@@ -24,7 +24,10 @@ pub use machine::{
     Conversion, Jump, MachineError, Rebase, SnapshotChunk, SnapshotSource, StateMachine,
 };
 pub use memory::cgroup_memory_limit;
-pub use port::{ListenAddress, Listener, Port, Stream, detect_dead_peer, limit_unsent, listen};
+pub use port::{
+    ListenAddress, Listener, Port, Stream, detect_dead_peer, limit_unacknowledged, limit_unsent,
+    listen,
+};
 pub use replication::{
     LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_MAX, LevelError, LevelFuture, MemberInfo,
     Replication, ReplicationError, ReplicationFuture, Role, RoleInfo, StatusInfo,

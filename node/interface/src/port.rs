@@ -189,17 +189,27 @@ fn remove_stale_socket(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Lets the kernel close the connection to a vanished host. Only Linux can also limit for how long
-/// sent data stays unacknowledged, to `dead_after`.
+/// Lets the kernel close the connection to a vanished host, by probes and by
+/// [`limit_unacknowledged`].
 pub fn detect_dead_peer(
     stream: &tokio::net::TcpStream,
     keepalive: &socket2::TcpKeepalive,
-    #[cfg_attr(not(target_os = "linux"), expect(unused_variables))] dead_after: std::time::Duration,
+    dead_after: std::time::Duration,
 ) -> io::Result<()> {
-    let socket = socket2::SockRef::from(stream);
+    limit_unacknowledged(stream, Some(dead_after))?;
+    socket2::SockRef::from(stream).set_tcp_keepalive(keepalive)
+}
+
+/// Has the kernel close the connection once the peer has taken no pending data for `timeout`. Only
+/// Linux can.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+pub fn limit_unacknowledged(
+    stream: &tokio::net::TcpStream,
+    timeout: Option<std::time::Duration>,
+) -> io::Result<()> {
     #[cfg(target_os = "linux")]
-    socket.set_tcp_user_timeout(Some(dead_after))?;
-    socket.set_tcp_keepalive(keepalive)
+    socket2::SockRef::from(stream).set_tcp_user_timeout(timeout)?;
+    Ok(())
 }
 
 /// Keeps the kernel from buffering megabytes for a client that does not read. Only Linux can.

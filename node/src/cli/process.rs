@@ -7,6 +7,7 @@ use crate::limits::MACOS_OPEN_FILES_MAX;
 /// Sets the panic hook, the open file limit and the TLS provider.
 pub(super) fn prepare() {
     abort_on_panic();
+    disable_huge_pages();
     raise_file_limit();
     // This fails only if a provider is installed already.
     let _ = rustls::crypto::ring::default_provider().install_default();
@@ -17,9 +18,20 @@ fn abort_on_panic() {
     let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         tracing::error!(%panic, "aborting after a panic");
-        default_hook(panic);
+        if !standby_stderr::is_blocked() {
+            default_hook(panic);
+        }
         std::process::abort();
     }));
+}
+
+/// With transparent huge pages at `always`, each of the allocator's arenas would take 4 MiB that no
+/// budget counts.
+fn disable_huge_pages() {
+    #[cfg(target_os = "linux")]
+    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+        tracing::warn!(%error, "cannot disable transparent huge pages");
+    }
 }
 
 /// Raises the open file limit to its maximum. Client connections and storage files share this

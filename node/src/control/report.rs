@@ -73,6 +73,7 @@ impl Session {
             quota_reached: memory_full || self.shared.quota_reached.load(Ordering::Relaxed),
             memory_full,
             memory_limit_bytes: memory.limit.unwrap_or(0),
+            memory_needed_bytes: number(&memory.needed_limit_bytes),
             memory_state_bytes: number(&memory.state_bytes),
             log_unconfirmed: status.log_unconfirmed,
             applying_ms: if_long(self.shared.applying.running_ms()),

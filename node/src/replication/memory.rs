@@ -6,11 +6,13 @@ use crate::limits::{LOG_BACKLOG_BYTES, MEMORY_BUFFER_DIVISOR, RESTORE_BACKLOG_BY
 
 /// The memory limit and its use.
 #[derive(Debug, Default)]
-pub struct Memory {
+pub struct MemoryUse {
     /// The limit in bytes.
     pub limit: Option<u64>,
     /// The interface's estimate of the memory that its state takes.
     pub state_bytes: AtomicU64,
+    /// The smallest limit at which the state would not fill its share.
+    pub needed_limit_bytes: AtomicU64,
     /// Writes are refused because the state fills its share of the limit.
     pub full: AtomicBool,
 }
@@ -23,7 +25,7 @@ pub fn buffer_bytes(limit: Option<u64>, full_bytes: u64) -> u64 {
     })
 }
 
-impl Memory {
+impl MemoryUse {
     /// A follower stops reading entries while more than this is waiting for its disk.
     #[must_use]
     pub fn log_backlog_bytes(&self) -> u64 {

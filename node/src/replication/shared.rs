@@ -118,7 +118,7 @@ pub struct Shared {
     /// How much of a quota that follows the disk's size the state takes.
     pub quota_used_percent: AtomicU32,
     /// The memory limit and its use.
-    pub memory: super::memory::Memory,
+    pub memory: super::memory::MemoryUse,
     /// A path on the disk that holds the log and the state.
     pub disk: Option<PathBuf>,
     /// Free bytes on the disk at the last poll.
@@ -210,7 +210,7 @@ impl Shared {
             rebuildable: Arc::default(),
             quota_reached: AtomicBool::new(false),
             quota_used_percent: AtomicU32::new(0),
-            memory: super::memory::Memory::default(),
+            memory: super::memory::MemoryUse::default(),
             disk: None,
             disk_free: AtomicU64::new(u64::MAX),
             disk_total: AtomicU64::new(u64::MAX),

@@ -38,9 +38,12 @@ impl Host for NodeHost {
         used.store(percent, Ordering::Relaxed);
     }
 
-    fn set_memory(&self, state_bytes: u64, full: bool) -> bool {
+    fn set_memory(&self, state_bytes: u64, needed_limit_bytes: u64, full: bool) -> bool {
         let memory = &self.shared.memory;
         memory.state_bytes.store(state_bytes, Ordering::Relaxed);
+        memory
+            .needed_limit_bytes
+            .store(needed_limit_bytes, Ordering::Relaxed);
         memory.full.swap(full, Ordering::Relaxed)
     }
 

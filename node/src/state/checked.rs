@@ -154,6 +154,10 @@ impl Engine for Checked {
         self.policy.check(self.engine.get(key))
     }
 
+    fn value_bytes(&self, key: &[u8]) -> Result<Option<usize>, EngineError> {
+        self.policy.check(self.engine.value_bytes(key))
+    }
+
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
         self.policy.check_pairs(self.engine.range(from, to))
     }

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Context as _, Result};
@@ -49,6 +50,26 @@ impl Cgroup {
     /// Moves a process into it.
     pub fn add(&self, pid: u32) -> Result<()> {
         self.write("cgroup.procs", pid.into())
+    }
+
+    /// A command that enters it and then runs `program`, so that all its memory counts.
+    #[must_use]
+    pub fn command(&self, program: &Path) -> Command {
+        let mut command = Command::new("sh");
+        command.args(["-c", r#"echo $$ > "$0" && exec "$@""#]);
+        command.arg(self.0.join("cgroup.procs")).arg(program);
+        command
+    }
+
+    /// One of the amounts in `memory.stat`, in bytes.
+    pub fn memory_bytes(&self, name: &str) -> Result<u64> {
+        let stat = fs::read_to_string(self.0.join("memory.stat"))?;
+        let amount = stat
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        Ok(amount
+            .with_context(|| format!("memory.stat lacks {name}"))?
+            .parse()?)
     }
 
     /// The number of its processes that the kernel has killed for lack of memory.

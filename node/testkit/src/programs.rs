@@ -30,7 +30,9 @@ pub fn etcdutl() -> &'static Path {
     })
 }
 
-fn cache_dir() -> PathBuf {
+/// The directory for what tests build or download once.
+#[must_use]
+pub fn cache_dir() -> PathBuf {
     let cache = std::env::var_os("XDG_CACHE_HOME")
         .map(PathBuf::from)
         .or_else(|| std::env::var_os("HOME").map(|home| Path::new(&home).join(".cache")))

@@ -8,6 +8,7 @@
 //! | `OVERLOAD_SECONDS` | The duration for each interface |
 //! | `OVERLOAD_NODE` | Another `standby-node` binary |
 
+mod cgroup_v2;
 mod etcd;
 mod zeo;
 
@@ -129,11 +130,15 @@ async fn run<D: Database>() -> Result<()> {
     }
     let (mut database, kinds) = D::prepare(&cluster).await?;
     let (primary, started) = (cluster.node(0).client_address(), Instant::now());
-    for lead in kinds.iter().cycle() {
-        let on_follower = !lead.writes && rng.random_bool(0.3);
+    let leads = kinds.iter().cycle().map(Some);
+    for lead in std::iter::once(None).chain(leads) {
+        let on_follower = lead.is_some_and(|lead| !lead.writes) && rng.random_bool(0.3);
         let address = on_follower.then(|| D::follower_address(&cluster));
         let address = address.unwrap_or_else(|| primary.clone());
-        let (crowd, mix) = draw(&address, (lead, &kinds), on_follower, &mut rng);
+        let (crowd, mix) = match lead {
+            Some(lead) => draw(&address, lead, &kinds, on_follower, &mut rng),
+            None => every_kind(&address, &kinds),
+        };
         eprint!("{:?} at {address}: {mix}", D::INTERFACE);
         let outcome = round(&mut database, &address, crowd).await;
         for (at, group) in groups.iter().enumerate() {
@@ -156,10 +161,28 @@ async fn run<D: Database>() -> Result<()> {
     Ok(())
 }
 
+/// Starts stalled clients of all kinds, which fill every pool of the node at once.
+fn every_kind(address: &str, kinds: &[Kind]) -> (Crowd, String) {
+    let (mut crowd, count) = (Crowd::default(), CONNECTIONS / kinds.len());
+    for kind in kinds {
+        crowd.add(
+            address,
+            &kind.script,
+            Pace::Stalled,
+            count.min(kind.count_max),
+        );
+    }
+    (
+        crowd,
+        format!("up to {count} stalled clients of every kind"),
+    )
+}
+
 /// Starts hundreds of stalled or slow clients of one kind, and some of three others.
 fn draw(
     address: &str,
-    (lead, kinds): (&Kind, &[Kind]),
+    lead: &Kind,
+    kinds: &[Kind],
     on_follower: bool,
     rng: &mut StdRng,
 ) -> (Crowd, String) {

@@ -20,6 +20,9 @@ const REVISIONS: usize = 100;
 /// The first of the small objects, which one transaction writes.
 const SMALL: u64 = 1_000;
 const SMALL_OBJECTS: u64 = 10_000;
+/// The first of the objects that fill the store's cache.
+const CACHED: u64 = 100_000;
+const CACHED_OBJECTS: u64 = 5_500;
 /// The first object of the well-behaved client.
 const OWN: u64 = 1_000_000;
 const UNCOMMITTED: u64 = 2_000_000;
@@ -53,7 +56,7 @@ impl Calls {
 }
 
 /// A transaction that never votes, without the last `unsent` bytes.
-fn open_transaction(objects: u64, record_bytes: usize, unsent: usize) -> Script {
+pub fn open_transaction(objects: u64, record_bytes: usize, unsent: usize) -> Script {
     let (Calls(mut out), empty, record) = (Calls::new(false), &b""[..], vec![7; record_bytes]);
     let begin = (1, empty, empty, Dict(&[]), Value::None, " ");
     Encoding::Pickle.one_way(&mut out, "tpc_begin", begin);
@@ -92,6 +95,13 @@ fn kinds(first: Tid, small: Tid, blob: Tid) -> Vec<Kind> {
         (reader().call("loadSerial", (LARGE, first), 1))
             .call("record_iternext", (MEDIUM,), 2)
             .reader("revisions"),
+        Kind::writer(
+            "unfinished large stores",
+            open_transaction(1, LARGE_BYTES, 9),
+            20,
+        ),
+        // Together they have more objects than the limit allows.
+        Kind::writer("large transactions", open_transaction(80_000, 1, 0), 8),
     ]
 }
 
@@ -127,6 +137,14 @@ impl Database for Zeo {
         writer.vote(id).await?;
         let blob = writer.finish(id).await?;
         let serial = write_small_objects(&mut writer, Tid::ZERO).await?;
+        for batch in 0..CACHED_OBJECTS / 500 {
+            let oids = (batch * 500..).take(500).map(|number| Oid(CACHED + number));
+            let stores: Vec<_> = oids.map(|oid| (oid, Tid::ZERO, &[7; 10_000][..])).collect();
+            writer.commit(&stores).await?;
+            for (oid, ..) in stores {
+                writer.load(oid).await?;
+            }
+        }
         let zeo = Self {
             writer,
             observer: connect(&address, true).await?,

@@ -2,11 +2,12 @@
 
 use std::fs::File;
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, CompactionOptions, DeleteOptions, GetOptions, Txn, TxnOp, WatchOptions};
-use standby_testkit::Interface;
+use standby_testkit::{Cgroup, Interface, RealEtcd};
+use standby_zeo_protocol::{Oid, Tid};
 use tokio::net::TcpStream;
 
 use crate::damage::commit_blobs;
@@ -298,4 +299,158 @@ async fn deleting_a_large_watched_range_stays_within_the_memory_limit() {
     }
     eprintln!("peak: {} MiB", node.peak_mib());
     assert!(node.peak_mib() < LIMIT_MIB);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "writes 1 GiB to a node and to etcd"]
+async fn a_listing_of_eight_times_the_memory_limit_equals_etcds() {
+    const KEYS: usize = 2_048;
+    const VALUE_BYTES: usize = 512 << 10;
+    let group = Cgroup::with_memory(128 << 20).expect("a cgroup");
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut command = group.command(binary());
+    command.args(["--memory-limit=128Mi", "--quota-backend-bytes=4294967296"]);
+    let node = Standalone::start(&mut command, dir.path()).await;
+    let etcd = RealEtcd::start_unsynced(|_, _| {})
+        .await
+        .expect("start etcd");
+    let mut ours = Client::connect_to(&node.address).await.expect("connect");
+    let mut theirs = etcd.client().await.expect("connect");
+    let listers =
+        [&ours, &theirs].map(|client| client.kv_client().max_decoding_message_size(usize::MAX));
+    let [mut our_lister, mut their_lister] = listers;
+    let mut put_both = async |number: usize, value_bytes: usize| {
+        let key = format!("k{:04}", number * 997 % KEYS);
+        let value = vec![number.to_le_bytes()[0]; value_bytes];
+        theirs.put(&*key, &*value, None).await.expect("put");
+        let put = ours.put(key, value, None).await.expect("put");
+        let revision = put.header().expect("a header").revision();
+        if value_bytes < VALUE_BYTES && number.is_multiple_of(20) {
+            let physical = CompactionOptions::new().with_physical();
+            ours.compact(revision, Some(physical))
+                .await
+                .expect("compact");
+        }
+        revision
+    };
+    for number in 0..KEYS {
+        put_both(number, VALUE_BYTES).await;
+    }
+
+    let everything = GetOptions::new().with_prefix();
+    let options = everything.clone();
+    let listing = tokio::spawn(async move { our_lister.get("k", Some(options)).await });
+    let (mut writes, mut last_revision) = (0, 0);
+    while !listing.is_finished() {
+        writes += 1;
+        last_revision = put_both(writes, 100).await;
+    }
+    let found = listing
+        .await
+        .expect("no panic")
+        .expect("the listing is served");
+    let revision = found.header().expect("a header").revision();
+    assert!(
+        last_revision > revision + 20,
+        "no compaction ran beside the listing"
+    );
+    let expected = their_lister
+        .get("k", Some(everything.with_revision(revision)))
+        .await;
+    let expected = expected.expect("etcd serves it");
+    let fields =
+        |kv: &etcd_client::KeyValue| (kv.create_revision(), kv.mod_revision(), kv.version());
+    assert_eq!(
+        (found.kvs().len(), found.count(), found.more()),
+        (KEYS, expected.count(), false)
+    );
+    for (ours, theirs) in found.kvs().iter().zip(expected.kvs()) {
+        assert_eq!((ours.key(), fields(ours)), (theirs.key(), fields(theirs)));
+        assert!(ours.value() == theirs.value());
+    }
+    eprintln!("{writes} writes beside it; peak: {} MiB", node.peak_mib());
+    assert_eq!(group.oom_kills().expect("a count"), 0);
+}
+
+/// The kernel's timeout for a silent peer would also end a client whose receive buffer stays full.
+#[tokio::test]
+async fn a_suspended_zeo_client_goes_on_with_its_pending_replies() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut command = Command::new(binary());
+    command.args(["--interface=zeo", "--memory-limit=256Mi"]);
+    let node = Standalone::start(&mut command, dir.path()).await;
+    let Zeo(mut client) = Zeo::connect_to(&node.address).await.expect("connect");
+    let (oid, record) = (Oid(1), vec![7; 1 << 20]);
+    let committed = client.commit(&[(oid, Tid::ZERO, &record)]).await;
+    committed.expect("acknowledged");
+    let load = |_| client.request("loadBefore", (oid, Tid::MAX));
+    let pending: Vec<_> = (0..32).map(load).collect();
+    client.flush().await.expect("sent");
+    tokio::time::sleep(Duration::from_secs(18)).await;
+    for request in pending {
+        client.reply(request).await.expect("a reply");
+    }
+}
+
+#[tokio::test]
+async fn a_node_works_and_stops_whatever_becomes_of_standard_error() {
+    for is_closed in [false, true] {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let address = format!(
+            "127.0.0.1:{}",
+            standby_testkit::free_port().expect("a port")
+        );
+        let mut command = tokio::process::Command::new(binary());
+        command.args([
+            "--standalone",
+            "--log-level=trace",
+            SMALL_SEGMENTS,
+            "--client-listen",
+            &address,
+        ]);
+        command
+            .arg("--data-dir")
+            .arg(dir.path())
+            .stderr(Stdio::piped());
+        let mut node = command.kill_on_drop(true).spawn().expect("start");
+        let _unread = node.stderr.take().filter(|_| !is_closed);
+        let work = async {
+            while TcpStream::connect(&address).await.is_err() {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+            let mut client = Client::connect_to(&address).await.expect("connect");
+            while metric(&address, "standby_node_log_dropped_total").await == "0" {
+                let put = client.put("key", "value", None).await.expect("put");
+                let revision = put.header().expect("a header").revision();
+                let physical = CompactionOptions::new().with_physical();
+                client
+                    .compact(revision, Some(physical))
+                    .await
+                    .expect("compact");
+            }
+            let pid = node
+                .id()
+                .and_then(|id| rustix::process::Pid::from_raw(id.cast_signed()));
+            let signal = rustix::process::Signal::TERM;
+            rustix::process::kill_process(pid.expect("it runs"), signal).expect("signal");
+            node.wait().await.expect("it exits")
+        };
+        let exit = tokio::time::timeout(Duration::from_mins(1), work).await;
+        assert!(
+            exit.expect("nothing hangs").success(),
+            "closed: {is_closed}"
+        );
+    }
+}
+
+/// The value of a metric without labels.
+async fn metric(address: &str, name: &str) -> String {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    let mut stream = TcpStream::connect(address).await.expect("connect");
+    let request = b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+    stream.write_all(request).await.expect("send");
+    let mut page = String::new();
+    stream.read_to_string(&mut page).await.expect("read");
+    let value = page.lines().find_map(|line| line.strip_prefix(name));
+    value.expect("the metric exists").trim().to_owned()
 }

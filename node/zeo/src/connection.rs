@@ -23,6 +23,7 @@ mod writes;
 use std::collections::VecDeque;
 use std::future::pending;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -82,6 +83,8 @@ struct Connection {
     stalled: Option<Call>,
     loads: VecDeque<QueuedLoad>,
     open: Option<Open>,
+    /// Tells the socket whether `open` is set.
+    in_transaction: Arc<AtomicBool>,
     /// Queued commits, with the message IDs of their `tpc_finish` calls.
     finishing: VecDeque<(Tid, Value)>,
     iterators: Iterators,
@@ -96,6 +99,7 @@ pub(crate) async fn serve(
     stream: Box<dyn Stream>,
     peer: String,
     slot: &Slot,
+    in_transaction: Arc<AtomicBool>,
 ) {
     let ended = term
         .as_ref()
@@ -128,6 +132,7 @@ pub(crate) async fn serve(
         stalled: None,
         loads: VecDeque::new(),
         open: None,
+        in_transaction,
         finishing: VecDeque::new(),
         iterators: Iterators::default(),
         downloads: VecDeque::new(),
@@ -156,6 +161,8 @@ impl Connection {
                 self.resume_vote().await?;
             }
             let more_input = self.handle_input().await?;
+            self.in_transaction
+                .store(self.open.is_some(), Ordering::Relaxed);
             self.answer_loads().await?;
             self.continue_download().await?;
             let held_until = self.flush_or_hold().await?;

@@ -2,9 +2,9 @@
 //! the server.
 
 mod limits;
-mod memory;
 mod options;
 mod ports;
+mod socket;
 mod tls;
 
 use std::path::PathBuf;
@@ -25,15 +25,15 @@ use standby_zeo_store::{Directory, HOT_KEYS_FROM, Reader, StoreOptions, ZeoState
 use crate::limits::CONNECTIONS_MAX;
 use crate::{Access, Invalidations, Server, ServerParts};
 
+use crate::shares::ZeoShares;
 use limits::{FILES_PER_CONNECTION, HANDSHAKES_MAX, REDIRECT_BEFORE_EXIT_MS};
-use memory::Budget;
 pub use options::{Recovery, ZeoOptions};
 use ports::{Acceptor, PortTls};
 
 /// The ZEO interface of a node.
 pub struct Zeo {
     options: ZeoOptions,
-    budget: Budget,
+    shares: ZeoShares,
     state_dir: PathBuf,
     blob_dir: PathBuf,
     reader: Reader,
@@ -53,24 +53,26 @@ impl Interface for Zeo {
     type Machine = ZeoState;
 
     fn open(options: &ZeoOptions, dir: &dyn StateDir) -> Result<(Self, ZeoState), MachineError> {
-        let budget = Budget::new(options.memory_limit);
+        let shares = ZeoShares::of(options.memory_limit);
         let directory = Directory::open(dir.path(), options.blob_dir.as_deref());
         let directory = Arc::new(directory.map_err(storage_error)?);
-        let mut state = open_store(options, budget, dir, Arc::clone(&directory))?;
-        let invalidations = Arc::new(Invalidations::within(budget.invalidations));
+        let mut state = open_store(options, shares, dir, Arc::clone(&directory))?;
+        let invalidations = Arc::new(Invalidations::within(
+            shares.is_limited.then_some(shares.invalidations),
+        ));
         state.set_observer(invalidations.clone());
         let spawned = state.maintenance().spawn(dir.failure_handler());
         spawned.map_err(storage_error)?;
         let reader = state.reader();
         tracing::info!(
             last_transaction = %reader.last_tid(),
-            memory_limit_bytes = budget.limit,
+            memory_limit_bytes = shares.limit,
             "opened the object store"
         );
         let default_blob_dir = || dir.path().join("blobs");
         let zeo = Self {
             options: options.clone(),
-            budget,
+            shares,
             state_dir: dir.path().to_owned(),
             blob_dir: options.blob_dir.clone().unwrap_or_else(default_blob_dir),
             reader,
@@ -107,8 +109,7 @@ impl Interface for Zeo {
             replication: parts.replication,
             state_dir: self.state_dir.clone(),
             blob_dir: self.blob_dir.clone(),
-            buffer_bytes: self.budget.buffers,
-            has_memory_limit: self.options.memory_limit.is_some(),
+            shares: self.shares,
             registry: parts.registry,
         })?;
         let server = self.server.get_or_init(|| server).clone();
@@ -123,6 +124,7 @@ impl Interface for Zeo {
             access,
             tls: tls.clone(),
             connections: slots.clone(),
+            shares: self.shares,
         };
         let (writers, readers) = (acceptor(Access::ReadWrite), acceptor(Access::ReadOnly));
         // A standalone node is always primary, so its port is open once the start is logged.
@@ -193,20 +195,20 @@ impl Zeo {
 
 fn open_store(
     options: &ZeoOptions,
-    budget: Budget,
+    shares: ZeoShares,
     dir: &dyn StateDir,
     files: Arc<Directory>,
 ) -> Result<ZeoState, MachineError> {
     let disk = disk_space(dir.path()).map_err(storage_error)?;
     let index = FjallOptions {
-        cache_bytes: budget.index_cache,
-        memtable_bytes: budget.memtable,
+        cache_bytes: shares.index_cache,
+        memtable_bytes: shares.memtable,
         ..FjallOptions::with_hot_keys_from(HOT_KEYS_FROM)
     };
     let index = dir.open_engine(&dir.path().join("index"), &index)?;
     let report_damage = dir.damage_handler();
     let store = StoreOptions {
-        cache_bytes: budget.store_cache,
+        cache_bytes: shares.store_cache,
         file_bytes: StoreOptions::record_file_bytes(disk.total_bytes),
         fast_recovery: options.recovery == Recovery::Fast,
         on_damage: Some(Arc::new(move |damage| report_damage(damage))),

@@ -1,6 +1,5 @@
 //! The ZEO server: connections, transactions and pack, on top of the replicated object store.
 
-mod budget;
 mod clock;
 pub mod commit;
 mod connection;
@@ -13,11 +12,14 @@ pub mod limits;
 mod metrics;
 mod options;
 pub mod pack;
+mod pools;
 mod server;
 mod shared;
+mod shares;
 mod space;
 mod term;
 
 pub use invalidations::Invalidations;
 pub use options::{ServerOptions, WireEncoding};
 pub use server::{Access, Server, ServerParts, StartError};
+pub use shares::ZeoShares;

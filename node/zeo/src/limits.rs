@@ -92,8 +92,11 @@ pub const MESSAGE_PAUSE: Duration = Duration::from_secs(30);
 pub const CONTENDED_PAUSE: Duration = Duration::from_secs(2);
 /// How long the last replies may take before a connection is closed for a protocol error.
 pub const LAST_REPLIES_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a client may accept no output.
-pub const WRITE_TIMEOUT: Duration = Duration::from_mins(2);
+/// How long a client may accept no output. It holds only memory that can be taken back, so a process
+/// may be suspended for a working day.
+pub const WRITE_TIMEOUT: Duration = Duration::from_hours(12);
+/// How long a reply waits for its turn and its memory.
+pub const TURN_TIMEOUT: Duration = Duration::from_mins(2);
 /// How long a read-write connection waits for a term to begin.
 pub const TERM_WAIT: Duration = Duration::from_secs(5);
 /// The delay before another attempt to begin a term.

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
@@ -17,7 +18,6 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::budget::Memory;
 use crate::clock::{Reading, time_ahead};
 use crate::event_log::EventLog;
 use crate::invalidations::Invalidations;
@@ -27,7 +27,9 @@ use crate::limits::{
 };
 use crate::metrics::{Metrics, register_gauges};
 use crate::options::ServerOptions;
+use crate::pools::Pools;
 use crate::shared::Shared;
+use crate::shares::ZeoShares;
 use crate::space::Space;
 use crate::term::Term;
 use crate::{connection, pack};
@@ -55,10 +57,8 @@ pub struct ServerParts {
     pub state_dir: PathBuf,
     /// The store's blob directory, in which clients with a shared directory leave their uploads.
     pub blob_dir: PathBuf,
-    /// The memory for replies, on all connections together. The other buffers are sized by it.
-    pub buffer_bytes: u64,
-    /// Whether the process has a memory limit, for which a client may be refused or disconnected.
-    pub has_memory_limit: bool,
+    /// The division of the process's memory.
+    pub shares: ZeoShares,
     /// The registry for the server's metrics.
     pub registry: Registry,
 }
@@ -101,7 +101,7 @@ impl Server {
             replication: parts.replication,
             state_dir: parts.state_dir,
             blob_dir: parts.blob_dir,
-            memory: Arc::new(Memory::new(parts.buffer_bytes, parts.has_memory_limit)),
+            memory: Arc::new(Pools::new(parts.shares)),
             scans: Arc::new(Semaphore::new(SCANS_MAX)),
             metrics: Metrics::register(&parts.registry)?,
             log,
@@ -158,13 +158,15 @@ impl Server {
     }
 
     /// Serves one client until it disconnects. `peer` names it in the log. It can be evicted from its
-    /// `slot` until it has answered the greeting.
+    /// `slot` until it has answered the greeting. `in_transaction` is set while it has an open
+    /// transaction.
     pub async fn serve_connection(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         access: Access,
         peer: String,
         slot: &Slot,
+        in_transaction: Arc<AtomicBool>,
     ) {
         let shared = &self.shared;
         let term = match access {
@@ -185,6 +187,7 @@ impl Server {
             Box::new(stream),
             peer,
             slot,
+            in_transaction,
         ))
         .await;
     }

@@ -13,7 +13,6 @@ use standby_zeo_store::Reader;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::budget::Memory;
 use crate::clock::{Reading, unix_now};
 use crate::commit::ClientId;
 use crate::errors::Failure;
@@ -22,6 +21,7 @@ use crate::invalidations::Invalidations;
 use crate::metrics::Metrics;
 use crate::options::ServerOptions;
 use crate::pack::Schedule;
+use crate::pools::Pools;
 use crate::term::Term;
 
 pub(crate) struct Shared {
@@ -31,7 +31,7 @@ pub(crate) struct Shared {
     pub(crate) replication: Arc<dyn OrderedReplication<()>>,
     pub(crate) state_dir: PathBuf,
     pub(crate) blob_dir: PathBuf,
-    pub(crate) memory: Arc<Memory>,
+    pub(crate) memory: Arc<Pools>,
     /// Permits for [`Shared::scan`].
     pub(crate) scans: Arc<Semaphore>,
     pub(crate) metrics: Metrics,

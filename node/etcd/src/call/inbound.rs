@@ -19,7 +19,7 @@ use tonic::body::Body;
 use super::Connection;
 use crate::error::EtcdError;
 use crate::limits::BACKLOG_CHUNK_BYTES;
-use crate::memory::{Memory, Reservation};
+use crate::memory::{Memory, RequestMemory};
 
 /// A socket that yields to refused calls. Otherwise a burst on many connections would be in memory
 /// all at once, because reading comes before answering.
@@ -51,7 +51,7 @@ impl<R: AsyncRead + Unpin> AsyncRead for Throttled<R> {
 
 struct Backlog {
     bytes: BytesMut,
-    memory: Reservation,
+    memory: RequestMemory,
     end: Option<Result<(), Status>>,
 }
 
@@ -72,7 +72,9 @@ pub(crate) fn read_ahead(body: Body, memory: &Memory) -> Body {
             let next = shared.0.lock().take();
             match next {
                 Some(next) => {
-                    return next.map(|it| it.map(|it| (Frame::data(it), (shared, receiver))));
+                    return Ok::<_, Status>(
+                        next?.map(|chunk| (Frame::data(chunk), (shared, receiver))),
+                    );
                 }
                 None => shared.1.notified().await,
             }

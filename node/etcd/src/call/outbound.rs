@@ -36,10 +36,10 @@ pub(crate) struct Outbound {
 
 impl Outbound {
     /// Wraps the body of `call`. A response that was read in a turn is encoded in it too.
-    pub(crate) async fn new(call: Call, body: Body, is_http1: bool) -> Self {
+    pub(crate) async fn new(call: Call, body: Body, keeps_chunks_whole: bool) -> Self {
         let size = body.size_hint();
         let mut outbound = Self {
-            keeps_chunks_whole: is_http1 && size.exact().is_none(),
+            keeps_chunks_whole,
             call,
             body,
             size,
@@ -60,23 +60,20 @@ impl Outbound {
     fn poll_body(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let polled = ready!(Pin::new(&mut self.body).poll_frame(context));
         let frame_bytes = self.call.memory().frame_bytes() + FRAME_SLACK_BYTES;
-        let chunk = match polled.map(|frame| frame.map(Frame::into_data)) {
-            Some(Ok(Ok(chunk))) => chunk,
-            other => {
-                let frame = |it: Result<_, _>| it.map_or_else(|trailers| trailers, Frame::data);
-                self.polled = Some(other.map(|it| it.map(frame)));
+        let chunk = match polled {
+            Some(Ok(frame)) if frame.is_data() => frame.into_data().unwrap_or_default(),
+            end => {
+                self.polled = Some(end);
                 return Poll::Ready(());
             }
         };
-        let (budget, mut sending) = (self.call.client().budget(), self.call.0.sending.lock());
-        let (is_large, was_reserved) = (chunk.len() > frame_bytes, sending.prepared_bytes() > 0);
+        let budget = self.call.client().budget();
+        let mut sending = self.call.0.sending.lock();
+        let is_large = chunk.len() > frame_bytes;
+        let was_reserved = sending.prepared_bytes() > 0;
         if is_large && !self.keeps_chunks_whole {
-            let can_reload = sending.start(chunk, budget);
+            sending.start(chunk, budget);
             drop(sending);
-            // The encoder shares the chunk's buffer until the body ends.
-            if can_reload && let Poll::Ready(end) = Pin::new(&mut self.body).poll_frame(context) {
-                (self.polled, self.body) = (Some(end), Body::empty());
-            }
         } else {
             sending.finish_building(0);
             if is_large {
@@ -145,14 +142,15 @@ impl hyper::body::Body for Outbound {
                 return Poll::Pending;
             }
             // A small chunk precedes what the service sent beside it.
-            let is_data = |it: &mut Polled| matches!(it, Some(Ok(frame)) if frame.is_data());
+            let is_data =
+                |polled: &mut Polled| matches!(polled, Some(Ok(frame)) if frame.is_data());
             if let Some(Some(Ok(frame))) = this.polled.take_if(is_data) {
                 let chunk = frame.into_data().unwrap_or_default();
                 return Poll::Ready(Some(Ok(this.frame(chunk, &mut sending))));
             }
             match sending.step(this.call.memory().frame_bytes()) {
                 Step::Send(bytes) => return Poll::Ready(Some(Ok(this.frame(bytes, &mut sending)))),
-                Step::Reload(it) => this.reload = Some(reload(this.call.clone(), it).boxed()),
+                Step::Reload(part) => this.reload = Some(reload(this.call.clone(), part).boxed()),
                 Step::PollBody => {
                     drop(sending);
                     if let Some(end) = this.polled.take() {

@@ -9,12 +9,16 @@ use tokio::time::Instant;
 use super::{Pieces, Reload, Shared};
 use crate::limits::RELOAD_WINDOW_BYTES;
 
+/// What a watch stream's backlog counts as. Its size is unknown here, so it is released after all
+/// responses of a known size.
+const BACKLOG_BYTES: u64 = 1;
+
 #[derive(Default)]
 pub(super) struct Sending {
     /// The turn in which the next message is built.
     pub turn: Option<Turn>,
-    /// The memory and the reload of that message.
-    prepared: (Option<Reservation>, Option<Reload>),
+    /// The memory of that message.
+    prepared: Option<Reservation>,
     current: Option<Message>,
     /// What the service sent beside its body. It follows `current`.
     enqueued: Option<Message>,
@@ -49,36 +53,29 @@ pub(super) enum Step {
 
 impl Sending {
     pub(super) fn prepare(&mut self, turn: Option<Turn>, memory: Option<Reservation>) {
-        (self.turn, self.prepared) = (turn, (memory, None));
-    }
-
-    pub(super) fn prepare_reload(&mut self, reload: Reload) {
-        self.prepared.1 = Some(reload);
+        self.turn = turn;
+        self.prepared = memory;
     }
 
     pub(super) fn prepared_bytes(&self) -> u64 {
-        self.prepared.0.as_ref().map_or(0, Reservation::bytes)
+        self.prepared.as_ref().map_or(0, Reservation::bytes)
     }
 
-    /// Takes what was prepared for a message that is now encoded in `bytes`.
-    pub(super) fn finish_building(
-        &mut self,
-        bytes: usize,
-    ) -> (Option<Reservation>, Option<Reload>) {
-        let (mut memory, reload) = std::mem::take(&mut self.prepared);
+    /// Ends the turn for a message that is now encoded in `bytes`, and returns its memory.
+    pub(super) fn finish_building(&mut self, bytes: usize) -> Option<Reservation> {
+        let mut memory = self.prepared.take();
         if let Some(memory) = &mut memory {
             memory.resize(bytes as u64);
         }
         self.turn = None;
-        (memory, reload)
+        memory
     }
 
-    fn message(&mut self, loaded: Pieces) -> Message {
+    fn message(&mut self, loaded: Pieces, reload: Option<Reload>) -> Message {
         let bytes = loaded.remaining();
-        let (memory, reload) = self.finish_building(bytes);
         Message {
             loaded,
-            memory,
+            memory: self.finish_building(bytes),
             reload,
             bytes,
             sent: 0,
@@ -86,21 +83,23 @@ impl Sending {
         }
     }
 
-    pub(super) fn enqueue(&mut self, messages: Pieces, reload: Option<Reload>) {
-        let mut message = self.message(messages);
-        message.reload = reload.or(message.reload);
-        self.enqueued = Some(message);
+    pub(super) fn enqueue(&mut self, bytes: Pieces, reload: Option<Reload>) {
+        self.enqueued = Some(self.message(bytes, reload));
+        // The connection may never ask for the first frame, so the client is behind from now on.
+        if self.pace.is_idle() {
+            self.pace.advance(0, Instant::now());
+        }
     }
 
-    /// Begins to send a chunk of the body in several frames. Returns whether it can be reloaded.
-    pub(super) fn start(&mut self, chunk: Bytes, budget: &Budget) -> bool {
-        let mut message = self.message(chunk.into());
+    /// Begins to send a chunk of the body in several frames.
+    pub(super) fn start(&mut self, chunk: Bytes, budget: &Budget) {
+        let mut message = self.message(chunk.into(), None);
         let memory = message.memory.get_or_insert_with(|| budget.reservation());
         memory.resize(message.bytes as u64);
+        self.current = Some(message);
         // The client has taken the last message, so a long download may be slow.
         self.pace = Pace::default();
         self.pace.advance(0, Instant::now());
-        self.current.insert(message).reload.is_some()
     }
 
     pub(super) const fn is_empty(&self) -> bool {
@@ -115,7 +114,8 @@ impl Sending {
             return Step::PollBody;
         };
         if let (false, Some(reload)) = (message.loaded.has_remaining(), &message.reload) {
-            (message.loaded, message.memory) = (Pieces::default(), None);
+            message.loaded = Pieces::default();
+            message.memory = None;
             return Step::Reload(reload.clone());
         }
         let frame = message.loaded.copy_out(frame_bytes);
@@ -129,11 +129,8 @@ impl Sending {
     /// Continues with the reloaded message, and returns whether it is the same. Keeps only twice
     /// what the client read of the last load, so that a slow client holds little.
     pub(super) fn resume(&mut self, mut whole: Pieces, mut memory: Reservation) -> bool {
-        let Some(message) = self
-            .current
-            .as_mut()
-            .filter(|it| it.bytes == whole.remaining())
-        else {
+        let current = self.current.as_mut();
+        let Some(message) = current.filter(|message| message.bytes == whole.remaining()) else {
             return false;
         };
         whole.advance(message.sent);
@@ -141,7 +138,8 @@ impl Sending {
         message.loaded = whole.copy_out(window).into();
         drop(whole);
         memory.resize(message.loaded.remaining() as u64);
-        (message.memory, message.loaded_at) = (Some(memory), message.sent);
+        message.memory = Some(memory);
+        message.loaded_at = message.sent;
         self.pace = Pace::default();
         true
     }
@@ -149,7 +147,7 @@ impl Sending {
     /// The messages that `eviction` applies to.
     fn messages(&mut self, eviction: Eviction) -> impl Iterator<Item = &mut Message> {
         let messages = self.current.iter_mut().chain(&mut self.enqueued);
-        messages.filter(move |it| it.reload.is_some() == (eviction == Eviction::Release))
+        messages.filter(move |message| message.reload.is_some() == (eviction == Eviction::Release))
     }
 }
 
@@ -167,15 +165,16 @@ impl Holder for Shared {
             None => 0,
         };
         let messages: u64 = sending.messages(eviction).map(held).sum();
-        messages
-            + match eviction {
-                Eviction::Release => {
-                    let is_due =
-                        sending.released.is_idle() || sending.released.allows(eviction, now);
-                    u64::from(is_due && self.release_backlog.get().is_some())
-                }
-                Eviction::Abort => sending.large_frames.as_ref().map_or(0, Reservation::bytes),
+        match eviction {
+            Eviction::Release => {
+                let is_due = sending.released.is_idle() || sending.released.allows(eviction, now);
+                let has_backlog = is_due && self.release_backlog.get().is_some();
+                messages + if has_backlog { BACKLOG_BYTES } else { 0 }
             }
+            Eviction::Abort => {
+                messages + sending.large_frames.as_ref().map_or(0, Reservation::bytes)
+            }
+        }
     }
 
     fn evict(&self, eviction: Eviction) {

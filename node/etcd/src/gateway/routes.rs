@@ -104,8 +104,12 @@ pub(super) struct Route {
     pub(super) is_range: bool,
 }
 
-/// The routes by path.
-pub(super) struct Routes(HashMap<&'static str, Arc<Route>>);
+/// The gateway's methods.
+pub(super) struct Routes {
+    by_path: HashMap<&'static str, Arc<Route>>,
+    /// The message of a listing's records.
+    pub(super) key_value: MessageDescriptor,
+}
 
 impl Routes {
     pub(super) fn new() -> Self {
@@ -130,11 +134,15 @@ impl Routes {
                 routes.insert(*path, Arc::new(route));
             }
         }
-        Self(routes)
+        let key_value = pool.get_message_by_name("mvccpb.KeyValue");
+        Self {
+            by_path: routes,
+            key_value: key_value.expect("`KeyValue` is in the descriptors"),
+        }
     }
 
     pub(super) fn find(&self, path: &str) -> Option<&Arc<Route>> {
-        self.0.get(without_version(path)?)
+        self.by_path.get(without_version(path)?)
     }
 }
 

@@ -56,8 +56,12 @@ impl MergeBackoff {
 /// Polls the quota. With `follows_disk`, the quota grows when the volume is expanded online.
 pub(super) async fn watch_quota(node: Node<Log>, host: Arc<dyn Host>, follows_disk: bool) {
     let mut merges = MergeBackoff::default();
+    // The first check is immediate. The operator would otherwise take a full node for a healthy one,
+    // and give its pod spec to the other nodes.
+    let mut checks = tokio::time::interval(Duration::from_millis(QUOTA_CHECK_MS));
+    checks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
-        tokio::time::sleep(Duration::from_millis(QUOTA_CHECK_MS)).await;
+        checks.tick().await;
         if follows_disk {
             let quota_bytes = Quota::HalfDisk.bytes(host.disk_bytes());
             node.set_quota(quota_bytes);
@@ -92,7 +96,10 @@ pub(super) async fn watch_quota(node: Node<Log>, host: Arc<dyn Host>, follows_di
 
 fn publish_memory(memory: &Memory, host: &dyn Host) {
     let (state_bytes, limit_bytes, full) = (memory.state_bytes(), memory.limit(), memory.is_full());
-    match (host.set_memory(state_bytes, full), full) {
+    match (
+        host.set_memory(state_bytes, memory.needed_limit(), full),
+        full,
+    ) {
         (false, true) => tracing::warn!(
             state_bytes,
             limit_bytes,

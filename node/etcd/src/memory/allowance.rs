@@ -2,7 +2,16 @@
 
 use standby_interface::budget::{Priority, Reservation};
 
+use crate::error::EtcdError;
 use crate::limits::{RESERVATION_STEP_BYTES, SMALL_RESPONSE_BYTES};
+
+/// How a read within an [`Allowance`] ended.
+pub(crate) enum Attempt<T> {
+    /// It ran to its end, or failed for a reason of its own.
+    Finished(Result<T, EtcdError>),
+    /// The allowance stopped it.
+    Outgrown,
+}
 
 /// What one response may take.
 #[derive(Debug)]
@@ -14,6 +23,8 @@ pub struct Allowance {
     /// Covers `bytes` once they exceed `unreserved_bytes`.
     reservation: Option<Reservation>,
     unreserved_bytes: u64,
+    /// Whether it has refused a key or bytes.
+    is_outgrown: bool,
 }
 
 impl Allowance {
@@ -26,12 +37,14 @@ impl Allowance {
             keys_left: usize::MAX,
             reservation: None,
             unreserved_bytes: 0,
+            is_outgrown: false,
         }
     }
 
     /// Also requires `reservation` to grow along, once the response exceeds `unreserved_bytes`.
     pub(crate) fn within(mut self, reservation: Reservation, unreserved_bytes: u64) -> Self {
-        (self.reservation, self.unreserved_bytes) = (Some(reservation), unreserved_bytes);
+        self.reservation = Some(reservation);
+        self.unreserved_bytes = unreserved_bytes;
         self
     }
 
@@ -41,9 +54,23 @@ impl Allowance {
         self
     }
 
+    /// Runs `read` within this allowance.
+    pub(crate) fn attempt<T>(
+        &mut self,
+        read: impl FnOnce(&mut Self) -> Result<T, EtcdError>,
+    ) -> Attempt<T> {
+        let result = read(self);
+        if self.is_outgrown {
+            Attempt::Outgrown
+        } else {
+            Attempt::Finished(result)
+        }
+    }
+
     /// Counts a visited key, and returns whether that is allowed.
     pub(crate) const fn visit(&mut self) -> bool {
         self.keys_left = self.keys_left.saturating_sub(1);
+        self.is_outgrown |= self.keys_left == 0;
         self.keys_left > 0
     }
 
@@ -56,9 +83,12 @@ impl Allowance {
             Priority::Low
         };
         let reserved = self.bytes.next_multiple_of(RESERVATION_STEP_BYTES);
-        self.bytes <= self.max
+        let can_reserve = |memory: &mut Reservation| memory.try_grow_to(reserved, priority);
+        let fits = self.bytes <= self.max
             && (self.bytes <= self.unreserved_bytes
-                || (self.reservation.as_mut()).is_none_or(|it| it.try_grow_to(reserved, priority)))
+                || self.reservation.as_mut().is_none_or(can_reserve));
+        self.is_outgrown |= !fits;
+        fits
     }
 
     pub(crate) const fn bytes(&self) -> u64 {
@@ -68,6 +98,7 @@ impl Allowance {
     /// Forgets what a failed attempt counted beyond `bytes`.
     pub(crate) const fn rewind_to(&mut self, bytes: u64) {
         self.bytes = bytes;
+        self.is_outgrown = false;
     }
 
     /// What to wait for before another attempt at a read that did not fit; `None` if it never will.
@@ -77,7 +108,10 @@ impl Allowance {
 
     /// Takes the memory that the finished response needs, if any.
     pub(crate) fn take_reservation(&mut self) -> Option<Reservation> {
-        let mut reservation = self.reservation.take().filter(|it| it.bytes() > 0)?;
+        let mut reservation = self
+            .reservation
+            .take()
+            .filter(|memory| memory.bytes() > 0)?;
         reservation.resize(self.bytes);
         Some(reservation)
     }

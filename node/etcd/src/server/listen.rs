@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::Either;
 use http::{Request, Response, Version};
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use parking_lot::Mutex;
@@ -31,13 +31,15 @@ use super::dispatch::is_grpc;
 use super::ping_acks::DelayedPingAcks;
 use super::preface::PrefaceTimeout;
 use super::{Endpoint, EndpointTls, Handler, Peer, ha, not_primary};
-use crate::call::{self, Outbound};
+use crate::call::{self, Call, CallKind, Outbound};
 use crate::error::EtcdError;
+use crate::gateway::Gateway;
 use crate::limits::{
     ACCEPT_OVERLOAD_MS, ACCEPT_RETRY_MS, CLIENT_CONNECTIONS_MAX, CLIENT_HANDSHAKE_MS,
     CLOSE_GRACE_MS, H2_CONNECTION_WINDOW_BYTES, H2_KEEPALIVE_INTERVAL_MS, H2_KEEPALIVE_TIMEOUT_MS,
     H2_RESETS_PENDING_MAX, H2_STREAM_WINDOW_BYTES, HANDSHAKE_WARNING_EVERY_MS,
 };
+use crate::listing::ListingBody;
 use crate::memory::Memory;
 
 /// The ALPN protocols that the TLS configuration must offer for gRPC and HTTP/1.1 clients.
@@ -67,7 +69,7 @@ impl ClientServer {
             files_each: 1,
             memory_limit: memory.limit(),
         });
-        let calls_max = memory.calls_max().and_then(|max| u32::try_from(max).ok());
+        let calls_max = memory.calls_per_connection_max();
         Self {
             close_signals,
             slots,
@@ -264,7 +266,8 @@ fn respond<S: Handler>(
     mut request: Request<Body>,
     on_reject: Arc<Notify>,
 ) -> impl Future<Output = Result<Response<Outbound>, Infallible>> + use<S> {
-    let (call, is_http1) = (connection.call(), request.version() < Version::HTTP_2);
+    let call = Call::new(connection, call_kind(request.uri().path()));
+    let is_http1 = request.version() < Version::HTTP_2;
     let refused = call.refusal();
     let response = if refused.is_none() {
         request.extensions_mut().insert(call.clone());
@@ -282,11 +285,22 @@ fn respond<S: Handler>(
         if not_primary::is_not_primary(&response) {
             on_reject.notify_one();
         }
-        let (head, body) = response.into_parts();
-        Ok(Response::from_parts(
-            head,
-            Outbound::new(call, body, is_http1).await,
-        ))
+        let (mut head, mut body) = response.into_parts();
+        let mut keeps_chunks_whole = is_http1 && body.size_hint().exact().is_none();
+        if let Some(listing) = head.extensions.remove::<ListingBody>() {
+            body = listing.into_body(call.clone());
+            keeps_chunks_whole = false;
+        }
+        let body = Outbound::new(call, body, keeps_chunks_whole).await;
+        Ok(Response::from_parts(head, body))
+    }
+}
+
+fn call_kind(path: &str) -> CallKind {
+    if path == "/etcdserverpb.Watch/Watch" || Gateway::is_watch(path) {
+        CallKind::WatchStream
+    } else {
+        CallKind::Other
     }
 }
 

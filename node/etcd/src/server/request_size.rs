@@ -12,7 +12,7 @@ use super::messages::PREFIX_BYTES;
 use super::operations::OperationCounter;
 use crate::error::EtcdError;
 use crate::limits::{GRPC_OVERHEAD_BYTES, MEMORY_PER_OPERATION_BYTES};
-use crate::memory::{Memory, Reservation};
+use crate::memory::{Memory, RequestMemory};
 use crate::services::node::RequestLimits;
 
 /// The limits on the one message of a request.
@@ -75,7 +75,7 @@ pub(super) struct Limited {
     prefix: [u8; PREFIX_BYTES],
     prefix_seen: usize,
     /// Covers the bytes received, because a client may declare a size and then stall.
-    memory: Option<Reservation>,
+    memory: Option<RequestMemory>,
     operations: Option<(OperationCounter, u64)>,
 }
 

@@ -80,14 +80,15 @@ impl<R: Replication<Outcome>> KvService<R> {
     ) -> Result<Call, EtcdError> {
         let (call, view) = (self.call(who), self.node.view());
         let read = |memory: &mut _| view.range_within(range, memory).map(drop);
-        reads::reserve_for_write(&call, (view, Effort::of_range(&range.range_end)), read).await?;
+        reads::reserve_for_write(&call, view, Effort::of_range(&range.range_end), read).await?;
         Ok(call)
     }
 
-    /// Logs sweep entries until the compaction's deletions are done.
+    /// Logs sweep entries until the compaction's deletions are done, or wait only for listings. As in
+    /// etcd, a reader keeps its data and does not delay a compaction's response.
     pub(super) async fn sweep(&self) -> Result<(), EtcdError> {
         for _ in 0..SWEEP_ENTRIES_MAX {
-            if !self.node.view().is_sweeping() {
+            if !self.node.view().is_sweeping() || self.node.view().sweep_awaits_listings() {
                 return Ok(());
             }
             if !self.node.view().can_sweep() {
@@ -128,18 +129,10 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         let rule = |access: Access<'_>| may_read(access, &request);
         self.node.authorize(&who, rule).await?;
         self.await_readable(request.serializable).await?;
-        let (call, view) = (self.call(&who), self.node.view());
-        let bounds = (
-            Effort::of_range(&request.range_end),
-            view.memory().response_max(),
-        );
-        let mut response = call
-            .read(bounds, |memory| view.range_within(&request, memory))
-            .await?;
+        let header = |revision| self.node.header(revision);
+        let response = reads::range(&self.call(&who), self.node.view(), &request, header).await?;
         self.node.guard().check(&who, rule)?;
-        self.node.complete(&mut response.header);
-        reads::allow_range_reload(&call, view, &request, &response);
-        Ok(Response::new(response))
+        Ok(response)
     }
 
     async fn range_stream(
@@ -168,7 +161,8 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         Ok(Response::new(chunks::stream(
             call,
             view,
-            (request, self.node.header(0)),
+            request,
+            self.node.header(0),
             recheck,
         )))
     }
@@ -250,26 +244,20 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
             pad()?;
         }
         let _memory = self.node.admit(validate::txn_cost(&request))?;
-        let (view, effort) = (self.node.view(), reads::effort(&request));
+        let view = self.node.view();
         if is_read_only(&request) {
             self.await_readable(is_serializable(&request)).await?;
-            let (call, effort) = (
-                self.call(&who),
-                effort.unwrap_or_else(|| reads::compare_effort(&request)),
-            );
-            let read = |memory: &mut _| view.txn_within(&request, memory);
-            let mut response = call
-                .read((effort, view.memory().response_max()), read)
-                .await?;
+            let header = |revision| self.node.header(revision);
+            let response = reads::txn(&self.call(&who), view, &request, header).await?;
             let rule = |access: Access<'_>| access.txn(&request, &|_| None);
             self.node.guard().check(&who, rule)?;
-            self.node.complete(&mut response.header);
-            reads::allow_txn_reload(&call, view, &request, &response);
-            return Ok(Response::new(response));
+            return Ok(response);
         }
+        let effort = reads::effort(&request);
         let call = effort.map(|_| self.call(&who));
         if let Some((call, effort)) = call.as_ref().zip(effort) {
-            reads::reserve_for_write(call, (view, effort), |it| view.try_txn(&request, it)).await?;
+            let read = |memory: &mut _| view.try_txn(&request, memory);
+            reads::reserve_for_write(call, view, effort, read).await?;
         }
         match self.node.write_as(request.into(), caller).await? {
             Outcome::Txn(response) => {

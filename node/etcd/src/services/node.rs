@@ -21,7 +21,7 @@ use crate::lessor::Lessor;
 use crate::limits::{
     DEFAULT_QUOTA_BYTES, MAX_REQUEST_BYTES, MAX_TXN_OPS, QUOTA_KEY_OVERHEAD_BYTES,
 };
-use crate::memory::Reservation;
+use crate::memory::RequestMemory;
 use crate::pb::etcdserverpb::ResponseHeader;
 use crate::state::{Outcome, ReadView};
 
@@ -344,7 +344,7 @@ impl<R: Replication<Outcome>> Node<R> {
     }
 
     /// Checks the quota, and reserves memory for a write. Hold the result until it is applied.
-    pub(super) fn admit(&self, cost_bytes: u64) -> Result<Option<Reservation>, EtcdError> {
+    pub(super) fn admit(&self, cost_bytes: u64) -> Result<Option<RequestMemory>, EtcdError> {
         let checked = self.check_quota(cost_bytes);
         self.space_probe().record(cost_bytes, checked.is_err());
         checked?;

@@ -246,8 +246,8 @@ impl EtcdState {
         Ok(outcome)
     }
 
-    /// Performs a bounded part of a compaction's deletions. The deleted versions are already
-    /// unreadable, so the timing does not matter.
+    /// Performs a bounded part of a compaction's deletions. No new read can see the deleted
+    /// versions, so nodes may do this at different times.
     fn sweep(&self, group: &mut Group) {
         if !self.shared.can_sweep() {
             return;
@@ -258,6 +258,7 @@ impl EtcdState {
             let Some(Sweep { revision, after }) = core.sweep.take() else {
                 return;
             };
+            core.complete_from = core.complete_from.max(revision);
             let bounds = (SWEEP_KEYS_PER_APPLY, SWEEP_VERSIONS_PER_APPLY);
             match core.index.sweep(revision, after, bounds, &mut dropped) {
                 Swept::UpTo(after) => core.sweep = Some(Sweep { revision, after }),

@@ -12,6 +12,7 @@ use standby_store::engine::{Engine, EngineSnapshot};
 use super::alarms::Alarms;
 use super::index::{Key, KeyIndex, Rev};
 use super::leases::Leases;
+use super::pins::Pins;
 use super::record_cache::RecordCache;
 use super::records;
 use super::sizes::Sizes;
@@ -51,6 +52,9 @@ pub(crate) struct Core {
     /// The compacted revision. It is readable; earlier ones are not.
     pub compacted: i64,
     pub sweep: Option<Sweep>,
+    /// The highest revision for which a sweep has begun. The index is complete from this revision on,
+    /// even if that is below the compacted one.
+    pub complete_from: i64,
     /// A snapshot is replacing the state, which cannot be read. `readable` and `applied` keep their
     /// previous values until it finishes.
     pub restoring: bool,
@@ -72,6 +76,7 @@ impl Core {
             applied: Position::START,
             compacted: NOT_COMPACTED,
             sweep: None,
+            complete_from: NOT_COMPACTED,
             restoring: false,
             restores: 0,
         }
@@ -87,6 +92,7 @@ pub(crate) struct Shared {
     pub core: RwLock<Core>,
     pub engine: Arc<dyn Engine>,
     pub space: Space,
+    pub pins: Pins,
     pub memory: Memory,
     /// The epoch that identifies the current history; 0 if no data was ever lost.
     pub history: AtomicU64,

@@ -119,10 +119,22 @@ impl KeyIndex {
         revision: i64,
         mut visit: impl FnMut(&[u8], Located) -> ControlFlow<B>,
     ) -> ControlFlow<B> {
+        self.visit_with_newest(range, revision, |key, located, _| visit(key, located))
+    }
+
+    /// Like [`KeyIndex::visit`], and also passes whether the key is unchanged since that version.
+    pub fn visit_with_newest<B>(
+        &self,
+        range: KeyRange<'_>,
+        revision: i64,
+        mut visit: impl FnMut(&[u8], Located, bool) -> ControlFlow<B>,
+    ) -> ControlFlow<B> {
         let is_vacant = |node: &Node| node.is_vacant_at(revision);
         self.walk(range, &is_vacant, &mut |key, versions| {
-            let located = versions.at(revision);
-            located.map_or(ControlFlow::Continue(()), |located| visit(key, located))
+            let Some(located) = versions.at(revision) else {
+                return ControlFlow::Continue(());
+            };
+            visit(key, located, versions.at(i64::MAX) == Some(located))
         })
     }
 

@@ -15,8 +15,10 @@ mod hash;
 mod image;
 mod index;
 mod leases;
+mod listing;
 mod mirror;
 mod open;
+mod pins;
 mod prefetch;
 mod range;
 mod read_ahead;
@@ -70,7 +72,9 @@ pub use etcd_file::{Import, ImportError, ImportSummary, write_snapshot};
 pub use events::EventSink;
 pub(crate) use leases::{Changed, LeaseChanges};
 pub use leases::{Grant, LeaseInfo};
+pub(crate) use listing::{Cursor, Listing, Section, is_listable};
 pub(crate) use range::{has_revision_filters, is_key_order};
+pub(crate) use read_txn::ranges_of;
 pub use records::HOT_KEYS_FROM;
 pub(crate) use records::engine_options;
 pub use salvage::Salvage;
@@ -160,6 +164,7 @@ impl EtcdState {
             core: RwLock::new(core),
             engine,
             space,
+            pins: pins::Pins::default(),
             memory,
             history,
             auth: Published::default(),

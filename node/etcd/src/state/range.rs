@@ -24,8 +24,8 @@ struct Found {
 
 /// The data of a version that was available under the lock.
 enum Cached {
-    /// Only the key, which is all that the request needs.
-    Key(Bytes),
+    /// The key and its lease, which are all that the request needs.
+    Key(Bytes, i64),
     /// The cached record.
     Record(Bytes),
     /// Nothing: the record must be fetched from the engine.
@@ -58,9 +58,16 @@ pub(crate) const fn has_revision_filters(request: &RangeRequest) -> bool {
         || request.max_create_revision != 0
 }
 
-/// Whether the index alone can serve the request. The response then omits leases, as etcd's does.
-fn is_index_only(request: &RangeRequest) -> bool {
-    request.keys_only && request.sort_target() != SortTarget::Value
+/// The lease of a version, if the request needs no value and memory has the lease. It has only those of
+/// the newest versions. etcd 3.7 omits these leases (etcd#22209), which breaks Vitess' `TryLock`.
+pub(super) fn lease_without_record(
+    core: &Core,
+    request: &RangeRequest,
+    key: &[u8],
+    is_newest: bool,
+) -> Option<i64> {
+    let is_enough = is_newest && request.keys_only && request.sort_target() != SortTarget::Value;
+    is_enough.then(|| core.leases.of_key(key).unwrap_or(0))
 }
 
 /// Resolves and validates the revision to read at.
@@ -77,7 +84,7 @@ pub(crate) fn read_revision(requested: i64, newest: i64, compacted: i64) -> Resu
 }
 
 /// The maximum number of keys in the response.
-fn limit(request: &RangeRequest) -> usize {
+pub(super) fn limit(request: &RangeRequest) -> usize {
     let limit = usize::try_from(request.limit).ok();
     limit.filter(|limit| *limit > 0).unwrap_or(usize::MAX)
 }
@@ -95,9 +102,8 @@ pub(crate) fn plan(
     // One extra key shows whether to set `more`.
     let wanted = limit(request).saturating_add(1);
     let stops_early = is_key_order(request) && !has_revision_filters(request);
-    let index_only = is_index_only(request);
     let (mut found, mut visited, mut reserved) = (Vec::new(), 0, 0);
-    let collect = |key: &[u8], located| {
+    let collect = |key: &[u8], located, is_newest| {
         if request.count_only || (stops_early && found.len() == wanted) {
             return ControlFlow::Break(Ok(()));
         }
@@ -118,8 +124,8 @@ pub(crate) fn plan(
                 return ControlFlow::Break(Err(EtcdError::ResponseTooLarge));
             }
         }
-        let cached = if index_only {
-            Cached::Key(Bytes::copy_from_slice(key))
+        let cached = if let Some(lease) = lease_without_record(core, request, key, is_newest) {
+            Cached::Key(Bytes::copy_from_slice(key), lease)
         } else {
             let record = core.cache.get(located.modified);
             record.map_or(Cached::Nothing, Cached::Record)
@@ -127,7 +133,7 @@ pub(crate) fn plan(
         found.push(Found { located, cached });
         ControlFlow::Continue(())
     };
-    let count = match core.index.visit(range, revision, collect) {
+    let count = match core.index.visit_with_newest(range, revision, collect) {
         ControlFlow::Continue(()) => visited,
         ControlFlow::Break(stopped) => stopped.map(|()| core.index.count(range, revision))?,
     };
@@ -183,14 +189,19 @@ impl Plan {
         let mut kvs = Vec::with_capacity(self.found.len());
         for found in self.found {
             let rev = found.located.modified;
-            let kv = match found.cached {
-                Cached::Key(key) => key_only(key, found.located),
+            let mut kv = match found.cached {
+                Cached::Key(key, lease) => key_only(key, found.located, lease),
                 Cached::Record(record) => decode(rev, record)?,
                 Cached::Nothing => match fetch(rev)? {
                     Some(kv) => kv,
                     None => return Ok(None),
                 },
             };
+            if request.keys_only && !by_value && !kv.value.is_empty() {
+                // The key is a slice of its record, and would keep the value in memory.
+                kv.key = Bytes::copy_from_slice(&kv.key);
+                kv.value = Bytes::new();
+            }
             // The response is encoded into a second copy. The plan reserved the first of the key.
             let bytes = (kv.key.len() + 2 * kv.value.len()) as u64;
             if !memory.grow(bytes) {
@@ -220,9 +231,10 @@ impl Plan {
     }
 }
 
-fn key_only(key: Bytes, located: Located) -> KeyValue {
+pub(super) fn key_only(key: Bytes, located: Located, lease: i64) -> KeyValue {
     KeyValue {
         key,
+        lease,
         create_revision: located.created,
         mod_revision: located.modified.main,
         version: located.version,
@@ -230,7 +242,7 @@ fn key_only(key: Bytes, located: Located) -> KeyValue {
     }
 }
 
-fn passes_filters(request: &RangeRequest, located: Located) -> bool {
+pub(super) fn passes_filters(request: &RangeRequest, located: Located) -> bool {
     let within = |number: i64, min: i64, max: i64| {
         (max == 0 || number <= max) && (min == 0 || number >= min)
     };

@@ -3,9 +3,10 @@
 
 use std::ops::Bound;
 
+use bytes::Bytes;
 use standby_store::engine::{Engine, PairIter};
 
-use super::core::{decode, fetch};
+use super::core::decode;
 use super::index::Rev;
 use super::records;
 use crate::error::EtcdError;
@@ -39,22 +40,28 @@ impl<'a> ReadAhead<'a> {
         }
     }
 
-    /// Like [`fetch`].
+    /// Reads and decodes the record of `rev`. Returns `None` if a compaction deleted it.
     pub fn fetch(&mut self, rev: Rev) -> Result<Option<KeyValue>, EtcdError> {
+        let record = self.fetch_encoded(rev)?;
+        record.map(|record| decode(rev, record)).transpose()
+    }
+
+    /// Like [`ReadAhead::fetch`], without decoding.
+    pub fn fetch_encoded(&mut self, rev: Rev) -> Result<Option<Bytes>, EtcdError> {
         let is_near = (self.last.replace(rev)).is_some_and(|last| is_near(last, rev));
         self.streak = if is_near { self.streak + 1 } else { 0 };
         if self.streak >= READ_AHEAD_AFTER_RECORDS {
-            if let Some(kv) = self.scan_to(rev)? {
-                return Ok(Some(kv));
+            if let Some(record) = self.scan_to(rev)? {
+                return Ok(Some(record));
             }
             self.streak = 0;
         }
         self.scan = None;
-        fetch(self.engine, rev)
+        Ok(self.engine.get(&records::record_key(rev))?)
     }
 
     /// Returns `None` if the record is not among the next few.
-    fn scan_to(&mut self, rev: Rev) -> Result<Option<KeyValue>, EtcdError> {
+    fn scan_to(&mut self, rev: Rev) -> Result<Option<Bytes>, EtcdError> {
         let scan = self.scan.get_or_insert_with(|| {
             let (from, to) = (records::record_key(rev), [records::RECORD + 1]);
             (self.engine).range(Bound::Included(&from), Bound::Excluded(&to))
@@ -62,7 +69,7 @@ impl<'a> ReadAhead<'a> {
         for pair in scan.take(READ_AHEAD_GAP_RECORDS.into()) {
             let (key, record) = pair?;
             if records::record_rev(&key) == Some(rev) {
-                return decode(rev, record).map(Some);
+                return Ok(Some(record));
             }
         }
         Ok(None)

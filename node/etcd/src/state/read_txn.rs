@@ -1,8 +1,9 @@
 //! Read-only transactions, served at one revision without blocking writes. The lock is held only
 //! briefly, and records are fetched outside it.
 
-use super::core::missing;
+use super::core::{Core, missing};
 use super::index::{KeyRange, Located};
+use super::listing::Listing;
 use super::txn::{self, CompareSource};
 use super::view::ReadView;
 use crate::error::EtcdError;
@@ -10,7 +11,9 @@ use crate::limits::READ_ATTEMPTS;
 use crate::memory::Allowance;
 use crate::pb::etcdserverpb::request_op::Request;
 use crate::pb::etcdserverpb::response_op::Response;
-use crate::pb::etcdserverpb::{RangeRequest, RangeResponse, ResponseOp, TxnRequest, TxnResponse};
+use crate::pb::etcdserverpb::{
+    RangeRequest, RangeResponse, RequestOp, ResponseOp, TxnRequest, TxnResponse,
+};
 use crate::pb::mvccpb::KeyValue;
 
 /// The revision at which a transaction reads.
@@ -50,17 +53,26 @@ impl ReadView {
         Err(EtcdError::Timeout)
     }
 
-    /// Serves a read-only transaction again at the `revision` at which it was served.
-    pub(crate) fn txn_at(
-        &self,
-        request: &TxnRequest,
-        revision: i64,
-    ) -> Result<TxnResponse, EtcdError> {
-        let pinned = Pinned {
-            revision,
-            ..Pinned::now(self)?
-        };
-        pinned.run(request, &mut Allowance::up_to(u64::MAX))
+    /// Evaluates the comparisons of a read-only transaction, and begins the listing of the chosen
+    /// branch. Returns whether they held. All its ranges must be [listable](super::is_listable).
+    pub(crate) fn list_txn(&self, request: &TxnRequest) -> Result<(bool, Listing), EtcdError> {
+        for _ in 0..READ_ATTEMPTS {
+            let (pinned, mut listing) = {
+                let core = self.readable()?;
+                let both_branches = ranges_of(&request.success).chain(ranges_of(&request.failure));
+                let named = both_branches.map(|range| range.revision);
+                let readable = named.filter(|revision| *revision >= core.compacted.max(1));
+                let oldest = readable.fold(core.readable, i64::min);
+                (Pinned::at(self, &core), Listing::pin(self, &core, oldest))
+            };
+            let succeeded = match pinned.choose_branch(request) {
+                Err(_) if pinned.is_invalidated() => continue,
+                succeeded => succeeded?,
+            };
+            ranges_of(txn::branch(request, succeeded)).for_each(|range| listing.add(range));
+            return Ok((succeeded, listing));
+        }
+        Err(EtcdError::Timeout)
     }
 
     /// Reads the values that a writing transaction would return now, to count them in `memory`. Once
@@ -74,15 +86,26 @@ impl ReadView {
     }
 }
 
+/// The ranges among a transaction's operations.
+pub(crate) fn ranges_of(operations: &[RequestOp]) -> impl Iterator<Item = &RangeRequest> {
+    operations.iter().filter_map(|op| match &op.request {
+        Some(Request::RequestRange(range)) => Some(range),
+        _ => None,
+    })
+}
+
 impl<'a> Pinned<'a> {
     fn now(view: &'a ReadView) -> Result<Self, EtcdError> {
-        let core = view.readable()?;
-        Ok(Self {
+        Ok(Self::at(view, &*view.readable()?))
+    }
+
+    const fn at(view: &'a ReadView, core: &Core) -> Self {
+        Self {
             view,
             revision: core.readable,
             compacted: core.compacted,
             restores: core.restores,
-        })
+        }
     }
 
     /// Whether a compaction or restore may have removed data of this revision. Reads that succeeded
@@ -91,18 +114,18 @@ impl<'a> Pinned<'a> {
         self.view.is_changed_since(self.compacted, self.restores)
     }
 
-    fn run(&self, request: &TxnRequest, memory: &mut Allowance) -> Result<TxnResponse, EtcdError> {
+    /// Returns whether the comparisons hold, and checks the revisions of the ranges in that branch.
+    fn choose_branch(&self, request: &TxnRequest) -> Result<bool, EtcdError> {
         let succeeded = txn::succeeds(self, request)?;
-        let ranges = txn::branch(request, succeeded)
-            .iter()
-            .filter_map(|op| match &op.request {
-                Some(Request::RequestRange(range)) => Some(range),
-                _ => None,
-            });
-        for range in ranges.clone() {
+        for range in ranges_of(txn::branch(request, succeeded)) {
             txn::check_range(range, self.revision, self.compacted)?;
         }
-        let responses = ranges.map(|range| {
+        Ok(succeeded)
+    }
+
+    fn run(&self, request: &TxnRequest, memory: &mut Allowance) -> Result<TxnResponse, EtcdError> {
+        let succeeded = self.choose_branch(request)?;
+        let responses = ranges_of(txn::branch(request, succeeded)).map(|range| {
             let response = Some(Response::ResponseRange(self.range(range, memory)?));
             Ok(ResponseOp { response })
         });

@@ -10,6 +10,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::thread;
+use std::time::Instant;
 
 use parking_lot::Mutex;
 use standby_store::engine::{EngineError, Reclaimed};
@@ -129,6 +130,7 @@ impl Shared {
 
     /// Records that a compaction's deletions are done, and starts a merge if it is worthwhile.
     pub fn record_sweep(self: &Arc<Self>) {
+        self.pins.record_sweep();
         self.reclaim_if_due();
         let retained = self.space.retained();
         self.space.swept.store(retained, Ordering::Relaxed);
@@ -169,10 +171,26 @@ impl Shared {
         }
     }
 
-    /// Whether a compaction has deletions to do now. They wait for a backlogged engine if they can.
+    /// Whether a compaction has deletions to do now. They wait for listings and for a backlogged
+    /// engine if they can.
     pub fn can_sweep(&self) -> bool {
-        let is_pending = self.core.read().sweep.is_some();
-        is_pending && (self.memory.needs_sweep() || !self.engine.is_backlogged())
+        let Some(revision) = self.pending_sweep() else {
+            return false;
+        };
+        self.memory.needs_sweep()
+            || !(self.engine.is_backlogged() || self.is_pinned_below(revision))
+    }
+
+    /// The revision of the compaction whose deletions are unfinished.
+    pub fn pending_sweep(&self) -> Option<i64> {
+        self.core.read().sweep.as_ref().map(|sweep| sweep.revision)
+    }
+
+    /// Whether listings need versions that the compaction at `revision` deletes, and there is room
+    /// to keep them.
+    pub fn is_pinned_below(&self, revision: i64) -> bool {
+        self.pins.delays_sweep(revision, Instant::now())
+            && !(self.needs_compaction() || self.memory.needs_compaction() || self.memory.is_full())
     }
 
     /// Whether at most an eighth of the quota is left and a compaction is likely to free space.

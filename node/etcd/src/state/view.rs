@@ -38,7 +38,7 @@ use crate::watch::{
 /// A read handle to the state. Cheap to clone.
 #[derive(Clone)]
 pub struct ReadView {
-    shared: Arc<Shared>,
+    pub(super) shared: Arc<Shared>,
 }
 
 impl ReadView {
@@ -85,6 +85,12 @@ impl ReadView {
     /// Whether a sweep entry would advance those deletions.
     pub(crate) fn can_sweep(&self) -> bool {
         self.shared.can_sweep()
+    }
+
+    /// Whether those deletions wait for listings that began before the compaction.
+    pub(crate) fn sweep_awaits_listings(&self) -> bool {
+        let pending = self.shared.pending_sweep();
+        pending.is_some_and(|revision| self.shared.is_pinned_below(revision))
     }
 
     /// The state's size on disk at the last refresh.

@@ -7,6 +7,7 @@ use tonic::{Request, Response, Status};
 use super::audit::{Deletions, deleted_at};
 use super::{Answer, Trace};
 use crate::call::Call;
+use crate::listing::ListingBody;
 use crate::pb::etcdserverpb::kv_server::Kv;
 use crate::pb::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
@@ -128,14 +129,24 @@ where
     }
     message.find_deletions(&mut deletions);
     let reply = serve(request).await;
-    match reply.as_ref().map(Response::get_ref) {
+    match &reply {
         Ok(response) => {
-            let answer = Q::answer(response);
-            deletions.applied(answer.revision, |path| Q::deleted(response, path));
+            let (message, listed) = (
+                response.get_ref(),
+                response.extensions().get::<ListingBody>(),
+            );
+            let mut answer = Q::answer(message);
+            deletions.applied(answer.revision, |path| Q::deleted(message, path));
+            let sections = listed.map_or(&[][..], |body| body.listing.sections());
+            // The message of a listing is only its outline.
+            if let (Some(count), [section]) = (&mut answer.count, sections) {
+                *count = section.keys.try_into().unwrap_or(i64::MAX);
+            }
             let mut notes = trace.notes.lock();
             notes.answer = answer;
             if trace.source.is_counted() {
-                notes.sent_bytes = response.encoded_len() as u64;
+                let kvs_bytes: usize = sections.iter().map(|section| section.kvs_bytes).sum();
+                notes.sent_bytes = (message.encoded_len() + kvs_bytes) as u64;
             }
         }
         Err(status) => deletions.failed(status),

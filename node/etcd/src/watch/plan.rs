@@ -35,12 +35,12 @@ pub struct ReadPlan {
     readers: Vec<Watcher>,
     /// Built on first use, by the thread that reads.
     lookup: OnceLock<Lookup>,
-    budget: Option<Mutex<Budget>>,
+    budget: Option<Mutex<EventMemory>>,
 }
 
 /// The memory of the events that were read.
 #[derive(Debug)]
-struct Budget {
+struct EventMemory {
     memory: Allowance,
     /// What each of `readers` would need by itself.
     by_reader: Vec<u64>,
@@ -100,7 +100,7 @@ impl ReadPlan {
     /// Makes the read fail if its events outgrow `memory`.
     pub fn limit_memory(&mut self, memory: Allowance) {
         let by_reader = vec![0; self.readers.len()];
-        self.budget = Some(Mutex::new(Budget { memory, by_reader }));
+        self.budget = Some(Mutex::new(EventMemory { memory, by_reader }));
     }
 
     /// After a read that did not fit: frees its memory, and returns what another attempt should wait

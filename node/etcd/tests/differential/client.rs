@@ -85,14 +85,14 @@ impl Client {
             Op::Range(range) => {
                 let mut response = self.kv.range(range.request()).await.map(unwrap);
                 if let Ok(range) = &mut response {
-                    self.rename(&mut range.kvs);
+                    self.rename_range(&mut range.kvs);
                 }
                 normalize(response, |range| &mut range.header)
             }
             Op::RangeStream(range) => {
                 let mut response = self.range_stream(range.request()).await;
                 if let Ok(response) = &mut response {
-                    self.rename(&mut response.kvs);
+                    self.rename_range(&mut response.kvs);
                     // etcd does not count keys beyond the limit when the range is open-ended.
                     if range.end == "\0" && response.more {
                         response.count = 0;
@@ -249,10 +249,21 @@ impl Client {
         }
     }
 
+    /// etcd 3.7 omits the leases of a keys-only range (etcd#22209), so those are not compared.
+    fn rename_range(&self, kvs: &mut [KeyValue]) {
+        if kvs.iter().all(|kv| kv.value.is_empty()) {
+            for kv in kvs {
+                kv.lease = 0;
+            }
+        } else {
+            self.rename(kvs);
+        }
+    }
+
     fn rename_txn(&self, txn: &mut pb::TxnResponse) {
         for op in &mut txn.responses {
             match &mut op.response {
-                Some(OpResponse::ResponseRange(range)) => self.rename(&mut range.kvs),
+                Some(OpResponse::ResponseRange(range)) => self.rename_range(&mut range.kvs),
                 Some(OpResponse::ResponsePut(put)) => self.rename(put.prev_kv.as_mut()),
                 Some(OpResponse::ResponseDeleteRange(deleted)) => {
                     self.rename(&mut deleted.prev_kvs);

@@ -284,6 +284,10 @@ impl Engine for FjallEngine {
         self.database().get(key)
     }
 
+    fn value_bytes(&self, key: &[u8]) -> Result<Option<usize>, EngineError> {
+        self.database().value_bytes(key)
+    }
+
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
         self.database().range((from, to), false)
     }

@@ -94,6 +94,11 @@ pub trait Engine: Send + Sync + 'static {
     /// Returns the value of `key`.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
 
+    /// Returns the size of the value of `key`. Segments know it without reading the value.
+    fn value_bytes(&self, key: &[u8]) -> Result<Option<usize>, EngineError> {
+        Ok(self.get(key)?.map(|value| value.len()))
+    }
+
     /// Returns the pairs between the bounds in ascending key order, consistent as of the call.
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_>;
 

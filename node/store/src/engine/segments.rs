@@ -248,6 +248,12 @@ impl Shared {
         read::value(&file, entry).map(Some)
     }
 
+    /// The size of a record's value, or `None` if `key` is not that of a live record.
+    pub fn record_bytes(&self, key: &[u8]) -> Option<usize> {
+        let (_, entry) = self.state.read().list.find(index::key_of(key)?)?;
+        Some(entry.value_bytes as usize)
+    }
+
     pub fn write(&self, batch: Batch) -> Result<(), EngineError> {
         let (mut records, mut hot) = (Vec::with_capacity(batch.changes.len()), Vec::new());
         for (key, value) in batch.changes {

@@ -13,10 +13,10 @@ use tokio::io::AsyncReadExt as _;
 
 use super::Outcome;
 use super::undo::Undo;
-use crate::budget::{Memory, Share};
 use crate::commit::{Conflict, Refusal, Transaction, Vote, split_piece};
 use crate::errors::{Failure, missing_object, transaction_error, transient_error};
 use crate::limits::{BLOB_BYTES_MAX, TRANSACTION_OBJECT_BYTES, UNRESERVED_BYTES};
+use crate::pools::{ObjectsRefused, Pools, Share};
 use crate::shared::Shared;
 use crate::space::{Claim, Need};
 use crate::term::Term;
@@ -72,7 +72,7 @@ pub(super) struct Draft {
     /// The size of the uploaded blobs.
     blob_bytes: u64,
     claim: Option<Claim>,
-    memory: Arc<Memory>,
+    memory: Arc<Pools>,
     /// The memory for full pieces, and for the index of the objects.
     buffers: Share,
     index: Share,
@@ -81,7 +81,7 @@ pub(super) struct Draft {
 impl Draft {
     pub(super) fn new(
         term: Arc<Term>,
-        memory: Arc<Memory>,
+        memory: Arc<Pools>,
         metadata: Metadata,
         tid: Option<Tid>,
     ) -> Self {
@@ -117,18 +117,20 @@ impl Draft {
 
     /// Reserves the memory of the transaction's objects. Waiting could deadlock with another one.
     pub(super) fn reserve_index(&mut self) -> Outcome {
-        let (objects, pool) = (self.transaction.objects(), &self.memory.objects);
-        let bytes = objects * TRANSACTION_OBJECT_BYTES;
-        if pool.try_grow(&mut self.index, bytes) {
-            return Ok(());
-        }
-        Err(Failure::Raise(if pool.can_hold(bytes) {
-            transient_error("other open transactions take the server's memory")
-        } else {
-            transaction_error(format!(
-                "the server's memory limit allows no transaction with {objects} objects"
-            ))
-        }))
+        let objects = self.transaction.objects();
+        let reserved = self
+            .memory
+            .reserve_objects(&mut self.index, objects * TRANSACTION_OBJECT_BYTES);
+        reserved.map_err(|refused| {
+            Failure::Raise(match refused {
+                ObjectsRefused::Contended => {
+                    transient_error("other open transactions take the server's memory")
+                }
+                ObjectsRefused::TooMany => transaction_error(format!(
+                    "the server's memory limit allows no transaction with {objects} objects"
+                )),
+            })
+        })
     }
 
     /// Submits the full pieces. While this waits, the client's socket is not read.

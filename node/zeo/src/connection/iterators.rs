@@ -12,12 +12,12 @@ use standby_zeo_store::{Part, Record, Records, StoreError};
 use super::arguments::Arguments;
 use super::loads::size;
 use super::{Connection, NONE, Outcome, Reply};
-use crate::budget::Share;
 use crate::errors::{key_error, storage_error, value_error};
 use crate::limits::{
     ITERATOR_BYTES, ITERATOR_READ_AHEAD_BYTES, ITERATORS_MAX, MESSAGE_OVERHEAD_BYTES,
     UNRESERVED_BYTES,
 };
+use crate::pools::Share;
 use crate::shared::Shared;
 
 struct TransactionCursor {

@@ -12,10 +12,10 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::time::Instant;
 
 use super::Outcome;
-use super::output::{Meter, Output, Sink};
-use crate::budget::{Memory, Share};
+use super::output::{Meter, Metered, Output, Sink, Stopped};
 use crate::errors::Failure;
 use crate::limits::{MESSAGE_OVERHEAD_BYTES, UNRESERVED_BYTES};
+use crate::pools::{Pools, Share};
 
 /// A socket, with or without TLS.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -28,7 +28,7 @@ pub(super) struct Link {
     decoder: Decoder,
     awaits_first_message: bool,
     input: BytesMut,
-    memory: Arc<Memory>,
+    memory: Arc<Pools>,
     /// The size and the progress of a request that needs a reservation.
     large_input: Option<(usize, LargeInput)>,
     pub(super) output: Output,
@@ -49,7 +49,7 @@ enum LargeInput {
 }
 
 impl Link {
-    pub(super) fn new(stream: Box<dyn Stream>, encoding: Encoding, memory: &Arc<Memory>) -> Self {
+    pub(super) fn new(stream: Box<dyn Stream>, encoding: Encoding, memory: &Arc<Pools>) -> Self {
         Self {
             stream,
             encoding,
@@ -168,7 +168,7 @@ impl Link {
     pub(super) fn reply_with<T: Encode>(
         &mut self,
         id: &Value,
-        read: impl Fn(&mut Meter) -> Outcome<T> + Send + Sync + 'static,
+        read: impl Fn(&mut Meter) -> Metered<T> + Send + Sync + 'static,
     ) {
         let (id, encoding) = (id.clone(), self.encoding);
         self.output.defer(Arc::new(move |meter, out| {
@@ -177,8 +177,10 @@ impl Link {
                     out.reserve(meter.encoded_bytes());
                     encoding.reply(out, &id, result);
                 }
-                Err(Failure::Raise(exception)) => encoding.error(out, &id, &exception),
-                Err(failure) => return Err(failure),
+                Err(Stopped::Failed(Failure::Raise(exception))) => {
+                    encoding.error(out, &id, &exception)
+                }
+                Err(stopped) => return Err(stopped),
             }
             Ok(())
         }));

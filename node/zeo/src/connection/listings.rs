@@ -11,10 +11,10 @@ use standby_zeo_store::{Metadata, Transaction};
 use tokio_util::sync::CancellationToken;
 
 use super::arguments::Arguments;
-use super::output::Meter;
+use super::output::{Meter, Metered};
 use super::{Answer, Connection, Outcome, Reply};
-use crate::budget::Share;
 use crate::errors::{Failure, missing_object, value_error};
+use crate::pools::Share;
 use crate::shared::Shared;
 
 /// The approximate size of an entry without its metadata.
@@ -34,7 +34,7 @@ impl Listing {
         }
     }
 
-    fn push(&mut self, entry: Value, metadata: &Metadata, meter: &mut Meter) -> Outcome {
+    fn push(&mut self, entry: Value, metadata: &Metadata, meter: &mut Meter) -> Metered {
         let bytes = ENTRY_BYTES
             + metadata.user.len()
             + metadata.description.len()
@@ -160,7 +160,7 @@ fn search(
     Ok(Found(tids, memory))
 }
 
-fn undo_entries(shared: &Shared, Found(tids, _): &Found, meter: &mut Meter) -> Outcome<Value> {
+fn undo_entries(shared: &Shared, Found(tids, _): &Found, meter: &mut Meter) -> Metered<Value> {
     meter.add_scan()?;
     let mut listing = Listing::new(shared);
     for &tid in tids {

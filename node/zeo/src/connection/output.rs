@@ -24,37 +24,57 @@ use tokio_util::sync::CancellationToken;
 
 use super::Outcome;
 use super::link::Stream;
-use crate::budget::{Memory, Pool};
 use crate::errors::Failure;
-use crate::limits::{BATCH_BYTES, MESSAGE_OVERHEAD_BYTES, UNRESERVED_BYTES, WRITE_TIMEOUT};
+use crate::limits::{
+    BATCH_BYTES, MESSAGE_OVERHEAD_BYTES, TURN_TIMEOUT, UNRESERVED_BYTES, WRITE_TIMEOUT,
+};
+use crate::pools::{Pool, Pools};
 
 /// Appends messages to a buffer, and gives the same bytes each time. It may block.
-pub(super) type Build = Arc<dyn Fn(&mut Meter, &mut BytesMut) -> Outcome + Send + Sync>;
+pub(super) type Build = Arc<dyn Fn(&mut Meter, &mut BytesMut) -> Metered + Send + Sync>;
+
+/// The result of work whose memory a [`Meter`] counts.
+pub(super) type Metered<T = ()> = Result<T, Stopped>;
+
+/// Why a [`Build`] did not finish.
+pub(super) enum Stopped {
+    /// It must run again in a turn, with at least this much memory.
+    NeedsMemory(usize),
+    Failed(Failure),
+}
+
+impl<E: Into<Failure>> From<E> for Stopped {
+    fn from(error: E) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+/// The result of a [`Build`].
+struct Built {
+    bytes: Bytes,
+    memory: Reservation,
+    checksum: u32,
+}
 
 /// Counts the memory of a [`Build`] before it is allocated.
 pub(super) struct Meter {
     memory: Reservation,
     turn: Option<Turn>,
     bytes: usize,
-    is_short: bool,
 }
 
 impl Meter {
-    /// Counts data of `bytes` and its encoding. After an error the build must return it, and runs
-    /// again in a turn with more memory.
-    pub(super) fn add(&mut self, bytes: usize) -> Outcome {
+    /// Counts data of `bytes` and its encoding.
+    pub(super) fn add(&mut self, bytes: usize) -> Metered {
         self.bytes += 2 * bytes;
         let reserved = self.bytes as u64;
-        self.is_short = match self.turn {
-            _ if self.bytes <= 2 * UNRESERVED_BYTES => false,
-            None if self.bytes > 2 * BATCH_BYTES => true,
-            None => !self.memory.try_grow_to(reserved, Priority::High),
-            Some(_) => !self.memory.try_grow_to(reserved, Priority::Low),
+        let fits = match self.turn {
+            _ if self.bytes <= 2 * UNRESERVED_BYTES => true,
+            None if self.bytes > 2 * BATCH_BYTES => false,
+            None => self.memory.try_grow_to(reserved, Priority::High),
+            Some(_) => self.memory.try_grow_to(reserved, Priority::Low),
         };
-        if self.is_short {
-            return Err(Failure::Closed("the reply needs more memory".to_owned()));
-        }
-        Ok(())
+        fits.then_some(()).ok_or(Stopped::NeedsMemory(self.bytes))
     }
 
     /// The capacity in which the encoding fits without being moved.
@@ -63,7 +83,7 @@ impl Meter {
     }
 
     /// Like [`Meter::add`], for a read that visits many records and so needs a turn.
-    pub(super) fn add_scan(&mut self) -> Outcome {
+    pub(super) fn add_scan(&mut self) -> Metered {
         self.add(BATCH_BYTES + 1)
     }
 }
@@ -133,10 +153,10 @@ pub(super) struct Sink<'a> {
 }
 
 impl Output {
-    pub(super) fn new(memory: &Memory) -> Self {
+    pub(super) fn new(memory: &Pools) -> Self {
         let writing = Arc::new(Writing {
             unsent: Mutex::default(),
-            aborted: memory.is_limited.then(CancellationToken::new),
+            aborted: memory.shares.is_limited.then(CancellationToken::new),
         });
         let holder = Arc::downgrade(&writing);
         Self {
@@ -203,7 +223,7 @@ impl Output {
 
     /// Waits for a turn. The output must be empty, because its memory cannot be evicted meanwhile.
     pub(super) async fn turn(&self, bytes: usize) -> Outcome<(Turn, Reservation)> {
-        let granted = timeout(WRITE_TIMEOUT, self.client.turn(bytes as u64)).await;
+        let granted = timeout(TURN_TIMEOUT, self.client.turn(bytes as u64)).await;
         granted.map_err(|_| Failure::Closed("the node had no memory for a reply".to_owned()))
     }
 
@@ -250,20 +270,22 @@ impl Output {
     }
 
     async fn write_built(&self, sink: &mut Sink<'_>, build: Build) -> Outcome {
-        let (mut sent, mut window, mut checksum) = (0, usize::MAX, None);
+        let mut sent = 0;
+        let mut window = usize::MAX;
+        let mut first_build = None;
         loop {
-            let (whole, memory, result) = self.build(&build).await?;
+            let built = self.build(&build).await?;
+            let size = built.bytes.len();
             // A pack may have removed the record. The client reconnects and asks again.
-            if *checksum.get_or_insert(result) != result {
+            if *first_build.get_or_insert((size, built.checksum)) != (size, built.checksum) {
                 let why = "a reply changed while the client was too slow to read it";
                 return Err(Failure::Closed(why.to_owned()));
             }
-            let size = whole.len();
             let bytes = match sent {
-                0 => whole,
-                _ => copy_window(whole, sent, window),
+                0 => built.bytes,
+                _ => copy_window(built.bytes, sent, window),
             };
-            let written = self.writing.write(sink, bytes, memory, true).await?;
+            let written = self.writing.write(sink, bytes, built.memory, true).await?;
             sent += written;
             if sent == size {
                 return Ok(());
@@ -273,34 +295,38 @@ impl Output {
         }
     }
 
-    /// Returns the bytes, their memory, and their size and checksum.
-    async fn build(&self, build: &Build) -> Outcome<(Bytes, Reservation, (usize, u32))> {
-        let (mut turn, mut memory) = (None, self.client.budget().reservation());
+    /// Runs `build`, at first without a turn, until it has had enough memory.
+    async fn build(&self, build: &Build) -> Outcome<Built> {
+        let mut meter = Meter {
+            memory: self.client.budget().reservation(),
+            turn: None,
+            bytes: 0,
+        };
         loop {
-            let (build, had_turn) = (Arc::clone(build), turn.is_some());
+            let build = Arc::clone(build);
+            let had_turn = meter.turn.is_some();
             let attempt = tokio::task::spawn_blocking(move || {
-                let mut meter = Meter {
-                    memory,
-                    turn,
-                    bytes: 0,
-                    is_short: false,
-                };
                 let mut out = BytesMut::new();
-                let result = build(&mut meter, &mut out);
-                if meter.is_short {
-                    return Err(meter.bytes);
-                }
-                let checksum = (out.len(), crc32c::crc32c(&out));
-                Ok(result.map(|()| (out.freeze(), meter.memory, checksum)))
+                build(&mut meter, &mut out)?;
+                Ok(Built {
+                    checksum: crc32c::crc32c(&out),
+                    bytes: out.freeze(),
+                    memory: meter.memory,
+                })
             });
-            let attempt = attempt.await;
-            match attempt.map_err(|error| Failure::Closed(error.to_string()))? {
-                Ok(result) => return result,
-                Err(bytes) => {
-                    let granted = self.turn(if had_turn { 2 * bytes } else { bytes }).await?;
-                    (turn, memory) = (Some(granted.0), granted.1);
-                }
-            }
+            let needed_bytes = match attempt.await {
+                Ok(Ok(built)) => return Ok(built),
+                Ok(Err(Stopped::NeedsMemory(bytes))) if had_turn => 2 * bytes,
+                Ok(Err(Stopped::NeedsMemory(bytes))) => bytes,
+                Ok(Err(Stopped::Failed(failure))) => return Err(failure),
+                Err(panic) => return Err(Failure::Closed(panic.to_string())),
+            };
+            let (turn, memory) = self.turn(needed_bytes).await?;
+            meter = Meter {
+                memory,
+                turn: Some(turn),
+                bytes: 0,
+            };
         }
     }
 }

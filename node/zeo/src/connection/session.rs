@@ -137,19 +137,20 @@ impl Connection {
         };
         let (shared, label) = (Arc::clone(&self.shared), self.label.clone());
         self.link.reply_with(args.id(), move |meter| {
-            let (reader, mut is_short) = (&shared.reader, Ok(()));
+            let reader = &shared.reader;
+            let mut metered = Ok(());
             if tid != seen {
                 meter.add_scan()?;
             }
             let since = position_in_history(reader, tid)?;
             let admit = |records: usize| {
                 if records <= MISSED_OIDS_MAX {
-                    is_short = meter.add(records * MISSED_OID_BYTES);
+                    metered = meter.add(records * MISSED_OID_BYTES);
                 }
-                records <= MISSED_OIDS_MAX && is_short.is_ok()
+                records <= MISSED_OIDS_MAX && metered.is_ok()
             };
             let changed = reader.changed_since(since, seen, limit, admit)?;
-            is_short?;
+            metered?;
             if changed.is_none() {
                 let message =
                     format!("cannot list the changes since {tid}; the client drops its cache");

@@ -1,17 +1,4 @@
-//! Limits and timeouts of the client ports, and the division of memory.
-
-/// The memory limit that is assumed if neither a flag nor a cgroup sets one.
-pub(super) const MEMORY_DEFAULT_BYTES: u64 = 2 << 30;
-/// The store's caches get the memory limit divided by this.
-pub(super) const STORE_CACHE_DIVISOR: u64 = 5;
-/// The index's block cache gets the memory limit divided by this.
-pub(super) const INDEX_CACHE_DIVISOR: u64 = 10;
-/// An index memtable gets at most the memory limit divided by this. Several exist during a flush.
-pub(super) const MEMTABLE_DIVISOR: u64 = 64;
-/// Replies in flight get the memory limit divided by this.
-pub(super) const BUFFERS_DIVISOR: u64 = 8;
-/// Queued invalidations get the memory limit divided by this.
-pub(super) const INVALIDATIONS_DIVISOR: u64 = 16;
+//! Limits and timeouts of the client ports.
 
 /// The connections that are accepted beyond the server's maximum, until they answer the greeting.
 pub(super) const HANDSHAKES_MAX: usize = 4_096;
@@ -23,8 +10,10 @@ pub(super) const ACCEPT_RETRY_MS: u64 = 50;
 pub(super) const TLS_HANDSHAKE_MS: u64 = 10_000;
 /// Idle time before the first TCP keepalive probe, and the interval between probes.
 pub(super) const KEEPALIVE_MS: u64 = 3_000;
-/// A client whose host acknowledges nothing for this long is disconnected. It may hold the commit
-/// lock.
+/// The unanswered probes after which an idle client is disconnected.
+pub(super) const KEEPALIVES_MAX: u32 = 4;
+/// A client with an open transaction is disconnected once it has taken no data for this long. It may
+/// hold the commit lock.
 pub(super) const CLIENT_DEAD_AFTER_MS: u64 = 15_000;
 /// How long a primary that stepped down leaves new connections queued, in case it stays primary.
 pub(super) const HOLD_MS: u64 = 2_000;

@@ -5,27 +5,22 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rustls::ServerConnection;
-use socket2::TcpKeepalive;
 use standby_interface::limits::TLS_BUFFER_BYTES;
 use standby_interface::tls::Trust;
-use standby_interface::{
-    ConnectionSlots, Listener, Port, Role, RoleInfo, Slot, Stream, TlsSource, limit_unsent,
-};
+use standby_interface::{ConnectionSlots, Listener, Port, Role, RoleInfo, Slot, Stream, TlsSource};
 use tokio::io::AsyncWriteExt as _;
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
-use super::limits::{
-    ACCEPT_RETRY_MS, CLIENT_DEAD_AFTER_MS, HOLD_MS, KEEPALIVE_MS, REDIRECT_DELAY_MS, REDIRECT_MS,
-    TLS_HANDSHAKE_MS,
-};
-use crate::{Access, Server};
+use super::limits::{ACCEPT_RETRY_MS, HOLD_MS, REDIRECT_DELAY_MS, REDIRECT_MS, TLS_HANDSHAKE_MS};
+use super::socket::ClientSocket;
+use crate::{Access, Server, ZeoShares};
 
 /// The TLS settings of both ports.
 #[derive(Clone)]
@@ -42,6 +37,7 @@ pub(super) struct Acceptor {
     /// Shared by both ports. A client counts as identified after a certificate, or once it has
     /// answered the greeting.
     pub connections: ConnectionSlots,
+    pub shares: ZeoShares,
 }
 
 /// A connection that the server does not count yet.
@@ -49,6 +45,8 @@ struct Accepted {
     stream: Box<dyn Stream>,
     peer: String,
     tls: Option<PortTls>,
+    /// The server sets this, and the socket follows it.
+    in_transaction: Arc<AtomicBool>,
 }
 
 impl Acceptor {
@@ -59,8 +57,11 @@ impl Acceptor {
             let (server, access) = (self.server.clone(), self.access);
             tokio::spawn(async move {
                 let peer = accepted.peer.clone();
+                let in_transaction = Arc::clone(&accepted.in_transaction);
                 if let Some(stream) = accepted.handshake(&slot).await {
-                    server.serve_connection(stream, access, peer, &slot).await;
+                    server
+                        .serve_connection(stream, access, peer, &slot, in_transaction)
+                        .await;
                 }
             });
         }
@@ -119,15 +120,32 @@ impl Acceptor {
         }
     }
 
+    async fn accept_stream(
+        &self,
+        listener: &Listener,
+        in_transaction: &Arc<AtomicBool>,
+    ) -> io::Result<(Box<dyn Stream>, Option<SocketAddr>)> {
+        match listener {
+            Listener::Tcp(listener) => {
+                let (stream, peer) = listener.accept().await?;
+                let socket = ClientSocket::new(stream, &self.shares, Arc::clone(in_transaction));
+                Ok((Box::new(socket), Some(peer)))
+            }
+            Listener::Unix(listener) => Ok((Box::new(listener.accept().await?.0), None)),
+        }
+    }
+
     /// Also returns the slot to hold until the connection closes.
     async fn accept(&self, listener: &Listener) -> (Accepted, Slot) {
         loop {
-            match accept_stream(listener).await {
+            let in_transaction = Arc::default();
+            match self.accept_stream(listener, &in_transaction).await {
                 Ok((stream, address)) => {
                     let accepted = Accepted {
                         stream,
                         peer: address.map_or("unix".to_owned(), |address| address.to_string()),
                         tls: self.tls.clone(),
+                        in_transaction,
                     };
                     let source = address.as_ref().map(SocketAddr::ip);
                     return (accepted, self.connections.acquire(source).await);
@@ -178,33 +196,6 @@ fn leads(role: Role) -> bool {
 /// Waits for a role that satisfies `wanted`. Returns `false` if the driver has stopped.
 async fn until(role: &mut watch::Receiver<RoleInfo>, wanted: impl Fn(Role) -> bool) -> bool {
     role.wait_for(|info| wanted(info.role)).await.is_ok()
-}
-
-async fn accept_stream(listener: &Listener) -> io::Result<(Box<dyn Stream>, Option<SocketAddr>)> {
-    match listener {
-        Listener::Tcp(listener) => {
-            let (stream, peer) = listener.accept().await?;
-            let set = detect_dead_client(&stream).and_then(|()| limit_unsent(&stream));
-            if let Err(error) = set.and_then(|()| stream.set_nodelay(true)) {
-                // A socket that rejects options is about to close anyway.
-                tracing::debug!(%error, "cannot set options on a client socket");
-            }
-            Ok((Box::new(stream), Some(peer)))
-        }
-        Listener::Unix(listener) => {
-            let (stream, _) = listener.accept().await?;
-            Ok((Box::new(stream), None))
-        }
-    }
-}
-
-/// Lets the kernel close the connection of a vanished host. Clients' heartbeats are too rare for
-/// that, and some clients send none.
-fn detect_dead_client(stream: &TcpStream) -> io::Result<()> {
-    let pause = Duration::from_millis(KEEPALIVE_MS);
-    let keepalive = TcpKeepalive::new().with_time(pause).with_interval(pause);
-    let dead_after = Duration::from_millis(CLIENT_DEAD_AFTER_MS);
-    standby_interface::detect_dead_peer(stream, &keepalive, dead_after)
 }
 
 fn is_refused_certificate(error: &io::Error) -> bool {

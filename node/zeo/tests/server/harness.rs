@@ -213,8 +213,7 @@ impl Node {
             replication: Arc::new(Handle(Arc::clone(&log), CancellationToken::new())),
             state_dir: dir.path().to_owned(),
             blob_dir: dir.path().join("blobs"),
-            buffer_bytes: 8 << 20,
-            has_memory_limit: true,
+            shares: standby_zeo::ZeoShares::divide(64 << 20, true),
             registry: registry.clone(),
         })
         .unwrap();
@@ -239,7 +238,7 @@ impl Node {
         tokio::spawn(async move {
             let slot = standby_interface::Slots::new(1).acquire(None).await;
             server
-                .serve_connection(accepted, access, "test".to_owned(), &slot)
+                .serve_connection(accepted, access, "test".to_owned(), &slot, Arc::default())
                 .await;
         });
         client

@@ -103,7 +103,9 @@ async fn too_many_objects_are_a_conflict_unless_they_never_fit() {
     let error = alone.vote(id).await.unwrap_err();
     assert!(error.to_string().contains("memory limit"), "{error}");
     let _other = begin(270_000).await;
-    let (mut second, id) = begin(20_000).await;
+    let (mut ordinary, id) = begin(20_000).await;
+    ordinary.vote(id).await.unwrap();
+    let (mut second, id) = begin(40_000).await;
     assert!(second.vote(id).await.unwrap_err().is("ConflictError"));
 }
 

@@ -7,7 +7,11 @@ use super::*;
 #[test]
 fn every_method_except_range_stream_has_a_path() {
     let routes = Routes::new();
-    let covered: BTreeSet<&str> = routes.0.values().map(|route| route.uri.path()).collect();
+    let covered: BTreeSet<&str> = routes
+        .by_path
+        .values()
+        .map(|route| route.uri.path())
+        .collect();
     let pool = DescriptorPool::decode(crate::pb::DESCRIPTORS).unwrap();
     let mut missing = Vec::new();
     for service in pool.services() {
@@ -40,7 +44,7 @@ fn assert_supported(message: &MessageDescriptor, is_response: bool, seen: &mut B
 
 #[test]
 fn messages_have_only_the_field_types_that_are_converted() {
-    for route in Routes::new().0.values() {
+    for route in Routes::new().by_path.values() {
         assert_supported(&route.request, false, &mut BTreeSet::new());
         assert_supported(&route.response, true, &mut BTreeSet::new());
     }

@@ -1,13 +1,14 @@
 //! Streams a range in chunks. Each is read only once the client has taken the one before.
 
 use std::pin::Pin;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{Stream, stream};
 use prost::Message as _;
 use tonic::Status;
 
-use crate::call::{Call, Effort, Pieces};
+use crate::call::{Call, Effort, Pieces, Reload};
 use crate::error::{AuthError, EtcdError};
 use crate::limits::{MAX_REQUEST_BYTES, RANGE_STREAM_FIRST_KEYS};
 use crate::memory::Allowance;
@@ -20,7 +21,8 @@ pub(super) type Chunks = Pin<Box<dyn Stream<Item = Result<RangeStreamResponse, S
 pub(super) fn stream(
     call: Call,
     view: ReadView,
-    (request, header): (RangeRequest, ResponseHeader),
+    request: RangeRequest,
+    header: ResponseHeader,
     recheck: impl FnOnce() -> Result<(), AuthError> + Send + 'static,
 ) -> Chunks {
     let start = (ChunkReader::new(view, request, header), call, Some(recheck));
@@ -33,24 +35,28 @@ pub(super) fn stream(
                     tokio::task::yield_now().await;
                 }
                 let mut before = reader.clone();
-                let bounds = (Effort::Range, reader.view.memory().response_max());
-                let chunk = call.read(bounds, |memory| reader.next(memory)).await;
-                recheck
-                    .take()
-                    .map_or(Ok(()), |it| it().map_err(EtcdError::from))?;
+                let max_bytes = reader.view.memory().response_max();
+                let chunk = call
+                    .read(Effort::Range, max_bytes, |memory| reader.next(memory))
+                    .await;
+                if let Some(recheck) = recheck.take() {
+                    recheck().map_err(EtcdError::from)?;
+                }
                 let chunk = message(chunk?);
                 if !call.is_direct() {
                     return Ok(Some((chunk, (reader, call, recheck))));
                 }
-                (before.newest, before.request.revision) = (reader.newest, reader.request.revision);
-                call.allow_reload(|| {
-                    move || {
+                before.newest = reader.newest;
+                before.request.revision = reader.request.revision;
+                let reload = Reload {
+                    bytes: 2 * chunk.encoded_len() as u64,
+                    read: Arc::new(move || {
                         let chunk = before.clone().next(&mut Allowance::up_to(u64::MAX));
                         Some(Pieces::of(&message(chunk.ok()?)))
-                    }
-                });
+                    }),
+                };
                 // The gRPC encoder would keep a buffer of the chunk's size until the stream ends.
-                call.send(Pieces::of(&chunk), None);
+                call.send(Pieces::of(&chunk), Some(reload));
             }
             // The connection takes the last chunk before the stream ends.
             tokio::task::yield_now().await;

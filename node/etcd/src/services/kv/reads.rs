@@ -1,70 +1,93 @@
 //! Reads what a KV call returns, within the memory budget.
 
-use crate::call::{Call, Effort, Pieces};
+use tonic::Response;
+
+use crate::blocking::run_blocking;
+use crate::call::{Call, Effort};
 use crate::error::EtcdError;
 use crate::limits::POINT_READS_MAX;
-use crate::memory::Allowance;
+use crate::listing;
+use crate::memory::{Allowance, Attempt};
 use crate::pb::etcdserverpb::request_op::Request;
-use crate::pb::etcdserverpb::{RangeRequest, RangeResponse, TxnRequest, TxnResponse};
-use crate::state::ReadView;
+use crate::pb::etcdserverpb::{
+    RangeRequest, RangeResponse, ResponseHeader, TxnRequest, TxnResponse,
+};
+use crate::state::{ReadView, is_listable, ranges_of};
 
-/// Lets a large `response` to `request` be read again at its revision.
-pub(super) fn allow_range_reload(
+/// Serves a range: inline if it is small, and otherwise as a listing if it can be one. `header` gives
+/// the response's header for a revision.
+pub(super) async fn range(
     call: &Call,
     view: &ReadView,
     request: &RangeRequest,
-    response: &RangeResponse,
-) {
-    call.allow_reload(|| {
-        let (view, mut request, header) = (view.clone(), request.clone(), response.header);
-        if request.revision <= 0 {
-            request.revision = header.unwrap_or_default().revision;
-        }
-        move || {
-            let again = view.range_within(&request, &mut Allowance::up_to(u64::MAX));
-            Some(Pieces::of(&RangeResponse {
-                header,
-                ..again.ok()?
-            }))
-        }
-    });
+    header: impl Fn(i64) -> ResponseHeader,
+) -> Result<Response<RangeResponse>, EtcdError> {
+    let effort = Effort::of_range(&request.range_end);
+    let read = |memory: &mut Allowance| {
+        let mut response = view.range_within(request, memory)?;
+        response.header = response.header.map(|read_at| header(read_at.revision));
+        Ok(Response::new(response))
+    };
+    if !call.is_from_client() || !is_listable(request) {
+        return call.read(effort, view.memory().response_max(), read).await;
+    }
+    if let Attempt::Finished(response) = call.read_inline(effort, read).await {
+        return response;
+    }
+    let turn = call.first_turn(0).await?;
+    let mut listing = view.list(request)?;
+    run_blocking(|| listing::measure_in_turn(&mut listing))?;
+    drop(turn);
+    listing::measure(call, &mut listing).await?;
+    let header = header(listing.revision());
+    listing::range_response(listing, header)
 }
 
-/// The same for a read-only transaction.
-pub(super) fn allow_txn_reload(
+/// Like [`range`], for a transaction that only reads.
+pub(super) async fn txn(
     call: &Call,
     view: &ReadView,
     request: &TxnRequest,
-    response: &TxnResponse,
-) {
-    call.allow_reload(|| {
-        let (view, request, header) = (view.clone(), request.clone(), response.header);
-        move || {
-            let again = view.txn_at(&request, header?.revision);
-            Some(Pieces::of(&TxnResponse {
-                header,
-                ..again.ok()?
-            }))
-        }
-    });
+    header: impl Fn(i64) -> ResponseHeader,
+) -> Result<Response<TxnResponse>, EtcdError> {
+    let effort = effort(request).unwrap_or_else(|| compare_effort(request));
+    let read = |memory: &mut Allowance| {
+        let mut response = view.txn_within(request, memory)?;
+        response.header = response.header.map(|read_at| header(read_at.revision));
+        Ok(Response::new(response))
+    };
+    let mut ranges = ranges_of(&request.success).chain(ranges_of(&request.failure));
+    if !call.is_from_client() || !ranges.all(is_listable) {
+        return call.read(effort, view.memory().response_max(), read).await;
+    }
+    if let Attempt::Finished(response) = call.read_inline(effort, read).await {
+        return response;
+    }
+    let turn = call.first_turn(0).await?;
+    let (succeeded, mut listing) = run_blocking(|| view.list_txn(request))?;
+    drop(turn);
+    listing::measure(call, &mut listing).await?;
+    let header = header(listing.revision());
+    listing::txn_response(listing, header, succeeded)
 }
 
 /// Reserves the memory for the values that a write will return, by reading them with `read`. Errors
 /// other than a lack of memory are left to applying.
 pub(super) async fn reserve_for_write(
     call: &Call,
-    (view, effort): (&ReadView, Effort),
+    view: &ReadView,
+    effort: Effort,
     read: impl Fn(&mut Allowance) -> Result<(), EtcdError>,
 ) -> Result<(), EtcdError> {
     // Single keys are reserved afterwards, which spares the usual transaction a read.
     if effort == Effort::Point && view.memory().limit().is_none() {
         return Ok(());
     }
-    let count = |memory: &mut Allowance| match read(memory) {
-        Err(EtcdError::ResponseTooLarge) => Err(EtcdError::ResponseTooLarge),
-        _ => Ok(()),
+    let count = |memory: &mut Allowance| {
+        let _ = read(memory);
+        Ok(())
     };
-    call.read((effort, view.memory().half_response_max()), count)
+    call.read(effort, view.memory().half_response_max(), count)
         .await?;
     call.end_turn();
     Ok(())
@@ -74,24 +97,25 @@ pub(super) async fn reserve_for_write(
 pub(super) fn effort(request: &TxnRequest) -> Option<Effort> {
     let operations = request.success.iter().chain(&request.failure);
     let efforts = operations.filter_map(|op| match op.request.as_ref()? {
-        Request::RequestRange(it) => Some(Effort::of_range(&it.range_end)),
-        Request::RequestDeleteRange(it) => it.prev_kv.then(|| Effort::of_range(&it.range_end)),
-        Request::RequestPut(it) => it.prev_kv.then_some(Effort::Point),
-        Request::RequestTxn(nested) => effort(nested).map(|it| it.max(Effort::Range)),
-    });
-    let summed = |(count, effort)| {
-        if count < POINT_READS_MAX {
-            effort
-        } else {
-            Effort::Range.max(effort)
+        Request::RequestRange(range) => Some(Effort::of_range(&range.range_end)),
+        Request::RequestDeleteRange(delete) => {
+            delete.prev_kv.then(|| Effort::of_range(&delete.range_end))
         }
-    };
-    let most = efforts.enumerate().map(summed).max();
-    most.map(|effort| effort.max(compare_effort(request)))
+        Request::RequestPut(put) => put.prev_kv.then_some(Effort::Point),
+        Request::RequestTxn(nested) => effort(nested).map(|effort| effort.max(Effort::Range)),
+    });
+    let mut most = efforts.clone().max()?;
+    if efforts.count() > POINT_READS_MAX {
+        most = most.max(Effort::Range);
+    }
+    Some(most.max(compare_effort(request)))
 }
 
-pub(super) fn compare_effort(request: &TxnRequest) -> Effort {
-    let is_point = request.compare.iter().all(|it| it.range_end.is_empty());
+fn compare_effort(request: &TxnRequest) -> Effort {
+    let is_point = request
+        .compare
+        .iter()
+        .all(|compare| compare.range_end.is_empty());
     if is_point {
         Effort::Point
     } else {

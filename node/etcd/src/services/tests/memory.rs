@@ -83,7 +83,7 @@ async fn range_beyond_the_free_memory_is_refused_and_can_be_read_in_pages() {
 #[test]
 fn large_writes_in_flight_are_bounded_and_do_not_lock_out_small_ones() {
     let node = limited().node;
-    let alone = node.admit(20 << 20).unwrap();
+    let alone = node.admit(30 << 20).unwrap();
     assert_eq!(node.admit(1 << 20).unwrap_err(), EtcdError::TooManyRequests);
     node.admit(1 << 10).unwrap();
     drop(alone);

@@ -18,7 +18,7 @@ use tonic::{Code, Status, Streaming};
 use super::Parts;
 use super::history::{self, CatchUp};
 use crate::call::Call;
-use crate::error::AuthError;
+use crate::error::{AuthError, EtcdError};
 use crate::limits::WATCH_FRAGMENT_BYTES;
 use crate::pb::etcdserverpb::watch_request::RequestUnion;
 use crate::pb::etcdserverpb::{WatchCreateRequest, WatchRequest};
@@ -95,7 +95,12 @@ impl Responses {
                 biased;
                 status = &mut self.end => return Err(status),
                 read = self.catch_up.finish() => read?,
-                _ = self.ticker.tick() => self.stream.tick(),
+                _ = self.ticker.tick() => {
+                    if self.parts.view.memory().must_close_watch_stream() {
+                        return Err(EtcdError::TooManyRequests.into());
+                    }
+                    self.stream.tick();
+                }
                 Some(request) = async { Some(inbound?.message().await) } => match request {
                     Ok(Some(request)) => self.handle_request(request),
                     // Half-closed: the client sends no more requests but still receives.

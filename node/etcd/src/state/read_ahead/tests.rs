@@ -2,6 +2,7 @@ use proptest::prelude::*;
 use standby_store::engine::{Batch, MemoryEngine};
 
 use super::*;
+use crate::state::core::fetch;
 
 /// Each revision has six records.
 fn rev(number: u32) -> Rev {

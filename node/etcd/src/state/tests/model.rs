@@ -345,9 +345,6 @@ fn response(map: &Map, request: &RangeRequest, newest: i64) -> RangeResponse {
     if request.keys_only {
         for kv in &mut kvs {
             kv.value = Bytes::new();
-            if request.sort_target() != SortTarget::Value {
-                kv.lease = 0;
-            }
         }
     }
     RangeResponse {

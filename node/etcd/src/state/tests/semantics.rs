@@ -213,7 +213,7 @@ fn range_limits_counts_filters_and_sorts_as_etcd_does() {
 }
 
 #[test]
-fn keys_only_strips_values() {
+fn keys_only_strips_values_and_keeps_leases() {
     let mut m = Machine::new();
     m.grant(7).unwrap();
     m.put(PutRequest {
@@ -233,10 +233,17 @@ fn keys_only_strips_values() {
         (kv.value, kv.version, kv.mod_revision),
         (Bytes::new(), 1, 2)
     );
-    assert_eq!(
-        kv.lease, 0,
-        "etcd serves this from its index, which has no leases"
-    );
+    assert_eq!(kv.lease, 7);
+    m.put(put("a", "2")).unwrap();
+    for (revision, lease) in [(2, 7), (3, 0)] {
+        let request = RangeRequest {
+            keys_only: true,
+            revision,
+            ..range("a", "")
+        };
+        let kv = m.range(&request).unwrap().kvs.remove(0);
+        assert_eq!((kv.value.len(), kv.lease), (0, lease));
+    }
 }
 
 #[test]

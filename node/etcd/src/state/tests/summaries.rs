@@ -46,7 +46,16 @@ proptest! {
         let reduced = Machine::on(Arc::new(engine));
         for revision in 1..=whole.revision() {
             let keys = RangeRequest { revision, keys_only: true, ..range("\0", "\0") };
-            prop_assert_eq!(reduced.range(&keys), whole.range(&keys));
+            // An old version is read from its record, and a summary has no `mod_revision`.
+            let is_newest = revision == whole.revision();
+            let read = |machine: &Machine| {
+                let mut kvs = machine.range(&keys)?.kvs;
+                for kv in kvs.iter_mut().filter(|_| !is_newest) {
+                    kv.mod_revision = 0;
+                }
+                Ok::<_, crate::error::EtcdError>(kvs)
+            };
+            prop_assert_eq!(read(&reduced), read(&whole));
         }
         for id in 1..3 {
             prop_assert_eq!(reduced.state.view().lease(id), whole.state.view().lease(id));

@@ -53,6 +53,14 @@ impl Database {
         }
     }
 
+    pub fn value_bytes(&self, key: &[u8]) -> Result<Option<usize>, EngineError> {
+        let segments = self.segments.as_ref();
+        match segments.and_then(|segments| segments.record_bytes(key)) {
+            Some(bytes) => Ok(Some(bytes)),
+            None => Ok(self.get(key)?.map(|value| value.len())),
+        }
+    }
+
     /// With `summarized`, a summary may replace any value. The result keeps the files alive.
     pub fn range(self, bounds: Bounds<'_>, summarized: bool) -> PairIter<'static> {
         let pairs = match &self.segments {

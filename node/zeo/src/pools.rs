@@ -5,6 +5,7 @@
 //! may hold a part of one while it waits for another.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use standby_interface::budget::Budget;
@@ -14,37 +15,55 @@ use tokio::time::{Instant, sleep_until};
 use crate::limits::{
     CONTENDED_PAUSE, LARGE_MESSAGE_BYTES, LISTING_BYTES_MAX, MESSAGE_PAUSE, UNRESERVED_BYTES,
 };
+use crate::shares::ZeoShares;
 
-/// The division of the memory for clients.
+/// The memory for clients. [`ZeoShares`] says what each part is for.
 #[derive(Debug)]
-pub(crate) struct Memory {
+pub(crate) struct Pools {
+    pub(crate) shares: ZeoShares,
     pub(crate) replies: Budget,
-    /// Whether the process has a memory limit. Without one, clients only wait.
-    pub(crate) is_limited: bool,
-    /// Requests up to [`LARGE_MESSAGE_BYTES`], which must not wait behind a larger one.
     requests: Pool,
     large_requests: Pool,
-    /// Changes and blobs that are not staged yet.
     pub(crate) drafts: Pool,
-    /// Iterators, what they read ahead, and the transactions that an undo log has found.
     pub(crate) cursors: Pool,
-    /// The indexes of the open transactions' objects.
-    pub(crate) objects: Pool,
+    objects: Pool,
 }
 
-impl Memory {
-    /// `buffer_bytes` is an eighth of the memory limit, or of what is assumed without one.
-    pub(crate) fn new(buffer_bytes: u64, is_limited: bool) -> Self {
-        let bounded = |bytes| Pool::new(if is_limited { bytes } else { u64::MAX });
+/// Why an open transaction cannot grow.
+pub(crate) enum ObjectsRefused {
+    /// Other transactions have the memory.
+    Contended,
+    /// It would not fit even if it were the only one.
+    TooMany,
+}
+
+impl Pools {
+    pub(crate) fn new(shares: ZeoShares) -> Self {
+        let bounded = |bytes| Pool::new(if shares.is_limited { bytes } else { u64::MAX });
         Self {
-            replies: Budget::new(move || buffer_bytes),
-            is_limited,
-            requests: Pool::new(buffer_bytes / 4),
-            large_requests: Pool::new(buffer_bytes / 2),
-            drafts: Pool::new(buffer_bytes / 4),
-            cursors: bounded(buffer_bytes / 8),
-            objects: bounded(buffer_bytes * 4),
+            shares,
+            replies: Budget::new(move || shares.replies),
+            requests: Pool::new(shares.requests),
+            large_requests: Pool::new(shares.large_requests),
+            drafts: Pool::new(shares.drafts),
+            cursors: bounded(shares.cursors),
+            objects: bounded(shares.objects),
         }
+    }
+
+    /// Grows `share` to cover `bytes` of a transaction's objects. A huge one counts as three quarters of
+    /// the pool, so that no second one fits beside it, and ordinary ones still do.
+    pub(crate) fn reserve_objects(
+        &self,
+        share: &mut Share,
+        bytes: usize,
+    ) -> Result<(), ObjectsRefused> {
+        if self.shares.is_limited && bytes as u64 > self.shares.objects_alone {
+            return Err(ObjectsRefused::TooMany);
+        }
+        let pool_bytes = (self.objects.units as usize).saturating_mul(UNRESERVED_BYTES);
+        let fits = self.objects.try_grow(share, bytes.min(pool_bytes / 4 * 3));
+        fits.then_some(()).ok_or(ObjectsRefused::Contended)
     }
 
     /// The pool for a request of `bytes`; `None` if it needs no reservation.
@@ -59,7 +78,11 @@ impl Memory {
     /// The approximate size of a history or undo log reply.
     pub(crate) fn listing_bytes_max(&self) -> usize {
         let share = usize::try_from(self.replies.capacity() / 2).unwrap_or(usize::MAX);
-        LISTING_BYTES_MAX.min(if self.is_limited { share } else { usize::MAX })
+        LISTING_BYTES_MAX.min(if self.shares.is_limited {
+            share
+        } else {
+            usize::MAX
+        })
     }
 }
 
@@ -68,8 +91,23 @@ impl Memory {
 pub(crate) struct Pool {
     free: Arc<Semaphore>,
     units: u32,
-    /// Each waiter holds a clone.
-    waiters: Arc<()>,
+    waiters: Arc<AtomicUsize>,
+}
+
+/// Counts as a waiter of a [`Pool`] until this is dropped.
+struct Waiter(Arc<AtomicUsize>);
+
+impl Waiter {
+    fn new(waiters: &Arc<AtomicUsize>) -> Self {
+        waiters.fetch_add(1, Ordering::Relaxed);
+        Self(Arc::clone(waiters))
+    }
+}
+
+impl Drop for Waiter {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 /// A part of a [`Pool`], returned on drop.
@@ -90,14 +128,10 @@ impl Pool {
         }
     }
 
-    /// Whether `bytes` fit while nothing else is taken.
-    pub(crate) fn can_hold(&self, bytes: usize) -> bool {
-        units(bytes) <= self.units
-    }
-
     /// Grows `share` to cover `bytes` if they fit, and returns whether it covers them.
     pub(crate) fn try_grow(&self, share: &mut Share, bytes: usize) -> bool {
-        let held = (share.0.as_ref()).map_or(0, |it| units(it.num_permits() * UNRESERVED_BYTES));
+        let permit = share.0.as_ref();
+        let held = permit.map_or(0, |permit| units(permit.num_permits() * UNRESERVED_BYTES));
         if units(bytes) <= held {
             return true;
         }
@@ -113,7 +147,8 @@ impl Pool {
 
     /// Waits for `bytes`, in order of arrival. More than the pool has takes all of it.
     pub(crate) fn take(&self, bytes: usize) -> impl Future<Output = Share> + use<> {
-        let (waiter, free) = (Arc::clone(&self.waiters), Arc::clone(&self.free));
+        let waiter = Waiter::new(&self.waiters);
+        let free = Arc::clone(&self.free);
         let cost = units(bytes).min(self.units);
         async move {
             let permit = free.acquire_many_owned(cost).await;
@@ -128,7 +163,7 @@ impl Pool {
         while pause < MESSAGE_PAUSE {
             pause += CONTENDED_PAUSE;
             sleep_until(since + pause).await;
-            if Arc::strong_count(&self.waiters) > 1 {
+            if self.waiters.load(Ordering::Relaxed) > 0 {
                 return;
             }
         }

@@ -1,0 +1,63 @@
+//! The JSON encoding of a [listing](crate::listing).
+
+use std::sync::Arc;
+
+use http::HeaderMap;
+use prost_reflect::MessageDescriptor;
+
+use super::encode;
+use crate::error::EtcdError;
+use crate::listing::{Encoding, ListingBody};
+
+/// How an outline's stand-in for the keys of a range appears in JSON, and its part before them. An
+/// outline has no text of a client, so nothing else can look like this.
+const STAND_IN: &[u8] = br#""kvs":[{}"#;
+const LIST_START: &[u8] = br#""kvs":["#;
+
+/// Re-encodes `body`, given its `outline` in JSON and the descriptor of a `KeyValue`.
+pub(super) fn to_json(body: ListingBody, outline: &[u8], record: MessageDescriptor) -> ListingBody {
+    let (mut joints, mut rest) = (Vec::new(), outline);
+    for section in body.listing.sections() {
+        let mut candidates = rest.windows(STAND_IN.len());
+        let found = candidates.position(|text| section.keys > 0 && text == STAND_IN);
+        // The whole of a section without keys is part of a later joint.
+        joints.push(found.map_or_else(Vec::new, |start| {
+            let joint = [&rest[..start], LIST_START].concat();
+            rest = &rest[start + STAND_IN.len()..];
+            joint
+        }));
+    }
+    joints.push(rest.to_vec());
+    ListingBody {
+        encoding: Arc::new(Json { joints, record }),
+        ..body
+    }
+}
+
+struct Json {
+    joints: Vec<Vec<u8>>,
+    record: MessageDescriptor,
+}
+
+impl Encoding for Json {
+    fn joint(&self, section: usize) -> &[u8] {
+        &self.joints[section]
+    }
+
+    fn write_record(
+        &self,
+        record: &[u8],
+        is_first: bool,
+        out: &mut Vec<u8>,
+    ) -> Result<(), EtcdError> {
+        let separator = if is_first { "" } else { "," };
+        let json = encode::to_json(&self.record, record, (separator, ""));
+        let json = json.map_err(|status| EtcdError::Storage(status.message().to_owned()))?;
+        out.extend_from_slice(&json);
+        Ok(())
+    }
+
+    fn trailers(&self) -> Option<HeaderMap> {
+        None
+    }
+}

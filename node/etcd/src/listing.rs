@@ -1,0 +1,157 @@
+//! Writes a large range response as its client reads it.
+//!
+//! The KV service measures a [`Listing`], and answers with an outline: the response with one empty
+//! `KeyValue` in place of each range's keys. The listing travels with it as the extension
+//! [`ListingBody`], past the gRPC encoder and any conversion. The connection then sends that body
+//! instead of the outline.
+//!
+//! The body is encoded in windows. Each is read in a turn of its own, once the client has taken the
+//! one before, so a reader holds one window however large or slow its response is.
+
+mod grpc;
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::stream;
+use http::HeaderMap;
+use http_body_util::StreamBody;
+use hyper::body::Frame;
+use tokio_util::task::AbortOnDropHandle;
+use tonic::Status;
+use tonic::body::Body;
+
+use crate::blocking::run_blocking;
+use crate::call::{Call, Pieces, Reload};
+use crate::error::EtcdError;
+use crate::limits::{LISTING_BATCHES_PER_TURN, LISTING_WINDOW_BYTES};
+use crate::state::{Cursor, Listing};
+
+pub(crate) use grpc::{range_response, txn_response};
+
+/// The memory that a window needs while it is read. A larger last record is charged afterwards.
+const WINDOW_RESERVATION_BYTES: u64 = 2 * LISTING_WINDOW_BYTES as u64;
+
+/// How a listing is written.
+pub(crate) trait Encoding: Send + Sync {
+    /// The bytes between the records of the section before `section` and those of `section`. With
+    /// the number of sections, it is the end of the response.
+    fn joint(&self, section: usize) -> &[u8];
+
+    /// Appends a record, which is an encoded `KeyValue`.
+    fn write_record(
+        &self,
+        record: &[u8],
+        is_first: bool,
+        out: &mut Vec<u8>,
+    ) -> Result<(), EtcdError>;
+
+    /// The trailers of a complete response.
+    fn trailers(&self) -> Option<HeaderMap>;
+}
+
+/// A measured listing and its encoding. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct ListingBody {
+    pub listing: Arc<Listing>,
+    pub encoding: Arc<dyn Encoding>,
+}
+
+/// Measures `listing`, in as many turns of `call` as it takes.
+pub(crate) async fn measure(call: &Call, listing: &mut Listing) -> Result<(), EtcdError> {
+    while !listing.is_measured() {
+        let _turn = call.turn(0).await?;
+        run_blocking(|| measure_in_turn(listing))?;
+    }
+    Ok(())
+}
+
+/// Measures as much of `listing` as one turn allows.
+pub(crate) fn measure_in_turn(listing: &mut Listing) -> Result<(), EtcdError> {
+    (0..LISTING_BATCHES_PER_TURN).try_for_each(|_| listing.measure_batch())
+}
+
+impl ListingBody {
+    /// The response body for `call`.
+    pub(crate) fn into_body(self, call: Call) -> Body {
+        let trailers = self.encoding.trailers().map(Frame::trailers);
+        let windows = stream::try_unfold(Cursor::default(), move |cursor| {
+            let (body, call) = (self.clone(), call.clone());
+            async move {
+                if body.is_finished(&cursor) {
+                    return Ok(None);
+                }
+                // In a task of its own, a turn never waits for the client to poll the body.
+                let task = AbortOnDropHandle::new(tokio::spawn(body.send_window(call, cursor)));
+                let sent = task.await.unwrap_or(Err(EtcdError::Stopped));
+                // The empty frame hands control back to the connection, which sends the window.
+                Ok(Some((
+                    Frame::data(Bytes::new()),
+                    sent.map_err(|error| reset(&error))?,
+                )))
+            }
+        });
+        let frames =
+            futures::StreamExt::chain(windows, stream::iter(trailers.map(Ok::<_, Status>)));
+        Body::new(StreamBody::new(frames))
+    }
+
+    fn is_finished(&self, cursor: &Cursor) -> bool {
+        cursor.section == self.listing.sections().len()
+    }
+
+    /// Sends the window at `start`, and returns where the next one begins.
+    async fn send_window(self, call: Call, start: Cursor) -> Result<Cursor, EtcdError> {
+        let (_turn, memory) = call.turn(WINDOW_RESERVATION_BYTES).await?;
+        let mut end = start.clone();
+        let window = run_blocking(|| self.read_window(&mut end))?;
+        if !window.is_empty() {
+            let reload = Reload {
+                bytes: 2 * window.len() as u64,
+                read: Arc::new(move || self.read_window(&mut start.clone()).ok().map(Pieces::from)),
+            };
+            call.send_reserved(window.into(), memory, reload);
+        }
+        Ok(end)
+    }
+
+    /// Encodes one window, and advances `cursor` past it. It is empty if filters left out every key
+    /// that was visited.
+    fn read_window(&self, cursor: &mut Cursor) -> Result<Bytes, EtcdError> {
+        let mut window = Vec::new();
+        for _ in 0..LISTING_BATCHES_PER_TURN {
+            if cursor.is_at_section_start() {
+                window.extend_from_slice(self.encoding.joint(cursor.section));
+            }
+            let mut is_first = cursor.keys == 0;
+            self.listing.read_batch(cursor, |record| {
+                self.encoding.write_record(record, is_first, &mut window)?;
+                is_first = false;
+                Ok(if window.len() < LISTING_WINDOW_BYTES {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                })
+            })?;
+            if self.is_finished(cursor) {
+                window.extend_from_slice(self.encoding.joint(cursor.section));
+            }
+            if self.is_finished(cursor) || window.len() >= LISTING_WINDOW_BYTES {
+                break;
+            }
+        }
+        // The budget counts the length, and not the capacity.
+        window.shrink_to_fit();
+        Ok(window.into())
+    }
+}
+
+/// The error that ends a response in the middle of its message, where no status can be sent. It
+/// resets only this stream, with the code that gRPC clients take as `Unavailable` and retry.
+fn reset(error: &EtcdError) -> Status {
+    tracing::warn!(%error, "cannot finish a listing; its client must retry");
+    let mut status = Status::unavailable(error.to_string());
+    status.set_source(Arc::new(h2::Error::from(h2::Reason::REFUSED_STREAM)));
+    status
+}

@@ -1,0 +1,158 @@
+//! The gRPC encoding of a listing. It is the same, byte for byte, as that of the whole message.
+
+use std::sync::Arc;
+
+use bytes::BufMut as _;
+use http::{HeaderMap, HeaderValue};
+use prost::Message;
+use prost::encoding::{WireType, encode_key, encode_varint};
+use tonic::{Response, Status};
+
+use super::{Encoding, ListingBody};
+use crate::error::EtcdError;
+use crate::limits::LISTING_BYTES_MAX;
+use crate::pb::etcdserverpb::{
+    RangeResponse, ResponseHeader, ResponseOp, TxnResponse, response_op,
+};
+use crate::pb::mvccpb::KeyValue;
+use crate::state::{Listing, Section};
+
+/// The field numbers of `RangeResponse.kvs`, `TxnResponse.responses` and `ResponseOp.response_range`.
+const KVS_FIELD: u32 = 2;
+const RESPONSES_FIELD: u32 = 3;
+const RESPONSE_RANGE_FIELD: u32 = 1;
+
+/// The response to a range whose `listing` is measured.
+pub(crate) fn range_response(
+    listing: Listing,
+    header: ResponseHeader,
+) -> Result<Response<RangeResponse>, EtcdError> {
+    let section = &listing.sections()[0];
+    let fields = RangeFields::of(section, header);
+    let joints = vec![fields.before_kvs, fields.after_kvs];
+    respond(outline(section, header), listing, joints)
+}
+
+/// The response to a transaction whose `listing` is measured.
+pub(crate) fn txn_response(
+    listing: Listing,
+    header: ResponseHeader,
+    succeeded: bool,
+) -> Result<Response<TxnResponse>, EtcdError> {
+    let mut response = TxnResponse {
+        header: Some(header),
+        succeeded,
+        responses: Vec::new(),
+    };
+    let range_header = ResponseHeader {
+        revision: header.revision,
+        ..ResponseHeader::default()
+    };
+    let (mut joints, mut joint) = (Vec::new(), response.encode_to_vec());
+    for section in listing.sections() {
+        let fields = RangeFields::of(section, range_header);
+        let range_bytes = fields.before_kvs.len() + section.kvs_bytes + fields.after_kvs.len();
+        let mut operation = Vec::new();
+        begin_field(RESPONSE_RANGE_FIELD, range_bytes, &mut operation);
+        begin_field(RESPONSES_FIELD, operation.len() + range_bytes, &mut joint);
+        joint.extend(operation);
+        joint.extend(fields.before_kvs);
+        joints.push(std::mem::replace(&mut joint, fields.after_kvs));
+        let range = response_op::Response::ResponseRange(outline(section, range_header));
+        response.responses.push(ResponseOp {
+            response: Some(range),
+        });
+    }
+    joints.push(joint);
+    respond(response, listing, joints)
+}
+
+/// The encoded fields of a `RangeResponse` other than `kvs`.
+struct RangeFields {
+    before_kvs: Vec<u8>,
+    after_kvs: Vec<u8>,
+}
+
+impl RangeFields {
+    fn of(section: &Section, header: ResponseHeader) -> Self {
+        let before = RangeResponse {
+            header: Some(header),
+            ..RangeResponse::default()
+        };
+        let after = RangeResponse {
+            more: section.more,
+            count: section.count,
+            ..RangeResponse::default()
+        };
+        Self {
+            before_kvs: before.encode_to_vec(),
+            after_kvs: after.encode_to_vec(),
+        }
+    }
+}
+
+fn outline(section: &Section, header: ResponseHeader) -> RangeResponse {
+    RangeResponse {
+        header: Some(header),
+        kvs: vec![KeyValue::default(); section.keys.min(1)],
+        more: section.more,
+        count: section.count,
+    }
+}
+
+/// Attaches the listing to its outline. Without any key, the outline is the whole response.
+fn respond<M>(
+    outline: M,
+    listing: Listing,
+    mut joints: Vec<Vec<u8>>,
+) -> Result<Response<M>, EtcdError> {
+    let mut response = Response::new(outline);
+    let kvs_bytes: usize = listing
+        .sections()
+        .iter()
+        .map(|section| section.kvs_bytes)
+        .sum();
+    if kvs_bytes == 0 {
+        return Ok(response);
+    }
+    let message_bytes = kvs_bytes + joints.iter().map(Vec::len).sum::<usize>();
+    let length = u32::try_from(message_bytes)
+        .ok()
+        .filter(|_| message_bytes <= LISTING_BYTES_MAX);
+    // A client that accepts gzip also accepts a message that is marked as uncompressed.
+    let mut prefix = vec![0];
+    prefix.put_u32(length.ok_or(EtcdError::ListingTooLarge)?);
+    joints[0].splice(..0, prefix);
+    response.extensions_mut().insert(ListingBody {
+        listing: Arc::new(listing),
+        encoding: Arc::new(Grpc { joints }),
+    });
+    Ok(response)
+}
+
+/// Appends the tag and the length of a nested message.
+fn begin_field(number: u32, bytes: usize, out: &mut Vec<u8>) {
+    encode_key(number, WireType::LengthDelimited, out);
+    encode_varint(bytes as u64, out);
+}
+
+struct Grpc {
+    joints: Vec<Vec<u8>>,
+}
+
+impl Encoding for Grpc {
+    fn joint(&self, section: usize) -> &[u8] {
+        &self.joints[section]
+    }
+
+    fn write_record(&self, record: &[u8], _: bool, out: &mut Vec<u8>) -> Result<(), EtcdError> {
+        begin_field(KVS_FIELD, record.len(), out);
+        out.extend_from_slice(record);
+        Ok(())
+    }
+
+    fn trailers(&self) -> Option<HeaderMap> {
+        let ok = (Status::GRPC_STATUS, HeaderValue::from_static("0"));
+        Some(HeaderMap::from_iter([ok]))
+    }
+}

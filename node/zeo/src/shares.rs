@@ -1,0 +1,80 @@
+//! The table of everything that a memory limit is divided into.
+//!
+//! The shares are upper bounds. With replication's they stay below the limit, except for what the
+//! tests state.
+
+use standby_interface::limits::MEMORY_MIN_BYTES;
+use standby_store::limits::ENGINE_MEMTABLE_BYTES;
+
+/// The memory limit that is assumed if neither a flag nor a cgroup sets one.
+const DEFAULT_LIMIT_BYTES: u64 = 2 << 30;
+/// The bounds of a socket's receive buffer. A smaller one would slow down an upload between zones.
+const RECEIVE_BUFFER_BYTES_MIN: u64 = 32 << 10;
+const RECEIVE_BUFFER_BYTES_MAX: u64 = 192 << 10;
+
+/// The shares of one limit, in bytes. Connections and replication have theirs in common with etcd.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ZeoShares {
+    /// Whether the process has a limit. Without one, clients wait but are never refused.
+    pub is_limited: bool,
+    /// The limit, or what is assumed without one.
+    pub limit: u64,
+    /// The caches of the object store.
+    pub store_cache: u64,
+    /// The block cache of its index.
+    pub index_cache: u64,
+    /// One memtable of that index.
+    pub memtable: u64,
+    /// Replies in flight, and merges of `BTrees`.
+    pub replies: u64,
+    /// Requests up to 1 MiB, which must not wait behind a larger one.
+    pub requests: u64,
+    /// Larger requests.
+    pub large_requests: u64,
+    /// Changes and blobs that are not in the log yet.
+    pub drafts: u64,
+    /// Iterators, what they read ahead, and the transactions that an undo log has found.
+    pub cursors: u64,
+    /// The objects of all open transactions.
+    pub objects: u64,
+    /// The objects of one transaction, which counts as at most three quarters of that share.
+    pub objects_alone: u64,
+    /// Commits that clients have not taken.
+    pub invalidations: u64,
+    /// The receive buffer of each socket. Linux doubles it, and cgroup v2 counts it.
+    pub receive_buffer: u64,
+}
+
+impl ZeoShares {
+    /// Divides the process's memory `limit`.
+    #[must_use]
+    pub fn of(limit: Option<u64>) -> Self {
+        let assumed = limit.unwrap_or(DEFAULT_LIMIT_BYTES).max(MEMORY_MIN_BYTES);
+        Self::divide(assumed, limit.is_some())
+    }
+
+    /// Divides exactly `limit`, however small it is.
+    #[must_use]
+    pub fn divide(limit: u64, is_limited: bool) -> Self {
+        Self {
+            is_limited,
+            limit,
+            store_cache: limit / 5,
+            index_cache: limit / 10,
+            memtable: (limit / 64).min(ENGINE_MEMTABLE_BYTES),
+            replies: limit / 8,
+            requests: limit / 32,
+            large_requests: limit / 16,
+            drafts: limit / 32,
+            cursors: limit / 64,
+            objects: limit / 4,
+            objects_alone: limit / 2,
+            invalidations: limit / 16,
+            receive_buffer: (limit / 4096)
+                .clamp(RECEIVE_BUFFER_BYTES_MIN, RECEIVE_BUFFER_BYTES_MAX),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
