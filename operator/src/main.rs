@@ -53,6 +53,11 @@ fn main() -> anyhow::Result<()> {
     nodes::containment::abort_on_other_panics();
     flags.lease_times().check()?;
     raise_file_limit();
+    // With huge pages at `always`, each of the allocator's arenas would take 4 MiB.
+    #[cfg(target_os = "linux")]
+    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+        tracing::warn!(%error, "cannot disable transparent huge pages");
+    }
     rustls::crypto::ring::default_provider()
         .install_default()
         .map_err(|_| anyhow::anyhow!("another TLS provider is already installed"))?;
@@ -97,7 +102,7 @@ fn init_logging(flags: &Flags) -> anyhow::Result<()> {
         .with_context(|| format!("--log must be a filter such as info, was {:?}", flags.log))?;
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(std::io::stderr);
+        .with_writer(|| standby_stderr::Stderr);
     match flags.log_format {
         LogFormat::Json => {
             lines

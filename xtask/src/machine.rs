@@ -53,13 +53,17 @@ const BROWSER_PACKAGES: &[(&str, &str)] = &[
     ("chromedriver", "chromium-driver"),
 ];
 
-/// Files needed to run the Java and Node.js examples of the manual, each with its Debian package.
-const CLIENT_PACKAGES: &[(&str, &str)] = &[
+/// Files that only the full tier needs, each with its Debian package: for the examples of the manual
+/// in Java and Node.js, and for a virtual machine.
+const FULL_TIER_PACKAGES: &[(&str, &str)] = &[
     ("javac", "default-jdk-headless"),
     ("mvn", "maven"),
     ("node", "nodejs"),
     ("npm", "npm"),
     ("pg_ctlcluster", "postgresql"),
+    ("busybox", "busybox-static"),
+    ("mkfs.ext4", "e2fsprogs"),
+    ("qemu-system-x86_64", "qemu-system-x86"),
 ];
 
 /// The oldest Go that builds Kubernetes.
@@ -106,9 +110,9 @@ pub fn prepare_browser() -> Result<()> {
     install_missing(BROWSER_PACKAGES)
 }
 
-/// Installs Java and Node.js if they are missing.
-pub fn prepare_clients() -> Result<()> {
-    install_missing(CLIENT_PACKAGES)
+/// Installs what the full tier needs, if it is missing.
+pub fn prepare_full_tier() -> Result<()> {
+    install_missing(FULL_TIER_PACKAGES)
 }
 
 /// Checks for the programs that `cargo xtask install` runs.

@@ -175,7 +175,7 @@ fn tests_without_cluster(jobs: &mut Jobs, binaries: &[TestBinary], full: bool) -
         cargo::run(cargo::command("test").args(["--workspace", "--doc", "--quiet"]))
     })?;
     if full {
-        machine::prepare_clients()?;
+        machine::prepare_full_tier()?;
         for binary in binaries {
             for test in binaries::list(binary.command().arg("--ignored"))? {
                 let name = format!("{} {test}", binary.name);

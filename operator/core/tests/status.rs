@@ -81,6 +81,29 @@ fn full_memory_is_named_with_its_limit() {
 }
 
 #[test]
+fn a_memory_limit_that_stops_a_rollout_is_named() {
+    let mut observation = observed(Some(healthy_view()));
+    let desired = &mut observation.cluster.desired;
+    desired.last_healthy = Some(std::mem::replace(&mut desired.built_from, "small".into()));
+    desired.memory_limit_bytes = Some(128 << 20);
+    let mut predicted = observation.clone();
+    predicted.report_of(3).storage.memory_needed_bytes = 140 << 20;
+    let mut found_by_trial = observation;
+    found_by_trial.pod_of(3).built_from = Some("small".into());
+    found_by_trial.report_of(3).quota_reached = true;
+    found_by_trial.report_of(3).memory_full = Some(128 << 20);
+    for observation in [predicted, found_by_trial] {
+        let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
+        assert_eq!(conditions(&status)[4], "Stalled=True MemoryFull");
+        let message = &status.conditions[4].message;
+        assert!(
+            message.contains("128 MiB: raise resources.limits.memory"),
+            "{message}"
+        );
+    }
+}
+
+#[test]
 fn complete_copies_on_one_host_are_ready_but_not_safe() {
     let mut observation = observed(Some(healthy_view()));
     observation.pod_of(3).host = Some("host-1".into());

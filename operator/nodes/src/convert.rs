@@ -124,6 +124,8 @@ fn take_storage(report: &mut v1::Report) -> StorageReport {
         quota_used_percent: report.quota_used_percent,
         data_bytes: report.data_bytes,
         blob_bytes: report.blob_bytes,
+        memory_needed_bytes: report.memory_needed_bytes,
+        memory_limit_bytes: Some(report.memory_limit_bytes).filter(|bytes| *bytes > 0),
         importing: zeo.importing,
         mirroring: report.mirroring,
         awaits_conversion: report.awaits_conversion,

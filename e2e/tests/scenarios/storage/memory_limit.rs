@@ -41,6 +41,16 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         .await?;
     expect_restarts(&db, 0).await?;
 
+    // A lower limit is refused before any pod is deleted.
+    let limit = |memory: &str| serde_json::json!({"resources": {"limits": {"memory": memory}}});
+    let replica = db.replica().await?;
+    db.patch_spec(&limit("128Mi")).await?;
+    db.wait_for_condition("Stalled", ConditionReason::MemoryFull)
+        .await?;
+    db.patch_spec(&limit("256Mi")).await?;
+    let is_kept = db.pod(&replica.name_any()).await?.uid() == replica.uid();
+    ensure(is_kept, || "the replica's pod was replaced".to_owned())?;
+
     let (primary, epoch) = (db.primary().await?, db.status().await?.epoch);
     faults::kill_container(&env.cluster, &primary, NODE_CONTAINER)?;
     db.wait_for_failover_after(epoch.unwrap_or(0)).await?;

@@ -129,6 +129,8 @@ pub struct DesiredResources {
     pub last_healthy: Option<String>,
     /// The first pod of the current spec failed, and got the last healthy spec back.
     pub rolled_back: bool,
+    /// The memory limit of a node, if the spec sets one.
+    pub memory_limit_bytes: Option<u64>,
     /// The requested volume size.
     pub storage_bytes: u64,
     /// The size up to which volumes grow as they fill, if they do.
@@ -150,6 +152,9 @@ impl DesiredResources {
         self.built_from = pod::built_from(cluster);
         self.last_healthy = cluster.history.last_healthy.as_deref().map(pod::built_from);
         self.rolled_back = cluster.history.rolled_back;
+        let limits = cluster.resources.limits.as_ref();
+        self.memory_limit_bytes =
+            limits.and_then(|limits| crate::spec::quantity::whole(limits.get("memory")?));
     }
 }
 

@@ -223,6 +223,11 @@ pub struct StorageReport {
     pub data_bytes: u64,
     /// The disk space of ZEO's blobs, if the node has measured it.
     pub blob_bytes: Option<u64>,
+    /// The smallest memory limit at which the node would accept writes. Zero if any would do, or if the
+    /// node does not report it.
+    pub memory_needed_bytes: u64,
+    /// The node's memory limit, if it has one.
+    pub memory_limit_bytes: Option<u64>,
     /// `None` if the node's build cannot scrub.
     pub scrub: Option<ScrubReport>,
 }
@@ -256,8 +261,11 @@ impl NodeReport {
             Some(format!("the disk of {name} is full"))
         } else if !self.quota_reached || other.quota_reached || other.disk_full {
             None
-        } else if self.memory_full.is_some() {
-            Some(format!("the keys do not fit the memory limit of {name}"))
+        } else if let Some(limit) = self.memory_full {
+            Some(format!(
+                "the keys do not fit the memory limit of {name}, which is {} MiB",
+                limit >> 20
+            ))
         } else {
             Some(format!("the database on {name} has reached its quota"))
         }

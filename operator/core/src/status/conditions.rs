@@ -19,7 +19,7 @@ use crate::health::primary::refusing_complete_nodes;
 use crate::limits;
 use crate::model::{NodeFacts, Observation, PhaseExt};
 use crate::plan::{GroupPlan, ManualAction, Plan, RolloutStep};
-use crate::rules::rollout::trial::Hold;
+use crate::rules::rollout::trial::{self, Hold};
 use crate::tracker::Impact;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -95,6 +95,8 @@ pub(super) fn conditions(
     let rolled_back = observation.cluster.desired.rolled_back;
     let rolled_back = rolled_back.then(|| (HealthReason::RolledBack, Hold::RolledBack.why()));
     let stalled = with_problem(stalled, rolled_back);
+    let memory = trial::memory_problem(observation).map(|problem| (Reason::MemoryFull, problem));
+    let stalled = with_problem(stalled, memory);
     let spec_error = spec_error.map(|error| (Reason::Invalid, error.to_owned()));
     let reconciling = reconciling(observation, plan, &stalled, &ready);
     [

@@ -194,3 +194,29 @@ fn a_volume_without_a_successor_is_reported_and_checked_again() {
         );
     }
 }
+
+#[test]
+fn no_pod_is_deleted_for_a_memory_limit_that_its_keys_do_not_fit() {
+    let deletes_a_pod = |current_limit: Option<u64>, new_limit: u64| {
+        let mut observation = healthy();
+        let desired = &mut observation.cluster.desired;
+        desired.built_from = "new".into();
+        desired.last_healthy = Some(TEMPLATE.into());
+        desired.memory_limit_bytes = Some(new_limit);
+        for serial in 1..=3 {
+            let storage = &mut observation.report_of(serial).storage;
+            storage.memory_needed_bytes = 2 * GIB;
+            storage.memory_limit_bytes = current_limit;
+        }
+        has_action(&steady_plan(&observation), |action| {
+            matches!(action, Action::DeletePod { .. })
+        })
+    };
+    assert!(!deletes_a_pod(Some(4 * GIB), GIB));
+    assert!(!deletes_a_pod(None, GIB));
+    assert!(deletes_a_pod(Some(4 * GIB), 2 * GIB));
+    assert!(
+        deletes_a_pod(Some(GIB), GIB),
+        "a full cluster can still be updated"
+    );
+}

@@ -66,6 +66,7 @@ pub(super) fn cap_amounts(report: &mut v1::Report) {
         &mut report.disk_total_bytes,
         &mut report.disk_free_bytes,
         &mut report.memory_limit_bytes,
+        &mut report.memory_needed_bytes,
         &mut report.received_bytes,
         &mut report.data_bytes,
         &mut report.committed_bytes,

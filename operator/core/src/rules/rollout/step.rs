@@ -136,7 +136,7 @@ pub(crate) fn next_step(observation: &Observation) -> RolloutStep {
     if let Some(hold) = hold.filter(|_| queue.is_empty()) {
         let on = match &hold {
             Hold::Trial { node, .. } => Some(node.as_str()),
-            Hold::RolledBack | Hold::ClusterFirst => None,
+            Hold::RolledBack | Hold::ClusterFirst | Hold::MemoryTooLow { .. } => None,
         };
         return RolloutStep::waiting(left, on, hold.why());
     }

@@ -4,6 +4,8 @@
 use super::availability::Serving;
 use crate::model::{GroupName, NodeFacts, Observation};
 
+const MEMORY_ADVICE: &str = "raise resources.limits.memory, or delete unneeded keys, then compact";
+
 /// Why a working pod does not get the current spec yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Hold {
@@ -19,6 +21,8 @@ pub(crate) enum Hold {
     RolledBack,
     /// The cluster's own nodes try their spec before a group does.
     ClusterFirst,
+    /// The spec lowers the memory limit below what the node's keys need, so no trial is necessary.
+    MemoryTooLow { limit_bytes: u64, needed_bytes: u64 },
 }
 
 impl Hold {
@@ -30,6 +34,12 @@ impl Hold {
                                  try it again with `kubectl standby restart POD`"
                 .to_owned(),
             Self::ClusterFirst => "the cluster's own nodes try the new spec first".to_owned(),
+            Self::MemoryTooLow { limit_bytes, needed_bytes } => format!(
+                "the keys need a memory limit of at least {} MiB, and the new spec has {} MiB: \
+                 {MEMORY_ADVICE}",
+                needed_bytes >> 20,
+                limit_bytes >> 20
+            ),
         }
     }
 
@@ -91,8 +101,39 @@ pub(crate) fn is_under_trial(observation: &Observation, name: &str, facts: &Node
     has_current_spec(observation, name, facts) && fallback(observation, name).is_some()
 }
 
+/// The hold of a node that would be full under the current spec, and has more memory now.
+fn memory_too_low(observation: &Observation, name: &str) -> Option<Hold> {
+    let limit_bytes = observation.cluster.desired_for(name).memory_limit_bytes?;
+    let storage = &observation.any_node(name)?.live()?.storage;
+    let is_lowered = storage
+        .memory_limit_bytes
+        .is_none_or(|now| limit_bytes < now);
+    let needed_bytes = storage.memory_needed_bytes;
+    (is_lowered && limit_bytes < needed_bytes).then_some(Hold::MemoryTooLow {
+        limit_bytes,
+        needed_bytes,
+    })
+}
+
+/// Why the memory limit of the current spec stops the rolling update, if it does.
+pub(crate) fn memory_problem(observation: &Observation) -> Option<String> {
+    let problem = observation.all_nodes().find_map(|(name, facts)| {
+        if !has_current_spec(observation, name, facts) {
+            return memory_too_low(observation, name).map(|hold| hold.why());
+        }
+        let report = facts.live().filter(|report| report.memory_full.is_some())?;
+        let shortage = report.lacks_space_unlike(observation.live_primary()?)?;
+        let is_held = !facts.never_promoted && is_under_trial(observation, name, facts);
+        is_held.then(|| format!("{shortage}: {MEMORY_ADVICE}"))
+    });
+    problem.map(|problem| format!("the rolling update has stopped, because {problem}"))
+}
+
 /// What keeps the current spec from the node `name`, if anything.
 pub(crate) fn hold(observation: &Observation, name: &str) -> Option<Hold> {
+    if let Some(hold) = memory_too_low(observation, name) {
+        return Some(hold);
+    }
     fallback(observation, name)?;
     let cluster = &observation.cluster;
     // A pod that is lost with its host says nothing about its spec.
