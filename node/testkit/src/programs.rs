@@ -31,6 +31,9 @@ pub fn etcdutl() -> &'static Path {
 }
 
 /// The directory for what tests build or download once.
+///
+/// # Panics
+/// If the environment names no home directory.
 #[must_use]
 pub fn cache_dir() -> PathBuf {
     let cache = std::env::var_os("XDG_CACHE_HOME")

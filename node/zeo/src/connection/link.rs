@@ -178,7 +178,7 @@ impl Link {
                     encoding.reply(out, &id, result);
                 }
                 Err(Stopped::Failed(Failure::Raise(exception))) => {
-                    encoding.error(out, &id, &exception)
+                    encoding.error(out, &id, &exception);
                 }
                 Err(stopped) => return Err(stopped),
             }

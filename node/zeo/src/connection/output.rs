@@ -274,18 +274,18 @@ impl Output {
         let mut window = usize::MAX;
         let mut first_build = None;
         loop {
-            let built = self.build(&build).await?;
-            let size = built.bytes.len();
+            let reply = self.build(&build).await?;
+            let size = reply.bytes.len();
             // A pack may have removed the record. The client reconnects and asks again.
-            if *first_build.get_or_insert((size, built.checksum)) != (size, built.checksum) {
+            if *first_build.get_or_insert((size, reply.checksum)) != (size, reply.checksum) {
                 let why = "a reply changed while the client was too slow to read it";
                 return Err(Failure::Closed(why.to_owned()));
             }
             let bytes = match sent {
-                0 => built.bytes,
-                _ => copy_window(built.bytes, sent, window),
+                0 => reply.bytes,
+                _ => copy_window(reply.bytes, sent, window),
             };
-            let written = self.writing.write(sink, bytes, built.memory, true).await?;
+            let written = self.writing.write(sink, bytes, reply.memory, true).await?;
             sent += written;
             if sent == size {
                 return Ok(());
@@ -315,7 +315,7 @@ impl Output {
                 })
             });
             let needed_bytes = match attempt.await {
-                Ok(Ok(built)) => return Ok(built),
+                Ok(Ok(reply)) => return Ok(reply),
                 Ok(Err(Stopped::NeedsMemory(bytes))) if had_turn => 2 * bytes,
                 Ok(Err(Stopped::NeedsMemory(bytes))) => bytes,
                 Ok(Err(Stopped::Failed(failure))) => return Err(failure),
