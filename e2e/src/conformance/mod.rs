@@ -98,9 +98,9 @@ pub async fn run(options: &Options) -> Result<Counts> {
     let progress = Progress::new();
     // The quick subset has only etcd's own tests, because the others take minutes to compile.
     let programs = programs::build_conformance(!options.quick, &progress)?;
-    let mut suites = runner::ETCD_SUITES.to_vec();
+    let mut suites = selection::ETCD_SUITES.to_vec();
     if !options.quick {
-        suites.extend(runner::USER_SUITES);
+        suites.extend(selection::USER_SUITES);
     }
     let mut tests = Selection::read()?.plan(runner::list(&programs, &suites).await?)?;
     tests.retain(|test| is_selected(test, options));

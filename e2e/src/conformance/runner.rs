@@ -10,25 +10,12 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::Options;
-use super::selection::Test;
+use super::selection::{ETCD_SUITES, Test};
 use crate::command;
 use crate::error::{Error, Result};
 use crate::limits::{COMMAND_TIMEOUT, CONFORMANCE_TEST_TIMEOUT, LOG_TAIL_LINES};
 use crate::paths::repository;
 use crate::programs::{self, Programs};
-
-/// etcd's own suites. Each suite has a test binary named `SUITE.test`.
-pub const ETCD_SUITES: [&str; 2] = ["common", "e2e"];
-/// The suites of programs that store their data in etcd.
-pub const USER_SUITES: [&str; 7] = [
-    "kube-etcd3",
-    "kube-factory",
-    "cilium-kvstore",
-    "cilium-store",
-    "cilium-allocator",
-    "cilium-doublewrite",
-    "vitess-etcd2topo",
-];
 
 /// The port on which Cilium's tests expect a running server.
 const CILIUM_PORT: &str = "4002";

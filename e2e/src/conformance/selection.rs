@@ -2,9 +2,21 @@
 
 use serde::Deserialize;
 
-use super::runner::USER_SUITES;
 use crate::error::{Error, Result};
 use crate::paths::repository;
+
+/// etcd's own suites. Each suite has a test binary named `SUITE.test`.
+pub const ETCD_SUITES: [&str; 2] = ["common", "e2e"];
+/// The suites of programs that store their data in etcd.
+pub const USER_SUITES: [&str; 7] = [
+    "kube-etcd3",
+    "kube-factory",
+    "cilium-kvstore",
+    "cilium-store",
+    "cilium-allocator",
+    "cilium-doublewrite",
+    "vitess-etcd2topo",
+];
 
 /// What to do with a test. Every exclusion has a reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
