@@ -6,7 +6,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -27,7 +27,7 @@ const MACHINE_TIMEOUT: Duration = Duration::from_mins(15);
 
 const MIB: u64 = 1 << 20;
 const ADDRESS: &str = "127.0.0.1:2000";
-const LOAD_TIME: Duration = Duration::from_secs(30);
+const LOAD_TIME: Duration = Duration::from_mins(1);
 const KEYS: u64 = 100;
 const VALUE_BYTES: usize = 400_000;
 
@@ -79,10 +79,15 @@ async fn run_machine() -> Result<()> {
         .arg(kernel_dir.join("vmlinuz"))
         .current_dir(&dir)
         .kill_on_drop(true);
-    let output = timeout(MACHINE_TIMEOUT, machine.output()).await?;
-    let output = output.context("cannot start qemu-system-x86_64")?;
-    let console = String::from_utf8_lossy(&output.stdout);
-    eprintln!("{console}{}", String::from_utf8_lossy(&output.stderr));
+    // In a file, the console's output survives a timeout.
+    let console_path = dir.path().join("console");
+    machine
+        .stdin(Stdio::null())
+        .stdout(fs::File::create(&console_path)?);
+    let ended = timeout(MACHINE_TIMEOUT, machine.status()).await;
+    let console = String::from_utf8_lossy(&fs::read(console_path)?).into_owned();
+    eprintln!("{console}");
+    ended?.context("cannot start qemu-system-x86_64")?;
     ensure!(
         console.contains("test result: ok. 1 passed"),
         "it failed in the machine"
@@ -118,8 +123,8 @@ impl LimitedNode {
         Ok(Self { process, group })
     }
 
-    /// Watches its memory for a while, and then stops it.
-    async fn observe(mut self, title: &str) -> Result<()> {
+    /// Watches its memory for a while under the load of `crowd`, which it then ends.
+    async fn observe(&mut self, title: &str, crowd: Crowd) -> Result<()> {
         let (started, mut peaks_mib) = (Instant::now(), [0; 3]);
         while started.elapsed() < LOAD_TIME {
             for (peak, name) in peaks_mib.iter_mut().zip(["anon", "anon_thp", "sock"]) {
@@ -138,16 +143,20 @@ impl LimitedNode {
             huge_pages <= 8 && sockets <= 32,
             "memory outside the budget"
         );
-        Ok(self.process.kill().await?)
+        ensure!(crowd.received() > 0, "the node has served nothing");
+        Ok(())
     }
 }
 
 async fn load_etcd() -> Result<()> {
-    let node = LimitedNode::start("etcd").await?;
+    let mut node = LimitedNode::start("etcd").await?;
     let client = Client::connect([ADDRESS], None).await?;
     let mut kv = client.kv_client().max_decoding_message_size(usize::MAX);
+    // Under emulation, generating every value would take minutes.
+    let filler = value(0, VALUE_BYTES);
+    let value_of = |key: u64| [&key.to_be_bytes()[..], &filler].concat();
     for key in 0..KEYS {
-        kv.put(format!("/data/{key:03}"), value(key, VALUE_BYTES), None)
+        kv.put(format!("/data/{key:03}"), value_of(key), None)
             .await?;
     }
     let mut crowd = Crowd::default();
@@ -161,19 +170,16 @@ async fn load_etcd() -> Result<()> {
         Pace::Greedy,
         1,
     );
-    let listed = kv
-        .get("/data/", Some(GetOptions::new().with_prefix()))
-        .await?;
+    node.observe("watchers and listings", crowd).await?;
+    let listing = kv.get("/data/", Some(GetOptions::new().with_prefix()));
+    let listed = timeout(TIMEOUT, listing).await??;
     let values = listed.kvs().iter().map(|kv| kv.value().to_vec());
-    ensure!(
-        values.eq((0..KEYS).map(|key| value(key, VALUE_BYTES))),
-        "wrong values"
-    );
-    node.observe("watchers and listings").await
+    ensure!(values.eq((0..KEYS).map(value_of)), "wrong values");
+    Ok(node.process.kill().await?)
 }
 
 async fn load_zeo() -> Result<()> {
-    let node = LimitedNode::start("zeo").await?;
+    let mut node = LimitedNode::start("zeo").await?;
     let mut crowd = Crowd::default();
     crowd.add(
         ADDRESS,
@@ -181,5 +187,6 @@ async fn load_zeo() -> Result<()> {
         Pace::Greedy,
         50,
     );
-    node.observe("uploads").await
+    node.observe("uploads", crowd).await?;
+    Ok(node.process.kill().await?)
 }
