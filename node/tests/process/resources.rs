@@ -386,6 +386,7 @@ async fn a_suspended_zeo_client_goes_on_with_its_pending_replies() {
     let load = |_| client.request("loadBefore", (oid, Tid::MAX));
     let pending: Vec<_> = (0..32).map(load).collect();
     client.flush().await.expect("sent");
+    // This is the suspension itself. It outlasts the 15 s that a client in a transaction may take.
     tokio::time::sleep(Duration::from_secs(18)).await;
     for request in pending {
         client.reply(request).await.expect("a reply");
