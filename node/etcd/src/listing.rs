@@ -119,7 +119,8 @@ impl ListingBody {
     /// Encodes one window, and advances `cursor` past it. It is empty if filters left out every key
     /// that was visited.
     fn read_window(&self, cursor: &mut Cursor) -> Result<Bytes, EtcdError> {
-        let mut window = Vec::new();
+        // The margin is for the last record, so that an ordinary one does not move the window.
+        let mut window = Vec::with_capacity(LISTING_WINDOW_BYTES + LISTING_WINDOW_BYTES / 8);
         for _ in 0..LISTING_BATCHES_PER_TURN {
             if cursor.is_at_section_start() {
                 window.extend_from_slice(self.encoding.joint(cursor.section));

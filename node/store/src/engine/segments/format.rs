@@ -22,7 +22,20 @@ pub(super) fn put_varint(out: &mut Vec<u8>, mut number: u128) {
     out.push(number.to_le_bytes()[0]);
 }
 
+#[inline]
 pub(super) fn take_varint(bytes: &mut &[u8]) -> Option<u128> {
+    // A lookup in an index decodes dozens of numbers, nearly all of one or two bytes.
+    let (number, rest) = match *bytes {
+        [only @ 0..0x80, rest @ ..] => (u16::from(*only), rest),
+        [low, high @ 0..0x80, rest @ ..] => (u16::from(low & 0x7f) | u16::from(*high) << 7, rest),
+        _ => return take_long_varint(bytes),
+    };
+    *bytes = rest;
+    Some(number.into())
+}
+
+#[cold]
+fn take_long_varint(bytes: &mut &[u8]) -> Option<u128> {
     let (mut number, mut shift) = (0, 0);
     loop {
         let byte = *bytes.split_off_first()?;

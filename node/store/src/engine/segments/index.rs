@@ -77,6 +77,7 @@ pub(super) struct Place {
 
 impl Place {
     /// Decodes the next entry. Returns `None` at the end, and if the encoding is malformed.
+    #[inline]
     fn advance(&mut self, encoded: &[u8]) -> Option<Entry> {
         let mut rest = encoded.get(self.at as usize..)?;
         let (high, low) = (take_varint(&mut rest)?, take_varint(&mut rest)?);

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 
 use super::file::SegmentFile;
 use super::format::{self, HEADER_BYTES};
@@ -29,7 +29,10 @@ pub(super) fn value(file: &Arc<SegmentFile>, entry: Entry) -> Result<Bytes, Engi
     let mut record = Vec::new();
     file.read(&mut record, entry.offset, entry.bytes())?;
     verified(file, entry, &record)?;
-    Ok(Bytes::from(record).slice(HEADER_BYTES..))
+    // Unlike a slice, this allocates no reference count.
+    let mut value = Bytes::from(record);
+    value.advance(HEADER_BYTES);
+    Ok(value)
 }
 
 /// Reads a block of a footer. Without it, the records give the same result more slowly.
