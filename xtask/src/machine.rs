@@ -123,6 +123,34 @@ pub fn prepare_install() -> Result<()> {
     install_missing(&[("skopeo", "skopeo")])
 }
 
+/// Checks that static binaries can be linked, which would otherwise fail only after all is compiled.
+pub fn check_static_linking() -> Result<()> {
+    if cfg!(target_os = "linux") {
+        install_missing(BUILD_PACKAGES)?;
+        link_static_program(&mut Command::new("cc"))?;
+    }
+    Ok(())
+}
+
+fn link_static_program(compiler: &mut Command) -> Result<()> {
+    let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
+    let source = directory.path().join("empty.c");
+    std::fs::write(&source, "int main(void) { return 0; }\n")?;
+    compiler
+        .arg("-static")
+        .arg(source)
+        .current_dir(directory.path());
+    let output = compiler.output().context("cannot start cc")?;
+    if !output.status.success() {
+        bail!(
+            "this command links static binaries, and needs the static C library: on Fedora and RHEL, \
+             install glibc-static\n{}",
+            String::from_utf8_lossy(&output.stderr).trim()
+        );
+    }
+    Ok(())
+}
+
 fn install_missing(required: &[(&str, &'static str)]) -> Result<()> {
     let packages = missing(required);
     if !packages.is_empty() {

@@ -44,7 +44,7 @@ enum Task {
     Demo(Forwarded),
     /// Build release images, and load them if the local Kubernetes is up.
     Images(Forwarded),
-    /// Run a benchmark: failover, detection, degraded, scrub, etcd, large, zeo, groups, backup, log,
+    /// Run a benchmark: failover, control-plane, detection, degraded, scrub, etcd, large, zeo, groups, backup, log,
     /// footprint or operator.
     Bench(Forwarded),
     /// Inject random faults on the local Kubernetes and check every history.
@@ -97,6 +97,20 @@ fn main() -> ExitCode {
 
 fn run(task: Task) -> Result<()> {
     use machine::Needs::{Build, Cluster};
+    let links_statically = match &task {
+        Task::Images(rest) | Task::Dist(rest) | Task::Install(rest) => {
+            let has_binaries = rest
+                .arguments
+                .iter()
+                .any(|argument| argument.starts_with("--binaries"));
+            !has_binaries && !asks_for_help(&rest.arguments)
+        }
+        Task::Plugin { .. } => true,
+        _ => false,
+    };
+    if links_statically {
+        machine::check_static_linking()?;
+    }
     match task {
         Task::Up(rest) => forward(HARNESS, "up", &rest.arguments, Cluster),
         Task::Down(rest) => forward(HARNESS, "down", &rest.arguments, Cluster),

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use http::{Request, Response, StatusCode};
 use kube::client::Body;
-use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
+use kube::config::KubeconfigError;
 use kube::{Client, Config};
 use tokio::process::Command;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::ApiClient;
+use super::{ApiClient, kubeconfig, proxy};
 use crate::cli::Global;
 use crate::error::{Error, Result};
 use crate::limits::{API_CALL_MS, RENEW_PAUSE_MS, ms};
@@ -23,11 +23,11 @@ use crate::transfer::Kubectl;
 /// Creates a client for the selected context and namespace.
 pub async fn connect(global: &Global) -> Result<ApiClient> {
     let mut global = global.clone();
-    let config = load(&mut global).await?;
+    let config = load(&mut global)?;
     let namespace = global.namespace.as_ref();
     let namespace = namespace.unwrap_or(&config.default_namespace).clone();
     let kubectl = Kubectl::new(&global);
-    let client = Client::try_from(config.clone());
+    let client = proxy::client(config.clone());
     let session = Arc::new(Mutex::new(Session {
         client: client.map_err(|error| Error::Connect(Box::new(error)))?,
         global,
@@ -43,8 +43,8 @@ pub async fn connect(global: &Global) -> Result<ApiClient> {
 }
 
 /// Reads the configuration, and sets `global.context` to the context that it came from.
-async fn load(global: &mut Global) -> Result<Config> {
-    let mut config = match from_kubeconfig(global).await {
+fn load(global: &mut Global) -> Result<Config> {
+    let mut config = match from_kubeconfig(global) {
         Ok(config) => config,
         // Fall back to the in-cluster configuration. If that fails too, the kubeconfig error is the
         // more useful one.
@@ -56,22 +56,20 @@ async fn load(global: &mut Global) -> Result<Config> {
     if let Some(user) = &global.impersonate {
         config.auth_info.impersonate = Some(user.clone());
     }
+    if config.proxy_url.is_none() {
+        let variable = |name: &str| std::env::var(name).ok();
+        config.proxy_url = proxy::from_environment(&config.cluster_url, variable);
+    }
     config.connect_timeout = Some(ms(API_CALL_MS));
     Ok(config)
 }
 
-async fn from_kubeconfig(global: &mut Global) -> std::result::Result<Config, KubeconfigError> {
-    let kubeconfig = match &global.kubeconfig {
-        Some(path) => Kubeconfig::read_from(path)?,
-        None => Kubeconfig::read()?,
-    };
-    let context = global.context.as_ref();
-    let options = KubeConfigOptions {
-        context: context.or(kubeconfig.current_context.as_ref()).cloned(),
-        ..KubeConfigOptions::default()
-    };
-    let config = Config::from_custom_kubeconfig(kubeconfig, &options).await?;
-    global.context = options.context;
+fn from_kubeconfig(global: &mut Global) -> std::result::Result<Config, KubeconfigError> {
+    let files = kubeconfig::read(global.kubeconfig.as_deref())?;
+    let context = global.context.clone().or(files.current_context.clone());
+    let context = context.ok_or(KubeconfigError::CurrentContextNotSet)?;
+    let config = kubeconfig::select(files, &context)?;
+    global.context = Some(context);
     Ok(config)
 }
 
@@ -96,12 +94,12 @@ impl Session {
             let refresh = command.stdin(Stdio::null()).kill_on_drop(true).output();
             let _ = timeout(ms(API_CALL_MS), refresh).await;
         }
-        let config = load(&mut self.global.clone()).await.ok()?;
+        let config = load(&mut self.global.clone()).ok()?;
         if config.cluster_url != self.config.cluster_url {
             return None;
         }
         // This runs the exec plugin.
-        let build = tokio::task::spawn_blocking(|| Client::try_from(config).ok());
+        let build = tokio::task::spawn_blocking(|| proxy::client(config).ok());
         build.await.ok()?
     }
 }

@@ -3,6 +3,8 @@
 
 pub mod apply;
 pub mod connect;
+mod kubeconfig;
+mod proxy;
 pub mod report;
 pub mod watch;
 

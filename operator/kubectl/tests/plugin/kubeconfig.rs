@@ -1,5 +1,7 @@
 //! Runs the plugin's binary while its kubeconfig changes and its credentials expire.
 
+mod proxies;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
