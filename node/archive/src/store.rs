@@ -2,6 +2,7 @@
 
 mod clients;
 mod directory;
+mod identity;
 mod limits;
 mod listing;
 mod options;
@@ -63,6 +64,8 @@ pub struct Store {
     root: Option<PathBuf>,
     url: Arc<str>,
     secrets: Arc<Secrets>,
+    /// Where the credentials come from, if that is up to the platform.
+    identity: Option<&'static str>,
 }
 
 impl fmt::Display for Store {
@@ -94,6 +97,7 @@ impl Store {
             root,
             url: options.url.as_deref().unwrap_or_default().into(),
             secrets: Arc::new(secrets),
+            identity: identity::source(options, &|name| std::env::var_os(name).is_some()),
         })
     }
 
@@ -128,7 +132,11 @@ impl Store {
         } else {
             (STORE_UNREACHABLE, "the request failed")
         };
-        let doing = format!("cannot {doing} {}/{name}, because {what}", self.url);
+        let identity = self
+            .identity
+            .map(|source| format!(" (credentials: {source})"));
+        let (url, identity) = (&self.url, identity.unwrap_or_default());
+        let doing = format!("cannot {doing} {url}/{name}, because {what}{identity}");
         Error::caused_by(reason, doing, error)
     }
 
@@ -156,6 +164,9 @@ impl Store {
         let failed = |error| self.error("read", name, &error);
         let found = match self.call(self.client.get(&self.path(name)?)).await {
             Err(object_store::Error::NotFound { .. }) => return Ok(None),
+            Err(object_store::Error::PermissionDenied { .. }) if self.is_unlisted(name).await => {
+                return Ok(None);
+            }
             found => found.map_err(failed)?,
         };
         if found.meta.size > max_bytes as u64 {
@@ -163,6 +174,14 @@ impl Store {
             return Err(Error::damaged(name, what));
         }
         self.call(found.bytes()).await.map(Some).map_err(failed)
+    }
+
+    /// Whether a listing shows that `name` does not exist. With rights only under a prefix, Ceph
+    /// answers the read of a missing object with 403.
+    async fn is_unlisted(&self, name: &str) -> bool {
+        let (directory, file) = name.rsplit_once('/').unwrap_or(("", name));
+        let listed = self.list_dir(directory).await;
+        listed.is_ok_and(|(objects, _)| objects.iter().all(|object| object.name != file))
     }
 
     /// Copies an object of any size to `out`.

@@ -206,3 +206,20 @@ fn an_invalid_setting_is_named() {
     let missing = open(options(&format!("{}/x", empty.path().display())), &[]);
     assert_eq!(missing.err().unwrap().reason, BUCKET_NOT_FOUND);
 }
+
+#[test]
+fn a_missing_workload_identity_is_named() {
+    let source = |workload_identity, variable: &str| {
+        let options = StoreOptions {
+            workload_identity,
+            ..options("s3://bucket/db")
+        };
+        identity::source(&options, &|name| name == variable)
+    };
+    assert_eq!(source(false, ""), None);
+    assert!(source(true, "").unwrap().starts_with("the host's own role"));
+    assert_eq!(
+        source(true, "AWS_CONTAINER_CREDENTIALS_FULL_URI"),
+        Some("EKS Pod Identity")
+    );
+}

@@ -34,6 +34,10 @@ pub struct Contents {
     pub deleted: BTreeSet<String>,
     /// Loses the response to the first upload of each key, and refuses further ones.
     pub is_locked: bool,
+    /// Answers the read of a missing object with 403, as Ceph does for rights under a prefix.
+    pub hides_missing: bool,
+    /// Answers every read of an object with 403.
+    pub denies_reads: bool,
     /// The keys of the refused uploads.
     pub refused: BTreeSet<String>,
     /// The number of coming requests that are throttled.
@@ -152,6 +156,9 @@ impl Contents {
     }
 
     fn get(&self, key: &str) -> Response {
+        if self.denies_reads || (self.hides_missing && !self.objects.contains_key(key)) {
+            return (StatusCode::FORBIDDEN, "AccessDenied").into_response();
+        }
         let Some((body, time)) = self.objects.get(key) else {
             return (StatusCode::NOT_FOUND, "NoSuchKey").into_response();
         };

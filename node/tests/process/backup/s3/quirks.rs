@@ -7,7 +7,7 @@ use etcd_client::Client;
 use rcgen::{BasicConstraints, Certificate, CertificateParams, IsCa, KeyPair, date_time_ymd};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls_pki_types::PrivateKeyDer;
-use standby_control::archive::{ARCHIVE_NOT_FOUND, STORE_UNREACHABLE, VERIFIED};
+use standby_control::archive::{ACCESS_DENIED, ARCHIVE_NOT_FOUND, STORE_UNREACHABLE, VERIFIED};
 use standby_testkit::s3::BUCKET;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
@@ -32,6 +32,24 @@ async fn a_virtual_hosted_bucket_is_archived_and_restored_through_throttling() {
     assert_holds::<Client>(&bucket.restore::<Client>(&[], 1).await, 0, 5).await;
     let host = format!("{BUCKET}.localhost:{}", mock.port);
     assert_eq!(mock.contents.lock().hosts, [host].into());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_denied_read_counts_as_a_missing_object_only_if_the_listing_lacks_it() {
+    let mock = Mock::start().await;
+    mock.contents.lock().hides_missing = true;
+    let bucket = mock.bucket("s3");
+    let (cluster, archiver, mut writer) = archived::<Client>(&bucket, 1, &[]).await;
+    create_all(&mut writer, 0..5).await;
+    archiver.catch_up(&cluster).await.expect("archived");
+    drop(archiver);
+    assert_holds::<Client>(&bucket.restore::<Client>(&[], 1).await, 0, 5).await;
+
+    mock.contents.lock().denies_reads = true;
+    let denied = bucket
+        .run::<Client>("restore", &["--name=db-1", "--cluster-id=new"])
+        .await;
+    denied.assert(ACCESS_DENIED, "cannot read");
 }
 
 /// Odd keys in each directory above `key`, and keys that resemble it.

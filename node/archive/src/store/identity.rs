@@ -1,0 +1,25 @@
+//! Names where workload identity takes its credentials from, for error messages. Without the
+//! variables that a platform injects, the client library silently uses the host's own identity.
+
+use super::StoreOptions;
+
+/// `None` with static credentials. `is_set` tells whether an environment variable exists.
+pub(super) fn source(
+    options: &StoreOptions,
+    is_set: &dyn Fn(&str) -> bool,
+) -> Option<&'static str> {
+    let url = options
+        .url
+        .as_deref()
+        .filter(|_| options.workload_identity)?;
+    Some(match url.split_once("://")?.0 {
+        "s3" if is_set("AWS_ACCESS_KEY_ID") => "the keys in the environment",
+        "s3" if is_set("AWS_WEB_IDENTITY_TOKEN_FILE") => "the service account's IAM role",
+        "s3" if is_set("AWS_CONTAINER_CREDENTIALS_FULL_URI") => "EKS Pod Identity",
+        "s3" => "the host's own role, because the pod was created without an identity",
+        "az" if is_set("AZURE_FEDERATED_TOKEN_FILE") => "Microsoft Entra Workload ID",
+        "az" => "the host's managed identity, because the pod was created without one of its own",
+        "gs" => "Google's application default credentials",
+        _ => return None,
+    })
+}
