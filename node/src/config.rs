@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, ValueEnum};
-use standby_control::{FEED_PORT, PROBE_PORT};
+use standby_control::{FEED_PORT, PROBE_PORT, SERVICE_DELAY_MAX_MS};
 use standby_interface::limits::MEMORY_MIN_BYTES;
 use standby_interface::units::parse_size;
 use standby_interface::{InterfaceOptions, LEVEL_MAX, ListenAddress, cgroup_memory_limit};
@@ -140,6 +140,13 @@ pub struct Config {
     /// How the primary confirms that it is still primary for a linearizable read.
     #[arg(long, env = "STANDBY_READS", value_enum, default_value_t = Reads::Leased)]
     pub reads: Reads,
+
+    /// How much longer than a second a change to a Service may take to reach every host; at most
+    /// 15000. A former primary forwards requests, and a terminating node keeps serving, that much
+    /// longer.
+    #[arg(long, env = "STANDBY_SERVICE_DELAY_MS", value_name = "MS", default_value_t = 0,
+          value_parser = clap::value_parser!(u64).range(..=SERVICE_DELAY_MAX_MS))]
+    pub service_delay_ms: u64,
 
     /// Bytes of commit log to retain for returning nodes, in addition to unapplied entries. A node
     /// that is further behind resyncs from a snapshot. At least 1 MiB; the log is released in whole

@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-pub use self::role_stream::RoleStreams;
+pub use self::role_stream::{ReportSources, RoleStreams};
 use crate::limits::{ACCEPT_RETRY_MS, PROBE_CONNECTION_MS, PROBE_CONNECTIONS_MAX};
 use crate::replication::Shared;
 
@@ -41,7 +41,7 @@ pub async fn serve(
     registry: Registry,
     shutdown: CancellationToken,
 ) {
-    let (role, relays) = (relays.role.clone(), Arc::new(relays));
+    let (role, relays) = (relays.sources.role.clone(), Arc::new(relays));
     let router = Router::new()
         .route("/livez", get(|| async { "ok\n" }))
         .route("/readyz", get(ready))

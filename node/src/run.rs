@@ -16,7 +16,9 @@ use crossbeam_channel::bounded;
 use prometheus::Registry;
 use standby_core::replica::Input;
 use standby_core::{Epoch, View};
-use standby_interface::{Interface, LEVEL_2, OutcomeOf, Role, RoleInfo, ServeParts};
+use standby_interface::{
+    Departures, Interface, LEVEL_2, ListenAddress, OutcomeOf, Port, Role, RoleInfo, ServeParts,
+};
 use standby_store::volume::FeedSettings;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
@@ -100,10 +102,11 @@ async fn serve<I: Interface>(
     let (watch, mut unserved) = PortWatch::until(shutdown.clone());
     let (role, registry) = (engine.handles.role.clone(), Registry::new());
     crate::metrics::start(&registry, &engine.shared, &role)?;
+    let departures = Departures::default();
     if let Some(probe) = ports.probe {
         let probe = move_to_runtime(probe, control_runtime)?;
         let shared = Arc::clone(&engine.shared);
-        let relays = engine.role_streams();
+        let relays = engine.role_streams(ports.read_only.as_ref(), departures.clone());
         let server = probe::serve(probe, shared, relays, registry.clone(), shutdown.clone());
         tasks.spawn_on(server, control_runtime);
     }
@@ -136,6 +139,8 @@ async fn serve<I: Interface>(
         ha_port: ports.ha,
         registry,
         standalone: config.standalone,
+        departures,
+        service_delay: Duration::from_millis(config.service_delay_ms),
         shutdown: shutdown.clone(),
     });
     tasks.spawn(watch.port(
@@ -156,7 +161,7 @@ async fn serve<I: Interface>(
         Some(error) = unserved.recv() => Err(error),
     };
     if result.is_ok() {
-        engine.prepare_for_exit(config.standalone).await;
+        engine.prepare_for_exit(config).await;
     }
     engine.shut_down(&tasks, &shutdown).await;
     result
@@ -271,9 +276,26 @@ impl<I: Interface> Engine<I> {
         Ok(())
     }
 
-    fn role_streams(&self) -> probe::RoleStreams {
-        let (role, addresses) = (self.handles.role.clone(), self.handles.addresses.clone());
-        probe::RoleStreams::new(self.cluster_id.clone(), self.run.clone(), role, addresses)
+    fn role_streams(&self, read_only: Option<&Port>, departures: Departures) -> probe::RoleStreams {
+        let read_only_port = read_only.and_then(|port| match port.address() {
+            ListenAddress::Tcp(address) => Some(address.port()),
+            ListenAddress::Unix(_) => None,
+        });
+        let (shared, view) = (Arc::clone(&self.shared), self.handles.view.clone());
+        let node = self.node.clone();
+        let read_port = move || {
+            let is_standby = |view: &View| view.synchronous.contains(&node);
+            let is_passive = view.borrow().as_ref().is_some_and(is_standby);
+            read_only_port.filter(|_| shared.is_readable() && !is_passive)
+        };
+        let sources = probe::ReportSources {
+            cluster_id: self.cluster_id.clone(),
+            run: self.run.clone(),
+            role: self.handles.role.clone(),
+            addresses: self.handles.addresses.clone(),
+            read_port: Box::new(read_port),
+        };
+        probe::RoleStreams::new(sources, departures)
     }
 
     fn session(&self) -> Arc<Session> {
@@ -361,10 +383,10 @@ impl<I: Interface> Engine<I> {
     }
 
     /// Before shutdown, a primary requests a switchover and waits for it.
-    async fn prepare_for_exit(&self, standalone: bool) {
+    async fn prepare_for_exit(&self, config: &Config) {
         let mut role = self.handles.role.clone();
         let leads = role.borrow().role.is_primary();
-        if !standalone && leads {
+        if !config.standalone && leads {
             tracing::info!("termination requested; waiting for a switchover");
             self.shared.terminating.store(true, Ordering::Relaxed);
             self.send(Command::Notification(Notification::ReportNow));
@@ -380,6 +402,8 @@ impl<I: Interface> Engine<I> {
                 return;
             }
         }
+        // Even a node without clients may still get new ones from a Service.
+        tokio::time::sleep(Duration::from_millis(config.service_delay_ms)).await;
         self.interface.before_exit().await;
     }
 

@@ -130,6 +130,7 @@ impl Interface for Etcd {
             tls,
             host: Arc::clone(&host),
             close_signals: self.ha_signals.clone(),
+            service_delay: parts.service_delay,
         });
         let role = replication.role();
         let ready = parts.standalone.then(|| {
@@ -160,6 +161,7 @@ impl Interface for Etcd {
             watch_progress_interval_ms: self.options.watch_progress_interval_ms,
             registry: parts.registry,
             proxy: self.proxy.clone(),
+            departures: parts.departures,
             max_concurrent_streams: listen.max_concurrent_streams,
             without_gateway: listen.enable_grpc_gateway == Some(false),
         };
@@ -168,6 +170,7 @@ impl Interface for Etcd {
             server: server.clone(),
             role,
             host,
+            service_delay: parts.service_delay,
         };
         tokio::spawn(clients.run());
         let shutdown = parts.shutdown;

@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use prometheus::Registry;
@@ -184,6 +185,10 @@ pub struct ServeParts<O> {
     pub registry: Registry,
     /// Whether this is a single unreplicated node.
     pub standalone: bool,
+    /// The relays whose clients should reconnect.
+    pub departures: crate::Departures,
+    /// How much longer than usual a change to a Service may take to reach the clients' hosts.
+    pub service_delay: Duration,
     /// Canceled when the server must close its connections and return.
     pub shutdown: CancellationToken,
 }

@@ -3,6 +3,7 @@
 
 pub mod budget;
 mod connections;
+mod departures;
 mod interface;
 pub mod limits;
 mod machine;
@@ -16,6 +17,7 @@ pub mod units;
 mod writer;
 
 pub use connections::{ConnectionLimits, ConnectionSlots};
+pub use departures::Departures;
 pub use interface::{
     ClientIdentity, Connecting, DamageHandler, Host, Interface, InterfaceOptions, KvHash,
     OutcomeOf, ServeError, ServeParts, StateDir, TlsSource, ZeoStatus, warn_if_exposed,

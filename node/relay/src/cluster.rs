@@ -1,15 +1,27 @@
-//! The relay's decisions, without I/O: which nodes to follow, which one gets new connections, and
+//! The relay's decisions, without I/O: which nodes to follow, which ones get new connections, and
 //! whose connections are reset.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::time::Instant;
 
 use crate::address::NodeAddress;
 use crate::limits::{
-    DNS_STALE, HOST_CHECK_AFTER, ISOLATED_AFTER, NODES_MAX, SILENCE, SWITCHOVER_GRACE,
+    DNS_STALE, HOST_CHECK_AFTER, ISOLATED_AFTER, NODES_MAX, REFUSED_FOR, SILENCE, SWITCHOVER_GRACE,
     SWITCHOVER_SILENCE,
 };
 use crate::report::Report;
+
+/// What a client may do, by the port at which it connected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    ReadWrite,
+    ReadOnly,
+}
+
+impl Access {
+    pub const ALL: [Self; 2] = [Self::ReadWrite, Self::ReadOnly];
+}
 
 /// Why the connections to a node are reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +45,8 @@ pub enum Event {
     HostAnswered,
     /// A TCP handshake timed out, or found no route.
     HostUnreachable,
+    /// A read-only client closed its connection to the node at once.
+    ReaderRefused,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +73,8 @@ struct Node {
     succeeded_at: Option<Instant>,
     /// When a node of another cluster took over this address.
     reused_at: Option<Instant>,
+    /// When a read-only client last refused the node.
+    refused_at: Option<Instant>,
 }
 
 impl Node {
@@ -73,6 +89,7 @@ impl Node {
             silent: false,
             succeeded_at: None,
             reused_at: None,
+            refused_at: None,
         }
     }
 
@@ -102,6 +119,7 @@ impl Node {
             Event::Disconnected => self.contact = Contact::Lost,
             Event::HostAnswered => (self.answered_at, self.silent) = (now, false),
             Event::HostUnreachable => self.silent |= now - self.answered_at >= SILENCE,
+            Event::ReaderRefused => self.refused_at = Some(now),
         }
     }
 }
@@ -194,6 +212,37 @@ impl Cluster {
             .map(|(address, ..)| address)
     }
 
+    /// The nodes that take turns at new connections, each with the address to connect to.
+    pub fn destinations(&self, access: Access, now: Instant) -> Vec<(NodeAddress, SocketAddr)> {
+        match access {
+            Access::ReadWrite => Vec::from_iter(self.primary().map(|node| (node, node.client()))),
+            Access::ReadOnly => self.readable(now),
+        }
+    }
+
+    /// The replicas that follow a primary, or else the primary, or else any node with data.
+    fn readable(&self, now: Instant) -> Vec<(NodeAddress, SocketAddr)> {
+        let primary = self.primary();
+        let mut by_rank: [Vec<_>; 3] = Default::default();
+        for (address, node, report) in self.members() {
+            let Some(port) = report.read_port.filter(|_| node.is_reachable()) else {
+                continue;
+            };
+            let is_refused = node.refused_at.is_some_and(|at| now - at < REFUSED_FOR);
+            let [replicas, primaries, others] = &mut by_rank;
+            let rank = if report.follows && !is_refused {
+                replicas
+            } else if primary == Some(address) {
+                primaries
+            } else {
+                others
+            };
+            rank.push((address, SocketAddr::new(address.ip, port)));
+        }
+        let best = by_rank.into_iter().find(|rank| !rank.is_empty());
+        best.unwrap_or_default()
+    }
+
     /// Whether the node has been quiet for so long that its host should be checked.
     pub fn is_quiet(&self, address: NodeAddress, now: Instant) -> bool {
         let node = self.nodes.get(&address);
@@ -202,8 +251,9 @@ impl Cluster {
 
     /// Why the connections to a node must be reset, if they must. A slow or stopped node keeps them
     /// until it has a successor. So does one that has stepped down and still answers: it finishes
-    /// or forwards their requests, and then closes them itself.
-    pub fn reset(&self, address: NodeAddress, now: Instant) -> Option<Reset> {
+    /// or forwards their requests, and then closes them itself. A change of primary does not
+    /// concern read-only clients.
+    pub fn reset(&self, address: NodeAddress, access: Access, now: Instant) -> Option<Reset> {
         let is_ours = |node: &&Node| node.cluster().is_none() || self.has_our_id(node);
         let Some(node) = self.nodes.get(&address).filter(is_ours) else {
             return Some(Reset::Removed);
@@ -213,7 +263,7 @@ impl Cluster {
             now - node.reported_at >= SWITCHOVER_SILENCE
                 || (claims_role && now - since >= SWITCHOVER_GRACE)
         });
-        if is_replaced {
+        if is_replaced && access == Access::ReadWrite {
             Some(Reset::Replaced)
         } else {
             node.silent.then_some(Reset::Silent)

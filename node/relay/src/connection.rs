@@ -1,9 +1,9 @@
-//! One client connection: held until a primary answers, and then relayed to it.
+//! One client connection: held until a node answers, and then relayed to it.
 
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use standby_slots::Slot;
 use tokio::io::Interest;
@@ -11,20 +11,36 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use crate::address::NodeAddress;
+use crate::cluster::{Access, Event};
 use crate::limits::{
     ABANDONED_AFTER, ABANDONED_CHECK_INTERVAL, CONNECT_PAUSE_MAX, CONNECT_PAUSE_MIN,
-    CONNECT_TIMEOUT,
+    CONNECT_TIMEOUT, REFUSAL_WITHIN,
 };
 use crate::metrics::Reason;
 use crate::pipe::{self, End};
-use crate::state::{Link, State};
+use crate::state::{Destination, State};
 
-/// A connection to the primary, and the token that resets it.
-type Upstream = (TcpStream, Arc<CancellationToken>);
+/// How a client is to be served.
+#[derive(Clone, Copy, Debug)]
+pub struct Route {
+    pub access: Access,
+    /// Increases with each connection, so that the destinations take turns.
+    pub turn: usize,
+    pub hold_timeout: Duration,
+}
+
+/// A connection to a node.
+struct Upstream {
+    server: TcpStream,
+    node: NodeAddress,
+    /// Canceled when the connection must be reset.
+    lost: Arc<CancellationToken>,
+}
 
 /// Serves a client until either side closes, its node is lost, or it is evicted from its slot.
-pub async fn serve(state: &State, client: TcpStream, slot: &Slot, hold_timeout: Duration) {
-    let mut relayed = pin!(relay(state, &client, hold_timeout));
+pub async fn serve(state: &State, client: TcpStream, slot: &Slot, route: Route) {
+    let mut relayed = pin!(relay(state, &client, route));
     tokio::select! {
         // The first byte must be seen before it is passed on.
         biased;
@@ -64,16 +80,20 @@ impl Drop for Held<'_> {
     }
 }
 
-async fn relay(state: &State, client: &TcpStream, hold_timeout: Duration) {
+async fn relay(state: &State, client: &TcpStream, route: Route) {
     // Boxed, so that a relayed connection does not keep the memory for holding.
-    let Some((server, lost)) = Box::pin(hold(state, client, hold_timeout)).await else {
+    let Some(Upstream { server, node, lost }) = Box::pin(hold(state, client, route)).await else {
         return pipe::reset(client);
     };
+    let connected_at = Instant::now();
     let end = tokio::select! {
         biased;
         () = lost.cancelled() => End::Broken,
         end = pipe::run(client, &server, &state.backlogs) => end,
     };
+    if route.access == Access::ReadOnly && connected_at.elapsed() < REFUSAL_WITHIN {
+        state.record(node, Event::ReaderRefused);
+    }
     if end == End::Evicted && state.count_rejection(Reason::Memory) {
         tracing::warn!("resetting a stalled connection: unread data fills the memory limit");
     }
@@ -83,21 +103,25 @@ async fn relay(state: &State, client: &TcpStream, hold_timeout: Duration) {
     }
 }
 
-async fn hold(state: &State, client: &TcpStream, limit: Duration) -> Option<Upstream> {
+async fn hold(state: &State, client: &TcpStream, route: Route) -> Option<Upstream> {
     let _held = Held::new(state);
     pipe::configure(client).ok()?;
     let mut failure = None;
     tokio::select! {
         biased;
         () = abandoned(client) => return None,
-        upstream = connect_to_primary(state, &mut failure) => return upstream,
-        () = sleep(limit) => {}
+        upstream = connect_to_node(state, route, &mut failure) => return upstream,
+        () = sleep(route.hold_timeout) => {}
     }
     if state.count_rejection(Reason::HoldTimeout) {
+        let wanted = match route.access {
+            Access::ReadWrite => "primary",
+            Access::ReadOnly => "node with a read-only port",
+        };
         tracing::warn!(
             reachable_nodes = state.metrics().reachable_nodes,
             last_failure = failure,
-            "resetting a connection: no primary answered within --hold-timeout-ms"
+            "resetting a connection: no {wanted} answered within --hold-timeout-ms"
         );
     }
     None
@@ -112,41 +136,56 @@ async fn abandoned(client: &TcpStream) {
     }
 }
 
-/// Starts over whenever the primary changes. The client notices nothing, because none of its bytes
-/// has been passed on.
-async fn connect_to_primary(state: &State, failure: &mut Option<String>) -> Option<Upstream> {
-    let mut primary = state.primary();
+/// Starts over after a failed attempt, and whenever the destinations change. The client notices
+/// nothing, because none of its bytes has been passed on.
+async fn connect_to_node(
+    state: &State,
+    route: Route,
+    failure: &mut Option<String>,
+) -> Option<Upstream> {
+    let mut destinations = state.destinations(route.access);
+    let (mut turn, mut pause) = (route.turn, CONNECT_PAUSE_MIN);
     loop {
-        let link = primary.borrow_and_update().clone();
-        let Some(link) = link else {
-            primary.changed().await.ok()?;
+        let chosen = choose(&destinations.borrow_and_update(), turn);
+        let Some(destination) = chosen else {
+            destinations.changed().await.ok()?;
             continue;
+        };
+        let attempt = async {
+            let connected = connect(&destination).await;
+            if let Err(error) = &connected {
+                *failure = Some(format!("{}: {error}", destination.address));
+                sleep(pause).await;
+            }
+            connected.ok()
         };
         tokio::select! {
             biased;
-            changed = primary.changed() => changed.ok()?,
-            server = connect(&link, failure) => return Some((server, link.register())),
+            changed = destinations.changed() => {
+                changed.ok()?;
+                pause = CONNECT_PAUSE_MIN;
+            }
+            server = attempt => {
+                if let Some(server) = server {
+                    let (node, lost) = (destination.link.address, destination.link.register(route.access));
+                    return Some(Upstream { server, node, lost });
+                }
+                turn = turn.wrapping_add(1);
+                pause = (2 * pause).min(CONNECT_PAUSE_MAX);
+            }
         }
     }
 }
 
-async fn connect(link: &Link, failure: &mut Option<String>) -> TcpStream {
-    let mut pause = CONNECT_PAUSE_MIN;
-    loop {
-        match attempt(link).await {
-            Ok(server) => return server,
-            Err(error) => *failure = Some(format!("{}: {error}", link.address)),
-        }
-        sleep(pause).await;
-        pause = (2 * pause).min(CONNECT_PAUSE_MAX);
-    }
+fn choose(destinations: &[Destination], turn: usize) -> Option<Destination> {
+    Some(destinations[turn.checked_rem(destinations.len())?].clone())
 }
 
-async fn attempt(link: &Link) -> io::Result<TcpStream> {
-    let server = timeout(CONNECT_TIMEOUT, TcpStream::connect(link.address.client())).await??;
+async fn connect(destination: &Destination) -> io::Result<TcpStream> {
+    let server = timeout(CONNECT_TIMEOUT, TcpStream::connect(destination.address)).await??;
     pipe::configure(&server)?;
     // The kernel also accepts connections for a process that is stopped or exiting. A client whose
     // handshake fails there backs off for a second or more.
-    link.confirm().await;
+    destination.link.confirm().await;
     server.take_error()?.map_or(Ok(server), Err)
 }

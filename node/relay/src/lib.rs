@@ -1,4 +1,5 @@
-//! The relay: a TCP proxy on the client's host that follows a cluster's primary.
+//! The relay: a TCP proxy on the client's host that follows a cluster's primary, and for ZEO's
+//! read-only clients its replicas.
 //!
 //! `cluster` decides, without I/O, where connections go and when they are reset. The relay is only
 //! a shortcut: a node that is not the primary acknowledges nothing, whatever reaches it.
@@ -21,4 +22,4 @@ mod state;
 mod watcher;
 
 pub use options::Options;
-pub use server::serve;
+pub use server::{Listeners, serve};

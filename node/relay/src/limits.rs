@@ -49,6 +49,12 @@ pub const SWITCHOVER_SILENCE: Duration = Duration::from_millis(800);
 /// of the two can overtake each other.
 pub const SWITCHOVER_GRACE: Duration = Duration::from_millis(500);
 
+/// A reader that leaves a replica sooner than this has probably refused it, as ZEO does with a
+/// server that is behind its cache.
+pub const REFUSAL_WITHIN: Duration = Duration::from_secs(1);
+/// How long such a replica gets no new readers. A ZEO client tries again within 2 s.
+pub const REFUSED_FOR: Duration = Duration::from_secs(5);
+
 /// How long no node may answer before `/readyz?nodes` fails. A shorter outage ends while the relay
 /// still holds its clients.
 pub const ISOLATED_AFTER: Duration = Duration::from_millis(HOLD_DEFAULT_MS as u64);

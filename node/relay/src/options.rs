@@ -16,6 +16,11 @@ pub struct Options {
     #[arg(long, env = "STANDBY_RELAY_LISTEN", value_name = "ADDRESS:PORT")]
     pub listen: SocketAddr,
 
+    /// Listen address for read-only ZEO clients, which are relayed to a replica, or else to the
+    /// primary. Disabled unless given.
+    #[arg(long, env = "STANDBY_RELAY_READ_LISTEN", value_name = "ADDRESS:PORT")]
+    pub read_listen: Option<SocketAddr>,
+
     /// The cluster's nodes and their client port, usually the headless Service NAME-nodes. Repeat
     /// the flag or use commas for several names or addresses. The probe port defaults to 2382.
     #[arg(

@@ -9,6 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use crate::cluster::Access;
 use crate::limits::{ACCEPT_PAUSE, MESSAGE_BYTES_MAX, PROBE_CONNECTIONS_MAX, PROBE_TIMEOUT};
 use crate::state::State;
 
@@ -68,8 +69,8 @@ fn respond(request: &str, state: &State, terminating: bool) -> (&'static str, St
     match target.split('?').next().unwrap_or_default() {
         "/livez" => ("200 OK", "ok\n".to_owned()),
         "/readyz" if terminating => ("503 Service Unavailable", "shutting down\n".to_owned()),
-        "/readyz" => match state.primary().borrow().as_ref() {
-            Some(link) => ("200 OK", format!("relaying to {}\n", link.address)),
+        "/readyz" => match state.destinations(Access::ReadWrite).borrow().first() {
+            Some(primary) => ("200 OK", format!("relaying to {}\n", primary.address)),
             None => ("200 OK", "no primary; holding connections\n".to_owned()),
         },
         "/metrics" => ("200 OK", state.metrics().to_string()),

@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 
 /// The byte that requests a report. No HTTP request starts with it.
 pub const PING: u8 = 0x05;
+/// The byte that follows a ping when the relay is about to stop. The node then asks the clients that
+/// are connected from the relay's address to reconnect. Older nodes take it for a ping.
+pub const STOPPING: u8 = 0x04;
 /// The name and value of the header with which a node offers role streams.
 pub const FEATURE_HEADER: (&str, &str) = ("standby-role-stream", "1");
 /// The request for a node's readiness. HTTP/1.1 gets through proxies that refuse 1.0.
@@ -29,6 +32,12 @@ pub struct Report {
     pub primary: bool,
     /// The addresses of the cluster's candidates, which the node learns sooner than DNS does.
     pub nodes: Vec<IpAddr>,
+    /// The port for read-only clients, if the node has one and has data. A synchronous standby
+    /// reports none, because load on it would delay every write.
+    pub read_port: Option<u16>,
+    /// Whether the node is a follower that hears from its primary.
+    #[serde(default)]
+    pub follows: bool,
     /// Whether this report answers a ping.
     pub reply: bool,
 }

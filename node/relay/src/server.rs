@@ -1,5 +1,6 @@
 //! Starts the relay's tasks, accepts clients, and shuts down.
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,21 +12,29 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::cluster::Access;
+use crate::connection::Route;
 use crate::limits::{ACCEPT_PAUSE, SHUTDOWN_DELAY};
 use crate::metrics::Reason;
 use crate::options::Options;
 use crate::state::State;
 use crate::{connection, discovery, pipe, probe, watcher};
 
-/// Relays the clients of `listener` until `terminate` has resolved and they have left, or the
+/// The relay's open ports.
+#[derive(Debug)]
+pub struct Listeners {
+    /// The port of `--listen`.
+    pub clients: TcpListener,
+    /// The port of `--read-listen`.
+    pub readers: Option<TcpListener>,
+    /// The port of `--probe-listen`.
+    pub probes: Option<TcpListener>,
+}
+
+/// Relays clients until `terminate` has resolved and they have left, or the
 /// shutdown timeout has passed. It needs a single-threaded runtime of its own; dropping that closes
 /// the remaining connections.
-pub async fn serve(
-    options: &Options,
-    listener: TcpListener,
-    probes: Option<TcpListener>,
-    terminate: impl Future<Output = ()>,
-) {
+pub async fn serve(options: &Options, listeners: Listeners, terminate: impl Future<Output = ()>) {
     let state = Arc::new(State::new(options.cluster_id.clone(), options.memory_limit));
     let terminating = CancellationToken::new();
     let mut tasks = JoinSet::new();
@@ -33,7 +42,7 @@ pub async fn serve(
     for (index, seed) in options.nodes.iter().enumerate() {
         tasks.spawn(discovery::run(Arc::clone(&state), index, seed.clone()));
     }
-    if let Some(probes) = probes {
+    if let Some(probes) = listeners.probes {
         let (state, terminating) = (Arc::clone(&state), terminating.clone());
         tasks.spawn(probe::serve(probes, state, terminating));
     }
@@ -48,8 +57,15 @@ pub async fn serve(
         terminating.cancel();
         clients.drain().await;
     };
+    let accept_readers = async {
+        match &listeners.readers {
+            Some(listener) => clients.accept(listener, Access::ReadOnly).await,
+            None => std::future::pending().await,
+        }
+    };
     tokio::select! {
-        () = clients.accept(&listener) => {}
+        () = clients.accept(&listeners.clients, Access::ReadWrite) => {}
+        () = accept_readers => {}
         () = shut_down => {}
     }
 }
@@ -63,10 +79,17 @@ struct Clients<'a> {
 }
 
 impl Clients<'_> {
-    async fn accept(&self, listener: &TcpListener) {
+    async fn accept(&self, listener: &TcpListener, access: Access) {
+        let mut route = Route {
+            access,
+            // Otherwise the first reader on every host would go to the same replica.
+            turn: usize::try_from(RandomState::new().hash_one(()) >> 32).unwrap_or_default(),
+            hold_timeout: Duration::from_millis(self.options.hold_timeout_ms.into()),
+        };
         loop {
+            route.turn = route.turn.wrapping_add(1);
             match listener.accept().await {
-                Ok((client, address)) => self.admit(client, address.ip()).await,
+                Ok((client, address)) => self.admit(client, address.ip(), route).await,
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a client connection");
                     sleep(ACCEPT_PAUSE).await;
@@ -77,7 +100,7 @@ impl Clients<'_> {
         }
     }
 
-    async fn admit(&self, client: TcpStream, source: IpAddr) {
+    async fn admit(&self, client: TcpStream, source: IpAddr, route: Route) {
         let Some(slot) = self.slots.try_acquire(Some(source)).await else {
             if self.state.count_rejection(Reason::Limit) {
                 tracing::warn!(
@@ -92,9 +115,8 @@ impl Clients<'_> {
             metrics.accepted += 1;
             metrics.connections += 1;
         });
-        let hold_timeout = Duration::from_millis(self.options.hold_timeout_ms.into());
         self.tasks.spawn(async move {
-            connection::serve(&state, client, &slot, hold_timeout).await;
+            connection::serve(&state, client, &slot, route).await;
             state.count(|metrics| metrics.connections -= 1);
         });
     }
@@ -105,6 +127,8 @@ impl Clients<'_> {
         let drained = async {
             if !self.options.listen.ip().is_loopback() {
                 sleep(SHUTDOWN_DELAY).await;
+                // By now the Service leads to this relay's successor.
+                self.state.announce_stop();
             }
             self.tasks.close();
             self.tasks.wait().await;

@@ -2,8 +2,9 @@
 //! decisions.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
 use parking_lot::Mutex;
@@ -12,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::address::NodeAddress;
 use crate::backlog::Backlogs;
-use crate::cluster::{Cluster, Event, Reset};
+use crate::cluster::{Access, Cluster, Event, Reset};
 use crate::limits::WARNING_INTERVAL;
 use crate::metrics::{Metrics, Reason};
 
@@ -28,8 +29,11 @@ pub struct Link {
     pinged: AtomicU64,
     /// The number of the latest ping that was answered.
     answered: watch::Sender<u64>,
-    /// Each relayed connection holds a clone of the `Arc`, and is reset when the token is canceled.
-    connections: Mutex<Arc<CancellationToken>>,
+    /// Whether the next ping must tell the node that the relay is stopping.
+    announces_stop: AtomicBool,
+    /// By [`Access`]. Each relayed connection holds a clone of the `Arc`, and is reset when the token
+    /// is canceled.
+    connections: [Mutex<Arc<CancellationToken>>; 2],
 }
 
 impl Link {
@@ -40,7 +44,8 @@ impl Link {
             ping_wanted: Notify::new(),
             pinged: AtomicU64::new(0),
             answered: watch::Sender::new(0),
-            connections: Mutex::default(),
+            announces_stop: AtomicBool::new(false),
+            connections: Default::default(),
         }
     }
 
@@ -65,13 +70,41 @@ impl Link {
         let _ = self.answered.subscribe().wait_for(|it| *it > before).await;
     }
 
-    /// Registers a relayed connection, which must be reset when the token is canceled.
-    pub fn register(&self) -> Arc<CancellationToken> {
-        Arc::clone(&self.connections.lock())
+    /// Returns `true` once after [`State::announce_stop`].
+    pub fn take_stop_announcement(&self) -> bool {
+        self.announces_stop.swap(false, Ordering::Relaxed)
     }
 
-    pub fn connections(&self) -> usize {
-        Arc::strong_count(&self.connections.lock()) - 1
+    /// Registers a relayed connection, which must be reset when the token is canceled.
+    pub fn register(&self, access: Access) -> Arc<CancellationToken> {
+        Arc::clone(&self.connections[access as usize].lock())
+    }
+
+    pub fn has_connections(&self) -> bool {
+        Access::ALL
+            .iter()
+            .any(|access| self.connections(*access) > 0)
+    }
+
+    fn connections(&self, access: Access) -> usize {
+        Arc::strong_count(&self.connections[access as usize].lock()) - 1
+    }
+
+    fn reset_connections(&self, access: Access) {
+        std::mem::take(&mut *self.connections[access as usize].lock()).cancel();
+    }
+}
+
+/// A node's port for new connections.
+#[derive(Clone, Debug)]
+pub struct Destination {
+    pub link: Arc<Link>,
+    pub address: SocketAddr,
+}
+
+impl PartialEq for Destination {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.link, &other.link) && self.address == other.address
     }
 }
 
@@ -90,7 +123,8 @@ struct Inner {
 pub struct State {
     pub backlogs: Backlogs,
     inner: Mutex<Inner>,
-    primary: watch::Sender<Option<Arc<Link>>>,
+    /// By [`Access`].
+    destinations: [watch::Sender<Vec<Destination>>; 2],
     links_added: Notify,
 }
 
@@ -105,7 +139,7 @@ impl State {
                 metrics: Metrics::default(),
                 warned_at: None,
             }),
-            primary: watch::Sender::new(None),
+            destinations: Default::default(),
             links_added: Notify::new(),
         }
     }
@@ -126,9 +160,17 @@ impl State {
         self.inner.lock().cluster.isolation(Instant::now())
     }
 
-    /// The node for new connections.
-    pub fn primary(&self) -> watch::Receiver<Option<Arc<Link>>> {
-        self.primary.subscribe()
+    /// The nodes for new connections. With [`Access::ReadWrite`], it is at most the primary.
+    pub fn destinations(&self, access: Access) -> watch::Receiver<Vec<Destination>> {
+        self.destinations[access as usize].subscribe()
+    }
+
+    /// Has the nodes ask this relay's clients to reconnect.
+    pub fn announce_stop(&self) {
+        for link in self.inner.lock().links.values() {
+            link.announces_stop.store(true, Ordering::Relaxed);
+            link.ping_wanted.notify_one();
+        }
     }
 
     /// Waits for links that need a watcher.
@@ -166,34 +208,50 @@ impl State {
         if !inner.unwatched.is_empty() {
             self.links_added.notify_one();
         }
-        let primary = inner.cluster.primary();
-        inner.metrics.has_primary = primary.is_some();
+        inner.metrics.has_primary = inner.cluster.primary().is_some();
         inner.metrics.reachable_nodes = inner.cluster.reachable();
-        let known = self.primary.borrow().as_ref().map(|link| link.address);
-        if known == primary {
-            return;
+        for access in Access::ALL {
+            let (current, published) = (
+                inner.destinations(access, now),
+                &self.destinations[access as usize],
+            );
+            if *published.borrow() == current {
+                continue;
+            }
+            match (access, current.first()) {
+                (Access::ReadWrite, Some(Destination { address, .. })) => {
+                    tracing::info!(%address, "found the primary");
+                }
+                (Access::ReadWrite, None) => tracing::info!("no primary; holding new connections"),
+                (Access::ReadOnly, _) => {}
+            }
+            published.send_replace(current);
         }
-        if let Some(address) = primary {
-            tracing::info!(%address, "found the primary");
-        } else {
-            tracing::info!("no primary; holding new connections");
-        }
-        let link = primary.and_then(|address| inner.links.get(&address).cloned());
-        self.primary.send_replace(link);
     }
 }
 
 impl Inner {
+    fn destinations(&self, access: Access, now: Instant) -> Vec<Destination> {
+        let destinations = self.cluster.destinations(access, now).into_iter();
+        let with_link = |(node, address)| {
+            let link = Arc::clone(self.links.get(&node)?);
+            Some(Destination { link, address })
+        };
+        destinations.filter_map(with_link).collect()
+    }
+
     fn reset_connections(&mut self, now: Instant) {
-        for link in self.links.values().filter(|link| link.connections() > 0) {
-            let reason = match self.cluster.reset(link.address, now) {
+        let links = self.links.values();
+        for (link, access) in links.flat_map(|link| Access::ALL.map(|access| (link, access))) {
+            let connections = link.connections(access);
+            let reset = self.cluster.reset(link.address, access, now);
+            let reason = match reset.filter(|_| connections > 0) {
                 None => continue,
                 Some(Reset::Silent) => Reason::Silent,
                 Some(Reset::Replaced) => Reason::Replaced,
                 Some(Reset::Removed) => Reason::Removed,
             };
-            let connections = link.connections();
-            std::mem::take(&mut *link.connections.lock()).cancel();
+            link.reset_connections(access);
             self.metrics.count_resets(reason, connections);
             let (address, reason) = (link.address, reason.label());
             tracing::warn!(%address, reason, connections, "resetting the connections to a node");

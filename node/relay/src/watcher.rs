@@ -15,7 +15,7 @@ use crate::limits::{
     HOST_CHECK_TIMEOUT, MESSAGE_BYTES_MAX, PING_INTERVAL, POLL_INTERVAL_HOLDING, REDIAL_PAUSE,
     REPLY_TIMEOUT,
 };
-use crate::report::{PING, READINESS_REQUEST, Readiness, Report};
+use crate::report::{PING, READINESS_REQUEST, Readiness, Report, STOPPING};
 use crate::state::{Link, State};
 
 type Lines = FramedRead<TcpStream, LinesCodec>;
@@ -127,7 +127,12 @@ impl Watcher {
 
     async fn ping(&self, lines: &mut Lines) -> io::Result<()> {
         let ping = self.link.next_ping();
-        lines.get_mut().write_all(&[PING]).await?;
+        let message: &[u8] = if self.link.take_stop_announcement() {
+            &[PING, STOPPING]
+        } else {
+            &[PING]
+        };
+        lines.get_mut().write_all(message).await?;
         loop {
             let report = receive(lines).await?.ok_or(ErrorKind::UnexpectedEof)?;
             let is_reply = report.reply;
@@ -150,7 +155,7 @@ impl Watcher {
                 biased;
                 Some(()) = attempts.next() => {}
                 _ = ticks.tick() => {
-                    if self.link.connections() > 0 && self.state.is_quiet(self.link.address) {
+                    if self.link.has_connections() && self.state.is_quiet(self.link.address) {
                         attempts.push(self.handshake());
                     }
                 }

@@ -7,8 +7,8 @@ use anyhow::{Context as _, ensure};
 use clap::Args;
 use rustix::process::{Resource, getrlimit};
 use standby_interface::cgroup_memory_limit;
-use standby_relay::Options;
 use standby_relay::limits::{FILES_RESERVED, LOOKUP_THREADS_MAX, MEMORY_MIN_BYTES};
+use standby_relay::{Listeners, Options};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -87,17 +87,22 @@ async fn serve(options: Options) -> anyhow::Result<()> {
     // As PID 1 in a container, the process has no default handlers.
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    let listener = listen("--listen", options.listen)?;
-    let probes = options.probe_listen.map(|it| listen("--probe-listen", it));
-    let probes = probes.transpose()?;
-    tracing::info!(address = %listener.local_addr()?, "relay started");
+    let optional = |flag, address: Option<SocketAddr>| {
+        address.map(|address| listen(flag, address)).transpose()
+    };
+    let listeners = Listeners {
+        clients: listen("--listen", options.listen)?,
+        readers: optional("--read-listen", options.read_listen)?,
+        probes: optional("--probe-listen", options.probe_listen)?,
+    };
+    tracing::info!(address = %listeners.clients.local_addr()?, "relay started");
     let signaled = async {
         tokio::select! {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
         }
     };
-    standby_relay::serve(&options, listener, probes, signaled).await;
+    standby_relay::serve(&options, listeners, signaled).await;
     Ok(())
 }
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
 use standby_core::ClusterId;
-use standby_interface::{Role, RoleInfo, Slot};
+use standby_interface::{Departures, Role, RoleInfo, Slot};
 use standby_relay::limits::NODES_MAX;
-use standby_relay::report::Report;
+use standby_relay::report::{Report, STOPPING};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
@@ -17,32 +17,36 @@ use tokio::time::timeout;
 use crate::limits::{PROBE_CONNECTION_MS, ROLE_STREAMS_FILES_DIVISOR, ROLE_STREAMS_MAX};
 use crate::peers::dialer::Addresses;
 
+/// What a node's reports are made from.
+pub struct ReportSources {
+    /// The cluster's ID.
+    pub cluster_id: ClusterId,
+    /// The ID of this run of the process.
+    pub run: String,
+    /// The node's role.
+    pub role: watch::Receiver<RoleInfo>,
+    /// The addresses of the cluster's candidates.
+    pub addresses: Addresses,
+    /// Returns the current [`Report::read_port`].
+    pub read_port: Box<dyn Fn() -> Option<u16> + Send + Sync>,
+}
+
 /// Serves role streams.
-#[derive(Debug)]
 pub struct RoleStreams {
-    cluster_id: ClusterId,
-    run: String,
-    pub(super) role: watch::Receiver<RoleInfo>,
-    addresses: Addresses,
+    pub(super) sources: ReportSources,
+    departures: Departures,
     slots: Semaphore,
 }
 
 impl RoleStreams {
-    /// Reports `role` and `addresses` for the given run of the process.
+    /// Reports from `sources`, and announces the relays that stop to `departures`.
     #[must_use]
-    pub fn new(
-        cluster_id: ClusterId,
-        run: String,
-        role: watch::Receiver<RoleInfo>,
-        addresses: Addresses,
-    ) -> Self {
+    pub fn new(sources: ReportSources, departures: Departures) -> Self {
         let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let by_files = usize::try_from(files / ROLE_STREAMS_FILES_DIVISOR).unwrap_or(usize::MAX);
         Self {
-            cluster_id,
-            run,
-            role,
-            addresses,
+            sources,
+            departures,
             slots: Semaphore::new(ROLE_STREAMS_MAX.min(by_files)),
         }
     }
@@ -51,7 +55,7 @@ impl RoleStreams {
     /// they cannot keep the kubelet out. Without a free one, the relay gets a single reply.
     pub(super) async fn serve(&self, mut stream: TcpStream, probe_slot: Slot) -> io::Result<()> {
         stream.set_nodelay(true)?;
-        let mut role = self.role.clone();
+        let mut role = self.sources.role.clone();
         let limit = Duration::from_millis(PROBE_CONNECTION_MS);
         let Ok(_slot) = self.slots.try_acquire() else {
             return timeout(limit, self.report(&mut stream, &mut role))
@@ -75,6 +79,9 @@ impl RoleStreams {
             read = stream.read(&mut pings) => (true, read? > 0),
             changed = role.changed() => (false, changed.is_ok()),
         };
+        if pings.contains(&STOPPING) {
+            self.departures.announce(stream.peer_addr()?.ip());
+        }
         if is_open {
             let report = self.describe(&role.borrow_and_update().clone(), reply);
             let mut line = serde_json::to_vec(&report)?;
@@ -85,15 +92,17 @@ impl RoleStreams {
     }
 
     fn describe(&self, info: &RoleInfo, reply: bool) -> Report {
-        let addresses = self.addresses.borrow();
+        let addresses = self.sources.addresses.borrow();
         let peers = addresses.0.iter();
         let peers = peers.filter_map(|node| node.peer.parse::<SocketAddr>().ok());
         Report {
-            cluster: Some(self.cluster_id.0.clone()),
-            run: Some(self.run.clone()),
+            cluster: Some(self.sources.cluster_id.0.clone()),
+            run: Some(self.sources.run.clone()),
             epoch: info.epoch.0,
             primary: matches!(info.role, Role::Primary | Role::PrimaryWaiting),
             nodes: peers.map(|peer| peer.ip()).take(NODES_MAX).collect(),
+            read_port: (self.sources.read_port)(),
+            follows: info.role == Role::Follower && info.primary_alive,
             reply,
         }
     }

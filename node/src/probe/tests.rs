@@ -20,9 +20,16 @@ fn registry() -> (Registry, watch::Receiver<RoleInfo>) {
     (registry, role)
 }
 
-fn relays(role: watch::Receiver<RoleInfo>) -> RoleStreams {
+pub(super) fn relays(role: watch::Receiver<RoleInfo>) -> RoleStreams {
     let addresses = watch::Sender::new((Vec::new(), String::new())).subscribe();
-    RoleStreams::new(ClusterId("ours".into()), "run".into(), role, addresses)
+    let sources = ReportSources {
+        cluster_id: ClusterId("ours".into()),
+        run: "run".into(),
+        role,
+        addresses,
+        read_port: Box::new(|| None),
+    };
+    RoleStreams::new(sources, standby_interface::Departures::default())
 }
 
 #[test]

@@ -4,13 +4,13 @@ mod mock;
 mod process;
 mod transport;
 
-use standby_testkit::{LoopbackCluster, Relay};
+use standby_testkit::{LoopbackCluster, Relay, free_port};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::support::{binary, create_all, start, take_over, value};
+use crate::support::{binary, catch_up, create_all, start, take_over, value};
 use crate::workload::Workload;
-use crate::zeo::client::TIMEOUT;
+use crate::zeo::client::{TIMEOUT, Zeo};
 
 for_each_interface!(
     a_connection_is_held_until_a_killed_primary_is_replaced,
@@ -91,4 +91,24 @@ async fn mutual_tls_passes_through() {
     let url = format!("https://{}", relay.address());
     let client = etcd_client::Client::connect([url], Some(options)).await;
     create_all(&mut client.expect("connect"), 0..1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reader_uses_the_replica_and_then_the_primary_but_never_the_standby() {
+    let (mut cluster, _, _client) = start_with_relay::<Zeo>().await;
+    catch_up(&cluster, 2).await;
+    let address = format!("127.0.0.1:{}", free_port().expect("a free port"));
+    let relay = cluster.start_relay(&["--read-listen", &address]).await;
+    let _relay = relay.expect("start the relay");
+
+    let mut reader = Zeo::open(&address, true).await.expect("connect");
+    assert_eq!(reader.read(9).await.expect("read"), Some(value(9)));
+    cluster.kill(2).expect("the node is running");
+    reader.read(9).await.expect_err("it was on the replica");
+
+    let mut reader = Zeo::open(&address, true).await.expect("connect");
+    assert_eq!(reader.read(9).await.expect("read"), Some(value(9)));
+    reader.create(10, value(10)).await.expect_err("read-only");
+    cluster.kill(0).expect("the node is running");
+    reader.read(9).await.expect_err("it was on the primary");
 }

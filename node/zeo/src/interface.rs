@@ -125,6 +125,7 @@ impl Interface for Zeo {
             tls: tls.clone(),
             connections: slots.clone(),
             shares: self.shares,
+            service_delay: parts.service_delay,
         };
         let (writers, readers) = (acceptor(Access::ReadWrite), acceptor(Access::ReadOnly));
         // A standalone node is always primary, so its port is open once the start is logged.

@@ -24,6 +24,8 @@ pub(super) struct Clients {
     pub(super) server: EtcdServer<Log>,
     pub(super) role: watch::Receiver<RoleInfo>,
     pub(super) host: Arc<dyn Host>,
+    /// See [`standby_interface::ServeParts::service_delay`].
+    pub(super) service_delay: Duration,
 }
 
 impl Clients {
@@ -46,7 +48,7 @@ impl Clients {
                 continue;
             }
             if before.is_primary() && !now.role.is_primary() {
-                self.close(&CLIENTS_CLOSED_AFTER_MS);
+                self.close_until_rerouted();
             }
             (before, epoch) = (now.role, now.epoch);
             if self.role.changed().await.is_err() {
@@ -71,17 +73,19 @@ impl Clients {
                 return self.abandon_forwarding(&proxy, &why);
             }
         };
-        self.close(&FORWARD_CLOSED_AFTER_MS);
+        for after_ms in FORWARD_CLOSED_AFTER_MS {
+            self.close_after(Duration::from_millis(after_ms) + self.service_delay);
+        }
         let elsewhere = |info: &RoleInfo| info.primary.as_ref() != Some(&next);
         let stopped_early = tokio::select! {
-            () = sleep(Duration::from_millis(FORWARD_MS)) => None,
+            () = sleep(Duration::from_millis(FORWARD_MS) + self.service_delay) => None,
             _ = connection => Some("the connection to it closed"),
             _ = self.role.wait_for(elsewhere) => Some("the primary changed again"),
         };
         proxy.stop();
         if let Some(why) = stopped_early {
             tracing::info!(why, "stopped forwarding requests to the new primary");
-            self.close(&CLIENTS_CLOSED_AFTER_MS);
+            self.close_until_rerouted();
         }
     }
 
@@ -89,7 +93,7 @@ impl Clients {
     fn abandon_forwarding(&self, proxy: &SwitchoverProxy, why: &str) {
         proxy.stop();
         tracing::warn!(why, "cannot forward requests to the new primary");
-        self.close(&CLIENTS_CLOSED_AFTER_MS);
+        self.close_until_rerouted();
     }
 
     /// Starts forwarding, with a few retries because the new primary may be busy with its
@@ -135,17 +139,25 @@ impl Clients {
         Ok(Some((next, connection.map_err(io::Error::other)?)))
     }
 
-    /// Closes client connections after each delay, unless this node is primary again. Clients
-    /// reconnect immediately, and may reach this node again until the Service has switched.
-    fn close(&self, after_ms: &'static [u64]) {
-        for after in after_ms {
-            let (server, role) = (self.server.clone(), self.role.clone());
-            tokio::spawn(async move {
-                sleep(Duration::from_millis(*after)).await;
-                if !role.borrow().role.is_primary() {
-                    server.close_all().await;
-                }
-            });
+    /// Closes client connections several times. Clients reconnect immediately, and may reach this
+    /// node again until the Service has switched.
+    fn close_until_rerouted(&self) {
+        for after in CLIENTS_CLOSED_AFTER_MS.map(Duration::from_millis) {
+            self.close_after(after);
+            if !self.service_delay.is_zero() {
+                self.close_after(after + self.service_delay);
+            }
         }
+    }
+
+    /// Closes client connections after `delay`, unless this node is primary again by then.
+    fn close_after(&self, delay: Duration) {
+        let (server, role) = (self.server.clone(), self.role.clone());
+        tokio::spawn(async move {
+            sleep(delay).await;
+            if !role.borrow().role.is_primary() {
+                server.close_all().await;
+            }
+        });
     }
 }

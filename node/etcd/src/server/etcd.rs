@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use prometheus::Registry;
-use standby_interface::{Replication, RoleInfo, ServeError};
+use standby_interface::{Departures, Replication, RoleInfo, ServeError};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -44,6 +44,8 @@ pub struct ServerOptions {
     pub registry: Registry,
     /// Forwards requests to the new primary after a switchover.
     pub proxy: SwitchoverProxy,
+    /// The relays whose clients get a GOAWAY.
+    pub departures: Departures,
     /// The limit on the concurrent calls of each HTTP/2 connection, and of the JSON gateway.
     pub max_concurrent_streams: Option<u32>,
     /// Whether the JSON gateway is off.
@@ -67,11 +69,12 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
     #[must_use]
     pub fn new(node: Node<R>, hub: WatchHub, options: ServerOptions) -> Self {
         let close_signals = CloseSignals::default();
-        let connections = ClientServer::new(
+        let mut connections = ClientServer::new(
             close_signals.clone(),
             node.view().memory().clone(),
             options.max_concurrent_streams,
         );
+        connections.departures = options.departures.clone();
         let diagnosis = DiagnosisService::new(node.clone(), connections.top.clone());
         Self {
             maintenance: MaintenanceService::new(node.clone()),

@@ -25,6 +25,8 @@ pub struct HaPort {
     pub host: Arc<dyn Host>,
     /// The signals of its connections, which a change of role does not close.
     pub close_signals: CloseSignals,
+    /// See [`standby_interface::ServeParts::service_delay`].
+    pub service_delay: Duration,
 }
 
 impl HaPort {
@@ -52,7 +54,9 @@ impl HaPort {
         let connections = client_port.sibling(self.close_signals);
         let role = node.replication().role();
         let members = move || node.replication().status().members;
-        let rebalancing = rebalance_when_stable(role, members, connections.rebalance.clone());
+        let stable_for = Duration::from_millis(HA_REBALANCE_AFTER_MS) + self.service_delay;
+        let rebalancing =
+            rebalance_when_stable(role, stable_for, members, connections.rebalance.clone());
         let _rebalancing = AbortOnDropHandle::new(tokio::spawn(rebalancing));
         connections.serve(endpoint, service, shutdown).await;
         Ok(())
@@ -68,16 +72,16 @@ async fn caught_up<R: Replication<Outcome>>(node: &Node<R>) {
 }
 
 /// Sends the members to `rebalance` once in each view in which this node has served with a standby
-/// for [`HA_REBALANCE_AFTER_MS`]. Clients that stayed would fail with this node.
+/// for `stable_for`. Clients that stayed would fail with this node.
 async fn rebalance_when_stable(
     mut role: watch::Receiver<RoleInfo>,
+    stable_for: Duration,
     members: impl Fn() -> Vec<MemberInfo>,
     rebalance: watch::Sender<Vec<MemberInfo>>,
 ) {
-    let limit = Duration::from_millis(HA_REBALANCE_AFTER_MS);
     loop {
         let serves = role.borrow_and_update().role == Role::Primary;
-        let changed = if let Ok(changed) = timeout(limit, role.changed()).await {
+        let changed = if let Ok(changed) = timeout(stable_for, role.changed()).await {
             changed
         } else {
             let members = members();

@@ -10,7 +10,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Once, OnceLock};
 use std::time::{Duration, Instant};
 
+use futures::StreamExt as _;
 use futures::future::Either;
+use futures::stream::FuturesUnordered;
 use http::{Request, Response, Version};
 use hyper::body::{Body as _, Incoming};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -19,7 +21,7 @@ use parking_lot::Mutex;
 use rustls::CertificateError;
 use standby_diagnosis::top::Top;
 use standby_interface::tls::handshake_remedy;
-use standby_interface::{ConnectionLimits, ConnectionSlots, MemberInfo, Slot, Stream};
+use standby_interface::{ConnectionLimits, ConnectionSlots, Departures, MemberInfo, Slot, Stream};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -57,6 +59,7 @@ pub struct ClientServer {
     warned: Arc<Mutex<Option<Instant>>>,
     /// Asks the clients that named none of these members to reconnect.
     pub(super) rebalance: watch::Sender<Vec<MemberInfo>>,
+    pub(super) departures: Departures,
     pub(super) top: Top,
 }
 
@@ -76,6 +79,7 @@ impl ClientServer {
             memory,
             streams_max: streams_max.into_iter().chain(calls_max).min(),
             warned: Arc::default(),
+            departures: Departures::default(),
             top: Top::default(),
             rebalance: watch::Sender::default(),
         }
@@ -173,6 +177,13 @@ impl ClientServer {
     }
 }
 
+/// How the server ends a connection.
+enum Close {
+    AtOnce,
+    /// With a GOAWAY, after which the requests in flight may finish.
+    Gracefully,
+}
+
 struct Connection<S> {
     server: ClientServer,
     service: S,
@@ -233,14 +244,34 @@ impl<S: Handler> Connection<S> {
         let builder = http_settings(self.server.streams_max);
         let connection = builder.serve_connection(TokioIo::new(io), handler);
         tokio::pin!(connection);
+        let relay_stops = self
+            .server
+            .departures
+            .of(self.address.map(|peer| peer.ip()));
+        let must_close = async {
+            tokio::select! {
+                biased;
+                () = shared.aborted() => {
+                    tracing::debug!(peer = ?self.address, "closed a connection whose client did not read");
+                    Close::AtOnce
+                }
+                () = eviction.cancelled() => Close::AtOnce,
+                () = generation.closing.cancelled() => Close::Gracefully,
+                () = relay_stops => Close::Gracefully,
+                () = not_primary::reconnect_delay(&rejected) => Close::Gracefully,
+                () = ha::must_move(self.server.rebalance.subscribe(), &authority) => Close::Gracefully,
+            }
+        };
+        // Each of those signals takes a lock when it is polled. The set polls them only after one has
+        // woken it, and not for every frame of the connection.
+        let mut must_close = FuturesUnordered::from_iter([must_close]);
         let result = tokio::select! {
             biased;
             end = connection.as_mut() => Some(end),
-            () = shared.aborted() => return tracing::debug!(peer = ?self.address, "closed a connection whose client did not read"),
-            () = eviction.cancelled() => return,
-            () = generation.closing.cancelled() => None,
-            () = not_primary::reconnect_delay(&rejected) => None,
-            () = ha::must_move(self.server.rebalance.subscribe(), &authority) => None,
+            Some(close) = must_close.next() => match close {
+                Close::AtOnce => return,
+                Close::Gracefully => None,
+            },
         };
         // A forced close is always preceded by a graceful one.
         let result = if result.is_none() {

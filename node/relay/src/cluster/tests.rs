@@ -2,6 +2,8 @@ use std::time::Duration;
 
 use super::*;
 
+mod readers;
+
 fn address(node: u8) -> NodeAddress {
     NodeAddress {
         ip: [10, 0, 0, node].into(),
@@ -88,7 +90,8 @@ impl Fixture {
     }
 
     fn reset(&self, node: u8) -> Option<Reset> {
-        self.cluster.reset(address(node), self.now)
+        self.cluster
+            .reset(address(node), Access::ReadWrite, self.now)
     }
 
     fn follows(&self, node: u8) -> bool {

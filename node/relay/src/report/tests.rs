@@ -54,3 +54,10 @@ fn a_report_may_gain_fields() {
     assert_eq!((report.epoch, report.primary), (3, true));
     assert_eq!(report.nodes, [std::net::Ipv6Addr::LOCALHOST]);
 }
+
+#[test]
+fn a_report_of_version_0_3_0_offers_no_reads() {
+    let line = r#"{"cluster":"c","run":"r","epoch":3,"primary":false,"nodes":[],"reply":true}"#;
+    let report: Report = serde_json::from_str(line).unwrap();
+    assert_eq!((report.read_port, report.follows), (None, false));
+}

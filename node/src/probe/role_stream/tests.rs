@@ -24,9 +24,7 @@ impl Fixture {
             primary: None,
             primary_alive: true,
         });
-        let addresses = watch::Sender::new((Vec::new(), String::new())).subscribe();
-        let id = ClusterId("ours".into());
-        let mut streams = RoleStreams::new(id, "run".into(), role.subscribe(), addresses);
+        let mut streams = crate::probe::tests::relays(role.subscribe());
         streams.slots = Semaphore::new(1);
         Self {
             role,
@@ -85,4 +83,17 @@ async fn streams_are_bounded_and_leave_the_probe_slots_free() {
     tokio::time::pause();
     assert_eq!(next(&mut first).await, None);
     assert_eq!(fixture.streams.slots.available_permits(), 1);
+}
+
+#[tokio::test]
+async fn a_stopping_relay_is_announced_with_its_address() {
+    let fixture = Fixture::new();
+    let departure = fixture.streams.departures.of(Some([127, 0, 0, 1].into()));
+    let mut departure = std::pin::pin!(departure);
+    let mut relay = fixture.open().await;
+    assert!(next(&mut relay).await.is_some());
+    assert!(futures::poll!(&mut departure).is_pending());
+    relay.write_all(&[PING, STOPPING]).await.unwrap();
+    assert!(next(&mut relay).await.is_some());
+    assert!(futures::poll!(departure).is_ready());
 }

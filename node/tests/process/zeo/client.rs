@@ -17,7 +17,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(20);
 pub struct Zeo(pub Client);
 
 impl Zeo {
-    async fn open(address: &str, read_only: bool) -> Result<Self> {
+    pub async fn open(address: &str, read_only: bool) -> Result<Self> {
         let options = ClientOptions {
             read_only,
             timeout: TIMEOUT,

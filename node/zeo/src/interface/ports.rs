@@ -38,6 +38,8 @@ pub(super) struct Acceptor {
     /// answered the greeting.
     pub connections: ConnectionSlots,
     pub shares: ZeoShares,
+    /// See [`standby_interface::ServeParts::service_delay`].
+    pub service_delay: Duration,
 }
 
 /// A connection that the server does not count yet.
@@ -98,7 +100,7 @@ impl Acceptor {
         tokio::select! {
             biased;
             regained = until(role, leads) => regained,
-            () = sleep(Duration::from_millis(REDIRECT_MS)) => false,
+            () = sleep(Duration::from_millis(REDIRECT_MS) + self.service_delay) => false,
             () = self.redirect(listener) => false,
         }
     }

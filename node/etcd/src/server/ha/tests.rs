@@ -46,7 +46,13 @@ async fn a_primary_with_a_standby_rebalances_once_per_stable_view() {
         });
         let (rebalance, mut asked) = watch::channel(Vec::new());
         let members = move || standby(has_standby);
-        tokio::spawn(rebalance_when_stable(role.subscribe(), members, rebalance));
+        let stable_for = Duration::from_millis(HA_REBALANCE_AFTER_MS);
+        tokio::spawn(rebalance_when_stable(
+            role.subscribe(),
+            stable_for,
+            members,
+            rebalance,
+        ));
         let mut is_asked_within = async |ms| {
             let limit = Duration::from_millis(ms);
             timeout(limit, asked.changed()).await.is_ok()
