@@ -31,6 +31,11 @@ nodeRequests:
   cpu: 100m
   memory: 128Mi
 
+# How many seconds more than usual a change to a Service takes to reach every host: 10 on GKE without
+# Dataplane V2. Nodes and relays that leave a Service keep serving that much longer. A change replaces
+# the relays, and applies to a node when its pod is next created.
+serviceDelaySeconds: 0
+
 # The DNS domain of the Kubernetes cluster, for the names in the nodes' certificates.
 clusterDomain: cluster.local
 

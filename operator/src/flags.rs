@@ -2,10 +2,12 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
 use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use standby_control::SERVICE_DELAY_MAX_MS;
 use standby_core::Micros;
 use standby_operator_core::election::LeaseTimes;
 use standby_operator_core::spec::certificates::is_dns_name;
@@ -38,6 +40,11 @@ pub struct Flags {
     /// take it.
     #[arg(long, env = "STANDBY_ROLLOUT_SOAK", default_value = "5m", value_parser = duration)]
     pub rollout_soak: Micros,
+    /// How many seconds more than usual a change to a Service may take to reach every host; at most
+    /// 15. Nodes and relays that leave a Service keep serving that much longer. Applies to new pods.
+    #[arg(long, env = "STANDBY_SERVICE_DELAY_SECONDS", default_value_t = 0,
+          value_parser = clap::value_parser!(u64).range(..=SERVICE_DELAY_MAX_MS / 1_000))]
+    pub service_delay_seconds: u64,
     /// DNS domain of the Kubernetes cluster, for the names in server certificates.
     #[arg(long, env = "STANDBY_CLUSTER_DOMAIN", default_value = DEFAULT_DOMAIN, value_parser = domain)]
     pub cluster_domain: String,
@@ -129,6 +136,7 @@ impl Flags {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             cluster_domain: Some(self.cluster_domain.clone()).filter(|it| it != DEFAULT_DOMAIN),
             default_requests: requests.filter(|(_, it)| bytes(it) != Some(0)).collect(),
+            service_delay: Duration::from_secs(self.service_delay_seconds),
             rollout_max_concurrent: self.rollout_max_concurrent,
             rollout_soak: self.rollout_soak,
         }

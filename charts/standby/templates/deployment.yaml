@@ -70,6 +70,10 @@ spec:
               value: {{ dig "cpu" "100m" $requests | toJson | trimAll "\"" | quote }}
             - name: STANDBY_NODE_MEMORY_REQUEST
               value: {{ dig "memory" "128Mi" $requests | toJson | trimAll "\"" | quote }}
+            {{- with .Values.serviceDelaySeconds }}
+            - name: STANDBY_SERVICE_DELAY_SECONDS
+              value: {{ . | quote }}
+            {{- end }}
             - name: STANDBY_CLUSTER_DOMAIN
               value: {{ .Values.clusterDomain | default "cluster.local" | quote }}
             - name: STANDBY_WATCH_NAMESPACES

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Parser, Subcommand};
-use standby_dist::{install, release};
+use standby_dist::{install, release, values_schema};
 use standby_e2e_base::error::exit_code;
 use standby_e2e_base::paths;
 use standby_e2e_base::progress::Progress;
@@ -55,7 +55,9 @@ async fn run(arguments: Arguments) -> Result<()> {
 
 /// Writes the files that are generated from the CRD types, or checks that they are up to date.
 fn crds(check: bool) -> Result<()> {
-    for (file, text) in standby_api::crds::generated_files() {
+    let mut files = standby_api::crds::generated_files();
+    files.push((values_schema::FILE.to_owned(), values_schema::generate()));
+    for (file, text) in files {
         let path = paths::repository().join(file);
         if check {
             let found = std::fs::read_to_string(&path).unwrap_or_default();

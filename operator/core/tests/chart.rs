@@ -4,6 +4,7 @@
 //! search `PATH` and the cache of `cargo xtask`.
 
 mod alerts;
+mod cluster;
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -194,6 +195,7 @@ fn invalid_values_are_rejected_by_name() {
         ("admissionPolicies=never", "/admissionPolicies"),
         ("rollout.maxConcurrent=-1", "/rollout/maxConcurrent"),
         ("rollout.soak=-5m", "/rollout/soak"),
+        ("serviceDelaySeconds=16", "/serviceDelaySeconds"),
         ("logFormat=xml", "/logFormat"),
         ("image.pullPolicy=Sometimes", "/image/pullPolicy"),
         ("watchNamespaces={Shop}", "/watchNamespaces/0"),
@@ -220,5 +222,26 @@ fn invalid_values_are_rejected_by_name() {
         assert!(!output.status.success(), "{value} was accepted");
         let message = printed(&output);
         assert!(message.contains(name), "{value}: {message}");
+    }
+}
+
+/// An API server logs an error every second for a policy whose parameter's CRD is gone.
+#[test]
+fn the_manuals_uninstall_deletes_the_policies_before_the_crds() {
+    let commands = crate::support::manual_sections(&["Uninstall"]);
+    let label = "app.kubernetes.io/instance=standby";
+    let policies =
+        format!("delete validatingadmissionpolicybindings,validatingadmissionpolicies -l {label}");
+    assert!(commands.find(&policies).unwrap() < commands.find("delete crd").unwrap());
+    let manifests = render("default", &[]);
+    let kept = manifests
+        .split("\n---\n")
+        .filter(|object| object.contains("resource-policy: keep"));
+    for object in kept.filter(|object| !object.contains("kind: CustomResourceDefinition")) {
+        assert!(
+            object.contains("\nkind: ValidatingAdmissionPolicy"),
+            "{object}"
+        );
+        assert!(object.contains(&label.replace('=', ": ")), "{object}");
     }
 }

@@ -3,7 +3,7 @@
 use standby_api::names;
 use standby_core::{Index, Micros};
 use standby_operator_core::model::{LinkState, Moment, Observation, RelayFacts, RelayHosts};
-use standby_operator_core::plan::{forwarders, named_nodes, plan};
+use standby_operator_core::plan::{draining_forwarders, forwarders, named_nodes, plan};
 use standby_operator_core::status::status;
 use standby_operator_core::tracker::{Impact, Route, Tracker, Writer};
 
@@ -52,6 +52,25 @@ fn an_unusable_follower_leaves_at_once() {
     for (at, change) in changes.into_iter().enumerate() {
         assert_eq!(behind_ha_after(change), "db-2", "change {at}");
     }
+}
+
+#[test]
+fn a_node_that_leaves_keeps_its_clients_unless_it_is_lost_fenced_or_stale() {
+    let draining_after = |change: fn(&mut Observation)| {
+        let mut observation = forwarding();
+        change(&mut observation);
+        let ready = forwarders(&observation, &Tracker::default()).unwrap();
+        draining_forwarders(&observation, &ready).join(",")
+    };
+    assert_eq!(draining_after(|_| ()), "db-1");
+    let terminating = draining_after(|it| it.pod_of(3).deleting_since = Some(Micros(0)));
+    assert_eq!(terminating, "db-1,db-3");
+    let changes: [fn(&mut Observation); 3] = [
+        |it| it.lose(3),
+        |it| it.annotate(names::ANNOTATION_FENCE, "db-3"),
+        |it| it.report_of(1).peers[1].in_snapshot = true,
+    ];
+    assert_eq!(changes.map(draining_after), ["db-1"; 3]);
 }
 
 #[test]

@@ -35,7 +35,9 @@ impl Addresses {
             endpoints.extend(hosts.map(|it| profile.url(spec.tls.client, &format!("{it}:{port}"))));
         }
         if spec.relay.is_some() {
-            services.push(format!("{}:{writes}", addresses::relay_name(&name)));
+            let relay = addresses::relay_name(&name);
+            services.push(format!("{relay}:{writes}"));
+            services.extend(profile.read_only_port.map(|port| format!("{relay}:{port}")));
         }
         Self {
             services,

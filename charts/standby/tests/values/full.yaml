@@ -11,6 +11,7 @@ rollout:
 nodeRequests:
   cpu: 0
   memory: 268435456
+serviceDelaySeconds: 10
 clusterDomain: k8s.example.org
 imagePullSecrets: [registry]
 replicaCount: 3

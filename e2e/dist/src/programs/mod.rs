@@ -14,7 +14,7 @@ use standby_e2e_base::progress::Progress;
 
 use self::modules::{
     BENCHMARK, CERT_MANAGER, CILIUM_TESTS, DEFAULT_CLIENT, ETCD_TESTS, HISTORY_CHECKER,
-    KUBE_STORAGE_TESTS, LOCAL_PATH, MODULES, Module, S3_SERVER, VELERO, VITESS_TESTS,
+    KUBE_STORAGE_TESTS, KWOK, LOCAL_PATH, MODULES, Module, S3_SERVER, VELERO, VITESS_TESTS,
 };
 
 /// The locations of programs, by name.
@@ -156,6 +156,13 @@ pub fn build_cert_manager(progress: &Progress) -> Result<(PathBuf, PathBuf)> {
     let package = "github.com/cert-manager/cert-manager/pkg/controller";
     let crds = upstream_source(&CERT_MANAGER, package)?.join("deploy/crds");
     Ok((directory.join(CERT_MANAGER.programs[0].0), crds))
+}
+
+/// Builds kwok unless it is cached, and returns its path and the directory of its stages.
+pub fn build_kwok(progress: &Progress) -> Result<(PathBuf, PathBuf)> {
+    let (name, package) = KWOK.programs[0];
+    let stages = upstream_source(&KWOK, package)?.join("kustomize/stage");
+    Ok((KWOK.build(progress)?.join(name), stages))
 }
 
 /// Builds Velero's programs unless they are cached.

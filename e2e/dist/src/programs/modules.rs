@@ -282,3 +282,11 @@ const DEFAULTS: Module = Module {
     tags: "",
     ldflags: STRIPPED,
 };
+
+/// Simulates the hosts and pods of `bench control-plane`.
+pub const KWOK: Module = Module {
+    directory: "kwok",
+    title: "kwok 0.8.0",
+    programs: &[("kwok", "sigs.k8s.io/kwok/cmd/kwok")],
+    ..DEFAULTS
+};

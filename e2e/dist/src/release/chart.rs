@@ -1,4 +1,4 @@
-//! The chart package, whose defaults name the release's images, and `install.yaml`.
+//! The charts' packages and `install.yaml`. The operator's defaults name the release's images.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,7 @@ use standby_e2e_base::{command, paths};
 /// Any version that the chart accepts. No template depends on it.
 const KUBERNETES_VERSION: &str = "--kube-version=1.37.1";
 
-/// Writes the package and `install.yaml`.
+/// Writes the packages of both charts and `install.yaml`.
 pub(super) async fn write(
     options: &Options,
     platforms: &[Binaries],
@@ -45,6 +45,17 @@ pub(super) async fn write(
     let destination = format!("--destination={}", options.out.display());
     let copy = copy.to_string_lossy();
     run(&["package", &copy, &version, &app_version, &destination]).await?;
+    let cluster_chart = paths::cluster_chart();
+    let cluster_chart = cluster_chart.to_string_lossy();
+    run(&[
+        "package",
+        &cluster_chart,
+        &version,
+        &app_version,
+        &destination,
+    ])
+    .await?;
+    let cluster_package = options.out.join(format!("standby-cluster-{VERSION}.tgz"));
 
     let package = options.out.join(format!("standby-{VERSION}.tgz"));
     let absolute = std::path::absolute(&package).map_err(Error::file("find", &package))?;
@@ -52,7 +63,7 @@ pub(super) async fn write(
     let chart = absolute.to_string_lossy();
     let objects = run(&["template", RELEASE, &chart, &namespace, KUBERNETES_VERSION]).await?;
     let manifest = write_file(options.out.join("install.yaml"), install_manifest(&objects))?;
-    Ok(vec![package, manifest])
+    Ok(vec![package, cluster_package, manifest])
 }
 
 /// Sets the release's defaults in `values.yaml`. It edits lines in order to keep the comments.

@@ -33,10 +33,13 @@ pub(super) fn snippets(cluster: &StandbyCluster) -> Vec<Snippet> {
         read_only: port == READ_ONLY_PORT,
         secret: has_tls.then(|| format!("{name}-client-tls")),
     };
-    let writes = cluster.spec.relay.as_ref().map_or("rw", |_| "relay");
+    let (writes, reads) = match cluster.spec.relay {
+        Some(_) => ("relay", "relay"),
+        None => ("rw", "ro"),
+    };
     let targets = [
         target(writes, READ_WRITE_PORT),
-        target("ro", READ_ONLY_PORT),
+        target(reads, READ_ONLY_PORT),
     ];
     let zconfig = targets.iter().map(Target::zconfig);
     zconfig.chain(targets.iter().map(Target::uri)).collect()

@@ -21,3 +21,7 @@ pub const VERIFY_RETRY_HOURS: i64 = 1;
 pub const RESTORE_RECOVERED_MINUTES: i64 = 5;
 /// A due time that is further ahead of the operator's clock comes from a wrong clock.
 pub const CLOCK_SKEW_MAX_MINUTES: i64 = 5;
+/// The shortest life of a pod that is recreated because it may have missed its workload identity.
+pub const IDENTITY_RETRY_MIN_SECONDS: i64 = 30;
+/// The longest.
+pub const IDENTITY_RETRY_MAX_MINUTES: i64 = 10;

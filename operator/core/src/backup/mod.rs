@@ -7,6 +7,7 @@ mod archiver;
 mod catalog;
 mod cutover;
 mod health;
+mod identity;
 mod lag;
 mod limits;
 mod mirror;
@@ -236,6 +237,9 @@ impl Pass<'_> {
             Some(pod) if pod.finished => self.delete(task, "it has terminated"),
             Some(pod) if pod.built_from.as_ref() != wanted.built_from() && !is_ahead(pod) => {
                 self.delete(task, "the spec has changed");
+            }
+            Some(pod) if self.inputs.may_lack_identity(task, pod, &wanted) => {
+                self.delete(task, identity::WHY);
             }
             Some(_) => {}
         }

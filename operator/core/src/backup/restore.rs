@@ -9,7 +9,7 @@ use standby_api::names;
 use standby_api::v1alpha1::reasons::{BackupReason as Reason, EventReason, Phase};
 
 use super::limits::RESTORE_RECOVERED_MINUTES;
-use super::{Inputs, Pass, State};
+use super::{Inputs, Pass, State, identity};
 use crate::model::{Exit, NodeFacts, Recorded, TaskPod};
 use crate::resources::backup::{self, Task, TaskObjects};
 use crate::rules::{Context, restore};
@@ -118,6 +118,9 @@ impl Pass<'_> {
             Some(pod) if pod.finished => self.delete(Task::Restore, "it has terminated"),
             Some(pod) if pod.built_from.as_ref() != wanted.built_from() => {
                 self.delete(Task::Restore, "the spec has changed");
+            }
+            Some(pod) if inputs.may_lack_identity(Task::Restore, pod, &wanted) => {
+                self.delete(Task::Restore, identity::WHY);
             }
             None | Some(_) => {}
         }

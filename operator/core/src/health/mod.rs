@@ -12,4 +12,5 @@ pub(crate) mod shortage;
 pub(crate) mod standby;
 
 pub use connectivity::primary_lost_all_followers;
+pub(crate) use readers::is_unfit;
 pub use readers::may_read;

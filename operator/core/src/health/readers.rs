@@ -19,18 +19,23 @@ pub fn may_read(observation: &Observation, name: &str) -> bool {
         return false;
     };
     if let Some(report) = facts.live() {
-        // A follower with a hung disk would serve ever staler data, and one that resyncs may serve
-        // its old state for hours. The primary cannot be stale.
-        let is_stale = report.role == NodeRole::Follower
-            && (disk::is_hung(observation, report) || is_resyncing(observation, name));
-        // Reading a damaged record fails, and stops the node.
-        let is_worse = report.is_damaged()
-            && (observation.live_primary()).is_some_and(|primary| !primary.is_damaged());
-        return serves_reads(report) && !is_stale && !is_worse;
+        return serves_reads(report) && !is_unfit(observation, report);
     }
     let reaches_others = observation.live_reports().next().is_some();
     let is_lost = reaches_others && matches!(facts.stream, Stream::Lost(_));
     !is_lost && facts.active_pod().is_some_and(|pod| pod.ready)
+}
+
+/// Whether clients are better off on any other node.
+pub(crate) fn is_unfit(observation: &Observation, report: &NodeReport) -> bool {
+    // A follower with a hung disk would serve ever staler data, and one that resyncs may serve its
+    // old state for hours. The primary cannot be stale.
+    let is_stale = report.role == NodeRole::Follower
+        && (disk::is_hung(observation, report) || is_resyncing(observation, &report.node.name));
+    // Reading a damaged record fails, and stops the node.
+    let is_worse = report.is_damaged()
+        && (observation.live_primary()).is_some_and(|primary| !primary.is_damaged());
+    is_stale || is_worse
 }
 
 fn serves_reads(report: &NodeReport) -> bool {

@@ -39,7 +39,7 @@ pub use crate::rules::groups::Member;
 pub use crate::rules::repair::{Delay, scrub_requests};
 pub use crate::rules::rollout::RolloutStep;
 use crate::rules::rollout::trial;
-pub use crate::rules::routes::{forwarders, named_nodes};
+pub use crate::rules::routes::{draining_forwarders, forwarders, named_nodes};
 use crate::tracker::Tracker;
 
 /// Plans one reconcile of a cluster.

@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{
-    Affinity, Container, ContainerPort, EnvVar, EphemeralVolumeSource,
-    PersistentVolumeClaimTemplate, Pod, PodSpec, ResourceRequirements, ServiceAccount, Volume,
+    Affinity, Container, ContainerPort, EnvVar, EphemeralVolumeSource, ExecAction,
+    PersistentVolumeClaimTemplate, Pod, PodSpec, Probe, ResourceRequirements, ServiceAccount,
+    Volume,
 };
 use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicySpec};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -34,6 +35,7 @@ pub const SITE: &str = "archiver.backup";
 /// was due.
 pub const ANNOTATION_SUBJECT: &str = "standby.dev/subject";
 
+const NOMINAL_PROBE_SECONDS: i32 = 30;
 const ARCHIVER_REQUESTS: [(&str, &str); 2] = [("cpu", "10m"), ("memory", "64Mi")];
 const MIRROR_REQUESTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "64Mi")];
 const MIRROR_LIMITS: [(&str, &str); 2] = [("cpu", "1"), ("memory", "512Mi")];
@@ -402,6 +404,20 @@ fn pod_spec(cluster: &ValidatedCluster, command: Command, restart_policy: &str) 
     }
 }
 
+/// A probe for policies that refuse a container without one, as that of AKS Automatic does. The
+/// operator supervises these pods itself, so the probe never restarts one in practice.
+fn nominal_probe() -> Probe {
+    Probe {
+        exec: Some(ExecAction {
+            command: Some(vec!["/standby-node".to_owned(), "--version".to_owned()]),
+        }),
+        period_seconds: Some(NOMINAL_PROBE_SECONDS),
+        timeout_seconds: Some(NOMINAL_PROBE_SECONDS),
+        failure_threshold: Some(limits::STARTUP_FAILURES_MAX),
+        ..Probe::default()
+    }
+}
+
 fn objects(
     cluster: &ValidatedCluster,
     task: Task,
@@ -442,6 +458,9 @@ fn objects(
     let built_from = names::ANNOTATION_BUILT_FROM.to_owned();
     annotations.insert(built_from, format!("{hash:016x}"));
     annotations.extend(subject.map(|it| (ANNOTATION_SUBJECT.to_owned(), it.to_owned())));
+    // They are not part of the hash, so that an operator upgrade interrupts no restore.
+    spec.containers[0].liveness_probe = Some(nominal_probe());
+    spec.containers[0].readiness_probe = Some(nominal_probe());
     pod_labels.extend(labels(cluster));
     let mut metadata = meta::owned(cluster, task.pod_name(&cluster.name), pod_labels);
     metadata.annotations = Some(annotations);

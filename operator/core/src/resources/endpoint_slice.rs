@@ -143,16 +143,32 @@ pub fn feed(cluster: &ValidatedCluster, slice_family: Family, targets: &[Target]
     slice_of(cluster, &service, port, slice_family, targets.iter())
 }
 
-/// Builds the slice of the Service `NAME-ha`.
+/// Builds the slice of the Service `NAME-ha`. The `draining` targets get new connections only if none
+/// is `ready`. They count as serving, because older versions of Cilium drop all others.
 #[must_use]
 pub fn forwarding(
     cluster: &ValidatedCluster,
     slice_family: Family,
-    targets: &[Target],
+    ready: &[Target],
+    draining: &[Target],
 ) -> EndpointSlice {
     let service = addresses::forwarding_service_name(&cluster.name);
     let port = (PORT_NAME_CLIENT, service::node_port(cluster));
-    slice_of(cluster, &service, port, slice_family, targets.iter())
+    let slice_with =
+        |targets: &[Target]| slice_of(cluster, &service, port, slice_family, targets.iter());
+    let mut slice = slice_with(ready);
+    let terminating = |endpoint| Endpoint {
+        conditions: Some(EndpointConditions {
+            ready: Some(false),
+            serving: Some(true),
+            terminating: Some(true),
+        }),
+        ..endpoint
+    };
+    slice
+        .endpoints
+        .extend(slice_with(draining).endpoints.into_iter().map(terminating));
+    slice
 }
 
 /// Builds the slice of the Service `NAME-nodes`, from which DNS derives each node's name.

@@ -26,10 +26,8 @@ pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
         candidates.clone()
     };
     let profile = cluster.profile();
-    let client_ports = [profile.read_write_port]
-        .into_iter()
-        .chain(profile.read_only_port)
-        .chain(profile.forwarding_port.filter(|_| !cluster.never_promoted));
+    let client_ports =
+        relayed_ports(cluster).chain(profile.forwarding_port.filter(|_| !cluster.never_promoted));
     let forwarders = profile.forwards_requests.then(|| nodes.clone());
     let clients = sources.iter().map(source).chain(forwarders);
     let clients = (!sources.is_empty()).then(|| clients.collect());
@@ -45,7 +43,7 @@ pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
     let mirror = mirror.map(|_| vec![pods(meta::task_selector_labels(&cluster.name))]);
     let rules = [
         Some(allow(client_ports, clients)),
-        relay.map(|relay| allow([profile.read_write_port], Some(relay))),
+        relay.map(|relay| allow(relayed_ports(cluster), Some(relay))),
         (!cluster.never_promoted).then(|| allow([limits::PORT_PEER], Some(vec![candidates]))),
         Some(allow([limits::PORT_CONTROL], Some(vec![operator(cluster)]))),
         mirror.map(|mirror| allow([limits::PORT_CONTROL], Some(mirror))),
@@ -74,7 +72,7 @@ pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
 /// clients as the nodes, so the relay is no way around the cluster's policy.
 pub(super) fn relay_spec(cluster: &ValidatedCluster) -> Option<NetworkPolicySpec> {
     let options = cluster.network_policy.as_ref()?;
-    let (sources, port) = (&options.clients_from, cluster.profile().read_write_port);
+    let sources = &options.clients_from;
     let clients = (!sources.is_empty()).then(|| sources.iter().map(source).collect());
     let egress = options.egress.then(|| {
         // In a replica cluster, these are its own nodes.
@@ -84,7 +82,12 @@ pub(super) fn relay_spec(cluster: &ValidatedCluster) -> Option<NetworkPolicySpec
         };
         let to_nodes = NetworkPolicyEgressRule {
             to: Some(vec![nodes]),
-            ports: Some([port, limits::PORT_PROBE].map(tcp).into()),
+            ports: Some(
+                relayed_ports(cluster)
+                    .chain([limits::PORT_PROBE])
+                    .map(tcp)
+                    .collect(),
+            ),
         };
         vec![to_nodes, to_dns()]
     });
@@ -94,11 +97,17 @@ pub(super) fn relay_spec(cluster: &ValidatedCluster) -> Option<NetworkPolicySpec
         pod_selector: Some(matching(meta::relay_selector_labels(&cluster.name))),
         policy_types: Some(policy_types),
         ingress: Some(vec![
-            allow([port], clients),
+            allow(relayed_ports(cluster), clients),
             allow([limits::PORT_PROBE], Some(vec![any_pod()])),
         ]),
         egress,
     })
+}
+
+/// The client ports that both the nodes and the relays have.
+fn relayed_ports(cluster: &ValidatedCluster) -> impl Iterator<Item = u16> {
+    let profile = cluster.profile();
+    std::iter::once(profile.read_write_port).chain(profile.read_only_port)
 }
 
 /// Nodes connect to each other by address, and to another site by name.

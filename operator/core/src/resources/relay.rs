@@ -7,8 +7,8 @@ use k8s_openapi::api::apps::v1::{
     DaemonSet, DaemonSetSpec, DaemonSetUpdateStrategy, RollingUpdateDaemonSet,
 };
 use k8s_openapi::api::core::v1::{
-    Container, ContainerPort, Lifecycle, LifecycleHandler, PodSecurityContext, PodSpec,
-    PodTemplateSpec, ResourceRequirements, Service, SleepAction, Toleration,
+    Container, ContainerPort, EnvVar, Lifecycle, LifecycleHandler, PodSecurityContext, PodSpec,
+    PodTemplateSpec, ResourceRequirements, Service, ServicePort, SleepAction, Toleration,
 };
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -21,6 +21,8 @@ use crate::spec::last_healthy::Revision;
 use crate::spec::relay::{CONTAINER, Relay};
 use crate::spec::validate::ValidatedCluster;
 
+const PORT_NAME_READ_ONLY: &str = "read-only";
+
 /// Builds the Service `NAME-relay`, if the spec has a relay. A client reaches only the relay on its
 /// own host, which cannot go silent without it.
 #[must_use]
@@ -32,6 +34,15 @@ pub fn service(cluster: &ValidatedCluster) -> Option<Service> {
     built.metadata.labels = Some(labels(cluster));
     let spec = built.spec.get_or_insert_default();
     spec.selector = Some(meta::relay_selector_labels(&cluster.name));
+    if let Some(port) = cluster.profile().read_only_port {
+        spec.ports.get_or_insert_default().push(ServicePort {
+            name: Some(PORT_NAME_READ_ONLY.to_owned()),
+            port: port.into(),
+            target_port: Some(IntOrString::Int(port.into())),
+            protocol: Some("TCP".to_owned()),
+            ..ServicePort::default()
+        });
+    }
     spec.internal_traffic_policy = Some("Local".to_owned());
     Some(built)
 }
@@ -77,6 +88,28 @@ pub fn daemon_set(cluster: &ValidatedCluster) -> Option<DaemonSet> {
         }),
         status: None,
     })
+}
+
+/// `daemon_set` with the nodes' named tolerations in place of the default one for every taint, which
+/// policies such as that of AKS Automatic refuse. `None` if the user has chosen the tolerations.
+#[must_use]
+pub fn with_named_tolerations(
+    cluster: &ValidatedCluster,
+    mut daemon_set: DaemonSet,
+) -> Option<DaemonSet> {
+    if cluster.relay.as_ref()?.overlay.tolerations.is_some() {
+        return None;
+    }
+    let mut named = cluster.at(Revision::LastHealthy).tolerations.clone();
+    named.retain(|toleration| toleration.key.as_ref().is_some_and(|key| !key.is_empty()));
+    daemon_set
+        .spec
+        .as_mut()?
+        .template
+        .spec
+        .as_mut()?
+        .tolerations = Some(named);
+    Some(daemon_set)
 }
 
 fn labels(cluster: &ValidatedCluster) -> BTreeMap<String, String> {
@@ -152,10 +185,19 @@ fn container(cluster: &ValidatedCluster, of_node: Container) -> Container {
         protocol: Some("TCP".to_owned()),
         ..ContainerPort::default()
     };
-    let ports = [
+    let read_only = cluster.profile().read_only_port;
+    let mut ports = vec![
         (service::PORT_NAME_CLIENT, client),
         (pod::PORT_NAME_PROBE, probe),
     ];
+    ports.extend(read_only.map(|number| (PORT_NAME_READ_ONLY, number)));
+    // An older image would refuse a flag, but ignores a variable.
+    let read_listen = read_only.map(|number| EnvVar {
+        name: "STANDBY_RELAY_READ_LISTEN".to_owned(),
+        value: Some(format!("0.0.0.0:{number}")),
+        value_from: None,
+    });
+    let service_delay_seconds = cluster.service_delay.as_secs().cast_signed();
     let mut readiness = of_node.readiness_probe.unwrap_or_default();
     // Older images ignore the query.
     readiness.http_get.get_or_insert_default().path = Some("/readyz?nodes".to_owned());
@@ -169,13 +211,14 @@ fn container(cluster: &ValidatedCluster, of_node: Container) -> Container {
             format!("--probe-listen=0.0.0.0:{probe}"),
             "--log-format=json".to_owned(),
         ]),
-        ports: Some(ports.map(port).into()),
+        env: read_listen.map(|variable| vec![variable]),
+        ports: Some(ports.into_iter().map(port).collect()),
         image: of_node.image,
         image_pull_policy: of_node.image_pull_policy,
         lifecycle: Some(Lifecycle {
             pre_stop: Some(LifecycleHandler {
                 sleep: Some(SleepAction {
-                    seconds: limits::RELAY_PRE_STOP_SECONDS,
+                    seconds: limits::RELAY_PRE_STOP_SECONDS + service_delay_seconds,
                 }),
                 ..LifecycleHandler::default()
             }),

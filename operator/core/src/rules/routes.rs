@@ -1,7 +1,7 @@
 //! Which nodes the Services `NAME-ha` and `NAME-nodes` lead to.
 
 use super::site::own_nodes;
-use crate::health::may_read;
+use crate::health::{is_unfit, may_read};
 use crate::model::{NodeFacts, Observation};
 use crate::tracker::Tracker;
 
@@ -39,6 +39,27 @@ pub fn forwarders<'a>(observation: &'a Observation, tracker: &Tracker) -> Option
     let best = ranked.iter().map(|(rank, _)| *rank).min();
     ranked.retain(|(rank, _)| Some(*rank) == best);
     Some(ranked.into_iter().map(|(_, name)| name).collect())
+}
+
+/// The nodes that get no new clients from `NAME-ha`, but may still serve earlier ones. They stay in
+/// its slices as terminating, because Cilium resets the connections to an address that vanishes.
+///
+/// No timer ends this: a watch, or a client without HTTP/2, stays on its node for as long as it can.
+#[must_use]
+pub fn draining_forwarders<'a>(observation: &'a Observation, ready: &[&str]) -> Vec<&'a str> {
+    let still_serves = |name: &str, facts: &NodeFacts| {
+        let is_fit = |report: &&_| !is_unfit(observation, report);
+        let forwards = facts
+            .live()
+            .filter(is_fit)
+            .is_some_and(|report| report.forwards);
+        forwards && !observation.is_fenced(name)
+    };
+    let nodes = observation.nodes.iter();
+    nodes
+        .filter(|(name, facts)| !ready.contains(&name.as_str()) && still_serves(name, facts))
+        .map(|(name, _)| name.as_str())
+        .collect()
 }
 
 /// The nodes that have a name in `NAME-nodes`: all that may become primary, whatever their health,

@@ -11,7 +11,7 @@ use standby_api::backup::{Backup, Bootstrap, OnCreate, Restore, Revisions, Store
 use standby_api::v1alpha1::{EtcdSource, Interface, Resources, StandbyClusterSpec};
 
 use super::groups::member_of;
-use super::invalid::Invalid;
+use super::invalid::{Invalid, check_memory_limit};
 use super::policy::parse_schedule;
 
 const INTERVAL: RangeInclusive<SignedDuration> =
@@ -124,6 +124,11 @@ impl Checker<'_> {
     fn archive(&mut self, backup: &Backup) -> Option<Archive> {
         let known_errors = self.errors.len();
         self.store("spec.backup.store", &backup.store);
+        check_memory_limit(
+            self.errors,
+            "spec.backup.resources",
+            Some(&backup.resources.limits),
+        );
         let (base, verify) = (&backup.base, &backup.verify);
         let base = self.schedule("spec.backup.base", &base.schedule, &base.time_zone);
         let verify = self.schedule("spec.backup.verify", &verify.schedule, &verify.time_zone);

@@ -2,12 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use standby_api::{Interface, names};
 
 use crate::spec::policy::WindowError;
+use crate::spec::quantity;
 
 /// Label and annotation keys with these prefixes are reserved for the operator.
 const RESERVED_PREFIXES: [&str; 2] = ["standby.dev/", "app.kubernetes.io/"];
+
+/// No container starts in less memory.
+const MEMORY_LIMIT_MIN_BYTES: u64 = 4 << 20;
 
 /// One validation error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -270,3 +275,23 @@ pub(super) fn check_reserved(
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
 pub struct InvalidCluster(pub Vec<Invalid>);
+
+/// Whether no container can start within `limit`. Zero means no limit.
+pub(super) fn is_unusable_memory_limit(limit: &Quantity) -> bool {
+    quantity::whole(limit).is_some_and(|bytes| (1..MEMORY_LIMIT_MIN_BYTES).contains(&bytes))
+}
+
+/// Rejects such a limit in the resources at `field`. The API server accepts `512m`, which is half a
+/// byte.
+pub(super) fn check_memory_limit(
+    errors: &mut Vec<Invalid>,
+    field: &str,
+    limits: Option<&BTreeMap<String, Quantity>>,
+) {
+    let limit = limits.and_then(|limits| limits.get("memory"));
+    if let Some(Quantity(given)) = limit.filter(|limit| is_unusable_memory_limit(limit)) {
+        let problem =
+            format!("is too small for any process, was {given:?}; write mebibytes as in 512Mi");
+        errors.push(Invalid::field(format!("{field}.limits.memory"), problem));
+    }
+}

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{Container, PodSpec};
 use serde_json::{Value, json};
 
 use super::embedded::{self, members};
-use super::invalid::{Invalid, check_reserved};
+use super::invalid::{Invalid, check_memory_limit, check_reserved};
 
 /// The name of the relay's container.
 pub const CONTAINER: &str = "relay";
@@ -105,6 +105,11 @@ fn check_container(container: &Container, errors: &mut Vec<Invalid>) {
         let problem = format!("cannot be added; the only container is named {CONTAINER}");
         return errors.push(Invalid::field(field, problem));
     }
+    let limits = container
+        .resources
+        .as_ref()
+        .and_then(|resources| resources.limits.as_ref());
+    check_memory_limit(errors, &format!("{field}.resources"), limits);
     for (name, _) in members(&json!(container)) {
         if !OPEN_CONTAINER_FIELDS.contains(&name) {
             errors.push(set_by_operator(&field, name));

@@ -22,7 +22,9 @@ use super::backup::{self, Backups};
 use super::certificates::{self, Certificates};
 use super::groups;
 use super::interface::{self, InterfaceOptions};
-use super::invalid::{check_range, check_reserved, or_error};
+use super::invalid::{
+    check_memory_limit, check_range, check_reserved, is_unusable_memory_limit, or_error,
+};
 use super::last_healthy::{PodHistory, pod_fields};
 use super::pod_template::{self, PodTemplate};
 use super::quantity;
@@ -103,12 +105,12 @@ pub fn validate_for_failover(
     Some(salvaged)
 }
 
-/// The API server rejects a pod whose requests exceed its limits.
+/// The API server rejects a pod whose requests exceed its limits, and none starts without memory.
 fn drop_exceeded_limits(cluster: &mut ValidatedCluster, errors: &[Invalid]) {
     if let Some(limits) = &mut cluster.resources.limits {
-        limits.retain(|name, _| {
+        limits.retain(|name, limit| {
             let exceeded = |invalid: &Invalid| matches!(invalid, Invalid::Resources { name: of, .. } if of == name);
-            !errors.iter().any(exceeded)
+            !errors.iter().any(exceeded) && (name != "memory" || !is_unusable_memory_limit(limit))
         });
     }
 }
@@ -173,6 +175,7 @@ fn assemble(
         scrub: checked.scrub,
         resources: requirements(spec.resources),
         default_requests: settings.default_requests.clone(),
+        service_delay: settings.service_delay,
         client_tls: spec.tls.client,
         certificates: Certificates {
             cluster_domain: settings.cluster_domain.clone(),
@@ -446,6 +449,7 @@ impl Validator {
     }
 
     fn resources(&mut self, resources: &standby_api::Resources) {
+        check_memory_limit(&mut self.0, "spec.resources", Some(&resources.limits));
         for (name, request) in &resources.requests {
             let Some(limit) = resources.limits.get(name) else {
                 continue;

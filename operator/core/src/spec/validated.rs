@@ -1,6 +1,7 @@
 //! The validated form of a `StandbyCluster`, and the operator's settings that complete it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{ResourceRequirements, Toleration};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -40,6 +41,8 @@ pub struct Settings {
     pub cluster_domain: Option<String>,
     /// The requests of nodes whose spec has no `resources`.
     pub default_requests: BTreeMap<String, Quantity>,
+    /// How much longer than usual a change to a Service may take to reach every host.
+    pub service_delay: Duration,
     /// How many clusters may take a new `node_image` at once. Zero means any number.
     pub rollout_max_concurrent: usize,
     /// How long a cluster must stay `Ready` with a new `node_image` before others rely on that.
@@ -98,6 +101,8 @@ pub struct ValidatedCluster {
     pub resources: ResourceRequirements,
     /// The requests of a node if `resources` is empty. They are not part of the pod hash.
     pub default_requests: BTreeMap<String, Quantity>,
+    /// See [`Settings::service_delay`]. It is not part of the pod hash.
+    pub service_delay: Duration,
     /// The TLS mode of the client port.
     pub client_tls: Client,
     /// The additional names in server certificates, and the user's own certificates.

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use standby_operator_core::resources::pod::eviction::{self, ANNOTATION_SAFE_TO_EVICT, Update};
 use standby_operator_core::resources::pod::{built_from, pin_to_volume, pod};
 use standby_operator_core::resources::relay;
-use standby_operator_core::spec::validate::{Settings, validate};
+use standby_operator_core::spec::validate::{Settings, validate, validate_for_failover};
 
 use super::objects::{assert_refused, pod_with, resource, settings, spec_with, valid_with};
 
@@ -175,4 +175,38 @@ fn autoscalers_may_evict_only_a_node_that_the_others_can_do_without() {
     let annotations = json!({ ANNOTATION_SAFE_TO_EVICT: "true" });
     let own = json!({ "instances": 2, "podMetadata": { "annotations": annotations } });
     assert_eq!(update(own, "db-1", Some("true")), None);
+}
+
+#[test]
+fn a_memory_limit_in_thousandths_of_a_byte_is_refused_by_name() {
+    let resources = json!({ "limits": { "memory": "512m" } });
+    let store = json!({ "url": "s3://backups", "credentialsSecret": { "name": "s3" } });
+    let relay = json!({ "spec": { "containers": [{ "name": "relay", "resources": resources }] } });
+    for (more, field) in [
+        (json!({ "resources": resources }), "spec.resources"),
+        (
+            json!({ "replicaGroups": [{ "name": "eu", "resources": resources }] }),
+            "resources",
+        ),
+        (
+            json!({ "backup": { "store": store, "resources": resources } }),
+            "spec.backup.resources",
+        ),
+        (
+            json!({ "relay": { "podTemplate": relay } }),
+            "containers[relay].resources",
+        ),
+    ] {
+        assert_refused(
+            &more,
+            &format!("{field}.limits.memory is too small for any process, was \"512m\""),
+        );
+    }
+    // The API server writes 0.1Gi like this.
+    valid_with(&json!({ "resources": { "limits": { "memory": "107374182400m" } } }));
+
+    let invalid = resource("db", &spec_with(&json!({ "resources": resources })));
+    let salvaged = validate_for_failover(&invalid, &settings(), None, 3).unwrap();
+    let recreated = json!(pod(&salvaged, "db-1", None));
+    assert!(recreated["spec"]["containers"][0]["resources"]["limits"]["memory"].is_null());
 }

@@ -2,7 +2,10 @@
 
 use serde_json::{Value, json};
 use standby_operator_core::resources::network_policy::network_policy;
-use standby_operator_core::resources::relay::{daemon_set, policy, service};
+use standby_operator_core::resources::pod::{built_from, pod};
+use standby_operator_core::resources::relay::{
+    daemon_set, policy, service, with_named_tolerations,
+};
 use standby_operator_core::spec::validate::ValidatedCluster;
 
 use super::objects::{assert_refused, assert_yaml, pod_with, valid_with};
@@ -19,6 +22,43 @@ fn objects_match_their_snapshot() {
     }));
     let objects = json!([service(&cluster), policy(&cluster), daemon_set(&cluster)]);
     assert_yaml("relay", &objects);
+}
+
+#[test]
+fn a_zeo_relay_also_has_the_read_only_port() {
+    let cluster = valid_with(&json!({
+        "interface": "Zeo",
+        "relay": { "podTemplate": { "spec": { "containers": [
+            { "name": "relay", "env": [{ "name": "STANDBY_LOG_LEVEL", "value": "debug" }] },
+        ] } } },
+        "networkPolicy": { "egress": true },
+    }));
+    assert_eq!(json!(service(&cluster))["spec"]["ports"][1]["port"], 8101);
+    let variable = json!({ "name": "STANDBY_RELAY_READ_LISTEN", "value": "0.0.0.0:8101" });
+    assert_eq!(
+        template(&cluster)["spec"]["containers"][0]["env"][0],
+        variable
+    );
+    let rules = json!(policy(&cluster))["spec"].clone();
+    assert_eq!(rules["ingress"][0]["ports"][1]["port"], 8101);
+    assert_eq!(rules["egress"][0]["ports"][1]["port"], 8101);
+}
+
+#[test]
+fn a_service_delay_reaches_nodes_and_relays_and_restarts_no_node() {
+    let plain = valid_with(&json!({ "relay": {} }));
+    let delayed = ValidatedCluster {
+        service_delay: std::time::Duration::from_secs(10),
+        ..plain.clone()
+    };
+    assert_eq!(built_from(&delayed), built_from(&plain));
+    let variables = json!([{ "name": "STANDBY_SERVICE_DELAY_MS", "value": "10000" }]);
+    assert_eq!(
+        json!(pod(&delayed, "db-1", None))["spec"]["containers"][0]["env"],
+        variables
+    );
+    let relay = &template(&delayed)["spec"]["containers"][0];
+    assert_eq!(relay["lifecycle"]["preStop"]["sleep"]["seconds"], 15);
 }
 
 #[test]
@@ -49,11 +89,11 @@ fn the_relay_admits_only_the_clients_of_the_nodes() {
     let (of_relay, mut of_nodes) = (ingress(policy(&cluster)), ingress(network_policy(&cluster)));
     assert_eq!(of_relay[0]["from"], of_nodes[0]["from"]);
 
-    // The nodes gain one rule: one port, and no namespace but their own.
+    // The nodes gain one rule: the relayed ports, and no namespace but their own.
     let labels = json!({ "app.kubernetes.io/component": "relay", "standby.dev/relay": "db" });
     let expected = json!({
         "from": [{ "podSelector": { "matchLabels": labels } }],
-        "ports": [{ "port": 8100, "protocol": "TCP" }],
+        "ports": [{ "port": 8100, "protocol": "TCP" }, { "port": 8101, "protocol": "TCP" }],
     });
     assert_eq!(of_nodes.as_array_mut().unwrap().remove(1), expected);
     assert_eq!(of_nodes, ingress(network_policy(&before)));
@@ -100,6 +140,24 @@ fn the_template_replaces_the_defaults() {
     assert_eq!(built["spec"]["tolerations"], tolerations);
     assert_eq!(built["spec"]["containers"][0]["resources"], resources);
     assert_eq!(built["spec"]["containers"][0]["args"][0], "relay");
+}
+
+#[test]
+fn the_fallback_tolerates_only_the_nodes_named_taints_and_keeps_a_users_choice() {
+    let fallback = |relay: Value| {
+        let tolerations =
+            json!([{ "key": "disk", "operator": "Exists" }, { "operator": "Exists" }]);
+        let cluster =
+            valid_with(&json!({ "relay": relay, "placement": { "tolerations": tolerations } }));
+        let restricted = with_named_tolerations(&cluster, daemon_set(&cluster).unwrap());
+        json!(restricted)["spec"]["template"]["spec"]["tolerations"].clone()
+    };
+    assert_eq!(
+        fallback(json!({})),
+        json!([{ "key": "disk", "operator": "Exists" }])
+    );
+    let own = json!({ "podTemplate": { "spec": { "tolerations": [{ "operator": "Exists" }] } } });
+    assert_eq!(fallback(own), Value::Null);
 }
 
 #[test]

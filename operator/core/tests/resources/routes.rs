@@ -9,10 +9,11 @@ use super::objects::{assert_refused, assert_yaml, targets, valid_with};
 
 #[test]
 fn objects_match_their_snapshot() {
-    let (cluster, targets) = (valid_with(&json!({})), &targets()[..1]);
+    let (cluster, all) = (valid_with(&json!({})), targets());
+    let (targets, draining) = (&all[..1], &all[1..2]);
     let objects = json!([
         service::forwarding(&cluster),
-        endpoint_slice::forwarding(&cluster, Family::V4, targets),
+        endpoint_slice::forwarding(&cluster, Family::V4, targets, draining),
         service::nodes(&cluster),
         endpoint_slice::nodes(&cluster, Family::V4, targets),
     ]);

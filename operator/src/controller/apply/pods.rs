@@ -199,7 +199,7 @@ fn exceeds_quota(error: &StepError) -> bool {
     refusal_message(error).is_some_and(|why| why.contains("exceeded quota"))
 }
 
-fn is_refusal(error: &StepError) -> bool {
+pub(super) fn is_refusal(error: &StepError) -> bool {
     refusal_message(error).is_some()
 }
 

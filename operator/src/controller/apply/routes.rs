@@ -12,6 +12,7 @@ use tracing::info;
 
 use super::StepError;
 use super::objects::{apply_own, delete_own, exactly, ignore_gone, own_uid};
+use super::pods::is_refusal;
 use super::services::apply_service;
 use crate::context::Context;
 use crate::k8s::call::{BACKGROUND, call_api};
@@ -49,11 +50,28 @@ pub async fn relay(context: &Context, cluster: &ValidatedCluster) -> Result<(), 
         && relay_image(context, cluster, &name).await?.as_ref() == Some(&specified.image);
     // Relays to which an earlier release has given the newest image do not go back.
     if let Some(daemon_set) = relay::daemon_set(if is_ahead { &specified } else { cluster }) {
-        apply_own(context, cluster, &daemon_set).await?;
+        apply_daemon_set(context, cluster, daemon_set).await?;
     } else if let Some(uid) = running {
         stop(context, cluster, &name, &uid).await?;
     }
     published
+}
+
+async fn apply_daemon_set(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    daemon_set: DaemonSet,
+) -> Result<(), StepError> {
+    let refusal = match apply_own(context, cluster, &daemon_set).await {
+        Err(error) if is_refusal(&error) => error,
+        other => return other.map(drop),
+    };
+    let Some(restricted) = relay::with_named_tolerations(cluster, daemon_set) else {
+        return Err(refusal);
+    };
+    apply_own(context, cluster, &restricted).await?;
+    info!(%refusal, "the relays are accepted only with the nodes' tolerations");
+    Ok(())
 }
 
 async fn relay_image(

@@ -13,7 +13,7 @@ use super::inputs::{Inputs, WriteResult, record};
 use super::slices::{Digest, digests};
 use super::work::BackgroundWork;
 use crate::model::Event;
-use crate::plan::{forwarders, named_nodes};
+use crate::plan::{draining_forwarders, forwarders, named_nodes};
 use crate::reconciler::endpoint::endpoint_targets;
 use crate::resources::endpoint_slice::{self, Target};
 use crate::resources::service::{self, Access};
@@ -152,26 +152,29 @@ fn has_main_services(inputs: &Inputs<'_>) -> bool {
 /// `None` if the cluster has no such route, and nothing of it is left to remove.
 fn desired(route: Route, inputs: &Inputs<'_>, tracker: &Tracker) -> Option<Desired> {
     let (cluster, observation) = (&**inputs.cluster, &inputs.round.observation);
-    let (service, nodes, slice): (_, _, fn(&_, _, &[Target]) -> _) = match route {
-        Route::Forwarding => (
-            service::forwarding(cluster)?,
-            forwarders(observation, tracker),
-            endpoint_slice::forwarding,
-        ),
-        Route::NodeNames => (
-            service::nodes(cluster),
-            Some(named_nodes(observation)),
-            endpoint_slice::nodes,
-        ),
+    let targets = |nodes: &[&str]| -> Vec<Target> {
+        let of_node = |name: &&str| endpoint_targets(observation, name);
+        nodes.iter().flat_map(of_node).collect()
+    };
+    let families = inputs.families.iter().copied();
+    let (service, slices) = match route {
+        Route::Forwarding => {
+            let service = service::forwarding(cluster)?;
+            let slices = forwarders(observation, tracker).map(|ready| {
+                let draining = targets(&draining_forwarders(observation, &ready));
+                let ready = targets(&ready);
+                let slice = |family| endpoint_slice::forwarding(cluster, family, &ready, &draining);
+                families.map(slice).collect()
+            });
+            (service, slices)
+        }
+        Route::NodeNames => {
+            let named = targets(&named_nodes(observation));
+            let slice = |family| endpoint_slice::nodes(cluster, family, &named);
+            (service::nodes(cluster), Some(families.map(slice).collect()))
+        }
         Route::Relay => return desired_relay(inputs),
     };
-    let slices = nodes.map(|nodes| {
-        let targets: Vec<Target> = (nodes.into_iter())
-            .flat_map(|name| endpoint_targets(observation, name))
-            .collect();
-        let families = inputs.families.iter();
-        families.map(|it| slice(cluster, *it, &targets)).collect()
-    });
     Some(Desired {
         matches: vec![inputs.cached.service_matches(&service)],
         objects: RouteObjects::Service(Box::new(service)),

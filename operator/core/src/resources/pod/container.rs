@@ -1,8 +1,8 @@
 //! The node's container: its flags, ports, probes and resources.
 
 use k8s_openapi::api::core::v1::{
-    Capabilities, Container, ContainerPort, HTTPGetAction, Probe, ResourceRequirements,
-    SecurityContext,
+    Capabilities, Container, ContainerPort, ContainerResizePolicy, EnvVar, HTTPGetAction, Probe,
+    ResourceRequirements, SecurityContext,
 };
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use standby_api::{Client, ImagePullPolicy, Reads};
@@ -27,6 +27,7 @@ pub(super) fn container(cluster: &ValidatedCluster, name: &str) -> Container {
         image: Some(cluster.image.clone()),
         image_pull_policy: cluster.image_pull_policy.map(pull_policy),
         args: Some(arguments(cluster, name)),
+        env: service_delay(cluster).map(|variable| vec![variable]),
         ports: Some(ports(cluster).map(port).collect()),
         startup_probe: Some(probe(
             "/livez",
@@ -44,6 +45,12 @@ pub(super) fn container(cluster: &ValidatedCluster, name: &str) -> Container {
             limits::READINESS_FAILURES_MAX,
         )),
         resources: Some(resources(cluster)),
+        // A node reads its memory limit only at its start, and would outgrow one that is lowered in
+        // place.
+        resize_policy: Some(vec![ContainerResizePolicy {
+            resource_name: "memory".to_owned(),
+            restart_policy: "RestartContainer".to_owned(),
+        }]),
         security_context: Some(SecurityContext {
             allow_privilege_escalation: Some(false),
             read_only_root_filesystem: Some(true),
@@ -58,6 +65,15 @@ pub(super) fn container(cluster: &ValidatedCluster, name: &str) -> Container {
         volume_mounts: Some(mounts(cluster, name)),
         ..Container::default()
     }
+}
+
+/// An older image would refuse a flag, but ignores a variable.
+fn service_delay(cluster: &ValidatedCluster) -> Option<EnvVar> {
+    (!cluster.service_delay.is_zero()).then(|| EnvVar {
+        name: "STANDBY_SERVICE_DELAY_MS".to_owned(),
+        value: Some(cluster.service_delay.as_millis().to_string()),
+        value_from: None,
+    })
 }
 
 fn resources(cluster: &ValidatedCluster) -> ResourceRequirements {

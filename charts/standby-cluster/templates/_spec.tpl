@@ -1,0 +1,80 @@
+{{/* Refuses values that the schema cannot. */}}
+{{- define "standby-cluster.check" -}}
+{{- $spec := .Values.spec -}}
+{{- $tls := dig "tls" "client" "" $spec -}}
+{{- if not (dig "storage" "size" "" $spec) -}}
+{{- fail "spec.storage.size is required" -}}
+{{- end -}}
+{{- $memory := dig "resources" "limits" "memory" "" $spec | toString -}}
+{{- if regexMatch "^[0-9]{1,9}m$" $memory -}}
+{{- fail (printf "spec.resources.limits.memory is too small for any process, was %q; write mebibytes as in 512Mi" $memory) -}}
+{{- end -}}
+{{- if eq .Values.preset "kamaji" -}}
+{{- if eq (toString $spec.interface) "Zeo" -}}
+{{- fail "preset kamaji needs spec.interface Etcd, was Zeo" -}}
+{{- end -}}
+{{- if not (has $tls (list "" "Mutual")) -}}
+{{- fail (printf "preset kamaji needs spec.tls.client Mutual, was %s" $tls) -}}
+{{- end -}}
+{{- if eq .Values.kamaji.caSecret (printf "%s-ca" (include "standby-cluster.name" .)) -}}
+{{- fail "kamaji.caSecret must not be the cluster's own CA, whose key could impersonate a node" -}}
+{{- end -}}
+{{- range $field := list "serverSecret" "clientCASecret" -}}
+{{- if dig "tls" $field "" $spec -}}
+{{- fail (printf "preset kamaji sets spec.tls.%s itself; give your own CA in kamaji.caSecret" $field) -}}
+{{- end -}}
+{{- end -}}
+{{- else if eq .Values.preset "plaintext" -}}
+{{- if not (has $tls (list "" "Disabled")) -}}
+{{- fail (printf "preset plaintext needs spec.tls.client Disabled, was %s" $tls) -}}
+{{- end -}}
+{{- if not (and (dig "networkPolicy" "clientsFrom" list $spec) (dig "networkPolicy" "enabled" true $spec)) -}}
+{{- fail "preset plaintext needs spec.networkPolicy.clientsFrom and an enabled policy, because nothing else keeps other pods from the data" -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* etcd's quota for a volume of this size. Empty where the operator's default of up to 2Gi fits. */}}
+{{- define "standby-cluster.quota" -}}
+{{- $mebibytesPer := dict "Mi" 1 "Gi" 1024 "Ti" 1048576 "M" 0.9536 "G" 953.6 "T" 953674 -}}
+{{- $unit := regexFind "[A-Za-z]*$" . -}}
+{{- $mebibytes := mulf (trimSuffix $unit .) (get $mebibytesPer $unit | default 0) | int64 -}}
+{{- if ge $mebibytes 6144 -}}
+{{- printf "%dMi" (min 1048576 (div (mul $mebibytes 2) 5)) -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The cluster's spec: the values, and below them the defaults of the interface and the preset. */}}
+{{- define "standby-cluster.spec" -}}
+{{- include "standby-cluster.check" . -}}
+{{- $name := include "standby-cluster.name" . -}}
+{{- $isKamaji := eq .Values.preset "kamaji" -}}
+{{- $spec := deepCopy .Values.spec -}}
+{{- $tls := $spec.tls | default dict -}}
+{{- if ne (toString $spec.interface) "Zeo" -}}
+{{- $etcd := $spec.etcd | default dict -}}
+{{- $given := keys $etcd | join " " -}}
+{{- $quota := include "standby-cluster.quota" (toString $spec.storage.size) -}}
+{{- if and $quota (not (contains "quota" $given)) -}}
+{{- $_ := set $etcd "quota" $quota -}}
+{{- end -}}
+{{- if not (contains "autoCompaction" $given) -}}
+{{- /* Kamaji turns off the API servers' own compaction. */ -}}
+{{- $_ := set $etcd "autoCompactionRetention" (ternary "5m" "1h" $isKamaji) -}}
+{{- end -}}
+{{- if and $isKamaji (not $etcd.auth) -}}
+{{- $_ := set $etcd "auth" (dict "rootPasswordSecret" (dict "name" (printf "%s-root-password" $name))) -}}
+{{- end -}}
+{{- $_ := set $spec "etcd" $etcd -}}
+{{- end -}}
+{{- if $isKamaji -}}
+{{- $_ := set $tls "serverSecret" (dict "name" (printf "%s-kamaji-server" $name)) -}}
+{{- $_ := set $tls "clientCASecret" (dict "name" (include "standby-cluster.caSecret" .) "key" "tls.crt") -}}
+{{- else if eq .Values.preset "plaintext" -}}
+{{- $_ := set $tls "client" "Disabled" -}}
+{{- end -}}
+{{- if $tls -}}
+{{- $_ := set $spec "tls" $tls -}}
+{{- end -}}
+{{- toYaml $spec -}}
+{{- end -}}

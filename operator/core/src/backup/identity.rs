@@ -1,0 +1,55 @@
+//! Recreates a pod that may have missed its workload identity.
+//!
+//! A platform's webhook injects credentials only when a pod is created. It can miss a new
+//! `ServiceAccount`, or the account may get its role later, and a container's restart changes neither.
+
+use jiff::SignedDuration;
+use standby_api::backup::{CONDITION_BACKED_UP, CONDITION_RESTORED};
+use standby_api::v1alpha1::reasons::BackupReason;
+
+use super::Inputs;
+use super::limits::{IDENTITY_RETRY_MAX_MINUTES, IDENTITY_RETRY_MIN_SECONDS};
+use crate::model::TaskPod;
+use crate::resources::backup::{Task, TaskObjects};
+
+/// The reason for deleting such a pod, for the log.
+pub(super) const WHY: &str = "it may have missed its workload identity";
+
+impl Inputs<'_> {
+    /// Whether the pod of `task` has failed to reach its store for long enough to get a successor.
+    pub(super) fn may_lack_identity(self, task: Task, pod: &TaskPod, wanted: &TaskObjects) -> bool {
+        let (reason, condition) = match task {
+            // An archiver that has listed the store has an identity, and may hold entries.
+            Task::Archive => {
+                let report = self.report().filter(|report| report.catalog.is_none());
+                let failure = report.and_then(|report| report.failure.as_ref());
+                (failure.map(|(reason, _)| reason), CONDITION_BACKED_UP)
+            }
+            // An attempt that runs may be making progress.
+            Task::Restore => {
+                let exit = pod.exit.as_ref().filter(|_| !pod.running);
+                (exit.map(|exit| &exit.reason), CONDITION_RESTORED)
+            }
+            Task::Verify | Task::Mirror => return false,
+        };
+        let is_refused = matches!(
+            reason.and_then(|reason| reason.parse().ok()),
+            Some(BackupReason::AccessDenied | BackupReason::StoreUnreachable)
+        );
+        let age = self.moment.wall.duration_since(pod.created_at);
+        wanted.account.is_some() && is_refused && age >= self.backoff(condition, pod)
+    }
+
+    /// Each pod gets as long as the failure had lasted before it, so the wait doubles. It follows
+    /// from the status, and therefore outlives the operator.
+    fn backoff(self, condition: &str, pod: &TaskPod) -> SignedDuration {
+        let failing = self
+            .previous_condition(condition)
+            .filter(|found| found.status == "False");
+        let since = failing.map_or(pod.created_at, |found| found.last_transition_time.0);
+        pod.created_at.duration_since(since).clamp(
+            SignedDuration::from_secs(IDENTITY_RETRY_MIN_SECONDS),
+            SignedDuration::from_mins(IDENTITY_RETRY_MAX_MINUTES),
+        )
+    }
+}

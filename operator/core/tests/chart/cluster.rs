@@ -1,0 +1,146 @@
+//! The chart `standby-cluster`.
+
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+use standby_operator_core::spec::validate::{Settings, validate};
+
+use super::{helm, printed};
+use crate::support::assert_snapshot;
+
+const CHART: &str = "../standby-cluster";
+const CLIENTS: &str = "spec.networkPolicy.clientsFrom[0].podLabels.app=shop";
+
+fn template(chart: &str, values: &str) -> std::process::Output {
+    let values = format!("--set={values}");
+    helm(&[
+        "template",
+        "db",
+        chart,
+        "--namespace=shop",
+        "--kube-version=1.30.0",
+        &values,
+    ])
+}
+
+fn objects(chart: &str, values: &str) -> Vec<Value> {
+    let output = template(chart, values);
+    assert!(output.status.success(), "{}", printed(&output));
+    let documents = serde_yaml::Deserializer::from_slice(&output.stdout);
+    documents
+        .map(|document| Value::deserialize(document).unwrap())
+        .collect()
+}
+
+fn of_kind(objects: &[Value], kind: &str) -> Vec<Value> {
+    objects
+        .iter()
+        .filter(|object| object["kind"] == kind)
+        .cloned()
+        .collect()
+}
+
+/// The rendered spec, which the operator must accept.
+fn spec(values: &str) -> Value {
+    let mut cluster = of_kind(&objects(CHART, values), "StandbyCluster").remove(0);
+    cluster["metadata"]["uid"] = json!("c0ffee");
+    let resource = serde_json::from_value(cluster.clone()).unwrap();
+    validate(&resource, &Settings::default(), None).unwrap();
+    cluster["spec"].take()
+}
+
+#[test]
+fn values_override_the_production_defaults() {
+    let default = spec("name=");
+    assert_eq!(default["relay"], json!({}));
+    assert_eq!(
+        default["etcd"],
+        json!({"quota": "8192Mi", "autoCompactionRetention": "1h"})
+    );
+    let own = spec("spec.relay=null,spec.storage.size=2Gi,spec.etcd.autoCompactionRevisions=1000");
+    assert!(own["relay"].is_null());
+    assert_eq!(
+        own["storage"],
+        json!({"size": "2Gi", "deletionPolicy": "Retain"})
+    );
+    assert_eq!(own["etcd"], json!({"autoCompactionRevisions": 1000}));
+    assert_eq!(spec("spec.storage.size=7.5Gi")["etcd"]["quota"], "3072Mi");
+    assert_eq!(spec("spec.etcd.quota=1Gi")["etcd"]["quota"], "1Gi");
+    assert!(spec("spec.interface=Zeo")["etcd"].is_null());
+    assert_eq!(
+        spec(&format!("preset=plaintext,{CLIENTS}"))["tls"],
+        json!({"client": "Disabled"})
+    );
+}
+
+#[test]
+fn the_preset_kamaji_matches_its_snapshot() {
+    let values = "preset=kamaji,spec.etcd.auth.rootPasswordSecret.name=root,spec.tls.extraNames={db.example.org,192.0.2.1}";
+    spec(values);
+    let rendered = printed(&template(CHART, values));
+    // Helm versions differ in the blank lines between documents.
+    let lines: Vec<&str> = rendered.lines().filter(|line| !line.is_empty()).collect();
+    assert_snapshot("chart", "cluster_kamaji", &lines.join("\n"));
+}
+
+#[test]
+fn an_existing_ca_replaces_the_generated_one() {
+    let values = "preset=kamaji,kamaji.caSecret=shared";
+    let rendered = objects(CHART, values);
+    let counts = ["Issuer", "Certificate", "Secret"].map(|kind| of_kind(&rendered, kind).len());
+    assert_eq!(counts, [1, 2, 1]);
+    assert_eq!(spec(values)["tls"]["clientCASecret"]["name"], "shared");
+}
+
+#[test]
+fn as_a_dependency_it_takes_another_name_than_the_release() {
+    let parent = tempfile::tempdir().unwrap();
+    let metadata = "{apiVersion: v2, name: shop, version: 1.0.0,
+        dependencies: [{name: standby-cluster, version: '*', alias: etcd, condition: etcd.enabled}]}";
+    std::fs::write(parent.path().join("Chart.yaml"), metadata).unwrap();
+    let destination = format!("--destination={}/charts", parent.path().display());
+    assert!(helm(&["package", CHART, &destination]).status.success());
+    let rendered = objects(
+        parent.path().to_str().unwrap(),
+        "etcd.enabled=true,global.any=1",
+    );
+    assert_eq!(
+        of_kind(&rendered, "StandbyCluster")[0]["metadata"]["name"],
+        "db-db"
+    );
+}
+
+#[test]
+fn wrong_values_are_refused_by_name() {
+    for (values, name) in [
+        ("preset=kamagi", "/preset"),
+        ("presets=kamaji", "presets"),
+        ("name=My_DB", "name must start with a letter"),
+        ("spec.instances=0", "/spec/instances"),
+        ("spec.storage.sise=1Gi", "sise"),
+        ("spec.storage=null", "storage"),
+        ("spec.interface=Redis", "/spec/interface"),
+        (
+            "spec.resources.limits.memory=512m",
+            "spec.resources.limits.memory",
+        ),
+        ("preset=kamaji,spec.interface=Zeo", "spec.interface"),
+        (
+            "preset=kamaji,spec.tls.client=ServerOnly",
+            "spec.tls.client",
+        ),
+        (
+            "preset=kamaji,spec.tls.serverSecret.name=own",
+            "spec.tls.serverSecret",
+        ),
+        ("preset=kamaji,kamaji.caSecret=db-ca", "kamaji.caSecret"),
+        ("preset=plaintext", "spec.networkPolicy.clientsFrom"),
+        ("preset=plaintext,spec.tls.client=Mutual", "spec.tls.client"),
+    ] {
+        let output = template(CHART, values);
+        let text = printed(&output);
+        assert!(
+            !output.status.success() && text.contains(name),
+            "{values}: {text}"
+        );
+    }
+}
