@@ -1,6 +1,7 @@
 //! A `StandbyCluster` under test. Observes and changes it only through interfaces that users have.
 
 mod monitoring;
+mod rolling_update;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -2,14 +2,20 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::time::Duration;
 
+use rustix::process::Signal;
 use tokio::process::{Child, Command};
 
+use crate::cluster::cgroup;
 use crate::cluster::layout::{HOSTS, HostName, Layout};
 use crate::command::{poll_until, run};
 use crate::error::{Error, Result};
 use crate::limits::{API_READY_TIMEOUT, GONE_TIMEOUT};
 use crate::programs::Programs;
+
+/// A pod's default grace period.
+const STOP_GRACE: Duration = Duration::from_secs(30);
 
 /// An etcd member. Dropping it kills its process.
 pub struct Member {
@@ -124,15 +130,15 @@ pub async fn start_with(
     Ok(members)
 }
 
-/// Prepares the member that runs in the network namespace of one of the three hosts. It serves
-/// clients with mutual TLS, with the files in the directory `tls`.
+/// Prepares the member that runs in the network namespace of one of the three hosts. It has mutual
+/// TLS, with the files in the directories `tls` for clients and `peer_tls` for the other members.
 pub fn on_host(
     programs: &Programs,
     directory: &Path,
     (layout, host): (Layout, HostName),
-    tls: &Path,
+    (tls, peer_tls): (&Path, &Path),
 ) -> Member {
-    let peer = |host| format!("http://{}:2380", layout.host_address(host));
+    let peer = |host| format!("https://{}:2380", layout.host_address(host));
     let peers = HOSTS.map(|host| format!("{host}={}", peer(host))).join(",");
     let (url, peer) = (
         format!("https://{}:2379", layout.host_address(host)),
@@ -150,10 +156,13 @@ pub fn on_host(
             format!("--listen-peer-urls={peer}"),
             format!("--initial-advertise-peer-urls={peer}"),
             format!("--initial-cluster={peers}"),
+            // This makes gRPC cheaper for etcd.
+            "--listen-client-http-urls=https://127.0.0.1:2381".to_owned(),
             "--log-level=warn".to_owned(),
         ]
         .into_iter()
         .chain(tls_flags(tls, ""))
+        .chain(tls_flags(peer_tls, "peer-"))
         .collect(),
         log: directory.join(format!("{host}.log")),
         child: None,
@@ -190,11 +199,24 @@ impl Member {
         Ok(())
     }
 
+    /// Stops the member with SIGTERM, on which a leader hands over, and waits for it to exit.
+    pub async fn stop(&mut self) -> Result<()> {
+        if let Some((pid, child)) = self.pid().zip(self.child.as_mut()) {
+            cgroup::signal(pid.cast_signed(), Signal::TERM);
+            // A member that takes longer is killed, as by a kubelet.
+            let _ = tokio::time::timeout(STOP_GRACE, child.wait()).await;
+        }
+        self.kill().await
+    }
+
     /// Kills the member with SIGKILL and waits for it to exit.
     pub async fn kill(&mut self) -> Result<()> {
         let Some(mut child) = self.child.take() else {
             return Ok(());
         };
+        if child.id().is_none() {
+            return Ok(());
+        }
         tokio::time::timeout(GONE_TIMEOUT, child.kill())
             .await
             .map_err(|_| Error::Unexpected("etcd did not exit after SIGKILL".to_owned()))?

@@ -48,6 +48,17 @@ pub async fn install(
 /// Installs or upgrades the Helm release to `chart` and the images with `tag`, which must be
 /// loaded, and waits until the operators run.
 pub async fn deploy(cluster: &Cluster, chart: &Path, tag: &str, operators: u8) -> Result<()> {
+    deploy_with(cluster, chart, tag, operators, &[]).await
+}
+
+/// Like [`deploy`], with further `flags` for Helm.
+pub async fn deploy_with(
+    cluster: &Cluster,
+    chart: &Path,
+    tag: &str,
+    operators: u8,
+    flags: &[&str],
+) -> Result<()> {
     let chart = chart.to_string_lossy();
     let values = format!(
         "image.repository=standby-operator,image.tag={tag},image.pullPolicy=Never,\
@@ -57,6 +68,7 @@ pub async fn deploy(cluster: &Cluster, chart: &Path, tag: &str, operators: u8) -
     let mut arguments = vec!["upgrade", "--install", RELEASE, chart.as_ref()];
     arguments.extend(["--namespace", OPERATOR_NAMESPACE, "--create-namespace"]);
     arguments.extend(["--set-string", &values, "--set", &replicas]);
+    arguments.extend(flags);
     // Tests scale the operator outside Helm.
     arguments.push("--force-conflicts");
     cluster.api.helm(&arguments).await?;

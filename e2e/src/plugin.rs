@@ -98,9 +98,9 @@ impl Plugin {
             .args(arguments)
             .env("KUBECONFIG", &self.kubeconfig)
             .env("PATH", &self.tools)
-            // Bypass any proxy configured on this machine.
-            .env_remove("HTTPS_PROXY")
-            .env_remove("https_proxy");
+            // The plugin must not use this proxy, at which nothing listens.
+            .env("HTTPS_PROXY", "http://127.0.0.1:1")
+            .env("NO_PROXY", "10.0.0.0/8");
         command
     }
 }

@@ -20,3 +20,8 @@ pub fn repository() -> PathBuf {
 pub fn chart() -> PathBuf {
     repository().join("charts/standby")
 }
+
+/// The Helm chart for clusters of this clone.
+pub fn cluster_chart() -> PathBuf {
+    repository().join("charts/standby-cluster")
+}

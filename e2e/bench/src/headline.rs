@@ -12,14 +12,32 @@ use crate::{existing_file, parse_output_path};
 use standby_e2e::error::{Error, Result, ensure};
 
 /// Each load's title, the JSON pointer of its rounds, and the system that counts as 100 %.
-const LOADS: [(&str, &str, &str); 6] = [
-    ("Puts of 100 clients", "/deployed/default-put-100", "etcd"),
+const LOADS: [(&str, &str, &str); 8] = [
+    (
+        "Puts of 100 clients, through the relay",
+        "/deployed/relay-put-100",
+        "etcd",
+    ),
+    (
+        "Kubernetes mix, through the relay",
+        "/deployed/relay-kubernetes",
+        "etcd",
+    ),
+    (
+        "Puts of 100 clients, through -ha",
+        "/deployed/default-put-100",
+        "etcd",
+    ),
     (
         "The same with slow syncs",
         "/deployed/slow-sync-put-100",
         "etcd",
     ),
-    ("Kubernetes mix", "/deployed/kubernetes", "etcd"),
+    (
+        "Kubernetes mix, through -ha",
+        "/deployed/kubernetes",
+        "etcd",
+    ),
     (
         "Python clients add objects",
         "/parts/python-add/rounds",

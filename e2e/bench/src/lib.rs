@@ -4,6 +4,7 @@
 
 pub mod backup;
 pub mod chart;
+pub mod control_plane;
 pub mod degraded;
 pub mod demo;
 pub mod detection;
@@ -17,6 +18,7 @@ pub mod groups;
 pub mod headline;
 pub mod large;
 pub mod log;
+mod members;
 pub mod operator;
 pub mod overload;
 pub mod processes;

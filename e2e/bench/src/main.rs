@@ -80,6 +80,8 @@ enum Bench {
         #[command(flatten)]
         options: bench::failover::Options,
     },
+    /// Run a Kubernetes control plane on Standby and on three members of etcd, and lose each host.
+    ControlPlane(bench::control_plane::Options),
     /// Compare Standby with a three-member etcd, using etcd's load generator.
     Etcd {
         /// Run only these workloads (comma-separated).
@@ -214,6 +216,9 @@ async fn measure(number: u8, what: Bench, json: Option<&Path>) -> Result<()> {
             node,
             options,
         } => bench::etcd::run(&only, (rounds, size), node, &options, json).await?,
+        Bench::ControlPlane(options) => {
+            Box::pin(bench::control_plane::run(&options, number, json)).await?
+        }
         Bench::Large(options) => bench::large::run(&options, json).await?,
         Bench::Chart(options) => bench::headline::run(&options)?,
         Bench::Zeo(options) => bench::zeo::run(&options, number, json).await?,

@@ -6,6 +6,7 @@
 mod api_store;
 pub mod catalog;
 mod clock;
+mod data_plane;
 mod degradation;
 mod delay;
 mod disk;
@@ -29,6 +30,7 @@ use crate::limits::NODE_READY_TIMEOUT;
 
 pub use self::api_store::{StoreBackup, back_up_store};
 pub use self::clock::jump_clock;
+pub use self::data_plane::{forget_vanished_endpoints, slow_service_updates};
 pub use self::degradation::Degradation;
 pub use self::delay::{Delay, delay_packets};
 pub use self::disk::{

@@ -10,6 +10,7 @@ use kube::api::ListParams;
 use tempfile::TempDir;
 use tokio::process::Command;
 
+use crate::cluster::layout::{API_PORT, Layout};
 use crate::database::Database;
 use crate::error::{Error, Result};
 use crate::kubernetes::pod_address;
@@ -49,7 +50,10 @@ impl Address {
 /// A temporary directory with a client certificate and a hosts file.
 pub struct Application {
     directory: TempDir,
-    network_namespace: Option<String>,
+    /// The Node name of its host, or `None` for the test machine.
+    node: Option<String>,
+    /// The port on which it listens if it is a kube-apiserver.
+    pub api_port: u16,
 }
 
 impl Application {
@@ -90,7 +94,8 @@ impl Application {
         }
         Ok(Self {
             directory,
-            network_namespace: None,
+            node: None,
+            api_port: API_PORT + 1,
         })
     }
 
@@ -98,8 +103,20 @@ impl Application {
     /// kube-proxy and relay.
     #[must_use]
     pub fn on_host(mut self, node: &str) -> Self {
-        self.network_namespace = Some(format!("--net=/run/netns/{node}"));
+        self.node = Some(node.to_owned());
         self
+    }
+
+    /// The IP address at which others reach it.
+    pub fn address(&self, layout: Layout) -> String {
+        let host = self
+            .node
+            .as_ref()
+            .and_then(|node| layout.host_of_node(node));
+        host.map_or_else(
+            || layout.control_address(),
+            |host| layout.host_address(host),
+        )
     }
 
     /// The directory with the certificates. The test may add its own files.
@@ -110,11 +127,12 @@ impl Application {
     /// Runs `program` in a mount namespace with the application's `/etc/hosts`.
     pub fn command(&self, program: &Path) -> Command {
         let script = r#"mount --bind "$0" /etc/hosts && exec "$@""#;
+        let enter_host = |node| ["nsenter".to_owned(), format!("--net=/run/netns/{node}")];
         let mut command = Command::new("unshare");
         command
             .args(["--mount", "sh", "-c", script])
             .arg(self.directory().join("hosts"))
-            .args(self.network_namespace.iter().flat_map(|it| ["nsenter", it]))
+            .args(self.node.iter().flat_map(enter_host))
             .arg(program)
             .kill_on_drop(true);
         for proxy in ["HTTPS_PROXY", "https_proxy"] {

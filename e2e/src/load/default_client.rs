@@ -15,7 +15,7 @@ use tokio::process::{Child, ChildStdin};
 use self::report::Report;
 use crate::command::poll_until;
 use crate::database::Database;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, ensure};
 use crate::kubernetes::tail;
 use crate::limits::{FAILOVER_TIMEOUT, WATCH_SETTLE};
 use crate::load::application::{Address, Application};
@@ -70,8 +70,7 @@ impl DefaultClient {
             let mut primary = db.target().await?.long_timeout_client().await?;
             let answer = primary.get("any", None).await?;
             let primary = answer.header().map(etcd_client::ResponseHeader::member_id);
-            let member = client.with_report(|report| report.member);
-            Ok::<_, Error>((primary != Some(member)).then_some(client))
+            Ok::<_, Error>((primary != Some(client.member())).then_some(client))
         };
         poll_until(
             "-ha to lead to a follower",
@@ -144,6 +143,11 @@ impl DefaultClient {
         .await
     }
 
+    /// The ID of the member that the client is connected to.
+    pub fn member(&self) -> u64 {
+        self.with_report(|report| report.member)
+    }
+
     /// The errors of the requests that failed after `since_us`.
     pub fn failures(&self, since_us: i64) -> Vec<String> {
         self.with_report(|report| report.failures(since_us))
@@ -161,6 +165,18 @@ impl DefaultClient {
             .map_err(|_| Error::Unexpected(format!("the client exited:\n{}", tail(&self.log))))?;
         self.wait_until("the client to stop", |report| report.stopped)
             .await
+    }
+
+    /// Like [`DefaultClient::finish`], but fails unless every request succeeded and the history is
+    /// clean. The error starts with `title`.
+    pub async fn finish_without_failure(mut self, db: &Database<'_>, title: &str) -> Result<()> {
+        self.stop().await?;
+        let failed = self.failures(0);
+        ensure(failed.is_empty(), || {
+            format!("{title}: requests failed with {failed:?}")
+        })?;
+        let verdict = self.finish(&db.target().await?).await?;
+        ensure(verdict.is_clean(), || format!("{title}: {verdict:?}"))
     }
 
     /// Stops the client, reads its keys back from `target`, and checks its history.

@@ -60,7 +60,7 @@ impl Example {
         .await?;
 
         let code = client_example(heading, &certificates.for_node("application")?)?
-            .replace("db-ha", "localhost")
+            .replace("db-relay", "localhost")
             .replace("db-rw", "localhost")
             .replace(":2379", &format!(":{port}"))
             .replace("port=2379", &format!("port={port}"));

@@ -1,5 +1,5 @@
 //! The loads of `bench etcd` on the default deployment: three nodes with mutual TLS, addressed at the
-//! followers' HA ports. etcd has three members with mutual TLS, and clients use all, as with a Service.
+//! followers' HA ports or through a relay. etcd has three members with mutual TLS, and clients use all, as with a Service.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -55,6 +55,7 @@ pub(super) struct Load {
     pub name: &'static str,
     kind: Kind,
     delays_syncs: bool,
+    uses_relay: bool,
 }
 
 const fn load(name: &'static str, kind: Kind, delays_syncs: bool) -> Load {
@@ -62,6 +63,14 @@ const fn load(name: &'static str, kind: Kind, delays_syncs: bool) -> Load {
         name,
         kind,
         delays_syncs,
+        uses_relay: false,
+    }
+}
+
+const fn relayed(name: &'static str, kind: Kind) -> Load {
+    Load {
+        uses_relay: true,
+        ..load(name, kind, false)
     }
 }
 
@@ -74,6 +83,8 @@ pub(super) const LOADS: &[Load] = &[
     load("slow-sync-put-100", Kind::Puts(100, 100, 6_000), true),
     load("kubernetes", Kind::Kubernetes, false),
     load("kubernetes-rate", Kind::KubernetesRate, false),
+    relayed("relay-put-100", Kind::Puts(100, 100, 6_000)),
+    relayed("relay-kubernetes", Kind::Kubernetes),
 ];
 
 impl Load {
@@ -132,6 +143,12 @@ impl Bench<'_> {
             urls: (1..3).map(|at| cluster.node(at).ha_url()).collect(),
             pids: (0..3).filter_map(|at| cluster.node(at).pid()).collect(),
         }];
+        let relay;
+        if load.uses_relay {
+            relay = cluster.start_relay(&[]).await?;
+            systems[0].urls = vec![format!("https://{}", relay.address())];
+            systems[0].pids.push(relay.pid()?);
+        }
         self.progress.println(&format!(
             "  PIDs, the primary's first: {:?}",
             systems[0].pids

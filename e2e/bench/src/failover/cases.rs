@@ -68,7 +68,7 @@ pub(super) const FAULTS: [Fault; 5] = [
 ];
 
 /// Within a fault, the order is that of the chart.
-pub(super) static CASES: [FailoverCase; 17] = [
+pub(super) static CASES: [FailoverCase; 18] = [
     case("default-primary-killed", KILLED, HA),
     case("default-primary-killed-relay", KILLED, RELAY),
     case("default-primary-killed-nodes", KILLED, NODES),
@@ -78,6 +78,7 @@ pub(super) static CASES: [FailoverCase; 17] = [
     case("etcd-leader-killed", KILLED, Client::EtcdMembers),
     tuned(Fault::StandbyKilled),
     tuned(Fault::Switchover),
+    case("zeo-switchover", Fault::Switchover, Client::Zeo),
     case("default-host-gone-ha", HOST_GONE, HA),
     case("default-host-gone", HOST_GONE, RELAY),
     case("zeo-host-gone", HOST_GONE, Client::Zeo),

@@ -63,7 +63,11 @@ pub(super) fn draw(samples: &[Sample]) -> Result<String> {
 fn row(case: &FailoverCase, samples: &[Sample]) -> Option<Row> {
     let own = samples.iter().filter(|sample| sample.fault == case.name);
     let times_ms: Vec<f64> = own.clone().map(|sample| sample.gap_ms).collect();
-    let median = format!("{:.2} s", percentile(&times_ms, 50)? / 1000.0);
+    let mut median = format!("{:.2} s", percentile(&times_ms, 50)? / 1000.0);
+    if case.client == Client::EtcdMembers {
+        // A put that a follower has passed to the dead leader waits for the client's deadline.
+        median += " (deadline)";
+    }
     let failed: Option<usize> = own.map(|sample| sample.failed_requests).sum();
     Some(Row {
         name: case.client.label().to_owned(),

@@ -15,7 +15,7 @@ use standby_e2e::interface::Interface;
 use standby_e2e::limits::{CLUSTER_READY_TIMEOUT, OPERATOR_WARM_UP};
 use standby_e2e::load::application::Address;
 use standby_e2e::load::default_client::DefaultClient;
-use standby_e2e::load::zeo::Writer;
+use standby_e2e::load::zeo::Counter;
 use standby_e2e::{faults, operator};
 use standby_workload::{Load, Plan, Workload};
 
@@ -146,7 +146,7 @@ async fn fail_etcd(
 async fn fail_zeo(db: &Database<'_>, case: &FailoverCase, results: &mut Results) -> Result<()> {
     let host = prepare(db, case.fault).await?;
     db.wait_for_relays().await?;
-    let writer = Writer::start(db, "relay", &host).await?;
+    let writer = Counter::start(db, "relay", &host).await?;
     let (measurement, _) = failover::measure(db, &writer, case.fault).await?;
     let requests = Requests {
         failed: writer.failures(measurement.fault_us),

@@ -12,7 +12,7 @@ use standby_e2e::database::{self, Database};
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::failover::{self, Fault};
 use standby_e2e::interface::Interface;
-use standby_e2e::load::zeo::Writer;
+use standby_e2e::load::zeo::Counter;
 use standby_e2e::operator;
 
 /// Calls `measure` with a new three-node cluster and the address of its read-write Service. After
@@ -79,7 +79,7 @@ pub struct Outage {
 pub async fn outage(setup: &Setup<'_>) -> Result<Outage> {
     with_database(setup, async |db, _| {
         let host = db.cluster.layout.node_name(HOSTS[0]);
-        let writer = Writer::start(db, "rw", &host).await?;
+        let writer = Counter::start(db, "rw", &host).await?;
         let mut runs = Vec::new();
         for _ in 0..setup.options.kills {
             let (run, _) = failover::measure(db, &writer, Fault::PrimaryKilled).await?;

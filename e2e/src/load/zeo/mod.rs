@@ -2,16 +2,16 @@
 //! history, and a Zope site.
 
 mod check;
+mod counter;
 mod history;
 mod load;
 mod plan;
 mod process;
 pub mod python;
-mod writer;
 pub mod zope;
 
 pub use self::check::{Verdict, Violation, check};
+pub use self::counter::Counter;
 pub use self::history::{Commit, CommitOutcome, History, Ledger, Observation, State};
 pub use self::load::{BankLoad, outcome};
 pub use self::plan::{Role, ServerSync};
-pub use self::writer::Writer;

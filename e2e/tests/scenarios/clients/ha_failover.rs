@@ -1,8 +1,11 @@
 //! Through `-ha`, a client with default settings has no failed request and no ended watch when the
-//! primary is killed, stopped or cut off, nor when the old primary returns.
+//! primary is killed, stopped or cut off, nor when the old primary returns. That holds also on a data
+//! plane that resets the connections to an address which leaves the Service.
 
 use std::time::Duration;
 
+use kube::ResourceExt;
+use standby_e2e::command::poll_until;
 use standby_e2e::database::{Database, NODE_CONTAINER, unthrottled_manifest};
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults::{self, FaultGuard};
@@ -30,15 +33,21 @@ enum Failure {
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let db = env.database_with(&unthrottled_manifest("db")).await?;
-    for failure in [Failure::Killed, Failure::Stopped, Failure::CutOff] {
-        Box::pin(check(&db, failure)).await?;
+    let checks = async {
+        for failure in [Failure::Killed, Failure::Stopped, Failure::CutOff] {
+            Box::pin(check(&db, failure)).await?;
+        }
+        Ok(())
+    };
+    tokio::select! {
+        result = checks => result,
+        Err(error) = faults::forget_vanished_endpoints(db.cluster, &db.namespace, "db-ha") => Err(error),
     }
-    Ok(())
 }
 
 async fn check(db: &Database<'_>, failure: Failure) -> Result<()> {
     let host = faults::host_of(db.cluster, &db.standby().await?)?.node();
-    let client = DefaultClient::start(db, Address::HighAvailability, &host, SETTINGS).await?;
+    let client = start_on_standby(db, &host).await?;
     client.wait_for_acks(WRITES).await?;
 
     let (before, fault_us) = (db.status().await?, now_us());
@@ -57,12 +66,36 @@ async fn check(db: &Database<'_>, failure: Failure) -> Result<()> {
     db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
     client.wait_for_acks(WRITES).await?;
 
-    let (failed, ended) = (client.failures(0), client.ended_watches());
-    ensure(failed.is_empty() && ended.is_empty(), || {
-        format!("{failure:?}: requests failed with {failed:?}, and watches ended with {ended:?}")
+    let ended = client.ended_watches();
+    ensure(ended.is_empty(), || {
+        format!("{failure:?}: watches ended with {ended:?}")
     })?;
-    let verdict = client.finish(&db.target().await?).await?;
-    ensure(verdict.is_clean(), || format!("{failure:?}: {verdict:?}"))
+    client
+        .finish_without_failure(db, &format!("{failure:?}"))
+        .await
+}
+
+/// Starts clients until one reaches the standby, which leaves the Service when it is promoted.
+async fn start_on_standby(db: &Database<'_>, host: &str) -> Result<DefaultClient> {
+    let targets = db.targets_of_pods().await?;
+    let mut standby = targets[&db.standby().await?.name_any()]
+        .quick_client()
+        .await?;
+    let status = standby.status().await?;
+    let wanted = status.header().map(etcd_client::ResponseHeader::member_id);
+    poll_until(
+        "a client of the standby",
+        CLUSTER_READY_TIMEOUT,
+        async || {
+            let client = DefaultClient::start(db, Address::HighAvailability, host, SETTINGS).await;
+            let client = client.map_err(|error| error.to_string())?;
+            let is_on_standby = Some(client.member()) == wanted;
+            is_on_standby
+                .then_some(client)
+                .ok_or_else(|| "it reached the replica".to_owned())
+        },
+    )
+    .await
 }
 
 async fn inject(db: &Database<'_>, failure: Failure) -> Result<Vec<FaultGuard>> {

@@ -86,6 +86,7 @@ async fn wait_for_endpoints(db: &Database<'_>, mut expected: Vec<String>) -> Res
     let check = |slice: &EndpointSlice| {
         let endpoints = slice.endpoints.iter();
         let mut pods: Vec<String> = endpoints
+            .filter(|endpoint| endpoint.conditions.as_ref().and_then(|it| it.ready) == Some(true))
             .filter_map(|it| it.target_ref.as_ref()?.name.clone())
             .collect();
         pods.sort();

@@ -4,21 +4,23 @@
 
 use etcd_client::{ConnectOptions, GetOptions};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
-use standby_e2e::database::{Database, NODE_CONTAINER};
+use standby_e2e::database::{Database, NODE_CONTAINER, RELAY, manifest};
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
 use standby_e2e::kubernetes::tail;
+use standby_e2e::load::api_server::{
+    History, LOG, OBJECTS, connect, start_api_server, wait_for_writes,
+};
 use standby_e2e::load::application::Application;
 use standby_e2e::manual::client_example;
 
 use crate::runner::TestEnv;
-use crate::support::api_server::{
-    History, LOG, OBJECTS, connect, start_api_server, wait_for_writes,
-};
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let db = env.database("db").await?;
-    let application = Application::new(&db).await?;
+    let db = env.database_with(&(manifest("db") + RELAY)).await?;
+    db.wait_for_relays().await?;
+    let host = faults::host_of(db.cluster, &db.replica().await?)?.node();
+    let application = Application::new(&db).await?.on_host(&host);
     let storage = client_example("kube-apiserver", application.directory())?;
     let _server = start_api_server(db.cluster, &application, &storage)?;
     let result = Box::pin(check(&db, &application)).await;

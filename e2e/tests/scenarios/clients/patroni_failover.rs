@@ -2,7 +2,7 @@
 //! the primary is killed or loses its host. It still fails over when its own leader dies.
 
 use standby_e2e::cluster::host::Host;
-use standby_e2e::database::Database;
+use standby_e2e::database::{Database, RELAY, manifest};
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
 use standby_e2e::load::application::Application;
@@ -13,7 +13,8 @@ use crate::support::outages::lose_primaries;
 use crate::support::patroni::{Patroni, TTL, leadership};
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let db = env.database("db").await?;
+    let db = env.database_with(&(manifest("db") + RELAY)).await?;
+    db.wait_for_relays().await?;
     let host = faults::host_of(db.cluster, &db.replica().await?)?;
     let application = Application::new(&db).await?.on_host(&host.node());
     let store = client_example("Patroni", application.directory())?;

@@ -138,6 +138,14 @@ async fn install_package(env: &TestEnv, out: &Path) -> Result<()> {
         metadata.contains(&format!("{REGISTRY}/standby-node:{VERSION}")),
         || format!("the annotations lack the node's image: {metadata}"),
     )?;
+    let of_cluster = out.join(format!("standby-cluster-{VERSION}.tgz"));
+    let dry_run = [
+        "install",
+        "db",
+        &of_cluster.to_string_lossy(),
+        "--dry-run=client",
+    ];
+    env.cluster.api.helm(&dry_run).await?;
     let install = ["install", RELEASE, &package, "--create-namespace"];
     // The API server validates these objects, and the operator must start with them.
     let optional = "--set=flowSchema.enabled=true,requireTwoHosts=true,\

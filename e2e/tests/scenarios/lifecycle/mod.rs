@@ -2,6 +2,7 @@
 
 pub mod admission_policy;
 pub mod adopt;
+pub mod aks_safeguards;
 pub mod all_features;
 pub mod bad_pod_specs;
 pub mod bad_resources;

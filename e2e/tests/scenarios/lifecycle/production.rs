@@ -2,9 +2,7 @@
 //! checklist's own commands work.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use etcd_client::ConnectOptions;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use serde_json::json;
@@ -27,26 +25,20 @@ use crate::support::backups::{self, Store, existing, plugin};
 
 const ETCD_SAMPLE: &str = include_str!("../../../../docs/samples/production-etcd.yaml");
 const ZEO_SAMPLE: &str = include_str!("../../../../docs/samples/production-zeo.yaml");
-/// The shortest interval and timeout that the manual advises.
-const KEEPALIVE: Duration = Duration::from_secs(1);
-/// `NAME-ha` has two endpoints, so with this many connections some lead to each.
-const CONNECTIONS: usize = 12;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let (sample, service) = match env.interface {
-        Interface::Etcd => (ETCD_SAMPLE, "ha"),
-        Interface::Zeo => (ZEO_SAMPLE, "relay"),
+    let sample = match env.interface {
+        Interface::Etcd => ETCD_SAMPLE,
+        Interface::Zeo => ZEO_SAMPLE,
     };
     let mut store = Store::start(env).await?;
     let manifest = sample
         .replace("https://s3.example.org", &store.server.endpoint())
         .replace("s3://backups/", &format!("s3://{BUCKET}/"));
     let db = Database::apply(&env.cluster, &env.namespace, &manifest).await?;
-    if env.interface == Interface::Zeo {
-        db.wait_for_relays().await?;
-    }
+    db.wait_for_relays().await?;
     backups::wait_until_archiving(&db).await?;
-    let (mut records, target) = (Records::new(100), db.target_of(service).await?);
+    let (mut records, target) = (Records::new(100), db.target_of("relay").await?);
     records.write(&target, 10).await?;
 
     check_pods(&db).await?;
@@ -55,7 +47,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     Box::pin(check_monitoring(&db, &mut store, &mut records)).await?;
     Box::pin(check_silent_host(&db, &target)).await?;
     records.write(&target, 10).await?;
-    records.expect_copy(service, &target).await?;
+    records.expect_copy("relay", &target).await?;
     check_exclusive_hosts(&db).await?;
     Box::pin(check_deletion(&db, &manifest, &records)).await
 }
@@ -187,11 +179,7 @@ async fn check_monitoring(
 
 /// No client of `target` hangs on a connection to a host that has lost power.
 async fn check_silent_host(db: &Database<'_>, target: &Target) -> Result<()> {
-    // `NAME-ha` leads to the followers, and the relay to the primary.
-    let lost = match db.interface {
-        Interface::Etcd => db.standby().await?,
-        Interface::Zeo => db.primary().await?,
-    };
+    let lost = db.primary().await?;
     let host = faults::host_of(db.cluster, &db.replica().await?)?.node();
     Reader::start(&host, target.clone(), 0)
         .await?
@@ -200,19 +188,15 @@ async fn check_silent_host(db: &Database<'_>, target: &Target) -> Result<()> {
     let ((connected, is_connected), (silent, is_silent)) = (oneshot::channel(), oneshot::channel());
     let target = target.clone();
     let clients = spawn_in(format!("/run/netns/{host}"), async move || {
-        let mut clients = Vec::new();
-        for _ in 0..CONNECTIONS {
-            clients.push(connect(&target).await?);
-        }
+        let mut client = RecordClient::writer(&target).await?;
+        client.position().await?;
         let _ = connected.send(());
         is_silent.await?;
-        for client in &mut clients {
-            // The request may fail, but must not wait for its timeout.
-            tokio::time::timeout(RECORD_TIMEOUT * 4 / 5, client.position())
-                .await
-                .map(drop)
-                .map_err(|_| Error::Unexpected("a client hangs".to_owned()))?;
-        }
+        // The request may fail, but must not wait for its timeout.
+        tokio::time::timeout(RECORD_TIMEOUT * 4 / 5, client.position())
+            .await
+            .map(drop)
+            .map_err(|_| Error::Unexpected("a client hangs".to_owned()))?;
         Ok(())
     });
     let fault = async {
@@ -226,19 +210,6 @@ async fn check_silent_host(db: &Database<'_>, target: &Target) -> Result<()> {
     faults::heal(db.cluster).await?;
     db.wait_until_healthy(&lost.name_any()).await?;
     db.wait_until_ready(CLUSTER_READY_TIMEOUT).await
-}
-
-/// Opens a connection, with keepalives for etcd and without for ZEO.
-async fn connect(target: &Target) -> Result<RecordClient> {
-    let mut client = RecordClient::writer(target).await?;
-    if let RecordClient::Etcd(etcd) = &mut client {
-        let options = ConnectOptions::new()
-            .with_keep_alive(KEEPALIVE, KEEPALIVE)
-            .with_keep_alive_while_idle(true);
-        **etcd = target.client(options).await?;
-    }
-    client.position().await?;
-    Ok(client)
 }
 
 /// A fourth node stays pending rather than share one of the three hosts.

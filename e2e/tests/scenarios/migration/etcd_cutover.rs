@@ -11,12 +11,12 @@ use standby_e2e::error::{Error, Result, ensure};
 use standby_e2e::faults;
 use standby_e2e::kubernetes::tail;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
+use standby_e2e::load::api_server::{History, LOG, connect, start_api_server, wait_for_writes};
 use standby_e2e::manual::client_example;
 
 use super::source::{NAMES, Source, wait_until_mirror_is_gone};
 use super::steps::{cutover, etcd_certificates, follow, redirect_names, wait_until_following};
 use crate::runner::TestEnv;
-use crate::support::api_server::{History, LOG, connect, start_api_server, wait_for_writes};
 
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 const LEASE_SECONDS: i64 = 3_600;
@@ -26,7 +26,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let mut source = Source::create(env).await?;
     let servers = NAMES.map(|name| format!("https://{name}:2379")).join(",");
     let storage = client_example("kube-apiserver", source.application.directory())?;
-    let storage = storage.replace("https://db-ha:2379", &servers);
+    let storage = storage.replace("https://db-relay:2379", &servers);
     let _server = start_api_server(&env.cluster, &source.application, &storage)?;
     let result = Box::pin(under_load(env, &mut source)).await;
     if result.is_err() {

@@ -45,6 +45,8 @@ async fn migrate(
     }
     patroni.expect_undisturbed().await?;
 
+    db.patch_spec(&serde_json::json!({"relay": {}})).await?;
+    db.wait_for_relays().await?;
     let application = Application::new(&db).await?.on_host(&host.node());
     let settings = client_example("Patroni", application.directory())?;
     patroni.restart(&application, &settings).await?;
@@ -64,7 +66,7 @@ pub async fn start_on_etcd(
     source.application = source.application.on_host(&host.node());
     let members = NAMES.map(|name| format!("{name}:2379")).join(",");
     let store = client_example("Patroni", source.application.directory())?
-        .replace("host: db-ha:2379", &format!("hosts: {members}"))
+        .replace("host: db-relay:2379", &format!("hosts: {members}"))
         .replace("use_proxies: true", &format!("use_proxies: {use_proxies}"));
     let patroni = Patroni::start(host, &source.application, &store).await?;
     Ok((source, patroni))

@@ -47,8 +47,9 @@ impl Source {
         let application = Application::with_names(&tls, &hosts)?;
         let directory = application.directory();
         let mut source = Self {
-            members: HOSTS
-                .map(|host| etcd::on_host(&programs, directory, (layout, host), directory)),
+            members: HOSTS.map(|host| {
+                etcd::on_host(&programs, directory, (layout, host), (directory, directory))
+            }),
             tls,
             application,
         };

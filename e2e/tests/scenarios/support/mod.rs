@@ -1,6 +1,5 @@
 //! What several tests share.
 
-pub mod api_server;
 pub mod backups;
 pub mod busybox;
 pub mod cert_manager;
@@ -10,6 +9,7 @@ pub mod groups;
 pub mod local_path;
 pub mod outages;
 pub mod patroni;
+pub mod planned_changes;
 pub mod registry;
 pub mod sites;
 pub mod slow_nodes;

@@ -1,33 +1,37 @@
 //! A second kube-apiserver, with writers and informers that record the resource versions they see.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fmt::Debug;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
 use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::{Api, Patch, PatchParams};
 use kube::runtime::watcher::{self, Event};
 use kube::{Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use standby_e2e::cluster::Cluster;
-use standby_e2e::cluster::layout::API_PORT;
-use standby_e2e::command::poll_until;
-use standby_e2e::error::{Error, Result, ensure};
-use standby_e2e::kubernetes::Kubernetes;
-use standby_e2e::limits::{API_READY_TIMEOUT, FAILOVER_TIMEOUT, PINNED_PAUSE, WATCH_SETTLE};
-use standby_e2e::load::application::Application;
-use standby_e2e::load::zeo::python::spawn_logged;
 use tokio::process::Child;
 use tokio::time::sleep;
 
-const PORT: u16 = API_PORT + 1;
+use super::requests::Requests;
+use crate::cluster::Cluster;
+use crate::command::poll_until;
+use crate::error::{Error, Result, ensure};
+use crate::kubernetes::Kubernetes;
+use crate::limits::{API_READY_TIMEOUT, FAILOVER_TIMEOUT, PINNED_PAUSE, WATCH_SETTLE};
+use crate::load::application::Application;
+use crate::load::zeo::python::spawn_logged;
+
 /// The number of objects of each kind.
 pub const OBJECTS: usize = 10;
 /// Writes of each kind to acknowledge before and after a fault.
 const WRITES: usize = 50;
+/// The name of the log in the application's directory.
 pub const LOG: &str = "kube-apiserver.log";
 
 /// Reuses the certificates of the local Kubernetes, on another port. `storage` has one flag a line.
@@ -36,7 +40,7 @@ pub fn start_api_server(
     application: &Application,
     storage: &str,
 ) -> Result<Child> {
-    let address = cluster.layout.control_address();
+    let address = application.address(cluster.layout);
     let mut command = application.command(&cluster.programs.path("kube-apiserver"));
     command
         .current_dir(cluster.layout.pki())
@@ -44,7 +48,7 @@ pub fn start_api_server(
         .args([
             &format!("--advertise-address={address}"),
             &format!("--bind-address={address}"),
-            &format!("--secure-port={PORT}"),
+            &format!("--secure-port={}", application.api_port),
             "--client-ca-file=ca-kube.crt",
             "--tls-cert-file=apiserver.crt",
             "--tls-private-key-file=apiserver.key",
@@ -59,12 +63,28 @@ pub fn start_api_server(
     spawn_logged(&mut command, &application.directory().join(LOG))
 }
 
-pub async fn connect(cluster: &Cluster, application: &Application) -> Result<Kubernetes> {
-    let source = cluster.layout.kubeconfig();
+/// Writes the kubeconfig with which `user` of the local Kubernetes reaches the second API server.
+pub fn kubeconfig(cluster: &Cluster, application: &Application, user: &str) -> Result<PathBuf> {
+    let name = format!("{user}.kubeconfig");
+    let source = cluster.layout.pki().join(&name);
     let text = std::fs::read_to_string(&source).map_err(Error::file("read", &source))?;
-    let text = text.replace(&format!(":{API_PORT}"), &format!(":{PORT}"));
-    let file = application.directory().join("kubeconfig");
-    std::fs::write(&file, text).map_err(Error::file("write", &file))?;
+    let mut config: serde_json::Value = serde_yaml::from_str(&text)?;
+    let server = &mut config["clusters"][0]["cluster"];
+    server["server"] = format!(
+        "https://{}:{}",
+        application.address(cluster.layout),
+        application.api_port
+    )
+    .into();
+    server["tls-server-name"] = "kubernetes".into();
+    let file = application.directory().join(name);
+    std::fs::write(&file, serde_yaml::to_string(&config)?).map_err(Error::file("write", &file))?;
+    Ok(file)
+}
+
+/// Waits until the second API server is ready, and returns an administrator's client.
+pub async fn connect(cluster: &Cluster, application: &Application) -> Result<Kubernetes> {
+    let file = kubeconfig(cluster, application, "admin")?;
     let api = Kubernetes::connect(file, &cluster.programs).await?;
     poll_until("the hosted API server", API_READY_TIMEOUT, async || {
         api.is_ready().await.map_err(|error| error.to_string())
@@ -73,12 +93,13 @@ pub async fn connect(cluster: &Cluster, application: &Application) -> Result<Kub
     Ok(api)
 }
 
+/// Waits until the writer of each history has succeeded many more times.
 pub async fn wait_for_writes(histories: [&History; 2]) -> Result<()> {
     for history in histories {
         let count = || history.acknowledged.borrow().len();
         let wanted = count() + WRITES;
         poll_until("writes to the API server", FAILOVER_TIMEOUT, async || {
-            let last = history.errors.borrow().last().cloned();
+            let last = history.requests.errors().pop();
             let observed = format!("{} of {wanted}; last error: {last:?}", count());
             (count() >= wanted).then_some(()).ok_or(observed)
         })
@@ -90,13 +111,15 @@ pub async fn wait_for_writes(histories: [&History; 2]) -> Result<()> {
 /// The resource versions that one writer and one informer saw for a kind of object.
 #[derive(Default)]
 pub struct History {
+    /// The writes.
+    pub requests: Requests,
     acknowledged: RefCell<Vec<u64>>,
-    acknowledged_at: RefCell<Vec<Instant>>,
     informed: RefCell<Vec<u64>>,
     lists: RefCell<usize>,
-    errors: RefCell<Vec<String>>,
+    watch_errors: RefCell<Vec<String>>,
 }
 
+/// A kind of object that is valid with only a name.
 pub trait Object:
     Resource<DynamicType = (), Scope = NamespaceResourceScope>
     + Clone
@@ -108,6 +131,7 @@ pub trait Object:
 }
 
 impl Object for ConfigMap {}
+impl Object for Lease {}
 impl Object for Secret {}
 
 impl History {
@@ -126,12 +150,9 @@ impl History {
             let name = format!("object-{}", number % OBJECTS);
             let metadata = json!({"name": name, "labels": {"write": number.to_string()}});
             let object = json!({"apiVersion": "v1", "kind": K::kind(&()), "metadata": metadata});
-            match api.patch(&name, &params, &Patch::Apply(object)).await {
-                Ok(object) => {
-                    self.acknowledged.borrow_mut().push(version(&object));
-                    self.acknowledged_at.borrow_mut().push(Instant::now());
-                }
-                Err(error) => self.errors.borrow_mut().push(format!("write: {error}")),
+            let patch = Patch::Apply(object);
+            if let Some(written) = self.requests.time(api.patch(&name, &params, &patch)).await {
+                self.acknowledged.borrow_mut().push(version(&written));
             }
         }
     }
@@ -144,46 +165,63 @@ impl History {
                 Ok(Event::InitDone) => *self.lists.borrow_mut() += 1,
                 Ok(_) => {}
                 Err(error) => {
-                    self.errors.borrow_mut().push(format!("watch: {error}"));
+                    self.watch_errors.borrow_mut().push(error.to_string());
                     sleep(PINNED_PAUSE).await;
                 }
             }
         }
     }
 
-    /// The longest time between two acknowledged writes, of which the second came after `since`.
+    /// The longest time between two acknowledged writes, or from `since` to the first after it.
     pub fn longest_pause(&self, since: Instant) -> Duration {
-        let times = self.acknowledged_at.borrow();
-        let pairs = times.windows(2).filter(|pair| pair[1] >= since);
-        pairs
-            .map(|pair| pair[1] - pair[0])
-            .max()
-            .unwrap_or_default()
+        let requests = self.requests.ended_after(since).into_iter();
+        let acknowledged = requests.filter(|request| request.error.is_none());
+        let mut times = vec![since];
+        times.extend(acknowledged.map(|request| request.began + request.took));
+        let pauses = times.windows(2).map(|pair| pair[1] - pair[0]);
+        pauses.max().unwrap_or_default()
     }
 
-    pub async fn verify(&self, kind: &str) -> Result<()> {
-        let acknowledged = self.acknowledged.borrow().clone();
-        let what = format!("the informer of {kind} to receive every write");
-        poll_until(&what, WATCH_SETTLE, async || {
-            let mut missing = acknowledged.clone();
-            missing.retain(|version| !self.informed.borrow().contains(version));
-            let observed = format!("{missing:?} are missing; {:?}", self.errors.borrow());
-            missing.is_empty().then_some(()).ok_or(observed)
+    /// How often the informer has listed again after its first list.
+    pub fn relists(&self) -> usize {
+        self.lists.borrow().saturating_sub(1)
+    }
+
+    /// The versions acknowledged so far that the informer has not received, once it has caught up.
+    pub async fn missed_events(&self) -> Vec<u64> {
+        let mut missed = self.acknowledged.borrow().clone();
+        let last = missed.last().copied();
+        // After the timeout, whatever has not arrived counts as missed.
+        let _ = poll_until("the informer to catch up", WATCH_SETTLE, async || {
+            let has_caught_up = self.informed.borrow().last().copied() >= last;
+            has_caught_up.then_some(()).ok_or_else(String::new)
         })
-        .await?;
-        let (informed, errors) = (self.informed.borrow(), self.errors.borrow());
+        .await;
+        let informed: BTreeSet<u64> = self.informed.borrow().iter().copied().collect();
+        missed.retain(|version| !informed.contains(version));
+        missed
+    }
+
+    /// Checks that the informer has received every write in order, without listing again.
+    pub async fn verify(&self, kind: &str) -> Result<()> {
+        let missed = self.missed_events().await;
+        let (acknowledged, informed) = (self.acknowledged.borrow(), self.informed.borrow());
+        let errors = [self.requests.errors(), self.watch_errors.borrow().clone()].concat();
+        ensure(missed.is_empty(), || {
+            format!("the informer of {kind} missed {missed:?}; {errors:?}")
+        })?;
         eprintln!(
             "       {kind}: {} writes, {} errors",
             acknowledged.len(),
             errors.len()
         );
         // A lost write would let the new primary reuse its resource version.
-        for versions in [&acknowledged, &*informed] {
+        for versions in [&*acknowledged, &*informed] {
             ensure(versions.is_sorted_by(|a, b| a < b), || {
                 format!("versions of {kind} repeat or go back: {versions:?}")
             })?;
         }
-        ensure(*self.lists.borrow() == 1, || {
+        ensure(self.relists() == 0, || {
             format!("the informer of {kind} listed again: {errors:?}")
         })
     }

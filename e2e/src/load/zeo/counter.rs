@@ -1,4 +1,4 @@
-//! Write load from one stock ZEO client with default settings (`e2e/python/writer.py`).
+//! Load from one stock ZEO client with default settings (`e2e/python/writer.py` or `reader.py`).
 
 use std::process::Stdio;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,27 +11,45 @@ use crate::database::Database;
 use crate::error::Result;
 use standby_workload::{Gap, Load};
 
-/// The time of each attempt, with the number that it wrote if it was acknowledged.
+/// The time of each attempt, with the number that it wrote or read if it succeeded.
 type Attempts = Vec<(i64, Option<u64>)>;
 
-/// A client that increments a number. Dropping it kills its process.
-pub struct Writer {
+/// A client that increments a number, or follows it. Dropping it kills its process.
+pub struct Counter {
     _child: Child,
     attempts: Arc<Mutex<Attempts>>,
 }
 
-impl Writer {
+impl Counter {
     /// Starts the client on the host with the Node name `host`. It connects without TLS to the
     /// Service `kind`.
-    ///
-    /// # Panics
-    /// Never: its standard output is piped.
     pub async fn start(db: &Database<'_>, kind: &str, host: &str) -> Result<Self> {
+        Self::run(
+            "writer.py",
+            db,
+            (kind, db.interface.read_write_port()),
+            host,
+        )
+        .await
+    }
+
+    /// Like [`Self::start`], for a read-only client. Each new number that it reads counts as an
+    /// acknowledgement.
+    pub async fn start_reader(db: &Database<'_>, kind: &str, host: &str) -> Result<Self> {
+        Self::run("reader.py", db, (kind, db.interface.read_only_port()), host).await
+    }
+
+    async fn run(
+        script: &str,
+        db: &Database<'_>,
+        (kind, port): (&str, u16),
+        host: &str,
+    ) -> Result<Self> {
         let address = db.service_address(kind).await?;
         let python = Python::zeo(db.cluster.layout)?.on_host(host);
-        let log = python.create_directory("writer")?.join("writer.log");
-        let mut command = python.script("writer.py");
-        command.arg(format!("{address}:{}", db.interface.read_write_port()));
+        let log = python.create_directory(script)?.join("client.log");
+        let mut command = python.script(script);
+        command.arg(format!("{address}:{port}"));
         command.stdin(Stdio::null()).stdout(Stdio::piped());
         let mut child = spawn_logged(&mut command, &log)?;
         let mut lines = BufReader::new(child.stdout.take().expect("stdout is piped")).lines();
@@ -70,7 +88,8 @@ impl Writer {
         self.attempts().iter().filter(failed).count()
     }
 
-    /// The number of commits that wrote a number again, because an acknowledged one was lost.
+    /// How often the number went back: an acknowledged commit was lost, or a read was older than an
+    /// earlier one.
     pub fn lost(&self) -> usize {
         let mut highest = 0;
         let mut lost = 0;
@@ -82,7 +101,7 @@ impl Writer {
     }
 }
 
-impl Load for Writer {
+impl Load for Counter {
     fn acknowledged(&self) -> usize {
         self.commit_times_us().len()
     }
