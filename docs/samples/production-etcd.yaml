@@ -8,8 +8,9 @@ kind: StandbyCluster
 metadata:
   name: db
 spec:
-  # Clients connect to https://db-ha:2379, with the Secret db-client-tls and keepalives.
   interface: Etcd
+  # Clients connect to https://db-relay:2379, with the Secret db-client-tls.
+  relay: {}
   instances: 3
   # Refuses to delete the cluster or its namespace.
   deletionProtection: true
