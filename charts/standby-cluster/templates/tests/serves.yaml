@@ -26,7 +26,7 @@ spec:
         - -c
         - |
           for attempt in $(seq 60); do
-            wget -q -T 2 -O - http://{{ $name }}-nodes:2382/readyz &&
+            timeout 2 wget -q -O - http://{{ $name }}-nodes:2382/readyz &&
             {{- if not (dig "networkPolicy" "clientsFrom" list .Values.spec) }}
               timeout 2 nc {{ include "standby-cluster.service" . }} {{ include "standby-cluster.port" . }} -e /bin/sh -c true &&
             {{- end }}

@@ -6,7 +6,6 @@ use standby_e2e::database::{RELAY, manifest};
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::failover::switch_over_to;
 use standby_e2e::faults::{heal, host_of};
-use standby_e2e::interface::Interface;
 use standby_e2e::load::zeo::Counter;
 use standby_workload::{Load, now_us};
 
@@ -16,7 +15,7 @@ const GAP_MAX_MS: f64 = 3_000.0;
 const READS: usize = 50;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let text = Interface::Zeo.select_in(&manifest("db")) + RELAY + "  tls: {client: Disabled}\n";
+    let text = manifest("db") + RELAY + "  tls: {client: Disabled}\n";
     let db = env.database_with(&text).await?;
     db.wait_for_relays().await?;
     let (primary, replica) = (db.primary().await?, db.replica().await?);

@@ -148,7 +148,9 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
             let dispatch = Dispatch::new(services, health, http, SwitchoverProxy::default());
             ha = Some((port, node, dispatch));
         }
-        let services = self.services(node, &self.close_signals, &limits);
+        let proxy = options.proxy.clone();
+        let client_node = node.with_switchover(Arc::new(move || proxy.is_active()));
+        let services = self.services(&client_node, &self.close_signals, &limits);
         let dispatch = Dispatch::new(services, health, http, options.proxy.clone());
         let measured = Measured::new(dispatch, &options.registry)?;
         let front = |services, traffic| Front {

@@ -76,7 +76,7 @@ impl<R: Replication<Outcome>> Node<R> {
 
     /// Waits for proof of primacy (V5) and promotes the lessor.
     async fn await_lessor(&self) -> Result<(), EtcdError> {
-        self.barrier().await?;
+        self.primacy_barrier().await?;
         self.check_not_mirroring()?;
         if self.role().role == Role::PrimaryWaiting {
             // The proof can arrive before the role update. It does not last, so get another after
@@ -87,7 +87,7 @@ impl<R: Replication<Outcome>> Node<R> {
             if tokio::time::timeout(limit, updated).await.is_err() {
                 return Err(EtcdError::NoLeader);
             }
-            self.barrier().await?;
+            self.primacy_barrier().await?;
         }
         self.sync_lessor_role();
         Ok(())
@@ -165,7 +165,7 @@ impl<R: Replication<Outcome>> Node<R> {
     /// Tries to prove primacy. Without proof no keep-alive is served, so no lease may expire
     /// either, and the lessor later adds the lost time back.
     async fn prove_primacy(&self) -> bool {
-        let proven = self.barrier().await.is_ok();
+        let proven = self.primacy_barrier().await.is_ok();
         if proven {
             self.lessor().record_proof(self.view(), self.now());
         }

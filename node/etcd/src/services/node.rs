@@ -89,7 +89,12 @@ pub struct Node<R> {
     shared: Arc<Shared<R>>,
     /// Set for the services of the HA port. The node's own commands, such as expiries, never use it.
     forwarding: Option<Arc<Forwarding>>,
+    /// Set for the services of the client port, and likewise not for the node's own commands.
+    switchover: Option<SwitchoverCheck>,
 }
+
+/// Tells whether a switchover is holding or forwarding new requests.
+pub(crate) type SwitchoverCheck = Arc<dyn Fn() -> bool + Send + Sync>;
 
 struct Shared<R> {
     replication: R,
@@ -111,6 +116,7 @@ impl<R> Clone for Node<R> {
         Self {
             shared: Arc::clone(&self.shared),
             forwarding: self.forwarding.clone(),
+            switchover: self.switchover.clone(),
         }
     }
 }
@@ -187,6 +193,7 @@ impl<R: Replication<Outcome>> Node<R> {
         Self {
             shared: Arc::new(shared),
             forwarding: None,
+            switchover: None,
         }
     }
 
@@ -195,7 +202,22 @@ impl<R: Replication<Outcome>> Node<R> {
         Self {
             shared: Arc::clone(&self.shared),
             forwarding: Some(Arc::new(forwarding)),
+            switchover: None,
         }
+    }
+
+    /// The same node, as the services of the client port see it.
+    pub(crate) fn with_switchover(&self, switchover: SwitchoverCheck) -> Self {
+        Self {
+            switchover: Some(switchover),
+            ..self.clone()
+        }
+    }
+
+    /// Whether a switchover began after the request was let in. Such a request missed the proxy, so
+    /// it reaches the new primary as one from the HA port does.
+    fn is_switching_over(&self) -> bool {
+        self.switchover.as_ref().is_some_and(|check| check())
     }
 
     pub(super) fn forwarding(&self) -> Option<&Forwarding> {
@@ -382,12 +404,19 @@ impl<R: Replication<Outcome>> Node<R> {
         if nests && command::decode(payload.clone()).is_err() {
             return Err(EtcdError::TxnTooDeep);
         }
+        let log = self.replication();
         let proposed = if self.forwards() {
-            self.replication().propose_anywhere(payload, frees_space)
+            log.propose_anywhere(payload, frees_space).await
         } else {
-            self.replication().propose(payload, frees_space)
+            match log.propose(payload.clone(), frees_space).await {
+                // Nothing was written, so the command still takes effect at most once.
+                Err(ReplicationError::NotPrimary) if self.is_switching_over() => {
+                    log.propose_anywhere(payload, frees_space).await
+                }
+                proposed => proposed,
+            }
         };
-        match proposed.await {
+        match proposed {
             Ok((_, Outcome::Refused(refusal))) => Err(refusal),
             Ok((_, outcome)) => Ok(outcome),
             // The entry may still commit, so the error must not imply that nothing happened.
@@ -414,12 +443,26 @@ impl<R: Replication<Outcome>> Node<R> {
 
     /// Waits until reads are linearizable (V5).
     pub async fn barrier(&self) -> Result<(), EtcdError> {
-        let barrier = if self.forwards() {
-            self.replication().read_barrier_anywhere()
+        let log = self.replication();
+        let passed = if self.forwards() {
+            log.read_barrier_anywhere().await
         } else {
-            self.replication().read_barrier()
+            match log.read_barrier().await {
+                Err(ReplicationError::NotPrimary | ReplicationError::RoleLost)
+                    if self.is_switching_over() =>
+                {
+                    log.read_barrier_anywhere().await
+                }
+                passed => passed,
+            }
         };
-        barrier.await.map_err(|error| self.client_error(error))
+        passed.map_err(|error| self.client_error(error))
+    }
+
+    /// Waits for proof that this node is the primary, which no other node can give.
+    pub(super) async fn primacy_barrier(&self) -> Result<(), EtcdError> {
+        let passed = self.replication().read_barrier().await;
+        passed.map_err(|error| self.client_error(error))
     }
 
     fn client_error(&self, error: ReplicationError) -> EtcdError {

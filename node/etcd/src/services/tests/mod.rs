@@ -71,6 +71,13 @@ fn node_id() -> NodeId {
 }
 
 impl FakeReplication {
+    /// Ends a failure that only this node's role causes.
+    fn reach_primary(&self) {
+        use ReplicationError::{NotPrimary, RoleLost};
+        let mut failure = self.failure.lock();
+        failure.take_if(|error| matches!(error, NotPrimary | RoleLost));
+    }
+
     fn check(&self) -> Result<(), ReplicationError> {
         self.failure.lock().clone().map_or(Ok(()), Err)
     }
@@ -109,6 +116,20 @@ impl Replication<Outcome> for FakeReplication {
     fn read_barrier(&self) -> ReplicationFuture<'_, ()> {
         self.barriers.fetch_add(1, Ordering::Relaxed);
         Box::pin(async move { self.check() })
+    }
+
+    fn propose_anywhere(
+        &self,
+        payload: Bytes,
+        frees_space: bool,
+    ) -> ReplicationFuture<'_, (Position, Outcome)> {
+        self.reach_primary();
+        self.propose(payload, frees_space)
+    }
+
+    fn read_barrier_anywhere(&self) -> ReplicationFuture<'_, ()> {
+        self.reach_primary();
+        self.read_barrier()
     }
 
     fn move_primary(&self, name: String) -> ReplicationFuture<'_, ()> {

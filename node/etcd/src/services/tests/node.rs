@@ -109,6 +109,27 @@ async fn replication_errors_map_to_etcd_errors() {
 }
 
 #[tokio::test]
+async fn request_that_a_switchover_overtakes_reaches_the_new_primary() {
+    let mut fixture = Fixture::new();
+    let own_commands = fixture.node.clone();
+    fixture.node = fixture.node.with_switchover(Arc::new(|| true));
+    fixture.set_role(Role::SteppedDown);
+
+    fixture.fail_with(ReplicationError::NotPrimary);
+    assert!(own_commands.write(crate::command::sweep()).await.is_err());
+    fixture.put(put("a", "1")).await.unwrap();
+
+    fixture.fail_with(ReplicationError::RoleLost);
+    let read = fixture.kv().range(Request::new(range("a", ""))).await;
+    assert_eq!(read.unwrap().into_inner().count, 1);
+
+    // This write may be in the log, so it must not be sent again.
+    fixture.fail_with(ReplicationError::RoleLost);
+    let (_, message) = rejection(fixture.put(put("a", "2")).await);
+    assert_eq!(message, "etcdserver: leader changed");
+}
+
+#[tokio::test]
 async fn status_reports_the_leader_and_learner_state() {
     let fixture = Fixture::new();
     fixture.put(put("a", "1")).await.unwrap();
