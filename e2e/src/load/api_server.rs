@@ -149,7 +149,8 @@ impl History {
             }
             let name = format!("object-{}", number % OBJECTS);
             let metadata = json!({"name": name, "labels": {"write": number.to_string()}});
-            let object = json!({"apiVersion": "v1", "kind": K::kind(&()), "metadata": metadata});
+            let (version_of_kind, kind) = (K::api_version(&()), K::kind(&()));
+            let object = json!({"apiVersion": version_of_kind, "kind": kind, "metadata": metadata});
             let patch = Patch::Apply(object);
             if let Some(written) = self.requests.time(api.patch(&name, &params, &patch)).await {
                 self.acknowledged.borrow_mut().push(version(&written));
