@@ -152,6 +152,7 @@ scenarios! {
     failover::pod_ip_reuse: AllFailures,
     failover::switchover_without_api: AllFailures,
     lifecycle::plugin: AllFailures,
+    lifecycle::plugin_name_service: Full,
     lifecycle::monitoring: AllFailures.etcd_only(),
     lifecycle::production: AllFailures.both_interfaces().timeout(support::backups::TIMEOUT),
     lifecycle::owner_permissions: AllFailures.etcd_only(),

@@ -20,6 +20,7 @@ pub mod monitoring;
 pub mod owner_permissions;
 pub mod pause;
 pub mod plugin;
+pub mod plugin_name_service;
 pub mod pod_options;
 pub mod production;
 pub mod quickstart;
