@@ -217,7 +217,7 @@ async fn measure(number: u8, what: Bench, json: Option<&Path>) -> Result<()> {
             options,
         } => bench::etcd::run(&only, (rounds, size), node, &options, json).await?,
         Bench::ControlPlane(options) => {
-            Box::pin(bench::control_plane::run(&options, number, json)).await?
+            Box::pin(bench::control_plane::run(&options, number, json)).await?;
         }
         Bench::Large(options) => bench::large::run(&options, json).await?,
         Bench::Chart(options) => bench::headline::run(&options)?,

@@ -59,7 +59,7 @@ async fn dispatch<W: Write>(arguments: Arguments, output: &mut Output<W>) -> Res
         output.write(&String::from_utf8_lossy(&script))?;
         return Ok(0);
     }
-    let client = client::connect::connect(&arguments.global).await?;
+    let client = client::connect::connect(&arguments.global)?;
     execute(&client, arguments.verb, output).await
 }
 

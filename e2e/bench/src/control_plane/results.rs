@@ -62,8 +62,9 @@ impl Results {
                 store, fault, runs, ..
             } in results.cases
             {
-                runs.into_iter()
-                    .for_each(|run| combined.add(store, fault, run));
+                for run in runs {
+                    combined.add(store, fault, run);
+                }
             }
         }
         Ok(combined)

@@ -47,7 +47,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 
 async fn check(db: &Database<'_>, failure: Failure) -> Result<()> {
     let host = faults::host_of(db.cluster, &db.standby().await?)?.node();
-    let client = start_on_standby(db, &host).await?;
+    let client = Box::pin(start_on_standby(db, &host)).await?;
     client.wait_for_acks(WRITES).await?;
 
     let (before, fault_us) = (db.status().await?, now_us());

@@ -27,7 +27,7 @@ fn objects(chart: &str, values: &str) -> Vec<Value> {
     assert!(output.status.success(), "{}", printed(&output));
     let documents = serde_yaml::Deserializer::from_slice(&output.stdout);
     documents
-        .map(|document| Value::deserialize(document).unwrap())
+        .map(|document| Value::deserialize(document).expect("YAML"))
         .collect()
 }
 
@@ -43,8 +43,8 @@ fn of_kind(objects: &[Value], kind: &str) -> Vec<Value> {
 fn spec(values: &str) -> Value {
     let mut cluster = of_kind(&objects(CHART, values), "StandbyCluster").remove(0);
     cluster["metadata"]["uid"] = json!("c0ffee");
-    let resource = serde_json::from_value(cluster.clone()).unwrap();
-    validate(&resource, &Settings::default(), None).unwrap();
+    let resource = serde_json::from_value(cluster.clone()).expect("a StandbyCluster");
+    validate(&resource, &Settings::default(), None).expect("a valid spec");
     cluster["spec"].take()
 }
 

@@ -21,7 +21,7 @@ use crate::limits::{API_CALL_MS, RENEW_PAUSE_MS, ms};
 use crate::transfer::Kubectl;
 
 /// Creates a client for the selected context and namespace.
-pub async fn connect(global: &Global) -> Result<ApiClient> {
+pub fn connect(global: &Global) -> Result<ApiClient> {
     let mut global = global.clone();
     let config = load(&mut global)?;
     let namespace = global.namespace.as_ref();

@@ -50,7 +50,7 @@ pub async fn relay(context: &Context, cluster: &ValidatedCluster) -> Result<(), 
         && relay_image(context, cluster, &name).await?.as_ref() == Some(&specified.image);
     // Relays to which an earlier release has given the newest image do not go back.
     if let Some(daemon_set) = relay::daemon_set(if is_ahead { &specified } else { cluster }) {
-        apply_daemon_set(context, cluster, daemon_set).await?;
+        Box::pin(apply_daemon_set(context, cluster, daemon_set)).await?;
     } else if let Some(uid) = running {
         stop(context, cluster, &name, &uid).await?;
     }
