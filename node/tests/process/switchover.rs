@@ -135,7 +135,11 @@ async fn forwarding_stops_when_the_new_primary_dies() {
     // With no primary to forward to, the node answers as a follower.
     let mut message = String::new();
     for _ in 0..200 {
-        let refused = client.put("none", "", None).await;
+        // The client can lose a request that it sends while its connection closes.
+        let put = client.put("none", "", None);
+        let Ok(refused) = tokio::time::timeout(std::time::Duration::from_secs(1), put).await else {
+            continue;
+        };
         message = refused.expect_err("there is no primary").to_string();
         if message.contains("not supported for learner") {
             break;
