@@ -203,7 +203,8 @@ impl<'a> Database<'a> {
             (false, false) => Err("the new pod is not ready".to_owned()),
             (false, true) => Ok(()),
         };
-        let (what, key) = (format!("a new pod {name}"), (&*self.namespace, &*name));
+        let what = format!("a new pod {name}");
+        let key = (&*self.namespace, &*name);
         let api = &self.cluster.api;
         api.wait_for(&what, key, POD_REPLACED_TIMEOUT, check).await
     }

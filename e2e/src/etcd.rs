@@ -140,10 +140,8 @@ pub fn on_host(
 ) -> Member {
     let peer = |host| format!("https://{}:2380", layout.host_address(host));
     let peers = HOSTS.map(|host| format!("{host}={}", peer(host))).join(",");
-    let (url, peer) = (
-        format!("https://{}:2379", layout.host_address(host)),
-        peer(host),
-    );
+    let url = format!("https://{}:2379", layout.host_address(host));
+    let peer = peer(host);
     Member {
         program: "nsenter".into(),
         arguments: [

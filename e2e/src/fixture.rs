@@ -218,7 +218,8 @@ impl<'a, W: CheckedWorkload + ?Sized + 'static> Fixture<'a, W> {
         gap_max: Duration,
         action: impl Future<Output = Result<()>>,
     ) -> Result<()> {
-        let (mut answered, mut longest) = (Instant::now(), Duration::ZERO);
+        let mut answered = Instant::now();
+        let mut longest = Duration::ZERO;
         let read = async {
             loop {
                 if self.load.position(target).await.is_ok() {

@@ -233,7 +233,8 @@ impl Kubernetes {
         // Removing the field also suits the CRD of a release that lacks it.
         let patch = Patch::Merge(serde_json::json!({"spec": {"deletionProtection": null}}));
         for cluster in listed {
-            let (name, params) = (cluster.name_any(), PatchParams::default());
+            let name = cluster.name_any();
+            let params = PatchParams::default();
             match clusters.patch_metadata(&name, &params, &patch).await {
                 Err(error) if !is_not_found(&error) => return Err(error.into()),
                 _ => {}

@@ -126,7 +126,8 @@ pub fn poll(data_dir: &Path, shared: &Shared) -> io::Result<DiskSpace> {
     shared
         .disk_total
         .store(space.total_bytes, Ordering::Relaxed);
-    let (inodes, free_inodes) = (space.inodes, space.inodes.free);
+    let inodes = space.inodes;
+    let free_inodes = space.inodes.free;
     let before = std::mem::replace(&mut *shared.inodes.lock(), inodes);
     if inodes.are_low() && !before.are_low() {
         tracing::warn!(free_inodes, "the volume is running out of inodes");

@@ -106,7 +106,8 @@ pub fn start(shared: Arc<Shared>, shutdown: CancellationToken) {
 
 fn run(pressure: &Pressure, shutdown: &CancellationToken) {
     let root = Path::new("/");
-    let (mut cpu, mut traffic) = (CpuMeter::default(), VecDeque::new());
+    let mut cpu = CpuMeter::default();
+    let mut traffic = VecDeque::new();
     let mut last = Instant::now();
     while !shutdown.is_cancelled() {
         std::thread::sleep(Duration::from_millis(PRESSURE_EVERY_MS));

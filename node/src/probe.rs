@@ -41,7 +41,8 @@ pub async fn serve(
     registry: Registry,
     shutdown: CancellationToken,
 ) {
-    let (role, relays) = (relays.sources.role.clone(), Arc::new(relays));
+    let role = relays.sources.role.clone();
+    let relays = Arc::new(relays);
     let router = Router::new()
         .route("/livez", get(|| async { "ok\n" }))
         .route("/readyz", get(ready))
@@ -60,7 +61,9 @@ pub async fn serve(
         let Some((stream, slot)) = accepted else {
             continue;
         };
-        let (router, relays, shutdown) = (router.clone(), Arc::clone(&relays), shutdown.clone());
+        let router = router.clone();
+        let relays = Arc::clone(&relays);
+        let shutdown = shutdown.clone();
         // No client authenticates here, and a request takes a moment, so any connection may be evicted.
         let eviction = slot.eviction();
         tokio::spawn(async move {

@@ -242,7 +242,8 @@ fn apply(
         );
     }
     if !found.has_identity || plan.identity != found.identity {
-        let (id, interface) = (plan.identity.volume.clone(), found.interface);
+        let id = plan.identity.volume.clone();
+        let interface = found.interface;
         volume.repair_identity(plan.identity)?;
         report.push(format!("wrote the identity: {interface} volume {id}"));
     }
@@ -256,7 +257,8 @@ fn apply(
     }
     state.install(volume, is_built.then_some(found.interface), &mut report)?;
     if found.salvaged.is_some() {
-        let (last, kept) = (found.last.index, volume.replace_log()?);
+        let last = found.last.index;
+        let kept = volume.replace_log()?;
         let kept = kept.display();
         report.push(format!(
             "rewrote the log up to entry {last}; the old one is {kept}"

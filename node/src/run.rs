@@ -100,7 +100,8 @@ async fn serve<I: Interface>(
     let shutdown = CancellationToken::new();
     let tasks = TaskTracker::new();
     let (watch, mut unserved) = PortWatch::until(shutdown.clone());
-    let (role, registry) = (engine.handles.role.clone(), Registry::new());
+    let role = engine.handles.role.clone();
+    let registry = Registry::new();
     crate::metrics::start(&registry, &engine.shared, &role)?;
     let departures = Departures::default();
     if let Some(probe) = ports.probe {
@@ -234,7 +235,8 @@ impl<I: Interface> Engine<I> {
         };
         feed.start(&self.handles.driver_thread, shutdown);
         let Some(peer) = peer else { return };
-        let (follow, addresses) = (self.handles.follow.clone(), self.handles.addresses.clone());
+        let follow = self.handles.follow.clone();
+        let addresses = self.handles.addresses.clone();
         let querier = views::Querier {
             cluster_id: self.cluster_id.clone(),
             node: self.node.clone(),
@@ -243,7 +245,8 @@ impl<I: Interface> Engine<I> {
         let view_task = views::run(Arc::clone(&context), Tcp, querier, role, addresses.clone());
         tokio::spawn(view_task);
         crate::pressure::start(Arc::clone(&self.shared), shutdown.clone());
-        let (name, known) = (self.node.name.clone(), (follow.clone(), addresses.clone()));
+        let name = self.node.name.clone();
+        let known = (follow.clone(), addresses.clone());
         tokio::spawn(loss_probe::run(Arc::clone(&context), name, known));
         let driver_thread = &self.handles.driver_thread;
         driver_thread.spawn(dialer::run(Arc::clone(&context), Tcp, follow, addresses));
@@ -281,7 +284,8 @@ impl<I: Interface> Engine<I> {
             ListenAddress::Tcp(address) => Some(address.port()),
             ListenAddress::Unix(_) => None,
         });
-        let (shared, view) = (Arc::clone(&self.shared), self.handles.view.clone());
+        let shared = Arc::clone(&self.shared);
+        let view = self.handles.view.clone();
         let node = self.node.clone();
         let read_port = move || {
             let is_standby = |view: &View| view.synchronous.contains(&node);
@@ -299,7 +303,8 @@ impl<I: Interface> Engine<I> {
     }
 
     fn session(&self) -> Arc<Session> {
-        let (interface, role) = (Arc::clone(&self.interface), self.handles.role.clone());
+        let interface = Arc::clone(&self.interface);
+        let role = self.handles.role.clone();
         Arc::new(Session {
             cluster_id: self.cluster_id.clone(),
             node: self.node.clone(),
@@ -367,7 +372,8 @@ impl<I: Interface> Engine<I> {
         };
         let then = push(first.go_alone());
         self.send(push(first));
-        let (driver, mut role) = (self.handles.driver.clone(), self.handles.role.clone());
+        let driver = self.handles.driver.clone();
+        let mut role = self.handles.role.clone();
         tokio::spawn(async move {
             let led = |info: &RoleInfo| info.role == Role::PrimaryWaiting;
             // Both channels close only when the process exits.

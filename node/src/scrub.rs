@@ -35,7 +35,9 @@ pub(crate) fn start(
     // Damage that the start met is in a state that it has since quarantined.
     shared.read_failed.store(false, Ordering::Relaxed);
     let mut scrubber = Scrubber::open(ScrubFile::of(volume), Arc::clone(shared));
-    let (log, dir, interface) = (log.clone(), volume.log_dir(), Arc::clone(interface));
+    let log = log.clone();
+    let dir = volume.log_dir();
+    let interface = Arc::clone(interface);
     let log = LogFiles { log, dir };
     let run = move || {
         crate::state::tolerate_damage_on_this_thread();
@@ -226,7 +228,8 @@ impl Scrubber {
             if pass.total_bytes == 0 {
                 pass.total_bytes = parts.iter().map(|part| part.bytes()).sum();
             }
-            let (cursor, bytes) = (pass.cursor, pass.verified_bytes);
+            let cursor = pass.cursor;
+            let bytes = pass.verified_bytes;
             if cursor.part >= parts.len() {
                 self.schedule.finish((unix_ms() / 1_000).cast_signed());
                 self.shared.counters.passes.inc();
@@ -252,7 +255,8 @@ impl Scrubber {
     }
 
     fn hash_if_requested(&mut self, interface: &impl Interface) {
-        let (revision, stored) = (self.requested_revision, &self.schedule.stored);
+        let revision = self.requested_revision;
+        let stored = &self.schedule.stored;
         if revision <= 0 {
             // An idle cluster proposes the same revision after its next pass.
             self.attempted_revision = 0;
@@ -267,7 +271,8 @@ impl Scrubber {
             return;
         }
         let rate = stored.bytes_per_second.max(SCRUB_HASH_BYTES_PER_S);
-        let (mut pacer, mut continues) = (Pacer::start(), true);
+        let mut pacer = Pacer::start();
+        let mut continues = true;
         let hashed = interface.hash(revision, &mut |bytes| {
             if pacer.pace(bytes, rate) {
                 self.poll();

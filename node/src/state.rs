@@ -47,7 +47,8 @@ pub(crate) fn open<I: Interface>(
     (can_rebuild, replays): (bool, &dyn Fn(Position) -> bool),
     flags: &EngineFlags,
 ) -> anyhow::Result<(I, I::Machine)> {
-    let (dir, quarantine) = (volume.engine_dir(), volume.damaged_engine_dir());
+    let dir = volume.engine_dir();
+    let quarantine = volume.damaged_engine_dir();
     let state_dir = Directory {
         policy: Arc::new(DamagePolicy {
             rebuildable: Arc::clone(&flags.rebuildable),

@@ -233,7 +233,8 @@ fn read(path: &Path) -> Result<Configs, PemError> {
         flag: "--tls-dir",
         path,
     };
-    let (identity, ca) = (dir.identity("tls.crt", "tls.key")?, dir.file("ca.crt")?);
+    let identity = dir.identity("tls.crt", "tls.key")?;
+    let ca = dir.file("ca.crt")?;
     Ok(Configs {
         mutual: server(identity.clone(), &ca, &[standby_control::session::PROTOCOL])?,
         dial: Arc::new(client_config(identity, &ca)?),

@@ -128,7 +128,8 @@ async fn run(
         .await
         .context("cannot find the API server: no service account and no kubeconfig")?;
     let clients = Clients::new(config).context("cannot create a Kubernetes API client")?;
-    let (metrics, readiness) = (Arc::new(Metrics::new()?), Arc::new(Readiness::default()));
+    let metrics = Arc::new(Metrics::new()?);
+    let readiness = Arc::new(Readiness::default());
     readiness.wait(cache::TOPIC, "nothing has been listed yet");
     let probed = (readiness.clone(), metrics.clone());
     let serving = tokio::spawn(http::serve(flags.listen, probed.0, probed.1, stop.clone()));
@@ -144,8 +145,10 @@ async fn run(
         readiness,
     ));
     let candidate = candidate(&flags, clients.election, &context);
-    let (work, release) = (stop.child_token(), CancellationToken::new());
-    let (reachability, stop_controller) = (Arc::clone(&context.reachability), work.clone());
+    let work = stop.child_token();
+    let release = CancellationToken::new();
+    let reachability = Arc::clone(&context.reachability);
+    let stop_controller = work.clone();
     let synced = CancellationToken::new();
     let candidacy = join_election(candidate, synced.clone(), release.clone());
     let mut election = heartbeats.spawn(candidacy);

@@ -68,7 +68,8 @@ pub fn mock_client(
     let service = tower::service_fn(move |request: Request<Body>| {
         let respond = respond.clone();
         async move {
-            let (method, uri) = (request.method().clone(), request.uri().to_string());
+            let method = request.method().clone();
+            let uri = request.uri().to_string();
             let body = request.into_body().collect().await?.to_bytes();
             let sent = serde_json::from_slice(&body).unwrap_or(Value::Null);
             let (code, body) = match respond(&method, &uri, sent) {

@@ -90,7 +90,8 @@ pub struct Options {
 
 pub fn run(options: &Options) -> Result<()> {
     let journal = if options.full {
-        let (shard, programs) = (options.shard, std::env::var_os(PROGRAMS));
+        let shard = options.shard;
+        let programs = std::env::var_os(PROGRAMS);
         let run = format!(
             "{shard:?} {programs:?} {:?} {}",
             options.only, options.no_cluster

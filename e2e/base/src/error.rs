@@ -69,10 +69,8 @@ impl fmt::Display for Error {
                 stderr,
             } => write!(f, "`{command}` failed ({status}): {stderr}"),
             Self::Timeout { what, waited, last } => {
-                let (seconds, seen) = (
-                    waited.as_secs(),
-                    if last.is_empty() { "" } else { "; last seen: " },
-                );
+                let seconds = waited.as_secs();
+                let seen = if last.is_empty() { "" } else { "; last seen: " };
                 write!(
                     f,
                     "timed out after {seconds} s waiting for {what}{seen}{last}"

@@ -69,7 +69,8 @@ struct Bench<'a> {
 
 /// Measures the selected stores. After an error, the results so far are saved.
 pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<()> {
-    let (progress, mut results) = (Progress::new(), Results::read(&options.from)?);
+    let progress = Progress::new();
+    let mut results = Results::read(&options.from)?;
     let mut outcome = Ok(());
     if options.from.is_empty() {
         let cluster = Cluster::attach_or_up(number, &progress).await?;
@@ -96,7 +97,8 @@ pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<(
 
 impl Bench<'_> {
     async fn measure_stores(&mut self) -> Result<()> {
-        let (cluster, only) = (self.cluster, &self.options.only);
+        let cluster = self.cluster;
+        let only = &self.options.only;
         let mut names = StoreName::value_variants().to_vec();
         names.retain(|name| only.is_empty() || only.contains(name));
         if names != [StoreName::Etcd] {
@@ -130,7 +132,8 @@ impl Bench<'_> {
     }
 
     async fn measure(&mut self, name: StoreName, store: &mut impl Store) -> Result<()> {
-        let (options, progress) = (self.options, self.progress);
+        let options = self.options;
+        let progress = self.progress;
         let step = progress.step(&format!("starting a control plane on {name}"));
         let (application, endpoints) = store.application().await?;
         let mut plane =
@@ -170,7 +173,8 @@ async fn inject(
 ) -> Result<Outcome> {
     store.prepare(fault).await?;
     clients.wait_until_served().await?;
-    let (began, before) = (Instant::now(), clients.informer_totals().await);
+    let began = Instant::now();
+    let before = clients.informer_totals().await;
     store.inject(fault).await?;
     if fault.silences_a_host() {
         sleep_until((began + SILENCE).into()).await;
@@ -179,10 +183,8 @@ async fn inject(
     clients.wait_until_served().await?;
     store.heal().await?;
     clients.wait_until_served().await?;
-    let (requests, after) = (
-        clients.requests_since(began),
-        clients.informer_totals().await,
-    );
+    let requests = clients.requests_since(began);
+    let after = clients.informer_totals().await;
     let slowest = requests.iter().map(|request| request.took).max();
     let mut errors: Vec<String> = requests
         .iter()

@@ -218,7 +218,8 @@ fn summarize(report: &BTreeMap<(&str, &str), Vec<Report>>) -> Results {
                 p99_ms,
             });
         }
-        let (ours, theirs) = ((*name, "standby"), (*name, "etcd"));
+        let ours = (*name, "standby");
+        let theirs = (*name, "etcd");
         let ratio = if *name == "watch-latency" {
             median(&theirs, |report| report.p50_ms).zip(median(&ours, |report| report.p50_ms))
         } else {

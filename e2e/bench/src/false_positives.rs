@@ -111,7 +111,8 @@ impl DegradedConditions {
         let load = Workload::start(plan).await?;
         load.wait_for_acks(WRITES_AROUND).await?;
         let epoch = db.status().await?.epoch.unwrap_or(0);
-        let (at_us, before) = (now_us(), load.acknowledged());
+        let at_us = now_us();
+        let before = load.acknowledged();
         let elapsed = self.apply(db, duration).await?;
         let acknowledged = load.acknowledged() - before;
         load.wait_for_acks(WRITES_AROUND).await?;
@@ -134,7 +135,8 @@ impl DegradedConditions {
     }
 
     async fn apply(&self, db: &Database<'_>, duration: Duration) -> Result<Duration> {
-        let (cluster, primary) = (db.cluster, db.primary().await?);
+        let cluster = db.cluster;
+        let primary = db.primary().await?;
         let mut guards = Vec::new();
         if self.jitter {
             guards.extend(FaultKind::Jitter.inject(db).await?);

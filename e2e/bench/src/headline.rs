@@ -89,7 +89,8 @@ pub fn run(options: &Options) -> Result<()> {
 }
 
 fn rows(json: &[u8]) -> Result<Vec<Row>> {
-    let (results, mut rows) = (serde_json::from_slice::<Value>(json)?, Vec::new());
+    let results = serde_json::from_slice::<Value>(json)?;
+    let mut rows = Vec::new();
     for (title, pointer, baseline) in LOADS {
         let rounds = results
             .pointer(pointer)

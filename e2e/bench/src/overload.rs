@@ -58,7 +58,8 @@ fn loads() -> [Load; 3] {
         pace,
         clients,
     };
-    let (watch, page) = (Script::watch(PREFIX, 1, 1), Script::range(PREFIX, 500, 1));
+    let watch = Script::watch(PREFIX, 1, 1);
+    let page = Script::range(PREFIX, 500, 1);
     let scan = Script::range(PREFIX, 0, 1);
     [
         load(
@@ -109,7 +110,8 @@ pub async fn run(options: &Options, json: Option<&Path>) -> standby_e2e::error::
     let progress = Progress::new();
     let programs = programs::build_benchmark(&progress)?;
     let node = node_binary(options.node.as_deref(), &progress).await?;
-    let (mut cases, mut rows) = (Vec::new(), Vec::new());
+    let mut cases = Vec::new();
+    let mut rows = Vec::new();
     for load in loads() {
         rows.push(Row::heading(load.title));
         for (name, style) in [("Standby", RowStyle::Plain), ("etcd", RowStyle::Baseline)] {
@@ -203,7 +205,9 @@ async fn measure(
         let address = url.trim_start_matches("http://");
         crowd.add(address, &load.script, load.pace, load.clients / 2);
     }
-    let (started, mut times_ms, mut failed_calls) = (Instant::now(), Vec::new(), 0);
+    let started = Instant::now();
+    let mut times_ms = Vec::new();
+    let mut failed_calls = 0;
     while started.elapsed().as_secs() < options.seconds {
         let began = Instant::now();
         let call = async {

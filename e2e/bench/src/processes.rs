@@ -90,7 +90,8 @@ impl GroupMeter {
             let all = procfs::process::all_processes()?.flatten();
             members.extend(all.filter(|it| it.stat().is_ok_and(is_child)));
         }
-        let (mut ticks, mut threads) = ([0; 2], BTreeMap::new());
+        let mut ticks = [0; 2];
+        let mut threads = BTreeMap::new();
         for member in members {
             // A child that has exited counts in its parent.
             let (Ok(stat), Ok(tasks)) = (member.stat(), member.tasks()) else {

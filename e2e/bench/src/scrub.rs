@@ -66,9 +66,11 @@ async fn measure(node: &Path, rounds: u32) -> anyhow::Result<Results> {
         latencies_ms.push(started.elapsed().as_secs_f64() * 1e3);
         tokio::time::sleep(Duration::from_millis(1)).await;
     };
-    let (mut scrubbing, mut idle) = (Vec::new(), Vec::new());
+    let mut scrubbing = Vec::new();
+    let mut idle = Vec::new();
     for round in 0..rounds {
-        let (request, started) = (round.to_string(), Instant::now());
+        let request = round.to_string();
+        let started = Instant::now();
         tokio::select! {
             error = write(&mut scrubbing) => return Err(error.into()),
             reports = cluster.scrub(&request, 0) => reports?,
@@ -78,7 +80,8 @@ async fn measure(node: &Path, rounds: u32) -> anyhow::Result<Results> {
         }
     }
     let p99 = |latencies| percentile(latencies, 99).context("no put was acknowledged");
-    let (scrubbing_p99_ms, idle_p99_ms) = (p99(&scrubbing)?, p99(&idle)?);
+    let scrubbing_p99_ms = p99(&scrubbing)?;
+    let idle_p99_ms = p99(&idle)?;
     Ok(Results {
         scrubbing_p99_ms,
         idle_p99_ms,

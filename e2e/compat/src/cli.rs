@@ -58,7 +58,8 @@ impl Walker<'_> {
 
     /// Follows a `#[derive(Args)]` struct or a `#[derive(Subcommand)]` enum.
     fn nested(&mut self, command: &str, ty: &syn::Type) {
-        let (name, path) = (innermost(ty), source::text(ty));
+        let name = innermost(ty);
+        let path = source::text(ty);
         let is_it = |item: &&syn::Item| match item {
             syn::Item::Struct(it) => it.ident == name && has(&it.attrs, "derive", "Args"),
             syn::Item::Enum(it) => it.ident == name && has(&it.attrs, "derive", "Subcommand"),

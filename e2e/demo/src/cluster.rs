@@ -125,7 +125,8 @@ impl Cluster {
 
     /// Prints a line whenever a role, a process or the phase changes.
     pub async fn print_changes(&self) -> Result<()> {
-        let (mut status, mut printed) = (self.status.clone(), String::new());
+        let mut status = self.status.clone();
+        let mut printed = String::new();
         loop {
             let line = self.describe(&status.borrow_and_update());
             if line != printed {

@@ -34,7 +34,8 @@ impl Kubelet {
     /// Reserves the ports and directories of the nodes.
     pub fn new(cluster: &ValidatedCluster, interface: Interface, binary: &Path) -> Result<Self> {
         let volumes = TempDir::with_prefix("standby-demo-")?;
-        let (certificates, mut nodes) = (Certificates::make()?, BTreeMap::new());
+        let certificates = Certificates::make()?;
+        let mut nodes = BTreeMap::new();
         for serial in 1..=NODES {
             let name = format!("{}-{serial}", cluster.name);
             let mut process = NodeProcess::new(&name, volumes.path(), volumes.path(), &cluster.id)?

@@ -66,7 +66,8 @@ impl Operator {
             highest_serial: &|| 0,
             name_conflict: &|_| None,
         };
-        let (mut reconciler, clock) = (Reconciler::default(), Clock::start());
+        let mut reconciler = Reconciler::default();
+        let clock = Clock::start();
         reconciler.load_spec(&resource, None, &context, clock.moment());
         if let Some(error) = reconciler.spec().error() {
             bail!("the manifest is invalid: {error}");
@@ -173,11 +174,10 @@ impl Operator {
     }
 
     fn observe(&mut self) -> Input {
-        let (cluster, moment) = (
-            cluster_facts(&self.cluster, &self.resource),
-            self.config.clock.moment(),
-        );
-        let (mut nodes, mut previous) = (BTreeMap::new(), std::mem::take(&mut self.streams));
+        let cluster = cluster_facts(&self.cluster, &self.resource);
+        let moment = self.config.clock.moment();
+        let mut nodes = BTreeMap::new();
+        let mut previous = std::mem::take(&mut self.streams);
         for (name, node) in &self.kubelet.lock().nodes {
             let mut facts = node.facts.clone();
             if let Some(pod) = &facts.pod {

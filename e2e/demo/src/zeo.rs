@@ -49,9 +49,11 @@ pub struct Commits {
 
 impl Commits {
     pub fn start(address: &str) -> Self {
-        let (history, mut clients) = (Arc::default(), JoinSet::new());
+        let history = Arc::default();
+        let mut clients = JoinSet::new();
         for _ in 0..CLIENTS {
-            let (address, history) = (address.to_owned(), Arc::clone(&history));
+            let address = address.to_owned();
+            let history = Arc::clone(&history);
             clients.spawn(async move {
                 while commit_and_read(&address, &history).await.is_err() {
                     sleep(RECONNECT_PAUSE).await;
@@ -69,7 +71,8 @@ impl Commits {
     ) -> Result<ZeoReport, ClientError> {
         self.clients.shutdown().await;
         let history = std::mem::take(&mut *self.history.lock());
-        let (mut client, mut lost_writes) = (connect(address).await?, 0);
+        let mut client = connect(address).await?;
+        let mut lost_writes = 0;
         for commit in &history.commits {
             lost_writes += usize::from(!commit.is_stored(&mut client).await?);
         }

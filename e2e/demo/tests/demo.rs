@@ -24,7 +24,8 @@ fn demo(directory: &Path) -> Command {
 /// Checks the report, and that the demo left nothing else behind.
 fn expect_clean_report(directory: &Path) -> Result<()> {
     let report: Value = serde_json::from_slice(&std::fs::read(directory.join("report.json"))?)?;
-    let (killed, stopped) = (&report["failovers"][0], &report["failovers"][1]);
+    let killed = &report["failovers"][0];
+    let stopped = &report["failovers"][1];
     assert_eq!(killed["fault"], "primary-killed");
     assert_eq!(stopped["fault"], "primary-stopped");
     assert_ne!(killed["from"], killed["to"]);

@@ -101,7 +101,8 @@ pub fn pause(programs: &Programs, directory: &Path) -> Result<PathBuf> {
 
 /// Builds the cluster DNS image. It binds port 53, so it runs as root.
 pub fn dns(programs: &Programs, directory: &Path) -> Result<PathBuf> {
-    let (binary, archive) = (programs.path("coredns"), directory.join("coredns.tar"));
+    let binary = programs.path("coredns");
+    let archive = directory.join("coredns.tar");
     pack_as_root(&binary, "coredns", "docker.io/local/coredns:1", &archive)?;
     Ok(archive)
 }

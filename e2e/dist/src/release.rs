@@ -105,10 +105,8 @@ fn write_images(options: &Options, platform: &Binaries) -> Result<Vec<PathBuf>> 
     let registry = options.registry.as_deref().unwrap_or("docker.io/library");
     let write = |name: &str| {
         let file = format!("{name}-{VERSION}-{}.tar", platform.architecture);
-        let (archive, image) = (
-            options.out.join(file),
-            format!("{registry}/{name}:{VERSION}"),
-        );
+        let archive = options.out.join(file);
+        let image = format!("{registry}/{name}:{VERSION}");
         images::pack_as(&platform.directory.join(name), name, &image, &archive)?;
         Ok(archive)
     };

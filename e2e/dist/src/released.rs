@@ -57,7 +57,8 @@ pub async fn build(commit: &str, progress: &Progress) -> Result<Release> {
 async fn check_out(commit: &str, destination: &Path) -> Result<()> {
     std::fs::create_dir_all(destination).map_err(Error::file("create", destination))?;
     let archive = destination.with_extension("tar");
-    let (repository, output) = (repository(), archive.to_string_lossy());
+    let repository = repository();
+    let output = archive.to_string_lossy();
     let arguments = [
         "-C",
         &repository.to_string_lossy(),

@@ -185,7 +185,8 @@ impl Acceptor {
                 tokio::time::sleep(Duration::from_millis(ACCEPT_PAUSE_MS)).await;
                 continue;
             };
-            let (tls, node) = (self.tls.clone(), self.node.clone());
+            let tls = self.tls.clone();
+            let node = self.node.clone();
             let wire = node.wire(stream);
             tokio::spawn(async move {
                 let limit = Duration::from_millis(HANDSHAKE_MS);

@@ -126,10 +126,8 @@ fn pki(layout: Layout, file: &str) -> String {
 }
 
 fn etcd(layout: Layout) -> Vec<String> {
-    let (client, peer) = (
-        layout.etcd_url(),
-        format!("http://{}:2380", layout.control_address()),
-    );
+    let client = layout.etcd_url();
+    let peer = format!("http://{}:2380", layout.control_address());
     vec![
         "--name=control".into(),
         format!("--data-dir={}", layout.control().join("etcd").display()),

@@ -64,11 +64,9 @@ fn pretty(value: &Value) -> String {
 fn containerd(host: Host, programs: &Programs) -> String {
     let directory = host.directory();
     let directory = directory.display();
-    let (socket, runc, bin) = (
-        host.socket(),
-        programs.text("runc"),
-        programs.directory_of("bridge").display().to_string(),
-    );
+    let socket = host.socket();
+    let runc = programs.text("runc");
+    let bin = programs.directory_of("bridge").display().to_string();
     format!(
         r#"version = 2
 root = "{directory}/containerd"
@@ -242,17 +240,22 @@ fn init(host: Host, programs: &Programs) -> String {
     let node = host.node();
     let pki = host.layout.pki();
     let pki = pki.display();
-    let (zone, address) = (host.name, host.layout.host_addresses(host.name).join(","));
+    let zone = host.name;
+    let address = host.layout.host_addresses(host.name).join(",");
     let path = [
         programs.directory_of("containerd").display().to_string(),
         programs.directory_of("runc").display().to_string(),
         "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin".to_owned(),
     ]
     .join(":");
-    let (path, program) = (quoted(&path), |name| quoted(&programs.text(name)));
-    let (containerd, kubelet) = (program("containerd"), program("kubelet"));
-    let (kube_proxy, provisioner) = (program("kube-proxy"), program("provisioner"));
-    let (netpol, policy_rules) = (program("netpol"), policy_rules(host));
+    let path = quoted(&path);
+    let program = |name| quoted(&programs.text(name));
+    let containerd = program("containerd");
+    let kubelet = program("kubelet");
+    let kube_proxy = program("kube-proxy");
+    let provisioner = program("provisioner");
+    let netpol = program("netpol");
+    let policy_rules = policy_rules(host);
     format!(
         r#"export PATH={path}
 hostname {node}

@@ -54,7 +54,8 @@ pub async fn create(layout: Layout) -> Result<()> {
     ))
     .await?;
     for host in HOSTS {
-        let (pods, via) = (layout.pod_subnet(host), layout.host_address(host));
+        let pods = layout.pod_subnet(host);
+        let via = layout.host_address(host);
         line(&format!("ip route add {pods} via {via}")).await?;
         line(&format!("ip -n {switch} route add {pods} via {via}")).await?;
     }
@@ -99,14 +100,16 @@ async fn add_ipv6(layout: Layout, ipv6: Ipv6Layout) -> Result<()> {
             Some(host),
         ));
     }
-    let (services, gateway) = (ipv6.service_subnet(), ipv6.switch_address());
+    let services = ipv6.service_subnet();
+    let gateway = ipv6.switch_address();
     for (ip, device, address, own) in members {
         line(&format!("{ip} addr add {address}/64 dev {device} nodad")).await?;
         if address != gateway {
             line(&format!("{ip} route add {services} via {gateway}")).await?;
         }
         for host in HOSTS.into_iter().filter(|host| Some(*host) != own) {
-            let (pods, via) = (ipv6.pod_subnet(host), ipv6.host_address(host));
+            let pods = ipv6.pod_subnet(host);
+            let via = ipv6.host_address(host);
             line(&format!("{ip} route add {pods} via {via}")).await?;
         }
     }
@@ -140,9 +143,11 @@ pub async fn connect(home: Layout, remote: Layout) -> Result<()> {
         let gateway = near.router_address();
         plug_in(near, (&router, device), "router", &gateway).await?;
         for host in HOSTS {
-            let (pods, via) = (near.pod_subnet(host), near.host_address(host));
+            let pods = near.pod_subnet(host);
+            let via = near.host_address(host);
             line(&format!("ip -n {router} route add {pods} via {via}")).await?;
-            let (name, far) = (near.node_name(host), far.whole_subnet());
+            let name = near.node_name(host);
+            let far = far.whole_subnet();
             line(&format!("ip -n {name} route replace {far} via {gateway}")).await?;
             // An earlier router had another MAC address.
             line(&format!("ip -n {name} neigh flush to {gateway}")).await?;
@@ -203,7 +208,8 @@ async fn routes(layout: Layout, name: &str, own: Option<HostName>) -> Result<()>
     ))
     .await?;
     for other in HOSTS.into_iter().filter(|other| Some(*other) != own) {
-        let (pods, via) = (layout.pod_subnet(other), layout.host_address(other));
+        let pods = layout.pod_subnet(other);
+        let via = layout.host_address(other);
         line(&format!("ip -n {name} route replace {pods} via {via}")).await?;
     }
     Ok(())
@@ -217,7 +223,8 @@ async fn sysctl(namespace: &str, settings: &[&str]) -> Result<()> {
 /// Brings a host's link up or down, at the switch.
 pub async fn set_link(layout: Layout, host: HostName, up: bool) -> Result<()> {
     let state = if up { "up" } else { "down" };
-    let (switch, port) = (layout.switch(), layout.port(host));
+    let switch = layout.switch();
+    let port = layout.port(host);
     line(&format!("ip -n {switch} link set {port} {state}")).await?;
     if up {
         routes(layout, &layout.node_name(host), Some(host)).await?;

@@ -58,7 +58,8 @@ impl Test {
     /// Restricts the test to the subtest that the quick subset names, if any.
     pub fn keep_quick_case(&mut self) {
         if let Some(case) = self.quick_case.take() {
-            let (cases, reason) = (vec![case], "the full run has the others".to_owned());
+            let cases = vec![case];
+            let reason = "the full run has the others".to_owned();
             self.plan = Plan::RunCases { cases, reason };
         }
     }
@@ -117,7 +118,8 @@ impl Selection {
         let excluded = self.not_applicable.iter();
         let excluded = excluded.map(|it| (&it.tests, Plan::NotApplicable(it.reason.clone())));
         let partial = self.partial.iter().map(|it| {
-            let (cases, reason) = (it.cases.clone(), it.reason.clone());
+            let cases = it.cases.clone();
+            let reason = it.reason.clone();
             (&it.tests, Plan::RunCases { cases, reason })
         });
         // The quick subset does not build the suites of etcd's users.

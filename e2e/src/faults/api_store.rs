@@ -18,7 +18,8 @@ pub async fn back_up_store(cluster: &Cluster) -> Result<StoreBackup> {
     let data = layout.control().join("etcd");
     let copy = layout.control().join("etcd-backup");
     Program::Etcd.stop(layout).await?;
-    let (from, to) = (data.to_string_lossy(), copy.to_string_lossy());
+    let from = data.to_string_lossy();
+    let to = copy.to_string_lossy();
     let removed = run("rm", &["-rf", to.as_ref()]).await;
     let copied = run("cp", &["--archive", from.as_ref(), to.as_ref()]).await;
     Program::Etcd.start(layout, &cluster.programs)?;
@@ -41,7 +42,8 @@ impl StoreBackup {
             program.kill(layout).await?;
         }
         let data = layout.control().join("etcd");
-        let (from, to) = (self.copy.to_string_lossy(), data.to_string_lossy());
+        let from = self.copy.to_string_lossy();
+        let to = data.to_string_lossy();
         run("rm", &["-rf", to.as_ref()]).await?;
         run("mv", &[from.as_ref(), to.as_ref()]).await?;
         Program::Etcd.start(layout, &cluster.programs)?;

@@ -203,7 +203,8 @@ impl FaultKind {
                 faults::partition_one_way(cluster, host().await?, Direction::Incoming).await?
             }
             Self::StandbyPartitioned => {
-                let (primary, standby) = (db.primary().await?, db.standby().await?);
+                let primary = db.primary().await?;
+                let standby = db.standby().await?;
                 let partitions = faults::partition_pods(cluster, &primary, &standby).await?;
                 return Ok(partitions.into());
             }

@@ -77,10 +77,8 @@ async fn forget_connections_to(cluster: &Cluster, address: &str) -> Result<()> {
 /// does. It restarts when its configuration changes.
 pub async fn slow_service_updates(cluster: &Cluster, period: Duration) -> Result<FaultGuard> {
     let directory = cluster.layout.control();
-    let (file, log) = (
-        directory.join("switch-proxy.json"),
-        directory.join("switch-proxy.log"),
-    );
+    let file = directory.join("switch-proxy.json");
+    let log = directory.join("switch-proxy.log");
     let starts = || {
         std::fs::read_to_string(&log)
             .unwrap_or_default()

@@ -59,7 +59,8 @@ pub(super) async fn delay_matching(
             |rule| format!("ip netns exec {namespace} iptables -w {action} {rule} {target}");
         rules.iter().map(command).collect()
     };
-    let (add, remove) = (commands("-A"), commands("-D"));
+    let add = commands("-A");
+    let remove = commands("-D");
     let fault = FaultGuard::new(move || {
         // Stop queueing new packets before releasing the queued ones.
         for command in remove {

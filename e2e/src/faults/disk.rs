@@ -34,7 +34,8 @@ pub async fn freeze(
 /// Makes every write and sync on a PVC's volume fail until its host is power-cycled.
 pub async fn fail_disk(cluster: &Cluster, pod: &Pod, pvc: &PersistentVolumeClaim) -> Result<()> {
     let host = host_of(cluster, pod)?;
-    let (init, path) = (init_pid(host)?, volume_path(host, pvc)?);
+    let init = init_pid(host)?;
+    let path = volume_path(host, pvc)?;
     // ext4 does the same by itself on device errors (`abort` in ext4(5)).
     let abort = format!("mount -o remount,abort {}", path.display());
     line(&format!("nsenter -t {init} -m -p {abort}"))
@@ -137,7 +138,8 @@ pub fn fill_file_system(host: Host, directory: &Path) -> Result<FaultGuard> {
         .map_err(|error| Error::file("stat", &directory)(error.into()))?;
     let path = directory.join(FILLER);
     let filler = std::fs::File::create(&path).map_err(Error::file("create", &path))?;
-    let (mut allocated, mut chunk) = (0, stats.f_bavail * stats.f_frsize);
+    let mut allocated = 0;
+    let mut chunk = stats.f_bavail * stats.f_frsize;
     while chunk >= MIN_CHUNK_BYTES {
         let flags = rustix::fs::FallocateFlags::empty();
         match rustix::fs::fallocate(&filler, flags, allocated, chunk) {
@@ -278,7 +280,8 @@ pub async fn flip_bits(
     let directory = image.with_extension("mnt");
     host.power_off().await?;
     std::fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
-    let (image, location) = (image.to_string_lossy(), directory.to_string_lossy());
+    let image = image.to_string_lossy();
+    let location = directory.to_string_lossy();
     run("mount", &["-o", "loop", &image, &location]).await?;
     let flipped = corrupt(&directory, target);
     run("umount", &[location.as_ref()]).await?;

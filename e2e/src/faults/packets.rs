@@ -73,7 +73,8 @@ pub async fn isolate(cluster: &Cluster, one: &Pod, others: &[Pod]) -> Result<Vec
 
 /// Drops packets from other hosts to a node's client port.
 pub async fn partition_clients(cluster: &Cluster, node: &Pod, port: u16) -> Result<FaultGuard> {
-    let (host, address) = (host_of(cluster, node)?, pod_address(node)?);
+    let host = host_of(cluster, node)?;
+    let address = pod_address(node)?;
     let rule = format!("iifname eth0 ip daddr {address} tcp dport {port} drop");
     drop_packets(cluster, host.name, "prerouting", &[rule]).await
 }

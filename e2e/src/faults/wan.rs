@@ -46,7 +46,8 @@ impl WanLink {
         let mut rules = Vec::new();
         for (network, port) in &self.home {
             let port = |side| port.map_or_else(String::new, |it| format!(" -p tcp --{side} {it}"));
-            let (from, to) = (port("sport"), port("dport"));
+            let from = port("sport");
+            let to = port("dport");
             rules.push(format!("PREROUTING -t raw -i eth0 -s {network}{from}"));
             // After NAT has replaced a Service's address.
             rules.push(format!("POSTROUTING -t mangle -o eth0 -d {network}{to}"));
@@ -99,7 +100,8 @@ pub struct TrafficMeter {
 impl TrafficMeter {
     /// The bytes so far, including IP and TCP headers.
     pub async fn bytes(&self) -> Result<u64> {
-        let (namespace, mut total) = (&self.namespace, 0);
+        let namespace = &self.namespace;
+        let mut total = 0;
         for (table, _) in &self.tables {
             let list = format!("ip netns exec {namespace} nft --json list table inet {table}");
             let listed: Value = serde_json::from_str(&line(&list).await?)?;

@@ -149,7 +149,8 @@ impl History {
             }
             let name = format!("object-{}", number % OBJECTS);
             let metadata = json!({"name": name, "labels": {"write": number.to_string()}});
-            let (version_of_kind, kind) = (K::api_version(&()), K::kind(&()));
+            let version_of_kind = K::api_version(&());
+            let kind = K::kind(&());
             let object = json!({"apiVersion": version_of_kind, "kind": kind, "metadata": metadata});
             let patch = Patch::Apply(object);
             if let Some(written) = self.requests.time(api.patch(&name, &params, &patch)).await {
@@ -206,7 +207,8 @@ impl History {
     /// Checks that the informer has received every write in order, without listing again.
     pub async fn verify(&self, kind: &str) -> Result<()> {
         let missed = self.missed_events().await;
-        let (acknowledged, informed) = (self.acknowledged.borrow(), self.informed.borrow());
+        let acknowledged = self.acknowledged.borrow();
+        let informed = self.informed.borrow();
         let errors = [self.requests.errors(), self.watch_errors.borrow().clone()].concat();
         ensure(missed.is_empty(), || {
             format!("the informer of {kind} missed {missed:?}; {errors:?}")

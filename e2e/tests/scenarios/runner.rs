@@ -266,7 +266,8 @@ fn run(options: &Options, scenarios: &'static [Scenario]) -> anyhow::Result<Exit
     let suite = Arc::new(Mutex::new(Suite::new(options)));
     let trials: Vec<Trial> = tests(scenarios)
         .map(|test| {
-            let (runtime, suite) = (runtime.handle().clone(), suite.clone());
+            let runtime = runtime.handle().clone();
+            let suite = suite.clone();
             let ignored = !has_filter && test.tier > tier;
             Trial::ignorable_test(test.name.clone(), move || {
                 let mut suite = suite.lock().unwrap_or_else(PoisonError::into_inner);

@@ -56,14 +56,16 @@ pub trait Load {
     fn report_gap(&self, title: &str, since_us: i64) -> Result<f64> {
         let gap = self.longest_gap(since_us);
         let gap = gap.ok_or_else(|| Error::Unexpected("nothing was written".to_owned()))?;
-        let (millis, details) = (gap.millis(), self.gap_details(since_us));
+        let millis = gap.millis();
+        let details = self.gap_details(since_us);
         eprintln!("       {title}: writes paused for {millis:.0} ms{details}");
         Ok(millis)
     }
 
     /// Waits for `count` more acknowledged writes, and for [`Load::wait_for_all_clients`].
     fn wait_for_acks(&self, count: usize) -> LocalBoxFuture<'_, Result<()>> {
-        let (wanted, since_us) = (self.acknowledged() + count, now_us());
+        let wanted = self.acknowledged() + count;
+        let since_us = now_us();
         Box::pin(async move {
             poll_until(
                 &format!("{count} more acknowledged writes"),

@@ -133,7 +133,8 @@ impl Archive {
         let Ok(Some(stored)) = self.store.get(name, bytes.len()).await else {
             return Err(error);
         };
-        let (name, store) = (name.to_owned(), self.store.clone());
+        let name = name.to_owned();
+        let store = self.store.clone();
         let is_same = compute(move || {
             // Another archiver encrypts the same entries with another salt.
             let open = |bytes| object::open(&name, bytes, store.keys());
@@ -256,7 +257,8 @@ impl Archive {
         name: String,
         decode: impl FnOnce(&str, Bytes) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let (bytes, archive) = (self.fetch(&name).await?, self.clone());
+        let bytes = self.fetch(&name).await?;
+        let archive = self.clone();
         compute(move || {
             let is_plain = object::key_id(&bytes).is_none();
             let payload = object::open(&name, bytes, archive.store.keys())?;

@@ -39,7 +39,8 @@ impl Base {
 
     /// What it lacks, if its source was damaged (B10).
     pub fn incompleteness(&self) -> Option<Error> {
-        let (id, losses) = (self.id, self.manifest.losses);
+        let id = self.id;
+        let losses = self.manifest.losses;
         let message = format!(
             "the base backup {id} is incomplete; parts that its source could not read: {losses}"
         );
@@ -133,7 +134,8 @@ impl Range {
 
 impl fmt::Display for Range {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (from, until) = (rfc3339(self.from_ms), rfc3339(self.until_ms));
+        let from = rfc3339(self.from_ms);
+        let until = rfc3339(self.until_ms);
         write!(f, "{from} to {until} (history {})", self.history.0)
     }
 }

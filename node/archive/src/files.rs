@@ -18,7 +18,8 @@ pub fn read_dir(flag: &str, dir: &Path) -> Result<Files> {
     let mut files = Files::new();
     for entry in std::fs::read_dir(dir).map_err(|error| failed(dir, error))? {
         let entry = entry.map_err(|error| failed(dir, error))?;
-        let (name, path) = (entry.file_name().display().to_string(), entry.path());
+        let name = entry.file_name().display().to_string();
+        let path = entry.path();
         if !name.starts_with('.') && path.is_file() {
             files.insert(name, read(&path).map_err(|error| failed(&path, error))?);
         }

@@ -84,7 +84,8 @@ impl Lineage {
             }
             (None, _) => {
                 let doubt = candidates.iter().rev().find_map(|(id, _)| self.doubt(id));
-                let (doubt, listed) = (doubt.unwrap_or_default(), self.list(candidates));
+                let doubt = doubt.unwrap_or_default();
+                let listed = self.list(candidates);
                 let mut what =
                     format!("the archives of several clusters{doubt}; {CHOOSE}: {listed}");
                 // The candidates may all be drills of a source that has stopped since.

@@ -153,7 +153,8 @@ impl Progress {
 
     /// Where to find the stamp of the log that ends at `end`.
     pub fn trail(&self, end: Cursor) -> Trail {
-        let (mut index, mut trail) = (end.position.index, Trail::default());
+        let mut index = end.position.index;
+        let mut trail = Trail::default();
         let bases = self
             .all_bases()
             .filter(|it| it.history == end.history && it.id.index <= index);
@@ -361,7 +362,8 @@ impl Progress {
         before: Option<(Cursor, Likeness)>,
         (attempt, manifest): (u32, Manifest),
     ) -> Result<Base> {
-        let (position, history) = (info.position, info.history);
+        let position = info.position;
+        let history = info.history;
         let before = before.filter(|(head, _)| head.history == history);
         let differs = |(head, likeness): &(Cursor, Likeness)| {
             let same = self

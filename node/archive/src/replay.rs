@@ -98,7 +98,9 @@ pub async fn locate(
             .any(|it| choice.admits(it) && range.contains(it))
     });
     for ranges in ranges.chunk_by(|a, b| a.history == b.history).rev() {
-        let (history, mut indexes, mut is_open) = (ranges[0].history, Vec::new(), false);
+        let history = ranges[0].history;
+        let mut indexes = Vec::new();
+        let mut is_open = false;
         let read = async |id| Ok(retrying(|| archive.read_log(history, id)).await?.1);
         for search in ranges
             .iter()
@@ -139,7 +141,8 @@ pub async fn restore_base(
         let archive = archive.clone();
         async move { archive.read_part(&base, part).await }
     });
-    let (mut parts, mut logged) = (std::pin::pin!(parts.enumerate()), Instant::now());
+    let mut parts = std::pin::pin!(parts.enumerate());
+    let mut logged = Instant::now();
     checked(machine.begin_restore())?;
     while let Some((done, chunks)) = parts.next().await {
         for chunk in chunks? {
@@ -162,12 +165,15 @@ pub async fn replay_log(
     plan: &Plan,
     machine: &mut impl StateMachine,
 ) -> Result<()> {
-    let (archive, history, target) = (archive.clone(), plan.base.history, plan.target);
+    let archive = archive.clone();
+    let history = plan.base.history;
+    let target = plan.target;
     let logs = prefetch(plan.logs.clone(), move |id| {
         let archive = archive.clone();
         async move { archive.read_log(history, id).await }
     });
-    let (mut logs, mut logged) = (std::pin::pin!(logs), Instant::now());
+    let mut logs = std::pin::pin!(logs);
+    let mut logged = Instant::now();
     let mut before = Vec::new();
     for (done, id) in plan.logs.iter().enumerate() {
         if is_reached(target, machine) {

@@ -135,7 +135,8 @@ impl Store {
         let identity = self
             .identity
             .map(|source| format!(" (credentials: {source})"));
-        let (url, identity) = (&self.url, identity.unwrap_or_default());
+        let url = &self.url;
+        let identity = identity.unwrap_or_default();
         let doing = format!("cannot {doing} {url}/{name}, because {what}{identity}");
         Error::caused_by(reason, doing, error)
     }
@@ -186,7 +187,8 @@ impl Store {
 
     /// Copies an object of any size to `out`.
     pub async fn download(&self, name: &str, out: &mut impl Write) -> Result<()> {
-        let (path, failed) = (self.path(name)?, |error| self.error("read", name, &error));
+        let path = self.path(name)?;
+        let failed = |error| self.error("read", name, &error);
         let size = match self.call(self.client.head(&path)).await {
             Err(object_store::Error::NotFound { .. }) => {
                 // Only a listing tells a missing bucket from a missing object.
@@ -217,17 +219,20 @@ impl Store {
 
     /// The objects and the names of the directories in `dir`.
     pub(crate) async fn list_dir(&self, dir: &str) -> Result<(Vec<Listed>, Vec<String>)> {
-        let (path, failed) = (self.path(dir)?, |error| self.error("list", dir, &error));
+        let path = self.path(dir)?;
+        let failed = |error| self.error("list", dir, &error);
         let Some(root) = &self.root else {
             let listed = self.client.list_with_delimiter(Some(&path)).await;
             let listed = listed.map_err(failed)?;
-            let (objects, dirs) = (listed.objects.iter(), listed.common_prefixes.iter());
+            let objects = listed.objects.iter();
+            let dirs = listed.common_prefixes.iter();
             return Ok((
                 objects.filter_map(|it| Listed::below(&path, it)).collect(),
                 dirs.filter_map(|it| relative(&path, it)).collect(),
             ));
         };
-        let (mut objects, mut dirs) = (Vec::new(), Vec::new());
+        let mut objects = Vec::new();
+        let mut dirs = Vec::new();
         let mut entries = directory::list(root.join(path.as_ref()), 1).boxed();
         while let Some(found) = entries.try_next().await.map_err(failed)? {
             match found {

@@ -117,7 +117,8 @@ impl<'a> Search<'a> {
         start: Index,
         read: &impl AsyncFn(LogId) -> Result<Vec<Entry>>,
     ) -> Result<Vec<Reading>> {
-        let (mut readings, mut seen) = (Vec::new(), origin.id.index);
+        let mut readings = Vec::new();
+        let mut seen = origin.id.index;
         let mut is_guess = false;
         if start == seen {
             let unix_ms = origin.id.unix_ms.max(origin.unix_ms());
@@ -176,7 +177,8 @@ impl<'a> Search<'a> {
     }
 
     fn reading(&self, log: LogId, entry: &Entry) -> Option<Reading> {
-        let (unix_ms, index) = (entry.unix_ms()?, entry.position.index);
+        let unix_ms = entry.unix_ms()?;
+        let index = entry.position.index;
         // By the archiver's clock, the entry was committed between these two times.
         let earlier = &self.dates[..self.dates.partition_point(|date| date.index < index)];
         let from_ms = earlier.last().map_or(0, |date| date.unix_ms);

@@ -139,7 +139,8 @@ pub(crate) fn encode(
     for element in elements {
         // An element's offset counts from the element.
         let offset = narrow(key_at - page.len())?;
-        let (key, value) = (element.key.len(), element.value().len());
+        let key = element.key.len();
+        let value = element.value().len();
         if let Target::Child(child) = element.target {
             page.put_u32_le(offset);
             page.put_u32_le(narrow(key)?);

@@ -154,7 +154,8 @@ impl Detector {
         if phi_of((millis(shortest) - mean) / deviation) >= thresholds.phi {
             return self.last_arrival.plus(shortest);
         }
-        let (mut low, mut high) = (0.0_f64, 40.0_f64);
+        let mut low = 0.0_f64;
+        let mut high = 40.0_f64;
         for _ in 0..40 {
             let middle = f64::midpoint(low, high);
             if phi_of(middle) < thresholds.phi {

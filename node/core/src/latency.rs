@@ -243,7 +243,8 @@ impl Latencies {
             .filter_map(Gauge::net_mean)
             .min()
             .unwrap_or(own);
-        let (fastest, own_cost) = (own.min(best), self.own.outliers_waited);
+        let fastest = own.min(best);
+        let own_cost = self.own.outliers_waited;
         let costs: Vec<_> = self
             .followers
             .values()

@@ -59,7 +59,8 @@ impl LogOutline {
             return None;
         }
         // Logs that match at one index match at every lower one, so binary search applies.
-        let (mut equal, mut beyond) = (low.0, high.0 + 1);
+        let mut equal = low.0;
+        let mut beyond = high.0 + 1;
         while beyond - equal > 1 {
             let middle = equal + (beyond - equal) / 2;
             if same(Index(middle)) {

@@ -91,7 +91,9 @@ impl Query {
     }
 
     pub(crate) fn encode(&self) -> String {
-        let (depth, rows, millis) = (self.grouping.depth, self.rows, self.duration.as_millis());
+        let depth = self.grouping.depth;
+        let rows = self.rows;
+        let millis = self.duration.as_millis();
         let mut text = format!("depth={depth}&limit={rows}&millis={millis}&prefix=");
         for byte in &self.grouping.prefix {
             write!(text, "%{byte:02x}").expect("writing to a String cannot fail");
@@ -101,7 +103,8 @@ impl Query {
 }
 
 fn percent_decode(text: &str) -> Result<Vec<u8>, String> {
-    let (mut bytes, mut rest) = (Vec::new(), text.as_bytes());
+    let mut bytes = Vec::new();
+    let mut rest = text.as_bytes();
     while let Some((&first, after)) = rest.split_first() {
         let byte;
         (byte, rest) = match first {

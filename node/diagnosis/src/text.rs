@@ -38,7 +38,8 @@ pub fn shorten(name: &[u8]) -> &[u8] {
 
 /// Reverses [`escape`].
 pub fn unescape(text: &str) -> Result<Vec<u8>, String> {
-    let (mut name, mut rest) = (Vec::new(), text.as_bytes());
+    let mut name = Vec::new();
+    let mut rest = text.as_bytes();
     let invalid = || r"a backslash must start \\ or \xNN".to_owned();
     while let Some((&first, after)) = rest.split_first() {
         let byte;

@@ -111,7 +111,8 @@ impl Table {
 
     /// Sums up `tables`, and keeps the `rows` with the largest [share](Load::share).
     fn merge<'a>(tables: impl Iterator<Item = &'a Self>, rows: usize) -> Self {
-        let (mut merged, mut sums) = (Self::default(), BTreeMap::<_, Load>::new());
+        let mut merged = Self::default();
+        let mut sums = BTreeMap::<_, Load>::new();
         for table in tables {
             merged.rest.add(&table.rest);
             for Row { name, user, load } in &table.rows {
@@ -299,7 +300,8 @@ impl Source {
 
     /// Attributes the connection's traffic to `name` from now on, and returns a shared copy.
     pub fn set_user(&self, name: &str) -> Arc<[u8]> {
-        let (mut user, name) = (self.user.lock(), shorten(name.as_bytes()));
+        let mut user = self.user.lock();
+        let name = shorten(name.as_bytes());
         user.take_if(|it| **it != *name);
         Arc::clone(user.get_or_insert_with(|| name.into()))
     }

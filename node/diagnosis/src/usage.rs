@@ -154,7 +154,8 @@ impl Tally {
             }
         }
         if size.history_versions > 0 {
-            let (versions, bytes) = (size.history_versions, size.history_bytes);
+            let versions = size.history_versions;
+            let bytes = size.history_bytes;
             self.rewritten
                 .add(shorten(key), &History { versions, bytes });
         }

@@ -115,7 +115,8 @@ impl Interface for Etcd {
         self: Arc<Self>,
         parts: ServeParts<Outcome>,
     ) -> Result<impl Future<Output = Result<(), ServeError>> + Send + 'static, ServeError> {
-        let (listen, host) = (&self.options.listen, Arc::clone(&parts.host));
+        let listen = &self.options.listen;
+        let host = Arc::clone(&parts.host);
         let tls = parts.tls.map(|config| EndpointTls {
             config,
             trust: host.client_trust(),

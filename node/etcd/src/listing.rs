@@ -77,7 +77,8 @@ impl ListingBody {
     pub(crate) fn into_body(self, call: Call) -> Body {
         let trailers = self.encoding.trailers().map(Frame::trailers);
         let windows = stream::try_unfold(Cursor::default(), move |cursor| {
-            let (body, call) = (self.clone(), call.clone());
+            let body = self.clone();
+            let call = call.clone();
             async move {
                 if body.is_finished(&cursor) {
                     return Ok(None);

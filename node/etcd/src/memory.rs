@@ -193,7 +193,8 @@ impl Memory {
     /// they can be compacted only after another write. They must not block that write.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        let (state, max) = (self.state_bytes(), self.state_max());
+        let state = self.state_bytes();
+        let max = self.state_max();
         let is_overdrawn = state.saturating_sub(max) >= self.overdraft_bytes();
         state.saturating_sub(load(&self.used.tombstones)) >= max
             || (is_overdrawn && !self.used.is_fully_compacted.load(Ordering::Relaxed))

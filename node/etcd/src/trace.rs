@@ -130,7 +130,8 @@ impl Trace {
         duration: Duration,
     ) -> impl FnOnce() + use<> {
         let (Author { address, user }, notes) = (self.author(), self.notes.lock());
-        let (key, range_end) = (notes.key.as_deref().map(escape), if_any(&notes.range_end));
+        let key = notes.key.as_deref().map(escape);
+        let range_end = if_any(&notes.range_end);
         let Answer { count, revision } = notes.answer;
         let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         move || {

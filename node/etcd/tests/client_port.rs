@@ -247,7 +247,8 @@ async fn close_all_ends_existing_streams_and_accepts_new_connections() {
 /// Returns a channel to the server and a count of its connection attempts.
 async fn counted(server: &LocalServer) -> (Channel, Arc<AtomicUsize>) {
     let connected = Arc::new(AtomicUsize::new(0));
-    let (count, url) = (Arc::clone(&connected), server.url.clone());
+    let count = Arc::clone(&connected);
+    let url = server.url.clone();
     let connector = tower::service_fn(move |_: http::Uri| {
         count.fetch_add(1, Ordering::Relaxed);
         let url = url.clone();

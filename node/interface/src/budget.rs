@@ -165,7 +165,8 @@ impl Reservation {
         if bytes > self.bytes {
             self.grow_below(bytes, u64::MAX);
         } else if bytes < self.bytes {
-            let (shared, charged) = (&self.budget.0, self.charged.min(bytes));
+            let shared = &self.budget.0;
+            let charged = self.charged.min(bytes);
             shared.reserved.fetch_sub(self.bytes - bytes, SeqCst);
             shared.charged.fetch_sub(self.charged - charged, SeqCst);
             (self.bytes, self.charged) = (bytes, charged);

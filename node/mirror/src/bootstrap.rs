@@ -161,7 +161,8 @@ impl Bootstrap<'_> {
             source.maintenance().snapshot(SnapshotRequest {}),
         )
         .await;
-        let (mut blobs, mut is_first) = (blobs?.into_inner(), true);
+        let mut blobs = blobs?.into_inner();
+        let mut is_first = true;
         let mut file = tempfile::tempfile_in(self.dir).map_err(volume_error)?;
         while let Some(part) = within(SCAN_TIMEOUT, doing, blobs.message()).await? {
             if std::mem::take(&mut is_first) {
@@ -200,7 +201,8 @@ impl Bootstrap<'_> {
     ) -> Result<u64> {
         let quota = etcd.import_quota_bytes(state, file.metadata().map_err(volume_error)?.len());
         let import = Import::check(file, has_checksum).map_err(import_error)?;
-        let (summary, view) = (import.summary(), state.view());
+        let summary = import.summary();
+        let view = state.view();
         if let Some(quota) = quota.filter(|quota| summary.bytes >= *quota) {
             let message = format!(
                 "the source holds {} bytes of data, but the quota is {quota}; raise the quota, or \
@@ -227,7 +229,8 @@ impl Bootstrap<'_> {
     /// Compares the copy with the source, and returns warnings.
     async fn verify(&self, source: &Source, is_kine: bool, state: &EtcdState) -> Result<String> {
         let view = state.view();
-        let (copied, current) = (view.current_revision(), source.revision().await?);
+        let copied = view.current_revision();
+        let current = source.revision().await?;
         let mut warnings = Vec::new();
         if !is_kine {
             if source.is_proxy().await? {

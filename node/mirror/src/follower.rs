@@ -133,7 +133,8 @@ impl<'a> Follower<'a> {
     }
 
     async fn read_revision(&mut self) -> Result<i64> {
-        let (revision, copied) = (self.source().await?.revision().await?, self.state.revision);
+        let revision = self.source().await?.revision().await?;
+        let copied = self.state.revision;
         if revision < copied {
             let message = format!(
                 "the source was at revision {revision}, but the cluster at {copied}: the source was \
@@ -150,7 +151,8 @@ impl<'a> Follower<'a> {
 
     /// Copies everything that the source has now, and returns that revision.
     pub async fn catch_up(&mut self) -> Result<i64> {
-        let (started, revision) = (Instant::now(), self.read_revision().await?);
+        let started = Instant::now();
+        let revision = self.read_revision().await?;
         let source = self.source().await?;
         if let Some(warning) = backlog_warning(revision - self.state.revision) {
             tracing::warn!("{warning}");

@@ -121,9 +121,11 @@ async fn list(
     mut request: RangeRequest,
     mut visit: impl FnMut(KeyValue) -> Result<()>,
 ) -> Result<()> {
-    let (mut seen, mut counted) = (HashSet::new(), 0);
+    let mut seen = HashSet::new();
+    let mut counted = 0;
     loop {
-        let (page, before) = (page(kine, &mut request).await?, seen.len());
+        let page = page(kine, &mut request).await?;
+        let before = seen.len();
         // Before 0.11.4, this is only a lower bound.
         counted = counted.max(page.count);
         for kv in page.kvs {
@@ -179,7 +181,8 @@ impl Listing {
         for range in ranges {
             list(kine, request(*range, PAGE_KEYS, self.revision), |kv| {
                 let record = kv.encode_to_vec();
-                let (size, hash) = (record.len(), xxh3_64(&record));
+                let size = record.len();
+                let hash = xxh3_64(&record);
                 let spooled = Spooled { offset, size, hash };
                 self.keys.insert(kv.mod_revision, spooled);
                 offset += size as u64;
@@ -210,7 +213,8 @@ impl Listing {
             })
             .await?;
         }
-        let (first, second) = (self.keys.len(), seen.len());
+        let first = self.keys.len();
+        let second = seen.len();
         if first != second {
             let what = format!("lists first {first} keys and then {second}");
             return Err(unreliable(&what));

@@ -265,7 +265,8 @@ impl Driver<'_> {
         let started = Instant::now();
         self.request.auth_warning = source.check_auth(record.auth_digest).await?;
         source.refuses_writes().await?;
-        let (keys, leases) = (source.count(0).await?, source.leases().await?.len());
+        let keys = source.count(0).await?;
+        let leases = source.leases().await?.len();
         let took_ms = elapsed_ms(started);
         self.request.must_be_stopped = source.loses_access_control().await?;
         let warnings = self.request.warnings();
@@ -389,7 +390,8 @@ impl Driver<'_> {
             self.follower.call(Vec::new(), 0).await?;
         }
         let report = self.mirror.report();
-        let (copied, seen) = (report.target_revision, report.source_revision);
+        let copied = report.target_revision;
+        let seen = report.source_revision;
         self.request.loss = Some(describe_loss(copied, seen));
         let jump =
             mirrorpb::mirror::Step::Force(copied.max(seen).saturating_add(FORCED_JUMP_REVISIONS));

@@ -60,7 +60,8 @@ pub(crate) fn skips_auth_when_frozen(version: &str) -> bool {
 impl Source {
     /// Connects to the first member that answers, and that is of `cluster_id` if one is given.
     pub async fn connect(options: &SourceOptions, cluster_id: Option<u64>) -> Result<Self> {
-        let (endpoints, credentials) = (options.endpoints()?, options.credentials()?);
+        let endpoints = options.endpoints()?;
+        let credentials = options.credentials()?;
         let mut attempts = FuturesUnordered::new();
         for endpoint in &endpoints {
             attempts.push(Self::member(endpoint, &credentials, cluster_id));
@@ -270,7 +271,8 @@ impl Source {
     /// A digest of the users and roles, and whether it covers all passwords. etcd 3.4 has no
     /// `AuthStatus`, and no call that reveals a changed password.
     pub async fn auth_digest(&self) -> Result<(u64, bool)> {
-        let (mut auth, doing) = (self.auth(), "read the source's users and roles");
+        let mut auth = self.auth();
+        let doing = "read the source's users and roles";
         let status = call(doing, auth.auth_status(pb::AuthStatusRequest {})).await;
         if let Some(status) = unless(SOURCE_UNSUPPORTED, status)? {
             return Ok((status.auth_revision << 1 | u64::from(status.enabled), true));

@@ -112,9 +112,11 @@ impl Stored {
     /// The revisions that the snapshot already had have no effect (M1).
     fn apply(mut self, state: &mut EtcdState, bytes_max: u64) -> Result<()> {
         self.file.rewind().map_err(volume_error)?;
-        let (mut file, mut total) = (BufReader::new(self.file), 0);
+        let mut file = BufReader::new(self.file);
+        let mut total = 0;
         while self.count > 0 && !state.view().memory().is_full() {
-            let (mut batch, mut bytes) = (Vec::new(), 0);
+            let mut batch = Vec::new();
+            let mut bytes = 0;
             while self.count > 0 && bytes < BATCH_BYTES && batch.len() < BATCH_REVISIONS {
                 let revision = read(&mut file).map_err(volume_error)?;
                 (self.count, bytes) = (self.count - 1, bytes + revision.encoded_len());

@@ -58,7 +58,8 @@ pub async fn serve(state: &State, client: TcpStream, slot: &Slot, route: Route) 
 
 /// Waits for the client's first byte. Returns `false` if it is evicted before that.
 async fn identify(client: &TcpStream, slot: &Slot) -> bool {
-    let (eviction, mut first) = (slot.eviction(), [0]);
+    let eviction = slot.eviction();
+    let mut first = [0];
     let peeked = eviction.run_until_cancelled(client.peek(&mut first)).await;
     slot.identify();
     peeked.is_some()
@@ -144,7 +145,8 @@ async fn connect_to_node(
     failure: &mut Option<String>,
 ) -> Option<Upstream> {
     let mut destinations = state.destinations(route.access);
-    let (mut turn, mut pause) = (route.turn, CONNECT_PAUSE_MIN);
+    let mut turn = route.turn;
+    let mut pause = CONNECT_PAUSE_MIN;
     loop {
         let chosen = choose(&destinations.borrow_and_update(), turn);
         let Some(destination) = chosen else {
@@ -167,7 +169,8 @@ async fn connect_to_node(
             }
             server = attempt => {
                 if let Some(server) = server {
-                    let (node, lost) = (destination.link.address, destination.link.register(route.access));
+                    let node = destination.link.address;
+                    let lost = destination.link.register(route.access);
                     return Some(Upstream { server, node, lost });
                 }
                 turn = turn.wrapping_add(1);

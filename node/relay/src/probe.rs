@@ -26,7 +26,8 @@ pub async fn serve(listener: TcpListener, state: Arc<State>, terminating: Cancel
             }
         };
         let slot = slots.acquire(Some(address.ip())).await;
-        let (state, terminating) = (Arc::clone(&state), terminating.clone());
+        let state = Arc::clone(&state);
+        let terminating = terminating.clone();
         tokio::spawn(async move {
             let answered = timeout(PROBE_TIMEOUT, answer(stream, &state, &terminating));
             // A failure concerns only the caller.

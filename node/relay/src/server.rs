@@ -43,7 +43,8 @@ pub async fn serve(options: &Options, listeners: Listeners, terminate: impl Futu
         tasks.spawn(discovery::run(Arc::clone(&state), index, seed.clone()));
     }
     if let Some(probes) = listeners.probes {
-        let (state, terminating) = (Arc::clone(&state), terminating.clone());
+        let state = Arc::clone(&state);
+        let terminating = terminating.clone();
         tasks.spawn(probe::serve(probes, state, terminating));
     }
     let clients = Clients {

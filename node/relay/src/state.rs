@@ -201,7 +201,8 @@ impl State {
     /// No timer is needed: a decision that depends on time is also due at the successor's next
     /// report.
     fn update(&self, change: impl FnOnce(&mut Cluster, Instant)) {
-        let (mut inner, now) = (self.inner.lock(), Instant::now());
+        let mut inner = self.inner.lock();
+        let now = Instant::now();
         change(&mut inner.cluster, now);
         inner.reset_connections(now);
         inner.sync_links();
@@ -211,10 +212,8 @@ impl State {
         inner.metrics.has_primary = inner.cluster.primary().is_some();
         inner.metrics.reachable_nodes = inner.cluster.reachable();
         for access in Access::ALL {
-            let (current, published) = (
-                inner.destinations(access, now),
-                &self.destinations[access as usize],
-            );
+            let current = inner.destinations(access, now);
+            let published = &self.destinations[access as usize];
             if *published.borrow() == current {
                 continue;
             }
@@ -253,7 +252,8 @@ impl Inner {
             };
             link.reset_connections(access);
             self.metrics.count_resets(reason, connections);
-            let (address, reason) = (link.address, reason.label());
+            let address = link.address;
+            let reason = reason.label();
             tracing::warn!(%address, reason, connections, "resetting the connections to a node");
         }
     }

@@ -82,7 +82,8 @@ impl Watcher {
     async fn readiness(&self) -> io::Result<Readiness> {
         let mut stream = TcpStream::connect(self.link.address.probe()).await?;
         stream.write_all(READINESS_REQUEST).await?;
-        let (mut stream, mut response) = (stream.take(MESSAGE_BYTES_MAX as u64), Vec::new());
+        let mut stream = stream.take(MESSAGE_BYTES_MAX as u64);
+        let mut response = Vec::new();
         stream.read_to_end(&mut response).await?;
         Readiness::parse(&response)
             .ok_or_else(|| io::Error::other("the response to /readyz is not a Standby node's"))

@@ -57,7 +57,8 @@ async fn main() -> Result<()> {
 
     let tls = cluster.require_certificates()?.anonymous()?;
     let node = Node(cluster.node(0).client_address(), tls.into());
-    let (rows, quiet) = (20, false);
+    let rows = 20;
+    let quiet = false;
     let mut etcd = Etcd::new(node, None, Display { rows, quiet });
     let directory = tempfile::tempdir()?;
     let file = directory.path().join("rewind");

@@ -146,8 +146,8 @@ impl<P: Primary> Etcd<P> {
             before: now.revision.to_string(),
             ..Report::default()
         };
-        let (mut wanted, mut current) =
-            (Listing::new(keys, target), Listing::new(keys, now.revision));
+        let mut wanted = Listing::new(keys, target);
+        let mut current = Listing::new(keys, now.revision);
         if wanted
             .peek(copy.as_mut().unwrap_or(&mut self.gateway))
             .await?
@@ -155,7 +155,8 @@ impl<P: Primary> Etcd<P> {
         {
             return Err(empty_source(keys, target, copy.is_some()));
         }
-        let (mut progress, mut cost) = (Progress::start("comparing", 0, self.display.quiet), 0);
+        let mut progress = Progress::start("comparing", 0, self.display.quiet);
+        let mut cost = 0;
         loop {
             let source = copy.as_mut().unwrap_or(&mut self.gateway);
             let order = match (
@@ -200,10 +201,8 @@ impl<P: Primary> Etcd<P> {
             return Ok(None);
         }
         let status: Status = self.gateway.call("maintenance/status", &json!({})).await?;
-        let (size, quota) = (
-            status.db_size.unsigned_abs(),
-            status.db_size_quota.unsigned_abs(),
-        );
+        let size = status.db_size.unsigned_abs();
+        let quota = status.db_size_quota.unsigned_abs();
         let why = if quota > 0 && size + cost >= quota {
             let free = quota.saturating_sub(size);
             format!("not enough space: the rewind needs {cost} bytes, and the quota leaves {free}")

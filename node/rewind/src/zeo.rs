@@ -92,7 +92,8 @@ pub async fn rewind<P: Primary>(
 
 impl<P: Primary> Run<P> {
     async fn through_failovers(&mut self) -> Result<Report> {
-        let (mut session, mut disconnects) = (self.connect().await?, 0);
+        let mut session = self.connect().await?;
+        let mut disconnects = 0;
         loop {
             let mut cause = match self.attempt(session).await {
                 Err(Error::Unavailable(cause)) if disconnects < DISCONNECTS_MAX => cause,
@@ -147,10 +148,8 @@ impl<P: Primary> Run<P> {
     /// The source's transaction ID, and the cluster's status.
     async fn target(&self, session: &mut Session) -> Result<(Tid, Status)> {
         let start = Status::of(&mut session.cluster, Tid::MAX).await?;
-        let (now, last) = (
-            SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default(),
-            start.last,
-        );
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let last = start.last;
         let target = match self.source {
             Source::Copy(_) => session.source().last_transaction().await?,
             Source::Tid(tid) if Tid(tid) <= last => Tid(tid),
@@ -203,10 +202,8 @@ impl<P: Primary> Run<P> {
         start: &Status,
     ) -> Result<Option<Report>> {
         let description = format!("Rewind to {}", difference::describe(difference.target));
-        let (id, mut objects) = (
-            session.cluster.begin_with(&description),
-            difference.objects(),
-        );
+        let id = session.cluster.begin_with(&description);
+        let mut objects = difference.objects();
         for _ in 0..CATCH_UP_ROUNDS_MAX {
             if let Err(error) = difference.store(session, id, &objects).await {
                 return session.verified(Err(error), difference.target, start).await;

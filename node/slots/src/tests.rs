@@ -38,7 +38,8 @@ async fn a_flood_displaces_only_its_own_connections() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_connection_has_time_to_identify_itself() {
-    let (slots, started) = (Slots::new(1), Instant::now());
+    let slots = Slots::new(1);
+    let started = Instant::now();
     let first = idle(&slots, SCRAPER).await;
     idle(&slots, SCRAPER).await;
     assert!(first.is_cancelled());

@@ -153,7 +153,8 @@ impl Archiver {
         let Some(address) = self.options.control_address() else {
             return Ok(());
         };
-        let (tls_dir, shutdown) = (self.options.tls_dir.as_deref(), self.shutdown.clone());
+        let tls_dir = self.options.tls_dir.as_deref();
+        let shutdown = self.shutdown.clone();
         let started = crate::control::start(Arc::clone(self), address, tls_dir, shutdown);
         started.map(drop).map_err(Error::configuration)
     }

@@ -41,7 +41,8 @@ async fn list(store: Store) -> Result<String> {
         if archive.has_keys() {
             Audit::default().run(&archive, &mut catalog).await?;
         }
-        let (interface, bytes) = (cluster.interface.escape_debug(), catalog.bytes());
+        let interface = cluster.interface.escape_debug();
+        let bytes = catalog.bytes();
         let source = cluster.restored_from.as_ref();
         let source = source.map(|id| format!(", restored from {}", id.escape_debug()));
         let source = source.unwrap_or_default();

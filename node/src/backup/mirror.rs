@@ -85,8 +85,10 @@ async fn dial(node: v1::FeedSource, tls: Option<Tls>) -> io::Result<Box<dyn Stre
 
 impl Process {
     async fn serve(self: Arc<Self>) -> Result<()> {
-        let (terminated, options) = (termination()?, &self.options);
-        let (address, tls_dir) = (options.control_listen, options.tls_dir.as_deref());
+        let terminated = termination()?;
+        let options = &self.options;
+        let address = options.control_listen;
+        let tls_dir = options.tls_dir.as_deref();
         let tls = control::start(
             Arc::clone(&self),
             address,
@@ -127,8 +129,10 @@ impl Responder for Process {
         &self,
         io: impl AsyncRead + AsyncWrite + Send + Unpin,
     ) -> Result<(), CloseReason> {
-        let (mut operator, mut changes) = (NodeSession::new(io), self.mirror.changes());
-        let (limit, mut answer) = (Duration::from_millis(CONTROL_SILENT_MS), (0, ""));
+        let mut operator = NodeSession::new(io);
+        let mut changes = self.mirror.changes();
+        let limit = Duration::from_millis(CONTROL_SILENT_MS);
+        let mut answer = (0, "");
         loop {
             operator.send(&self.report(answer.0, answer.1))?;
             answer = tokio::select! {

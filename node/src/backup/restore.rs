@@ -42,7 +42,8 @@ pub(crate) fn run(options: &Options) -> Result<Outcome> {
         .start(options.cluster_id.as_deref(), &options.name)
         .map_err(Error::configuration)?;
     options.check()?;
-    let (etcd, zeo) = (&options.etcd(), &options.zeo());
+    let etcd = &options.etcd();
+    let zeo = &options.zeo();
     match options.interface {
         InterfaceName::Etcd => block_on(restore::<Etcd>(options, etcd, async |volume| {
             if options.source.is_given() {
@@ -80,7 +81,8 @@ async fn restore<I: Interface>(
         }
     }
     let (mut machine, filled) = fill(&volume).await?;
-    let (index, mark) = (machine.applied().index, machine.mark());
+    let index = machine.applied().index;
+    let mark = machine.mark();
     let rebase = Rebase {
         position: new_position(index),
         jump: (options.revisions == Revisions::Jump).then_some(filled.jump),
@@ -95,7 +97,8 @@ async fn restore<I: Interface>(
     volume.store_restore(&finished).map_err(volume_error)?;
     let continues = describe_mark(I::NAME, machine.mark());
     let continues = (machine.mark() != mark).then(|| format!("; it continues from {continues}"));
-    let (restored, continues) = (describe_mark(I::NAME, mark), continues.unwrap_or_default());
+    let restored = describe_mark(I::NAME, mark);
+    let continues = continues.unwrap_or_default();
     Ok(Outcome {
         reason: RESTORED,
         message: format!(

@@ -56,7 +56,8 @@ pub(crate) fn run(options: &Options) -> Result<Outcome> {
         .start(options.source_cluster_id.as_deref(), "verify")
         .map_err(Error::configuration)?;
     let memory_limit = cgroup_memory_limit();
-    let (mut etcd, mut zeo) = (EtcdOptions::default(), ZeoOptions::default());
+    let mut etcd = EtcdOptions::default();
+    let mut zeo = ZeoOptions::default();
     (etcd.memory_limit, zeo.memory_limit) = (memory_limit, memory_limit);
     match options.interface {
         InterfaceName::Etcd => block_on(verify::<Etcd>(options, &etcd)),
@@ -96,10 +97,8 @@ impl<I: Interface> Scratch<I> {
 }
 
 async fn verify<I: Interface>(options: &Options, flags: &I::Options) -> Result<Outcome> {
-    let (store, named) = (
-        Store::open(&options.store)?,
-        options.source_cluster_id.as_deref(),
-    );
+    let store = Store::open(&options.store)?;
+    let named = options.source_cluster_id.as_deref();
     let strict = options.require_encryption;
     let (archive, _) = open_source(store, (named, None), I::NAME, strict).await?;
     let mut catalog = archive.catalog().await?;
@@ -120,7 +119,8 @@ async fn verify<I: Interface>(options: &Options, flags: &I::Options) -> Result<O
         }
     }
 
-    let (base, started) = (latest.base, Instant::now());
+    let base = latest.base;
+    let started = Instant::now();
     let mut state = Scratch::<I>::create(&options.data_dir, flags)?;
     restore_base(&archive, base, &mut state.machine).await?;
     let digest = state.digest()?;

@@ -168,7 +168,8 @@ impl ClientTlsOptions {
         let serves_tls = matches!(cluster, Some(ClientTls::Mutual | ClientTls::ServerOnly));
         let is_mutual = cluster == Some(ClientTls::Mutual);
         let (may_verify, verifies, to_trust, to_verify) = if standalone {
-            let (certificate, ca) = (self.has_certificate(), self.trusted_ca_file.is_some());
+            let certificate = self.has_certificate();
+            let ca = self.trusted_ca_file.is_some();
             (
                 certificate,
                 ca,

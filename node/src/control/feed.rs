@@ -41,7 +41,8 @@ pub(super) fn settings(config: &v1::FeedConfig) -> Result<FeedSettings, InvalidF
 }
 
 fn source(source: &v1::FeedSource) -> Result<Source, InvalidFeed> {
-    let (name, address) = (source.name.clone(), source.address.clone());
+    let name = source.name.clone();
+    let address = source.address.clone();
     let kind = match v1::FeedSourceKind::try_from(source.kind) {
         Ok(v1::FeedSourceKind::Home) => SourceKind::Home,
         Ok(v1::FeedSourceKind::Member) => SourceKind::Member,

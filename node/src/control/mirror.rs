@@ -22,7 +22,8 @@ pub struct MirrorTarget {
 impl MirrorTarget {
     /// Runs the calls on `server`, because the control thread must not wait for the disk.
     pub fn new(interface: &Arc<impl Interface>, server: Handle) -> Self {
-        let (state, interface) = (Arc::clone(interface), Arc::clone(interface));
+        let state = Arc::clone(interface);
+        let interface = Arc::clone(interface);
         Self {
             is_mirroring: Box::new(move || state.is_mirroring()),
             call: Box::new(move |call| {

@@ -102,7 +102,9 @@ pub async fn serve(
             }
         };
         let handshake = handshakes.acquire(Some(address.ip())).await;
-        let (session, tls, slots) = (Arc::clone(&session), tls.clone(), Arc::clone(&slots));
+        let session = Arc::clone(&session);
+        let tls = tls.clone();
+        let slots = Arc::clone(&slots);
         sessions.spawn(shutdown.clone().run_until_cancelled_owned(async move {
             serve_one(&*session, stream, tls.as_ref(), handshake, &slots).await;
         }));

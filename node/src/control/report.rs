@@ -30,8 +30,10 @@ impl Session {
         let if_long = |ms: u64| if ms >= STALL_REPORT_MS { ms } else { 0 };
         let memory = &self.shared.memory;
         let memory_full = memory.full.load(Ordering::Relaxed);
-        let (inodes, conversion) = (*self.shared.inodes.lock(), *self.shared.conversion.lock());
-        let (refusal, peers) = (status.refusal.as_ref(), status.peers.iter());
+        let inodes = *self.shared.inodes.lock();
+        let conversion = *self.shared.conversion.lock();
+        let refusal = status.refusal.as_ref();
+        let peers = status.peers.iter();
         v1::Report {
             answers,
             node: Some((&self.node).into()),

@@ -167,7 +167,8 @@ impl Session {
         let notification = Notification::FeedSettings { epoch, settings };
         self.send(Command::Notification(notification));
         if let Some(config) = config.filter(|config| config.committed_index > 0) {
-            let (epoch, index) = (Epoch(config.committed_epoch), Index(config.committed_index));
+            let epoch = Epoch(config.committed_epoch);
+            let index = Index(config.committed_index);
             let committed = feed::Input::Committed(Position::new(epoch, index));
             self.send(Command::Input(Input::Feed(committed)));
         }

@@ -51,7 +51,8 @@ async fn announce_to_all<O: Send + 'static>(
     if offer.history == Epoch(0) || offer.log.last.epoch < offer.history {
         return false;
     }
-    let (cluster_id, epoch) = (offer.cluster_id, offer.history);
+    let cluster_id = offer.cluster_id;
+    let epoch = offer.history;
     let request = Request::Announce { cluster_id, epoch };
     let attempts = endpoints.iter().map(|it| attempt(context, it, &request));
     futures::future::join_all(attempts).await.contains(&true)

@@ -88,7 +88,8 @@ impl Client {
                 Packet::Reply(Reply::Refused(failure)) => return Err(failure),
                 Packet::Peer(peer::Packet::Level(level)) => self.level = self.level.max(level),
                 Packet::CursorWanted => {
-                    let (attempt, bytes) = (0, Bytes::new());
+                    let attempt = 0;
+                    let bytes = Bytes::new();
                     let cursor = peer::encode_cursor(Cursor { attempt, bytes });
                     // A failed writer shows as a closed connection.
                     let _ = self

@@ -62,7 +62,8 @@ async fn listen<O: Send + 'static>(context: &Arc<FeedContext<O>>) {
             Ok(stream) => {
                 let source = stream.peer_addr().ok().map(|address| address.ip());
                 let slot = slots.acquire(source).await;
-                let (context, subscribers) = (Arc::clone(context), Arc::clone(&subscribers));
+                let context = Arc::clone(context);
+                let subscribers = Arc::clone(&subscribers);
                 connections.spawn(slot.eviction().run_until_cancelled_owned(async move {
                     serve(&context, stream, &slot, &subscribers).await;
                 }));

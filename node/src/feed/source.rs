@@ -245,7 +245,8 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
         let Some((_, build)) = &self.subscriber else {
             return Ok(());
         };
-        let (own, level) = (self.context.interface, self.context.node.shared.level());
+        let own = self.context.interface;
+        let level = self.context.node.shared.level();
         let failure = if build.interface != own {
             let detail = format!("it serves {own}, but this node serves {}", build.interface);
             Failure::new(FailureKind::OtherInterface, detail)
@@ -344,11 +345,13 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
 /// The stamp of the log up to `end`, which is searched backwards in growing steps. `None` if the
 /// log no longer has the entries.
 async fn find_stamp(tail: &Tail, log: &LogOutline, end: Position) -> Option<Stamp> {
-    let (mut until, mut count) = (end, 4);
+    let mut until = end;
+    let mut count = 4;
     loop {
         let index = Index(until.index.0.saturating_sub(count)).max(log.base.index);
         let start = Position::new(log.epoch_at(index)?, index);
-        let (mut stamp, mut at) = (Stamp::new(start), start);
+        let mut stamp = Stamp::new(start);
+        let mut at = start;
         while at.index < until.index {
             let frames = tail.frames(at, Epoch(u64::MAX), until.index, APPEND_BYTES);
             let encoded = wire::encode_entries(at, frames.await.ok()??.bytes);

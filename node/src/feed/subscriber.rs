@@ -152,7 +152,8 @@ impl<O: Send + 'static> Connection<O> {
                     Ok(())
                 }
                 Packet::CursorWanted => {
-                    let (attempt, link) = (0, link.clone());
+                    let attempt = 0;
+                    let link = link.clone();
                     // The thread stops only when the process exits.
                     let _ = node.apply_jobs.send(ApplyJob::SendCursor { attempt, link });
                     Ok(())

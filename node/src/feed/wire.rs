@@ -196,7 +196,8 @@ pub fn decode(bytes: Bytes) -> Result<Packet, WireError> {
         }
         WireKind::BaseInfo(info) => return decode_base_info(info),
         WireKind::Ping(ping) => {
-            let (sent_at, commit) = (Micros(ping.sent_at_us), Index(ping.commit));
+            let sent_at = Micros(ping.sent_at_us);
+            let commit = Index(ping.commit);
             return request(Request::Ping { sent_at, commit });
         }
         WireKind::Announce(announce) => {

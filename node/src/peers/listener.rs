@@ -40,7 +40,8 @@ pub async fn run<O: Send + 'static, A: Accept>(
         let handshake = handshakes
             .acquire(endpoints.map(Endpoints::remote_ip))
             .await;
-        let (context, slots) = (Arc::clone(&context), Arc::clone(&slots));
+        let context = Arc::clone(&context);
+        let slots = Arc::clone(&slots);
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(async move {
             serve(context, stream, endpoints, handshake, &slots).await;
         }));

@@ -65,7 +65,8 @@ impl<O> PeerContext<O> {
             Err(error) if error.is_fatal() => error,
             read => return read,
         };
-        let (shared, requested) = (&self.shared, after.index.next());
+        let shared = &self.shared;
+        let requested = after.index.next();
         let unreadable = match error {
             LogError::Corrupt { index, .. } => index,
             _ => requested,

@@ -68,7 +68,8 @@ impl Links {
             link.window.iter().any(Option::is_some)
         });
         let report = |(peer, link): (&String, &mut Link)| {
-            let (sent, lost) = (link.total(|it| it.sent), link.lost(usize::MAX));
+            let sent = link.total(|it| it.sent);
+            let lost = link.lost(usize::MAX);
             let is_lossy = reaches(lost, sent, LOSSY_ONE_IN);
             if !is_lossy || link.lost(RECENT_READINGS) > 0 {
                 link.lossy.record(is_lossy, elapsed);

@@ -80,7 +80,9 @@ fn threads_idle_time_and_traffic_are_read_from_proc() {
 /// The result of readings that each give the milliseconds spent running, waiting, with an exhausted
 /// quota, and idle at the host.
 fn cpu_after(seconds: impl IntoIterator<Item = [u64; 4]>) -> v1::CpuPressure {
-    let (mut meter, mut totals, mut result) = (CpuMeter::default(), [0; 4], None);
+    let mut meter = CpuMeter::default();
+    let mut totals = [0; 4];
+    let mut result = None;
     for second in [[0; 4]].into_iter().chain(seconds) {
         totals = [0, 1, 2, 3].map(|at| totals[at] + second[at] * 1_000);
         let counters = CpuCounters {

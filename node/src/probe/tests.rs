@@ -34,7 +34,8 @@ pub(super) fn relays(role: watch::Receiver<RoleInfo>) -> RoleStreams {
 
 #[test]
 fn docs_list_exactly_the_node_metrics() {
-    let (registry, budget) = (registry().0, standby_interface::budget::Budget::new(|| 0));
+    let registry = registry().0;
+    let budget = standby_interface::budget::Budget::new(|| 0);
     budget.register_metrics(&registry).expect("new names");
     let families = registry.gather();
     let registered = families.iter().map(|family| family.name().to_owned());

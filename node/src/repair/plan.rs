@@ -94,7 +94,8 @@ pub(super) fn plan(found: &Findings, claimed: Option<&NodeId>) -> anyhow::Result
 }
 
 fn lost_entries(salvaged: &Salvaged) -> Option<String> {
-    let (last, highest) = (salvaged.last.index, salvaged.highest);
+    let last = salvaged.last.index;
+    let highest = salvaged.highest;
     let more = if salvaged.has_end { "" } else { " or more" };
     match highest.0.saturating_sub(last.0) {
         _ if salvaged.is_lossless() => None,

@@ -215,7 +215,8 @@ impl Stopped<'_> {
             }
             Err(error) => return Err(error.into()),
         };
-        let (known, applied) = (salvage.applied, salvage.applied.unwrap_or(self.log.last));
+        let known = salvage.applied;
+        let applied = salvage.applied.unwrap_or(self.log.last);
         let state = State {
             applied,
             through: salvage.applies_through(),

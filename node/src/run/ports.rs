@@ -38,7 +38,9 @@ impl Ports {
             .transpose()?;
         let ha = config.ha_address();
         let ha = ha.map(|it| reserve("--ha-listen", &it)).transpose()?;
-        let (mut peer, mut control, mut probe) = (None, None, None);
+        let mut peer = None;
+        let mut control = None;
+        let mut probe = None;
         if !config.standalone {
             if !config.never_promote {
                 // A socket is tied to the runtime that creates it.

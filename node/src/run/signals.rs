@@ -25,8 +25,10 @@ impl Signals {
         let _entered = runtime.enter();
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
-        let (requested, serves) = (CancellationToken::new(), Arc::new(AtomicBool::new(false)));
-        let (request, serving) = (requested.clone(), Arc::clone(&serves));
+        let requested = CancellationToken::new();
+        let serves = Arc::new(AtomicBool::new(false));
+        let request = requested.clone();
+        let serving = Arc::clone(&serves);
         restart::allow(true);
         runtime.spawn(async move {
             tokio::select! {

@@ -149,9 +149,11 @@ impl Quarantine {
             // Finishes an interrupted removal.
             return FjallEngine::destroy(&self.dir).map_err(io::Error::other);
         }
-        let (extent, recovered) = (self.extent(), shared.applied());
+        let extent = self.extent();
+        let recovered = shared.applied();
         let watch = move || {
-            let (mut has_warned, mut is_marked) = (false, false);
+            let mut has_warned = false;
+            let mut is_marked = false;
             while self.dir.exists() {
                 let replacement = Replacement::of(&shared, &log, recovered);
                 if let Some(reason) = replacement.reason_to_remove(extent) {

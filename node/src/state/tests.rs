@@ -34,7 +34,8 @@ fn used_volume(dir: &Path) -> Volume {
 }
 
 fn opened(volume: &Volume, can_rebuild: bool) -> anyhow::Result<(EtcdState, bool)> {
-    let (options, flags) = (EtcdOptions::default(), EngineFlags::default());
+    let options = EtcdOptions::default();
+    let flags = EngineFlags::default();
     let (_, state) = open::<Etcd>(volume, &options, (can_rebuild, &|_| false), &flags)?;
     Ok((state, volume.damaged_engine_dir().exists()))
 }
@@ -107,7 +108,8 @@ fn torn_journal_without_a_sync_mark_is_truncated_only_if_the_log_has_the_rest() 
 
     for (log_base, expected) in [(ENTRIES + 1, None), (ENTRIES, Some(ENTRIES))] {
         let replays = |applied: Position| applied.index.0 >= log_base;
-        let (options, flags) = (EtcdOptions::default(), EngineFlags::default());
+        let options = EtcdOptions::default();
+        let flags = EngineFlags::default();
         let opened = open::<Etcd>(&volume, &options, (false, &replays), &flags);
         assert_eq!(
             opened.ok().map(|(_, state)| state.applied().index.0),
@@ -126,7 +128,8 @@ fn checked_engine_reclaims_space() {
         quarantine: dir.path().join("quarantine"),
     };
     assert_ne!(engine.free_bytes(), u64::MAX);
-    let (key, value) = (Bytes::from_static(b"k"), Bytes::from(vec![7; 1 << 20]));
+    let key = Bytes::from_static(b"k");
+    let value = Bytes::from(vec![7; 1 << 20]);
     let write = |value| {
         let changes = vec![(key.clone(), value)];
         engine.write(Batch { changes }).expect("disk I/O");

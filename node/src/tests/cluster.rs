@@ -108,10 +108,12 @@ impl Cluster {
             .enable_random_order()
             .build();
         let links = Links::default();
-        let (mut slots, mut dirs) = (Vec::new(), Vec::new());
+        let mut slots = Vec::new();
+        let mut dirs = Vec::new();
         for at in 0..count {
             let dir = tempfile::tempdir().expect("a temporary directory");
-            let (name, open) = (format!("n{at}"), Arc::default());
+            let name = format!("n{at}");
+            let open = Arc::default();
             let slot = Arc::new(NodeSlot {
                 dir: dir.path().join("data"),
                 store: Arc::new(Mutex::new(Store::default())),

@@ -128,9 +128,11 @@ fn primary_at(host: &str) -> (Vec<PeerAddress>, String) {
 /// Starts the host `p`, which accepts connections.
 fn accepting(sim: &mut Sim<'static>, links: &Links, sends: bool) -> Log {
     let log = Log::default();
-    let (links, received) = (links.clone(), Arc::clone(&log));
+    let links = links.clone();
+    let received = Arc::clone(&log);
     sim.host("p", move || {
-        let (links, received) = (links.clone(), Arc::clone(&received));
+        let links = links.clone();
+        let received = Arc::clone(&received);
         async move {
             *received.lock() = Received::default();
             let (context, inbox) = context();
@@ -147,9 +149,11 @@ fn accepting(sim: &mut Sim<'static>, links: &Links, sends: bool) -> Log {
 /// Starts the host `f`, which maintains a connection to `p`.
 fn dialing(sim: &mut Sim<'static>, links: &Links) -> Log {
     let log = Log::default();
-    let (links, received) = (links.clone(), Arc::clone(&log));
+    let links = links.clone();
+    let received = Arc::clone(&log);
     sim.host("f", move || {
-        let (links, received) = (links.clone(), Arc::clone(&received));
+        let links = links.clone();
+        let received = Arc::clone(&received);
         async move {
             *received.lock() = Received::default();
             let (context, inbox) = context();
@@ -187,7 +191,8 @@ fn assert_one_open(log: &Log) {
 fn messages_arrive_intact_and_in_order_or_the_connection_closes() {
     for seed in 200..206 {
         let mut rng = Rng::new(seed);
-        let (mut sim, links) = (sim(seed, 1 + rng.below(60)), Links::default());
+        let mut sim = sim(seed, 1 + rng.below(60));
+        let links = Links::default();
         let at_p = accepting(&mut sim, &links, true);
         let at_f = dialing(&mut sim, &links);
         for _ in 0..6 {
@@ -230,7 +235,8 @@ fn messages_arrive_intact_and_in_order_or_the_connection_closes() {
 
 #[test]
 fn silent_primary_is_redialed_after_the_timeout() {
-    let (mut sim, links) = (sim(210, 5), Links::default());
+    let mut sim = sim(210, 5);
+    let links = Links::default();
     let dialed: Arc<Mutex<Vec<Duration>>> = Arc::default();
     let times = Arc::clone(&dialed);
     sim.host("p", move || {
@@ -260,7 +266,8 @@ fn silent_primary_is_redialed_after_the_timeout() {
 
 #[test]
 fn connection_limit_is_enforced_and_closed_slots_are_reused() {
-    let (mut sim, links) = (sim(220, 5), Links::default());
+    let mut sim = sim(220, 5);
+    let links = Links::default();
     let log = accepting(&mut sim, &links, false);
     let open = Arc::new(AtomicUsize::new(0));
     let network = Network::new("f", &links, &open);
@@ -294,7 +301,8 @@ fn connection_limit_is_enforced_and_closed_slots_are_reused() {
 #[test]
 fn redials_back_off_when_connections_close_immediately() {
     const SPAN_MS: u64 = 10_000;
-    let (mut sim, links) = (sim(230, 5), Links::default());
+    let mut sim = sim(230, 5);
+    let links = Links::default();
     let dialed: Arc<AtomicUsize> = Arc::default();
     let count = Arc::clone(&dialed);
     sim.host("p", move || {

@@ -193,7 +193,8 @@ impl Connection {
     /// Whether the kernel would time the connection out: sent data stays unread, or keepalive
     /// probes find the peer gone.
     fn is_dead(&mut self) -> bool {
-        let (own, other) = (self.endpoints, (self.endpoints.1, self.endpoints.0));
+        let own = self.endpoints;
+        let other = (self.endpoints.1, self.endpoints.0);
         let known = self.known();
         let sent = known.endpoints.get(&own).copied().unwrap_or_default();
         let remote = known.endpoints.get(&other).copied();

@@ -113,7 +113,8 @@ async fn run_apply_jobs(
     mut thread: DropOnThread<ApplyThread<Machine>>,
     mut inbox: UnboundedReceiver<ApplyJob<()>>,
 ) {
-    let (mut snapshots, mut unsaved) = (Snapshots::default(), 0);
+    let mut snapshots = Snapshots::default();
+    let mut unsaved = 0;
     while let Some(job) = inbox.recv().await {
         tokio::time::sleep(Duration::from_millis(WORK_MS)).await;
         unsaved += thread.get().take(job, &mut snapshots);
@@ -322,7 +323,8 @@ async fn start(slot: &NodeSlot) -> turmoil::Result<JoinSet<()>> {
     let port = slot.network.listen().await?;
     let shutdown = CancellationToken::new();
     tasks.spawn_local(listener::run(Arc::clone(&context), port, shutdown));
-    let (role, known) = (live.role.clone(), addresses.clone());
+    let role = live.role.clone();
+    let known = addresses.clone();
     let view_task = views::run(Arc::clone(&context), network(), querier, role, known);
     tasks.spawn_local(view_task);
     tasks.spawn_local(dialer::run(context, network(), follow, addresses));

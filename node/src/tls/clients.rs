@@ -79,7 +79,8 @@ impl ClientPortTls {
 
     /// Follows changes of the files, keeping the current configuration while they are unusable.
     pub async fn reload_periodically(self) {
-        let (mut reported, mut next_warning) = (None, Instant::now());
+        let mut reported = None;
+        let mut next_warning = Instant::now();
         loop {
             if Instant::now() >= next_warning && self.warn_of_expired_cas() {
                 next_warning = Instant::now() + Duration::from_millis(EXPIRED_CA_WARNING_EVERY_MS);
@@ -100,7 +101,8 @@ impl ClientPortTls {
     }
 
     fn reload(&self) -> anyhow::Result<()> {
-        let (files, current) = (self.settings.read()?, self.loaded());
+        let files = self.settings.read()?;
+        let current = self.loaded();
         let has_changed = files != current.files;
         // A new configuration also forgets the sessions, which resume without any verification.
         if !has_changed && current.at.elapsed() < Duration::from_millis(TLS_SESSIONS_MS) {
@@ -135,7 +137,8 @@ impl ClientPortTls {
     /// Who has `chain`, which a handshake has verified.
     #[must_use]
     pub fn identify(&self, chain: &[CertificateDer<'_>]) -> ClientIdentity {
-        let (settings, loaded) = (&self.settings, self.loaded());
+        let settings = &self.settings;
+        let loaded = self.loaded();
         let names_user = settings.trusts_cluster || settings.options.client_cert_auth;
         let leaf = chain.first().filter(|_| names_user);
         ClientIdentity {
@@ -202,7 +205,8 @@ struct ServerCertificates {
 
 impl ResolvesServerCert for ServerCertificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let (cluster, user) = (self.cluster.as_ref(), self.user.as_ref());
+        let cluster = self.cluster.as_ref();
+        let user = self.user.as_ref();
         if hello.server_name() == Some(self.node_name.as_str()) {
             cluster.or(user).cloned()
         } else {

@@ -178,14 +178,16 @@ fn measure(dir: &Path, batch: u64, seconds: u64) -> Result<Case, Failure> {
     while log.last().index.0 < warm_entries {
         append(&mut log, 256, &payload)?;
     }
-    let (mut ours, mut baseline) = (Latencies::default(), Latencies::default());
+    let mut ours = Latencies::default();
+    let mut baseline = Latencies::default();
     for _ in 0..seconds * 1000 / SLICE_MS / 2 {
         ours.slice(|| append(&mut log, batch, &payload))?;
         baseline.slice(|| bare.append())?;
     }
     drop(log);
     fs::remove_dir_all(&work)?;
-    let (log, bare) = (side(&mut ours), side(&mut baseline));
+    let log = side(&mut ours);
+    let bare = side(&mut baseline);
     Ok(Case {
         name: format!("log-{batch}"),
         runs: 1,

@@ -142,7 +142,8 @@ fn run(steps: &[Step]) {
                 }
             }
             Step::Range(from, to) => {
-                let (from, to) = (as_slice(from), as_slice(to));
+                let from = as_slice(from);
+                let to = as_slice(to);
                 assert_eq!(
                     collect(engine.range(from, to)),
                     collect(model.range(from, to))
@@ -466,7 +467,8 @@ fn readers_never_see_a_partial_batch() {
 fn corrupt_sealed_journal_fails_every_open() {
     let dir = tempfile::tempdir().unwrap();
     let open = || FjallEngine::open(dir.path(), &FjallOptions::default());
-    let (engine, mut batch) = (open().unwrap(), Batch::default());
+    let engine = open().unwrap();
+    let mut batch = Batch::default();
     batch.put("key", "value");
     engine.write(batch).unwrap();
     engine.persist().unwrap();
@@ -534,13 +536,15 @@ fn damaged_manifest_fails_the_open_and_loses_no_table() {
 
 #[test]
 fn missing_keyspace_fails_the_open_and_loses_nothing() {
-    let (dir, aside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let aside = tempfile::tempdir().unwrap();
     let engine = open(dir.path());
     engine.write(one("kept")).unwrap();
     engine.persist().unwrap();
     drop(engine);
     for name in ["keyspaces", "keyspaces/0", "keyspaces/1", "keyspaces/2"] {
-        let (path, moved) = (dir.path().join("1").join(name), aside.path().join("moved"));
+        let path = dir.path().join("1").join(name);
+        let moved = aside.path().join("moved");
         fs::rename(&path, &moved).unwrap();
         let opened = FjallEngine::open(dir.path(), &FjallOptions::default());
         assert!(opened.map(drop).unwrap_err().is_corruption(), "{name}");

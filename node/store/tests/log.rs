@@ -178,7 +178,8 @@ fn released_segments_are_recycled() {
     assert!(max <= 6, "{max} files");
     assert!(writer.base().index > Index(300));
     assert!(writer.base().index < Index(313));
-    let (base, epochs) = (writer.base(), writer.epochs());
+    let base = writer.base();
+    let epochs = writer.epochs();
     assert_eq!(epochs, [(Epoch(2), base.index.next())]);
     drop(writer);
     let (_, reopened, recovered) = open(&disk);

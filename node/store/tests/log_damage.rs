@@ -350,7 +350,8 @@ fn entry_of_a_newer_version_is_neither_damage_nor_a_torn_tail() {
 #[test]
 fn salvage_keeps_the_entries_that_continue_the_state() {
     const LAST: u64 = 12;
-    let (disk, written) = (FaultyDisk::default(), entries(1, 1..=LAST, 2000));
+    let disk = FaultyDisk::default();
+    let written = entries(1, 1..=LAST, 2000);
     let (mut writer, ..) = open(&disk);
     writer.append(&entries(1, 1..=5, 2000)).unwrap();
     // These must not come back.
@@ -361,7 +362,8 @@ fn salvage_keeps_the_entries_that_continue_the_state() {
     writer.mark().unwrap();
     drop(writer);
     for bad in &written {
-        let (damaged, mut flips) = (disk.copy(), 0);
+        let damaged = disk.copy();
+        let mut flips = 0;
         for name in disk.names().iter().filter(|it| it.ends_with(".segment")) {
             damaged.edit(name, |bytes| {
                 let mut windows = bytes.windows(bad.payload.len());
@@ -379,7 +381,8 @@ fn salvage_keeps_the_entries_that_continue_the_state() {
                 kept.push(entry);
                 Ok(())
             });
-            let (found, case) = (found.unwrap(), format!("bad {bad}, applied {applied}"));
+            let found = found.unwrap();
+            let case = format!("bad {bad}, applied {applied}");
             let last = if bad <= applied { LAST } else { bad - 1 };
             assert_eq!(found.last, at(1, last), "{case}");
             assert_eq!(kept, entries(1, applied + 1..=last, 2000), "{case}");

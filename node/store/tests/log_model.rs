@@ -229,7 +229,8 @@ fn run_with_fault(steps: &[Step], access: u64, fault: Fault, seed: u64) -> bool 
     let disk = FaultyDisk::default();
     disk.fail_at(access, fault);
     let mut model = Model::default();
-    let (mut before, mut after) = (model.clone(), model.clone());
+    let mut before = model.clone();
+    let mut after = model.clone();
     let mut failed = false;
     if let Ok((mut log, ..)) = try_open(&disk) {
         for step in steps {
@@ -264,7 +265,8 @@ fn run_with_fault(steps: &[Step], access: u64, fault: Fault, seed: u64) -> bool 
 }
 
 fn check_either(before: &Model, after: &Model, reader: &LogReader) {
-    let (base, last) = (reader.base(), reader.last());
+    let base = reader.base();
+    let last = reader.last();
     let found = read_all(reader);
     let fits = |model: &Model| {
         let known = found

@@ -54,7 +54,8 @@ fn noise(seed: u32) -> Vec<u8> {
 }
 
 fn records(engine: &FjallEngine) -> usize {
-    let (from, to) = (Bound::Included(&b"r"[..]), Bound::Excluded(&b"s"[..]));
+    let from = Bound::Included(&b"r"[..]);
+    let to = Bound::Excluded(&b"s"[..]);
     engine.range(from, to).map(Result::unwrap).count()
 }
 

@@ -70,7 +70,8 @@ fn locked_volume_cannot_be_opened_until_it_is_dropped() {
 #[test]
 fn volume_is_bound_to_one_cluster_permanently() {
     let dir = tempfile::tempdir().unwrap();
-    let (one, two) = (ClusterId("one".into()), ClusterId("two".into()));
+    let one = ClusterId("one".into());
+    let two = ClusterId("two".into());
     let mut volume = open(dir.path());
     volume.bind(&one).unwrap();
     volume.bind(&one).unwrap();
@@ -361,7 +362,8 @@ fn feed_of_version_1_is_read_and_written() {
 #[test]
 fn deleted_view_is_written_again_unless_the_volume_was_wiped() {
     let dir = tempfile::tempdir().unwrap();
-    let (mut volume, file) = (open(dir.path()), dir.path().join("state"));
+    let mut volume = open(dir.path());
+    let file = dir.path().join("state");
     volume.store_view(&stored(1)).unwrap();
     fs::remove_file(&file).unwrap();
     volume.store_view(&stored(2)).unwrap();

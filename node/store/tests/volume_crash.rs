@@ -113,7 +113,8 @@ fn restart_and_check(
         let next = expected
             .get(done.len())
             .map(|next| summary(next, &expected[0]));
-        let (mut actual, previous) = (summary(&found, first), summary(last, first));
+        let mut actual = summary(&found, first);
+        let previous = summary(last, first);
         // The first view may be stored without `view_stored` being set yet.
         actual.2 = actual.2 || previous.3.is_none();
         assert!(

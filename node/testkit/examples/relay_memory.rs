@@ -23,7 +23,8 @@ async fn main() -> anyhow::Result<()> {
             clients.push(client);
         }
         relay.wait_for("connections", count as u64).await?;
-        let (resident, anonymous) = (relay.memory_kib("VmRSS")?, relay.memory_kib("RssAnon")?);
+        let resident = relay.memory_kib("VmRSS")?;
+        let anonymous = relay.memory_kib("RssAnon")?;
         eprintln!("{count:>11}  {resident:>12}  {anonymous:>18}");
     }
     Ok(())

@@ -56,7 +56,8 @@ impl LoopbackCluster {
 
     /// Starts an archiver with `flags`, which name the store. Its sources are all nodes, in order.
     pub async fn start_archiver(&self, flags: &[String]) -> anyhow::Result<Archiver> {
-        let (dir, address) = (tempfile::tempdir()?, format!("127.0.0.1:{}", free_port()?));
+        let dir = tempfile::tempdir()?;
+        let address = format!("127.0.0.1:{}", free_port()?);
         let mut command = Command::new(&self.binary);
         command.args(["archive", "--cluster-id", &self.cluster_id.0]);
         command.args([
@@ -65,7 +66,8 @@ impl LoopbackCluster {
             &address,
         ]);
         if let Some(certificates) = &self.certificates {
-            let (tls, site) = (dir.path().join("tls"), dir.path().join("site"));
+            let tls = dir.path().join("tls");
+            let site = dir.path().join("site");
             certificates.for_server(NAME, &tls)?;
             certificates.for_site(SITE, &site, Validity::Current)?;
             command
@@ -152,7 +154,8 @@ impl Archiver {
         what: &str,
         wanted: impl Fn(&v1::ArchiveReport) -> bool,
     ) -> anyhow::Result<v1::ArchiveReport> {
-        let (started, asked) = (Instant::now(), self.session.ping().await);
+        let started = Instant::now();
+        let asked = self.session.ping().await;
         loop {
             tokio::time::sleep(POLL).await;
             let report = self.session.report();

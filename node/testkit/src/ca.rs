@@ -33,7 +33,8 @@ fn params(common_name: &str, names: &[&str]) -> CertificateParams {
 impl Ca {
     /// A self-signed CA, as `openssl req -x509` makes it.
     pub fn new(name: &str) -> Self {
-        let (mut params, key) = (params(name, &[]), KeyPair::generate().expect(VALID));
+        let mut params = params(name, &[]);
+        let key = KeyPair::generate().expect(VALID);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyCertSign, CrlSign, DigitalSignature];
         let certificate = params.self_signed(&key).expect(VALID);

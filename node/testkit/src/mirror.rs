@@ -42,7 +42,8 @@ impl LoopbackCluster {
         goal: MirrorGoal,
         token: &str,
     ) -> anyhow::Result<Mirror> {
-        let (dir, address) = (tempfile::tempdir()?, format!("127.0.0.1:{}", free_port()?));
+        let dir = tempfile::tempdir()?;
+        let address = format!("127.0.0.1:{}", free_port()?);
         let mut command = Command::new(&self.binary);
         command.args(["mirror", "--cluster-id", &self.cluster_id.0]);
         command.args(["--control-listen", &address]).args(flags);
@@ -97,7 +98,8 @@ impl Mirror {
     /// Replaces the process, and gives it the last configuration.
     pub async fn restart(&mut self) -> anyhow::Result<()> {
         self.kill().await?;
-        let (mut child, started) = (self.command.spawn()?, Instant::now());
+        let mut child = self.command.spawn()?;
+        let started = Instant::now();
         let session = loop {
             if let Ok(session) = Session::connect(&self.address, IDENTITY, self.tls.clone()).await {
                 break session;
@@ -145,7 +147,8 @@ impl Mirror {
         wanted: impl Fn(&MirrorReport) -> bool,
     ) -> anyhow::Result<MirrorReport> {
         let (_, session) = self.running.as_ref().context("the mirror was killed")?;
-        let (started, asked) = (Instant::now(), session.ping().await);
+        let started = Instant::now();
+        let asked = session.ping().await;
         loop {
             tokio::time::sleep(POLL).await;
             let report = session.report();

@@ -57,7 +57,9 @@ enum End {
 
 /// A request for the keys under `prefix`, whose last byte is not 255.
 fn prefix_request(prefix: &str) -> Vec<u8> {
-    let (key, mut end, mut out) = (prefix.as_bytes().to_vec(), Vec::from(prefix), Vec::new());
+    let key = prefix.as_bytes().to_vec();
+    let mut end = Vec::from(prefix);
+    let mut out = Vec::new();
     end.last_mut().into_iter().for_each(|last| *last += 1);
     bytes::encode(1, &key, &mut out);
     bytes::encode(2, &end, &mut out);
@@ -103,7 +105,8 @@ impl Script {
     /// A stream with `watchers` watchers of `prefix`, from `revision` or with 0 from now on.
     #[must_use]
     pub fn watch(prefix: &str, revision: i64, watchers: usize) -> Self {
-        let (mut create, mut request) = (prefix_request(prefix), Vec::new());
+        let mut create = prefix_request(prefix);
+        let mut request = Vec::new();
         int64::encode(3, &revision, &mut create);
         bytes::encode(1, &create, &mut request);
         Self::grpc("Watch/Watch", &vec![request; watchers], 1)
@@ -123,13 +126,16 @@ impl Script {
     /// `calls` concurrent calls, each with `messages`. The windows are as large as possible, so that
     /// only the socket slows the server down.
     fn grpc(method: &str, messages: &[Vec<u8>], calls: usize) -> Self {
-        let (mut out, window) = (HTTP2_PREFACE.to_vec(), u32::MAX >> 1);
+        let mut out = HTTP2_PREFACE.to_vec();
+        let window = u32::MAX >> 1;
         let initial_window = [&[0, 4][..], &window.to_be_bytes()].concat();
         frame(&mut out, (SETTINGS, 0), 0, &initial_window);
         frame(&mut out, (SETTINGS, END_STREAM), 0, &[]);
         let increment = (window - HTTP2_WINDOW).to_be_bytes();
         frame(&mut out, (WINDOW_UPDATE, 0), 0, &increment);
-        let (path, mut headers, mut body) = (format!("/etcdserverpb.{method}"), vec![], vec![]);
+        let path = format!("/etcdserverpb.{method}");
+        let mut headers = vec![];
+        let mut body = vec![];
         for (name, value) in [
             (":method", "POST"),
             (":scheme", "http"),
@@ -176,7 +182,8 @@ impl Crowd {
     /// Starts `count` clients of `address`.
     pub fn add(&mut self, address: &str, script: &Script, pace: Pace, count: usize) {
         for _ in 0..count {
-            let (address, script) = (address.to_owned(), script.clone());
+            let address = address.to_owned();
+            let script = script.clone();
             let received = Arc::clone(&self.received);
             self.clients.spawn(async move {
                 // A server may refuse or disconnect such a client.
@@ -232,10 +239,8 @@ async fn read_streams(
     pace: Pace,
     received: &AtomicU64,
 ) -> std::io::Result<()> {
-    let (mut reader, mut head) = (
-        BufReader::with_capacity(4 * SLOW_READ_BYTES, reader),
-        [0; 9],
-    );
+    let mut reader = BufReader::with_capacity(4 * SLOW_READ_BYTES, reader);
+    let mut head = [0; 9];
     while open > 0 {
         reader.read_exact(&mut head).await?;
         let [a, b, c, kind, flags, ..] = head;
@@ -253,7 +258,8 @@ async fn skip(
     pace: Pace,
     received: &AtomicU64,
 ) -> std::io::Result<()> {
-    let (mut reader, mut buffer) = (reader.take(count), Vec::with_capacity(SLOW_READ_BYTES));
+    let mut reader = reader.take(count);
+    let mut buffer = Vec::with_capacity(SLOW_READ_BYTES);
     while let read @ 1.. = reader.read_buf(&mut buffer).await? {
         buffer.clear();
         received.fetch_add(read as u64, Ordering::Relaxed);

@@ -59,7 +59,8 @@ impl RealEtcd {
             options: ConnectOptions::new(),
             dir: tempfile::tempdir()?,
         };
-        let (peers, certificates) = (urls("http")?, Certificates::make()?);
+        let peers = urls("http")?;
+        let certificates = Certificates::make()?;
         certificates.for_peer(HOST, etcd.dir.path())?;
         certificates.for_peer("client", &etcd.credentials_dir())?;
         let cluster = peers
@@ -112,7 +113,8 @@ impl RealEtcd {
 
     /// Restores the only member from its own snapshot, with `--bump-revision`.
     pub async fn restore_with_bump(&mut self, amount: u64) -> anyhow::Result<()> {
-        let (mut parts, mut file) = (self.client().await?.snapshot().await?, Vec::new());
+        let mut parts = self.client().await?.snapshot().await?;
+        let mut file = Vec::new();
         while let Some(part) = parts.message().await? {
             file.extend(part.blob());
         }

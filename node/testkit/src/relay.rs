@@ -92,7 +92,8 @@ impl Relay {
 
     /// The sum of the series whose names and labels start with `standby_relay_` and `name`.
     pub async fn metric(&self, name: &str) -> anyhow::Result<u64> {
-        let (text, prefix) = (self.get("/metrics").await?, format!("standby_relay_{name}"));
+        let text = self.get("/metrics").await?;
+        let prefix = format!("standby_relay_{name}");
         ensure!(text.contains(&prefix), "no metric {prefix} in {text}");
         let series = text.lines().filter(|line| line.starts_with(&prefix));
         let values = series.map(|line| line.rsplit(' ').next().unwrap_or_default().parse::<u64>());

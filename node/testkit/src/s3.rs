@@ -61,7 +61,8 @@ impl S3Process {
 
     /// Restarts the server with TLS. Returns a directory for `--ca-dir`.
     pub async fn enable_tls(&mut self) -> anyhow::Result<PathBuf> {
-        let (tls, ca) = (self.dir.path().join("tls"), self.dir.path().join("ca"));
+        let tls = self.dir.path().join("tls");
+        let ca = self.dir.path().join("ca");
         Certificates::make()?.for_server(&self.address.ip().to_string(), &tls)?;
         fs::create_dir(&ca)?;
         fs::rename(tls.join("ca.crt"), ca.join("ca.crt"))?;

@@ -78,7 +78,8 @@ impl<D: Database> Shared<D> {
 
     /// Starts a standalone node, and returns its address.
     pub async fn serve(volume: &Path, flags: &[&str]) -> Result<(String, Child)> {
-        let (log, mut command) = (volume.with_extension("log"), node(volume));
+        let log = volume.with_extension("log");
+        let mut command = node(volume);
         command
             .args([
                 "--standalone",

@@ -94,7 +94,9 @@ impl Damage {
     pub fn inflict(volume: &Path, rng: &mut StdRng) -> Result<Self> {
         let mut parts = Part::ALL;
         parts.shuffle(rng);
-        let (action, share, mask) = (rng.random_range(0..5), rng.random::<u16>(), rng.random());
+        let action = rng.random_range(0..5);
+        let share = rng.random::<u16>();
+        let mask = rng.random();
         let mut files = files_below(volume.to_owned());
         files.sort();
         let files = files.iter().filter_map(|it| it.strip_prefix(volume).ok());

@@ -18,7 +18,8 @@ pub const SOURCE_FLAG: &str = "--source-cluster-id=loopback";
 
 impl<D: Database> Shared<D> {
     pub async fn drill(&self, dir: &Path, rng: &mut StdRng) -> Result<Source> {
-        let (store, log) = (self.store_flags(), dir.join("archiver.log"));
+        let store = self.store_flags();
+        let log = dir.join("archiver.log");
         let restored = self.restore(dir, &[SOURCE_FLAG], rng).await?;
         let feed = format!("127.0.0.1:{}", free_port()?);
         let _server = Self::serve(&dir.join("data"), &["--feed-listen", &feed]).await?;

@@ -116,10 +116,8 @@ impl Database for Etcd {
 
     fn rewind_write(&self, mark: u64) -> Result<Option<Write>> {
         let revisions = self.0.borrow();
-        let (then, now) = (
-            &revisions[usize::try_from(mark)? - 1],
-            &revisions[revisions.len() - 1],
-        );
+        let then = &revisions[usize::try_from(mark)? - 1];
+        let now = &revisions[revisions.len() - 1];
         let value = |keys: &BTreeMap<String, Key>, name| keys.get(name).map(|it| it.value.clone());
         let differing = then
             .keys()
@@ -187,7 +185,8 @@ impl Database for Etcd {
             run(node(dir).args(["import", "-q", &url, "--data-dir=data"])).await?;
             return Ok(Source::Volume(dir.join("data")));
         }
-        let (mut stream, mut bytes) = (connect(address).await?.snapshot().await?, Vec::new());
+        let mut stream = connect(address).await?.snapshot().await?;
+        let mut bytes = Vec::new();
         while let Some(message) = stream.message().await? {
             bytes.extend(message.blob());
         }
@@ -205,7 +204,8 @@ impl Database for Etcd {
         let Source::Server(address) = source else {
             bail!("cannot read {source:?}")
         };
-        let (mut client, mut found) = (connect(address).await?, Vec::new());
+        let mut client = connect(address).await?;
+        let mut found = Vec::new();
         for &mark in marks {
             found.push(get(&mut client, None, mark).await?);
         }
@@ -214,7 +214,8 @@ impl Database for Etcd {
 
     /// Only a listing shows keys that must not exist, but it fails as a whole.
     async fn read_each(address: &str, keys: &[String], mark: Option<u64>) -> (Contents, Errors) {
-        let (mut found, mut errors) = (Contents::new(), Errors::new());
+        let mut found = Contents::new();
+        let mut errors = Errors::new();
         let read = async |key| get(&mut connect(address).await?, key, mark).await;
         match read(None).await {
             Ok(listed) => return (listed, errors),
@@ -262,7 +263,8 @@ async fn get(client: &mut Client, key: Option<&str>, mark: Option<u64>) -> Resul
 
 fn describe((name, key): (String, Key)) -> (String, String) {
     let revisions = format!("revisions {} to {}", key.created, key.modified);
-    let (bytes, version) = (key.value.len(), key.version);
+    let bytes = key.value.len();
+    let version = key.version;
     let value = key.value.strip_suffix(&" ".repeat(PADDING_BYTES));
     let value = value.unwrap_or(&key.value);
     (

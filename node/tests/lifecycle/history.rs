@@ -124,7 +124,8 @@ pub struct History {
 
 impl History {
     pub fn note(&mut self, kind: impl fmt::Display, detail: impl fmt::Display) {
-        let (kind, detail) = (kind.to_string(), detail.to_string());
+        let kind = kind.to_string();
+        let detail = detail.to_string();
         self.events.push(Event {
             unix_ms: unix_ms(),
             kind,

@@ -69,11 +69,15 @@ fn seeds() -> Result<impl Iterator<Item = u64>> {
 async fn run_seeds<D: Database>(database: D) -> Result<()> {
     let seconds = std::env::var("LIFECYCLE_SECONDS").map_or(Ok(u64::MAX), |it| it.parse());
     let seconds = seconds.context("LIFECYCLE_SECONDS must be a whole number")?;
-    let (database, started, seeds) = (Rc::new(database), Instant::now(), seeds()?);
+    let database = Rc::new(database);
+    let started = Instant::now();
+    let seeds = seeds()?;
     let restored = world::restore_empty_volume(D::INTERFACE).await?;
-    let (mut counts, mut failed) = (BTreeMap::<String, usize>::new(), Vec::new());
+    let mut counts = BTreeMap::<String, usize>::new();
+    let mut failed = Vec::new();
     for seed in seeds {
-        let (setup, name) = (Setup::draw(seed), format!("{:?} seed {seed}", D::INTERFACE));
+        let setup = Setup::draw(seed);
+        let name = format!("{:?} seed {seed}", D::INTERFACE);
         let world = World::start(Rc::clone(&database), setup, restored.path()).await;
         let mut world = world.with_context(|| name.clone())?;
         let result = LocalSet::new().run_until(Box::pin(world.run(seed))).await;

@@ -129,9 +129,11 @@ impl<D: Database> Shared<D> {
                 let mark = self.retry("Write", send).await?;
                 (write, mark)
             };
-            let (acknowledged_ms, contents) = (unix_ms(), self.database.apply(write, mark)?);
+            let acknowledged_ms = unix_ms();
+            let contents = self.database.apply(write, mark)?;
             let mut history = self.history.borrow_mut();
-            let (parent, head) = (Some(history.head), history.states.len());
+            let parent = Some(history.head);
+            let head = history.states.len();
             history.states.push(State {
                 parent,
                 mark,
@@ -201,10 +203,8 @@ impl<D: Database> Shared<D> {
         rng: &mut StdRng,
     ) -> Result<bool> {
         let dir = tempfile::TempDir::with_prefix_in("copy-", &self.dir)?.keep();
-        let (attempt, address) = (
-            Attempt::new(&self.history.borrow(), operation, target),
-            self.primary(),
-        );
+        let attempt = Attempt::new(&self.history.borrow(), operation, target);
+        let address = self.primary();
         let time = standby_archive::rfc3339(attempt.time_ms);
         let result = in_time(async {
             Ok(match operation {
@@ -227,7 +227,8 @@ impl<D: Database> Shared<D> {
                 Operation::Flood => D::flood(&address).await.map(|()| None)?,
             })
         });
-        let (result, mut history) = (result.await, self.history.borrow_mut());
+        let result = result.await;
+        let mut history = self.history.borrow_mut();
         let detail = format!("(state {target}, {time}, {})", dir.display());
         match result {
             Ok(source) => {

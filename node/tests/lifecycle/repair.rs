@@ -38,7 +38,8 @@ impl DamagedNode<'_> {
         what: &str,
         wanted: impl Fn(&Report) -> bool,
     ) -> Result<Option<Report>> {
-        let (cluster, at) = (&mut *self.cluster, self.at);
+        let cluster = &mut *self.cluster;
+        let at = self.at;
         let mut last = None;
         let found = until(what, async || {
             if !cluster.is_running(at)? {
@@ -144,7 +145,8 @@ impl<D: Database> World<D> {
 
     /// Returns whether the node served everything. What it serves must be right.
     async fn read_damaged(&mut self, at: usize, state: usize) -> Result<bool> {
-        let (shared, address) = (Rc::clone(&self.shared), read_address(self.cluster.node(at)));
+        let shared = Rc::clone(&self.shared);
+        let address = read_address(self.cluster.node(at));
         let faults = [Fault::Damage, Fault::Outage, Fault::Pack];
         let mark = self.history().states[state].mark;
         let read = shared.read_intact(&address, (state, Some(mark)), &faults);

@@ -50,11 +50,10 @@ impl<D: Database> Shared<D> {
         let Some(target) = target else {
             return Ok(None);
         };
-        let (directory, started_ms) = (tempfile::tempdir_in(&self.dir)?, unix_ms());
-        let (write, file) = (
-            self.database.rewind_write(target)?,
-            directory.path().join("rewind"),
-        );
+        let directory = tempfile::tempdir_in(&self.dir)?;
+        let started_ms = unix_ms();
+        let write = self.database.rewind_write(target)?;
+        let file = directory.path().join("rewind");
         let attempt = async || D::rewind(Address(&self.address), target, &file).await;
         let mark = match in_time(attempt()).await {
             Ok(mark) => mark,

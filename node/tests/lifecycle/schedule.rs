@@ -77,7 +77,8 @@ const STEPS: &[(Step, u32, f64)] = &[
 ];
 
 fn draw_steps(seed: u64) -> Vec<Step> {
-    let (mut rng, setup) = (StdRng::seed_from_u64(seed), Setup::draw(seed));
+    let mut rng = StdRng::seed_from_u64(seed);
+    let setup = Setup::draw(seed);
     let mut steps = STEPS.to_vec();
     steps.retain(|&(step, _, share)| {
         rng.random_bool(share)
@@ -133,7 +134,8 @@ impl<D: Database> World<D> {
             Ok((follows || in_time(D::ping(&address)).await.is_ok()).then_some(()))
         })
         .await?;
-        let (shared, own) = (Rc::clone(&self.shared), StdRng::from_rng(&mut rng));
+        let shared = Rc::clone(&self.shared);
+        let own = StdRng::from_rng(&mut rng);
         self.tasks
             .spawn_local(async move { shared.write(own).await });
         let mut postponed = Vec::new();
@@ -178,7 +180,8 @@ impl<D: Database> World<D> {
             .await?;
         }
         self.history().note(format!("{step:?}"), "");
-        let (primary, standby) = (self.primary, self.after_primary(1));
+        let primary = self.primary;
+        let standby = self.after_primary(1);
         let follower = self.after_primary(rng.random_range(1..self.shared.setup.nodes.max(2)));
         match step {
             Step::Run(operation) => self.spawn(operation, rng).await,
@@ -432,7 +435,8 @@ impl<D: Database> World<D> {
                 from: self.history().head,
                 ..Expected::default()
             };
-            let (origin, kept_from) = ((*name).to_owned(), self.history().kept_from);
+            let origin = (*name).to_owned();
+            let kept_from = self.history().kept_from;
             shared
                 .check(Output {
                     origin,

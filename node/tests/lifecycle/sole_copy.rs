@@ -76,7 +76,8 @@ impl<D: Database> World<D> {
         copy(volume, &dir.join("before")).await?;
         self.cluster.resume(self.primary)?;
         self.history().end(Fault::Outage);
-        let (view, state) = (self.cluster.view()?.clone(), self.history().head);
+        let view = self.cluster.view()?.clone();
+        let state = self.history().head;
         drop(writing);
         self.sole_copies.spawn_local(async move {
             let tested = Box::pin(SoleCopy::test(&shared, dir.clone(), (view, state), rng)).await;
@@ -230,7 +231,8 @@ impl<'a, D: Database> SoleCopy<'a, D> {
     }
 
     async fn attempt(&mut self, job: Job) -> Result<()> {
-        let (address, mark) = (self.cluster.node(0).client_address(), self.mark());
+        let address = self.cluster.node(0).client_address();
+        let mark = self.mark();
         let result = match job {
             Job::Read => return self.read(&address).await.map(drop),
             Job::Scrub => return self.node().scrub().await.map(drop),
@@ -404,7 +406,8 @@ impl<'a, D: Database> SoleCopy<'a, D> {
             result => result?,
         }
         self.is_rebuilt |= is_in_engine;
-        let (part, is_approved) = (self.damage.part, self.approved.is_some());
+        let part = self.damage.part;
+        let is_approved = self.approved.is_some();
         let kind = format!("Sole repair of {part:?}, approved: {is_approved}");
         self.shared.history.borrow_mut().note(kind, &self.damage);
         Ok(())
@@ -433,7 +436,8 @@ impl<'a, D: Database> SoleCopy<'a, D> {
         // ZEO's record files have every applied transaction.
         let has_records = D::INTERFACE == Interface::Zeo && self.had_applied;
         let may_be_earlier = losses.contains(POSITION_LOST) && !has_records;
-        let (mut history, lost) = (self.shared.history.borrow_mut(), lost_revisions(losses));
+        let mut history = self.shared.history.borrow_mut();
+        let lost = lost_revisions(losses);
         let candidates = history.lineage(self.state);
         let mut candidates = candidates.take(if may_be_earlier { usize::MAX } else { 1 });
         let state = candidates.find(|&at| history.lacks_only(at, &found[0], &lost));

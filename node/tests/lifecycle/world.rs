@@ -91,10 +91,8 @@ pub async fn restore_empty_volume(interface: Interface) -> Result<TempDir> {
         flags: &[SMALL_SEGMENTS],
         ..ClusterSpec::default()
     };
-    let (dir, mut cluster) = (
-        TempDir::new()?,
-        LoopbackCluster::start_with(&binary(), spec).await?,
-    );
+    let dir = TempDir::new()?;
+    let mut cluster = LoopbackCluster::start_with(&binary(), spec).await?;
     let bucket = TempDir::new()?;
     let url = [format!("--url={}", bucket.path().display())];
     cluster.enable_backups().await?;
@@ -131,8 +129,10 @@ fn replace(dir: &Path, name: &str, text: &str) -> Result<()> {
 
 impl<D: Database> World<D> {
     pub async fn start(database: Rc<D>, setup: Setup, restored: &Path) -> Result<Self> {
-        let (dir, disk) = (TempDir::with_prefix("lifecycle-")?, Tmpfs::mount(448));
-        let (wrapper, volume) = (wrapper(dir.path())?, disk.path().join("restored"));
+        let dir = TempDir::with_prefix("lifecycle-")?;
+        let disk = Tmpfs::mount(448);
+        let wrapper = wrapper(dir.path())?;
+        let volume = disk.path().join("restored");
         if setup.steps_clocks {
             symlink(libfaketime()?, dir.path().join("faketime.so"))?;
         }
@@ -196,7 +196,8 @@ impl<D: Database> World<D> {
         let states = self.shared.database.reset(self.dir.path(), seed)?;
         let mut history = self.history();
         for (at, (mark, contents)) in states.into_iter().enumerate() {
-            let (parent, sent_ms) = (at.checked_sub(1), unix_ms());
+            let parent = at.checked_sub(1);
+            let sent_ms = unix_ms();
             let acknowledged_ms = if at == 0 { sent_ms } else { u64::MAX };
             history.states.push(State {
                 parent,
@@ -329,10 +330,8 @@ impl<D: Database> World<D> {
         loop {
             let space = rustix::fs::fstatvfs(&ballast)?;
             let pages = space.f_bavail.saturating_sub(leave_bytes / space.f_frsize);
-            let (bytes, flags) = (
-                pages.div_ceil(2) * space.f_frsize,
-                rustix::fs::FallocateFlags::empty(),
-            );
+            let bytes = pages.div_ceil(2) * space.f_frsize;
+            let flags = rustix::fs::FallocateFlags::empty();
             if bytes == 0 {
                 return Ok(());
             }
@@ -357,10 +356,8 @@ impl<D: Database> World<D> {
     /// Makes a new key the current one, under a new name or in place of the last key.
     pub fn generate_key(&mut self, is_new_name: bool, rng: &mut StdRng) -> Result<()> {
         self.keys += u32::from(is_new_name);
-        let (name, key) = (
-            format!("key-{}", self.keys),
-            format!("{:064x}", rng.random::<u128>()),
-        );
+        let name = format!("key-{}", self.keys);
+        let key = format!("{:064x}", rng.random::<u128>());
         replace(self.dir.path(), &format!("keys/{name}"), &key)?;
         replace(self.dir.path(), "keys/current", &name)
     }

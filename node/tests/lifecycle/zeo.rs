@@ -40,7 +40,8 @@ impl Zeo {
 
     /// The oracle limits the duration of each call.
     fn call<T: DeserializeOwned>(&self, call: &Value) -> Result<T> {
-        let (mut child, mut reply) = (self.0.borrow_mut(), String::new());
+        let mut child = self.0.borrow_mut();
+        let mut reply = String::new();
         let input = child.stdin.as_mut().context("no pipe")?;
         input.write_all(format!("{call}\n").as_bytes())?;
         BufReader::new(child.stdout.as_mut().context("no pipe")?).read_line(&mut reply)?;
@@ -103,11 +104,9 @@ pub async fn import(dir: &Path, address: &str, follows: bool) -> Result<()> {
     if !follows {
         return run(command.arg("Data.fs")).await;
     }
-    let (whole, live, log) = (
-        fs::read(dir.join("Data.fs"))?,
-        dir.join("Live.fs"),
-        dir.join("follow.log"),
-    );
+    let whole = fs::read(dir.join("Data.fs"))?;
+    let live = dir.join("Live.fs");
+    let log = dir.join("follow.log");
     if !live.exists() {
         fs::write(&live, &whole[..4])?;
         while commit_next(&whole, &live)? < whole.len() / 2 {}
@@ -195,7 +194,8 @@ impl Database for Zeo {
     }
 
     async fn rewind(primary: Address<'_>, mark: u64, _: &Path) -> Result<Option<u64>> {
-        let (storage, source) = ("1".to_owned(), rewind::Source::Tid(mark));
+        let storage = "1".to_owned();
+        let source = rewind::Source::Tid(mark);
         let options = rewind::Options {
             apply: true,
             skip_check: false,
@@ -225,7 +225,8 @@ impl Database for Zeo {
 
     async fn flood(address: &str) -> Result<()> {
         let mut client = connect(address).await?;
-        let (id, blob) = (client.begin(), vec![0; FLOOD_MIB << 20]);
+        let id = client.begin();
+        let blob = vec![0; FLOOD_MIB << 20];
         client
             .store_blob(id, (Oid(1 << 32), Tid::ZERO, b"N.N."), &blob[..])
             .await?;
@@ -234,10 +235,8 @@ impl Database for Zeo {
 
     /// Appends to a new export, or to a copy of the previous one if that was new.
     async fn export(address: &str, dir: &Path) -> Result<Source> {
-        let (export, link) = (
-            ["export", "-q", "Data.fs", "--server", address],
-            dir.with_file_name("exported"),
-        );
+        let export = ["export", "-q", "Data.fs", "--server", address];
+        let link = dir.with_file_name("exported");
         let previous = fs::read_link(&link);
         if let Ok(previous) = &previous {
             fs::remove_file(&link)?;
@@ -266,7 +265,8 @@ impl Database for Zeo {
     }
 
     async fn read_each(address: &str, keys: &[String], mark: Option<u64>) -> (Contents, Errors) {
-        let (mut found, mut errors) = (Contents::new(), Errors::new());
+        let mut found = Contents::new();
+        let mut errors = Errors::new();
         let mut client = None;
         for key in keys {
             match describe(address, &mut client, key, mark).await {

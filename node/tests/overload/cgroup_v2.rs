@@ -125,7 +125,8 @@ impl LimitedNode {
 
     /// Watches its memory for a while under the load of `crowd`, which it then ends.
     async fn observe(&mut self, title: &str, crowd: Crowd) -> Result<()> {
-        let (started, mut peaks_mib) = (Instant::now(), [0; 3]);
+        let started = Instant::now();
+        let mut peaks_mib = [0; 3];
         while started.elapsed() < LOAD_TIME {
             for (peak, name) in peaks_mib.iter_mut().zip(["anon", "anon_thp", "sock"]) {
                 *peak = (self.group.memory_bytes(name)? / MIB).max(*peak);

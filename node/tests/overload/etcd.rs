@@ -98,7 +98,8 @@ impl Database for Etcd {
     }
 
     async fn step(&mut self) -> Result<()> {
-        let (key, value) = (own_key(self.steps), value(self.steps, 100));
+        let key = own_key(self.steps);
+        let value = value(self.steps, 100);
         let leased = PutOptions::new().with_lease(self.lease.0.id());
         let create = Txn::new()
             .when([Compare::version(&*key, CompareOp::Equal, 0)])

@@ -129,7 +129,8 @@ async fn run<D: Database>() -> Result<()> {
         group.add(*pid)?;
     }
     let (mut database, kinds) = D::prepare(&cluster).await?;
-    let (primary, started) = (cluster.node(0).client_address(), Instant::now());
+    let primary = cluster.node(0).client_address();
+    let started = Instant::now();
     let leads = kinds.iter().cycle().map(Some);
     for lead in std::iter::once(None).chain(leads) {
         let on_follower = lead.is_some_and(|lead| !lead.writes) && rng.random_bool(0.3);
@@ -145,7 +146,8 @@ async fn run<D: Database>() -> Result<()> {
             ensure!(group.oom_kills()? == 0, "node-{at} was killed by {mix}");
         }
         let peaks = pids.iter().map(|pid| peak_mib(*pid));
-        let (outcome, peaks) = (outcome.context(mix)?, peaks.collect::<Result<Vec<_>>>()?);
+        let outcome = outcome.context(mix)?;
+        let peaks = peaks.collect::<Result<Vec<_>>>()?;
         eprintln!("\n  {outcome}; peaks of {peaks:?} MiB");
         ensure!(peaks.iter().all(|it| *it < LIMIT_MIB), "{peaks:?} MiB");
         if started.elapsed() >= seconds {
@@ -163,7 +165,8 @@ async fn run<D: Database>() -> Result<()> {
 
 /// Starts stalled clients of all kinds, which fill every pool of the node at once.
 fn every_kind(address: &str, kinds: &[Kind]) -> (Crowd, String) {
-    let (mut crowd, count) = (Crowd::default(), CONNECTIONS / kinds.len());
+    let mut crowd = Crowd::default();
+    let count = CONNECTIONS / kinds.len();
     for kind in kinds {
         crowd.add(
             address,
@@ -186,7 +189,9 @@ fn draw(
     on_follower: bool,
     rng: &mut StdRng,
 ) -> (Crowd, String) {
-    let (mut crowd, mut mix, mut left) = (Crowd::default(), Vec::new(), CONNECTIONS);
+    let mut crowd = Crowd::default();
+    let mut mix = Vec::new();
+    let mut left = CONNECTIONS;
     let others: Vec<_> = (kinds.iter())
         .filter(|it| it.name != lead.name && !(on_follower && it.writes))
         .collect();
@@ -210,8 +215,11 @@ fn draw(
 /// Runs the checked clients beside `crowd`, and describes how they did.
 async fn round<D: Database>(database: &mut D, address: &str, crowd: Crowd) -> Result<String> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let (link, started) = (listener.local_addr()?.to_string(), Instant::now());
-    let (received, mut crowd, is_served) = (Cell::new(0), Some(crowd), Cell::new(false));
+    let link = listener.local_addr()?.to_string();
+    let started = Instant::now();
+    let received = Cell::new(0);
+    let mut crowd = Some(crowd);
+    let is_served = Cell::new(false);
     let well_behaved = async {
         let mut times = Vec::new();
         while crowd.is_some() || !is_served.get() {
@@ -224,10 +232,8 @@ async fn round<D: Database>(database: &mut D, address: &str, crowd: Crowd) -> Re
                 received.set(crowd.received() >> 20);
             }
         }
-        let (received, longest) = (
-            received.get(),
-            times.iter().max().copied().unwrap_or_default(),
-        );
+        let received = received.get();
+        let longest = times.iter().max().copied().unwrap_or_default();
         anyhow::Ok(format!(
             "they read {received} MiB; {} steps took up to {longest:.0?}",
             times.len()
@@ -256,7 +262,8 @@ async fn round<D: Database>(database: &mut D, address: &str, crowd: Crowd) -> Re
 async fn halting_link(listener: TcpListener, address: &str, until: Instant) -> Result<()> {
     let mut links = tokio::task::JoinSet::new();
     loop {
-        let (client, socket) = (listener.accept().await?.0, TcpSocket::new_v4()?);
+        let client = listener.accept().await?.0;
+        let socket = TcpSocket::new_v4()?;
         socket.set_recv_buffer_size(64 << 10)?;
         let address = address.parse()?;
         links.spawn(async move {

@@ -126,13 +126,16 @@ impl Database for Zeo {
     async fn prepare(cluster: &LoopbackCluster) -> Result<(Self, Vec<Kind>)> {
         let address = cluster.node(0).client_address();
         let mut writer = connect(&address, false).await?;
-        let (medium, large) = (value(1, MEDIUM_BYTES), value(2, LARGE_BYTES));
+        let medium = value(1, MEDIUM_BYTES);
+        let large = value(2, LARGE_BYTES);
         let stores = [(MEDIUM, Tid::ZERO, &*medium), (LARGE, Tid::ZERO, &large)];
-        let (first, mut serial) = (writer.commit(&stores).await?, Tid::ZERO);
+        let first = writer.commit(&stores).await?;
+        let mut serial = Tid::ZERO;
         for _ in 0..REVISIONS {
             serial = writer.commit(&[(REVISED, serial, b"revised")]).await?;
         }
-        let (id, record) = (writer.begin(), (BLOB, Tid::ZERO, &b"blob"[..]));
+        let id = writer.begin();
+        let record = (BLOB, Tid::ZERO, &b"blob"[..]);
         writer.store_blob(id, record, &*large).await?;
         writer.vote(id).await?;
         let blob = writer.finish(id).await?;
@@ -159,7 +162,8 @@ impl Database for Zeo {
     }
 
     async fn step(&mut self) -> Result<()> {
-        let (oid, value) = (Oid(OWN + self.steps), value(self.steps, 100));
+        let oid = Oid(OWN + self.steps);
+        let value = value(self.steps, 100);
         let tid = self.writer.commit(&[(oid, Tid::ZERO, &value)]).await?;
         self.steps += 1;
         let next = self.observer.next_invalidation().await?;

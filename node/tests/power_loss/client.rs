@@ -84,7 +84,8 @@ impl Client {
             Self::Zeo(client) => {
                 let id = client.begin();
                 for put in puts {
-                    let (oid, serial) = (Oid(put.key), Tid(put.replaces));
+                    let oid = Oid(put.key);
+                    let serial = Tid(put.replaces);
                     if is_blob(put.key) {
                         client
                             .store_blob(id, (oid, serial, BLOB_RECORD), &put.value[..])

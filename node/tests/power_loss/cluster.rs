@@ -77,7 +77,8 @@ impl Load {
         (node, mount): (&NodeProcess, &Mount),
         stop: impl Future<Output = Result<T>>,
     ) -> Result<T> {
-        let (is_stopped, last_error) = (Cell::new(false), Cell::new(None));
+        let is_stopped = Cell::new(false);
+        let last_error = Cell::new(None);
         let write = async |writer: &mut Writer| {
             let mut client = Client::connect(node, false).await?;
             while !is_stopped.get() {
@@ -143,7 +144,8 @@ impl Cluster {
         std::fs::remove_dir_all(nodes.node(1).data_dir())?;
         symlink(mounts[1].volume(), nodes.node(1).data_dir())?;
 
-        let (mut random, mut writers) = (StdRng::seed_from_u64(seed), Vec::new());
+        let mut random = StdRng::seed_from_u64(seed);
+        let mut writers = Vec::new();
         let mut client = Client::connect(nodes.node(0), false).await?;
         for first in (1..).take(WRITERS) {
             let mut writer = Writer::new((first..=KEYS).step_by(WRITERS), random.random());
@@ -185,7 +187,8 @@ impl Cluster {
     /// Starts a node, and returns once it is up or has exited.
     pub async fn launch(&mut self, at: usize) -> Result<()> {
         let starts = |nodes: &LoopbackCluster| nodes.node(at).log().matches("node started").count();
-        let (before, nodes) = (starts(&self.nodes), &mut self.nodes);
+        let before = starts(&self.nodes);
+        let nodes = &mut self.nodes;
         nodes.launch(at)?;
         until("the start", async || {
             starts(nodes) > before || !nodes.is_running(at).is_ok_and(|it| it)
@@ -219,7 +222,8 @@ impl Cluster {
         self.nodes
             .wait(at, "the log applied", |it| it.applied_index >= last)
             .await?;
-        let (node, packed) = (self.nodes.node(at), self.packed);
+        let node = self.nodes.node(at);
+        let packed = self.packed;
         let checks = self.writers.iter_mut().map(async |writer| {
             let mut client = Client::connect(node, true).await?;
             writer

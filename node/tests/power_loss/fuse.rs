@@ -41,7 +41,8 @@ impl Disk {
     }
 
     fn attributes(&mut self, id: Id) -> FileAttr {
-        let (ino, inode) = (self.number(id), self.tree.inode(id));
+        let ino = self.number(id);
+        let inode = self.tree.inode(id);
         FileAttr {
             ino,
             size: inode.visible.size as u64,

@@ -30,7 +30,8 @@ impl Mount {
 
     /// The kernel passes `syncfs` on only to a mount that names a block device. It stays unused.
     fn on_loop_device() -> Result<Self> {
-        let (backing, dir) = (NamedTempFile::new()?, TempDir::new()?);
+        let backing = NamedTempFile::new()?;
+        let dir = TempDir::new()?;
         backing.as_file().set_len(1 << 20)?;
         let device = losetup(&["--find", "--show", &backing.path().to_string_lossy()])?;
         let mut config = Config::default();

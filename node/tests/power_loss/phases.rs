@@ -68,7 +68,8 @@ pub enum Phase {
 impl Cluster {
     /// Aims a cut at `phase`, and returns whether it landed there.
     pub async fn cut_during(&mut self, phase: Phase) -> Result<bool> {
-        let (at, mut landed) = (self.primary, true);
+        let at = self.primary;
+        let mut landed = true;
         match phase {
             Phase::Writes => self.write_until_failure(&MIXED, ANY, 150).await?,
             Phase::Checkpoint => self.write_until_failure(&MIXED, JOURNAL_SYNC, 3).await?,
@@ -121,7 +122,8 @@ impl Cluster {
     }
 
     async fn write_while_powered(&mut self, load: &Load, at: usize) -> Result<()> {
-        let (node, mount) = (self.nodes.node(self.primary), &self.mounts[at]);
+        let node = self.nodes.node(self.primary);
+        let mount = &self.mounts[at];
         let failed = until("the power to fail", async || mount.has_failed());
         load.run(&mut self.writers, (node, mount), failed).await
     }
@@ -171,7 +173,9 @@ impl Cluster {
             Interface::Zeo => (|it, path| it == Remove && path.contains("/blobs/"), 60),
         };
         self.arm(at, from, within, NONE);
-        let (node, mount, packed) = (self.nodes.node(at), &self.mounts[at], self.packed);
+        let node = self.nodes.node(at);
+        let mount = &self.mounts[at];
+        let packed = self.packed;
         let pack = async {
             tokio::select! {
                 biased;
@@ -192,7 +196,8 @@ impl Cluster {
 
     /// Writes until the primary has released the entries that the stopped node needs.
     async fn outrun(&mut self, last: u64) -> Result<()> {
-        let (nodes, at) = (&self.nodes, self.primary);
+        let nodes = &self.nodes;
+        let at = self.primary;
         let released = until("a released log", async || {
             nodes
                 .fresh_report(at)
@@ -239,7 +244,8 @@ impl Cluster {
     }
 
     async fn cut_pair(&mut self) -> Result<()> {
-        let (primary, standby) = (self.primary, 1 - self.primary);
+        let primary = self.primary;
+        let standby = 1 - self.primary;
         self.restart(standby).await?;
         self.nodes.pair_with(standby).await?;
         self.nodes.wait_serving(primary).await?;

@@ -65,7 +65,8 @@ impl Content {
     }
 
     pub fn read(&self, mut offset: usize, count: usize) -> Vec<u8> {
-        let (end, mut bytes) = (self.size.min(offset + count), Vec::with_capacity(count));
+        let end = self.size.min(offset + count);
+        let mut bytes = Vec::with_capacity(count);
         while offset < end {
             let rest = &self.block(offset / BLOCK_BYTES)[offset % BLOCK_BYTES..];
             bytes.extend_from_slice(&rest[..rest.len().min(end - offset)]);
@@ -94,7 +95,8 @@ impl Inode {
 
     pub fn write(&mut self, mut offset: usize, mut bytes: &[u8]) {
         while !bytes.is_empty() {
-            let (number, at) = (offset / BLOCK_BYTES, offset % BLOCK_BYTES);
+            let number = offset / BLOCK_BYTES;
+            let at = offset % BLOCK_BYTES;
             let (part, rest) = bytes.split_at(bytes.len().min(BLOCK_BYTES - at));
             let mut block = *self.visible.block(number);
             block[at..at + part.len()].copy_from_slice(part);
@@ -197,7 +199,8 @@ impl Tree {
     }
 
     pub fn lose_power(&mut self, random: &mut StdRng) {
-        let (mut reached, mut next) = (BTreeSet::new(), vec![ROOT]);
+        let mut reached = BTreeSet::new();
+        let mut next = vec![ROOT];
         while let Some(id) = next.pop() {
             reached.insert(id);
             self.inode(id).lose_power(random);

@@ -199,7 +199,8 @@ async fn a_standalone_node_is_archived_by_its_volume<W: Workload>() {
     let (mut node, mut writer) = setup.node::<W>("data").await;
     create_all(&mut writer, 0..1).await;
     setup.settle().await;
-    let (bucket, restored) = (&setup.bucket, setup.bucket.scratch("restored"));
+    let bucket = &setup.bucket;
+    let restored = setup.bucket.scratch("restored");
     let listing = Command::new(binary())
         .arg("backups")
         .args(&bucket.flags)

@@ -167,7 +167,8 @@ async fn only_copy_replays_a_torn_journal_but_refuses_a_damaged_one<W: Workload>
     create_all(&mut client::<W>(&cluster, 0).await, 0..5).await;
     restart_without_log(&mut cluster, 1).await;
     let database = database(&cluster.node(1).data_dir().join(W::ENGINE_DIR));
-    let (journal, mark) = (database.join("0.jnl"), database.join("synced-0.sealed"));
+    let journal = database.join("0.jnl");
+    let mark = database.join("synced-0.sealed");
     let earlier_mark = std::fs::read(&mark).expect("read the sync mark");
     create_all(&mut client::<W>(&cluster, 0).await, 5..10).await;
     catch_up(&cluster, 1).await;
@@ -224,7 +225,8 @@ pub async fn commit_blobs(cluster: &LoopbackCluster) -> Tid {
     let Zeo(mut writer) = client(cluster, 0).await;
     let id = writer.begin();
     for key in 0..2 {
-        let (store, content) = ((Oid(key), Tid::ZERO, &b"record"[..]), value(key));
+        let store = (Oid(key), Tid::ZERO, &b"record"[..]);
+        let content = value(key);
         writer
             .store_blob(id, store, &content[..])
             .await

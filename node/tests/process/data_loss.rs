@@ -111,8 +111,10 @@ async fn etcd_clients_can_detect_data_loss_after_a_forced_promotion() {
     let all = GetOptions::new().with_prefix();
     let after = left.get("key-", Some(all)).await.expect("readable");
     assert_eq!(after.kvs().len(), 20);
-    let (old, new) = (before.header(), after.header());
-    let (old, new) = (old.expect("a header"), new.expect("a header"));
+    let old = before.header();
+    let new = after.header();
+    let old = old.expect("a header");
+    let new = new.expect("a header");
     assert_ne!(old.cluster_id(), new.cluster_id());
     assert_ne!(old.member_id(), new.member_id());
     assert_eq!(new.revision(), compacted);

@@ -73,16 +73,15 @@ async fn listing(client: &mut Client, compacted: i64) -> BTreeMap<String, Size> 
     let mut stored = oldest.expect("list").take_kvs();
     let from = WatchOptions::new().with_start_revision(compacted + 1);
     let events = client.watch("", Some(from.with_all_keys())).await;
-    let (mut events, last) = (
-        events.expect("watch"),
-        current.header().map(etcd_client::ResponseHeader::revision),
-    );
+    let mut events = events.expect("watch");
+    let last = current.header().map(etcd_client::ResponseHeader::revision);
     while stored.last().map(etcd_client::KeyValue::mod_revision) != last {
         let response = events.message().await.expect("no error").expect("open");
         stored.extend(response.events().iter().filter_map(|it| it.kv().cloned()));
     }
     let live = current.kvs().iter().map(|kv| (kv.key(), kv.mod_revision()));
-    let (live, mut sizes) = (live.collect::<BTreeMap<_, _>>(), BTreeMap::new());
+    let live = live.collect::<BTreeMap<_, _>>();
+    let mut sizes = BTreeMap::new();
     for kv in stored {
         let name = kv.key().split_inclusive(|byte| *byte == b'/').next();
         let name = name.expect("a key").escape_ascii().to_string();
@@ -116,7 +115,8 @@ fn assert_equal(usage: &Usage, listing: &BTreeMap<String, Size>) {
 async fn usage_equals_a_listing_and_works_at_the_quota() {
     let flags = [SMALL_SEGMENTS, "--quota-backend-bytes=8388608"];
     let cluster = start_with::<Client>(2, &flags).await;
-    let (mut client, mut compacted) = (cluster.client(0).await, 0);
+    let mut client = cluster.client(0).await;
+    let mut compacted = 0;
     for round in 0..60_usize {
         let put = |at: usize| {
             let number = (round * 77 + at) % 2_000;
@@ -140,11 +140,13 @@ async fn usage_equals_a_listing_and_works_at_the_quota() {
     let query = Query::parse("depth=1").expect("valid");
     let usage: Usage = ask((&cluster, 1), (USAGE, &query), None).await.expect("ok");
     assert_equal(&usage, &listing(&mut client, compacted).await);
-    let (largest, hottest) = (&usage.largest[0], &usage.most_rewritten[0]);
+    let largest = &usage.largest[0];
+    let hottest = &usage.most_rewritten[0];
     assert_eq!((&*largest.name, largest.bytes), ("a/large", 1_006));
     assert_eq!((&*hottest.name, hottest.versions), ("hot", 39));
 
-    let (mut value, mut count) = (vec![0_u8; 1 << 18], 0);
+    let mut value = vec![0_u8; 1 << 18];
+    let mut count = 0;
     let refused = loop {
         rand::rng().fill(&mut value[..]);
         match client.put(format!("full/{count}"), &*value, None).await {
@@ -259,7 +261,8 @@ async fn only_root_may_run_top_and_a_noisy_client_of_a_follower_ranks_first() {
         never = load => never,
     };
     let report = Report::merge(&reports.expect("both nodes answer"), 10);
-    let (noisy, group) = (&report.clients.rows[0], &report.groups.rows[0]);
+    let noisy = &report.clients.rows[0];
+    let group = &report.groups.rows[0];
     assert_eq!((noisy.user.as_deref(), &*group.name), (Some("a"), "a/b/"));
     assert_eq!(noisy.load.calls, group.load.calls);
     assert!(group.load.received_bytes >= 1_000 && group.load.sent_bytes >= 1_000);
@@ -268,7 +271,8 @@ async fn only_root_may_run_top_and_a_noisy_client_of_a_follower_ranks_first() {
     assert!(clients.any(|it| it.user.as_deref() == Some("root") && it.load.sent_bytes >= 1_000));
 
     // One run too many is refused. The others stop when their clients disconnect.
-    let (long, short) = (lasting(TOP_MAX), lasting(Duration::from_millis(1)));
+    let long = lasting(TOP_MAX);
+    let short = lasting(Duration::from_millis(1));
     let runs = (0..=TOP_RUNS_MAX).map(|_| Box::pin(top(0, &long)));
     let refused = futures::future::select_all(runs).await.0.expect_err("busy");
     assert!(refused.to_string().contains("already running"), "{refused}");

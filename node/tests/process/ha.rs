@@ -59,8 +59,10 @@ struct Counter {
 
 impl Counter {
     fn start(mut client: Client, key: String) -> Self {
-        let (acknowledged, stop) = (Arc::<AtomicI64>::default(), Arc::<AtomicBool>::default());
-        let (count, stopped) = (Arc::clone(&acknowledged), Arc::clone(&stop));
+        let acknowledged = Arc::<AtomicI64>::default();
+        let stop = Arc::<AtomicBool>::default();
+        let count = Arc::clone(&acknowledged);
+        let stopped = Arc::clone(&stop);
         let task = tokio::spawn(async move {
             while !stopped.load(Ordering::SeqCst) {
                 client.put(key.as_str(), "", None).await?;

@@ -117,7 +117,9 @@ impl Writers {
 async fn twenty_primary_kills_lose_and_duplicate_nothing<W: Workload>() {
     let mut cluster = start::<W>(3).await;
     let writers = Writers::start::<W>(&cluster);
-    let (mut primary, mut standby, mut spare) = (0, 1, 2);
+    let mut primary = 0;
+    let mut standby = 1;
+    let mut spare = 2;
     for kill in 0..KILLS {
         writers.progress().await;
         cluster.kill(primary).expect("the node is running");
@@ -142,7 +144,8 @@ async fn switchovers_lose_and_duplicate_nothing<W: Workload>() {
     let mut cluster = start::<W>(3).await;
     let writers = Writers::start::<W>(&cluster);
     for round in 0..SWITCHOVERS {
-        let (primary, standby) = (round % 2, (round + 1) % 2);
+        let primary = round % 2;
+        let standby = (round + 1) % 2;
         writers.progress().await;
         cluster.step_down(primary).await.expect("step down");
         take_over(&mut cluster, standby, primary).await;
@@ -153,10 +156,8 @@ async fn switchovers_lose_and_duplicate_nothing<W: Workload>() {
 
 async fn primary_paused_past_its_lease_serves_no_write_or_stale_read<W: Workload>() {
     let mut cluster = start::<W>(3).await;
-    let (mut writer, mut reader) = (
-        client::<W>(&cluster, 0).await,
-        client::<W>(&cluster, 0).await,
-    );
+    let mut writer = client::<W>(&cluster, 0).await;
+    let mut reader = client::<W>(&cluster, 0).await;
     writer.create(0, value(0)).await.expect("acknowledged");
     assert_eq!(reader.read(0).await.expect("readable"), Some(value(0)));
     cluster.pause(0).expect("the node is running");

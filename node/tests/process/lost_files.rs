@@ -69,7 +69,8 @@ impl Contents for Zeo {
             return Ok(record);
         }
         let revision = self.0.load_before(Oid(key), Tid::MAX).await?;
-        let (tid, mut blob) = (revision.expect("it was just read").start, Vec::new());
+        let tid = revision.expect("it was just read").start;
+        let mut blob = Vec::new();
         self.0.load_blob(Oid(key), tid, &mut blob).await?;
         Ok(Some(blob))
     }
@@ -154,9 +155,8 @@ impl Volume {
             .stdout(Stdio::null())
             .stderr(fs::File::create(&log).expect("create the log"));
         let mut node = command.kill_on_drop(true).spawn().expect("start");
-        let (started, read_log) = (Instant::now(), || {
-            fs::read_to_string(&log).expect("read the log")
-        });
+        let started = Instant::now();
+        let read_log = || fs::read_to_string(&log).expect("read the log");
         loop {
             if node.try_wait().expect("poll the node").is_some() {
                 return Err(read_log().lines().last().unwrap_or_default().to_owned());
@@ -286,7 +286,8 @@ async fn run_matrix<W: Contents>(flags: &'static [&'static str], step: usize) {
     let trials = files
         .iter()
         .flat_map(|file| Damage::ALL.map(|damage| (file, damage)));
-    let (mut failures, mut count) = (Vec::new(), 0);
+    let mut failures = Vec::new();
+    let mut count = 0;
     for (number, (file, damage)) in trials.enumerate() {
         if number % step != 0 && Some(file) != newest_segment {
             continue;

@@ -121,7 +121,8 @@ async fn contents(client: &mut Client) -> Result<String> {
     let keys = client
         .get("", Some(GetOptions::new().with_all_keys()))
         .await?;
-    let (hashed, mut leases) = (client.hash_kv(0).await?, Vec::new());
+    let hashed = client.hash_kv(0).await?;
+    let mut leases = Vec::new();
     for lease in client.leases().await?.leases() {
         leases.push((
             lease.id(),

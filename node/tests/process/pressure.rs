@@ -26,7 +26,8 @@ async fn write_until(
     cluster: &LoopbackCluster,
     holds: impl Fn(&[v1::Pressure]) -> bool,
 ) -> Vec<v1::Pressure> {
-    let (mut client, started) = (client::<Client>(cluster, 0).await, Instant::now());
+    let mut client = client::<Client>(cluster, 0).await;
+    let started = Instant::now();
     loop {
         for _ in 0..20 {
             client.put("key", "value", None).await.expect("put");

@@ -188,7 +188,8 @@ async fn write_to_log_only<W: Workload>(
     data: &Path,
     keys: Range<u64>,
 ) {
-    let (engine, copy) = (data.join("engine"), data.with_extension("engine"));
+    let engine = data.join("engine");
+    let copy = data.with_extension("engine");
     run(Command::new("cp").arg("-a").args([&engine, &copy])).expect("copy the state");
     serve_alone(cluster, 1).await;
     create_all(&mut client::<W>(cluster, 1).await, keys).await;
@@ -212,7 +213,8 @@ async fn damage_that_the_state_covers_loses_nothing<W: Workload>() {
 async fn damage_after_the_state_needs_an_approval<W: Workload>() {
     let (mut cluster, data, id) = only_copy::<W>().await;
     write_to_log_only::<W>(&mut cluster, &data, KEYS..2 * KEYS).await;
-    let (kept, lost) = (KEYS + 2, value(KEYS + 2));
+    let kept = KEYS + 2;
+    let lost = value(KEYS + 2);
     let found = replaceable(&data).into_iter().find_map(|(path, bytes)| {
         Some((path, bytes.windows(lost.len()).position(|it| it == lost)?))
     });

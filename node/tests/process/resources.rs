@@ -264,7 +264,8 @@ async fn deleting_a_large_watched_range_stays_within_the_memory_limit() {
             .await
             .expect("acknowledged");
     }
-    let (plain, mut streams) = (WatchOptions::new().with_prefix(), Vec::new());
+    let plain = WatchOptions::new().with_prefix();
+    let mut streams = Vec::new();
     for options in std::iter::repeat_n(plain.clone().with_prev_key(), 8).chain([plain]) {
         let mut stream = kv.watch("a", Some(options)).await.expect("watch");
         assert!(
@@ -340,7 +341,8 @@ async fn a_listing_of_eight_times_the_memory_limit_equals_etcds() {
     let everything = GetOptions::new().with_prefix();
     let options = everything.clone();
     let listing = tokio::spawn(async move { our_lister.get("k", Some(options)).await });
-    let (mut writes, mut last_revision) = (0, 0);
+    let mut writes = 0;
+    let mut last_revision = 0;
     while !listing.is_finished() {
         writes += 1;
         last_revision = put_both(writes, 100).await;
@@ -380,7 +382,8 @@ async fn a_suspended_zeo_client_goes_on_with_its_pending_replies() {
     command.args(["--interface=zeo", "--memory-limit=256Mi"]);
     let node = Standalone::start(&mut command, dir.path()).await;
     let Zeo(mut client) = Zeo::connect_to(&node.address).await.expect("connect");
-    let (oid, record) = (Oid(1), vec![7; 1 << 20]);
+    let oid = Oid(1);
+    let record = vec![7; 1 << 20];
     let committed = client.commit(&[(oid, Tid::ZERO, &record)]).await;
     committed.expect("acknowledged");
     let load = |_| client.request("loadBefore", (oid, Tid::MAX));

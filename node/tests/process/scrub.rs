@@ -59,10 +59,8 @@ async fn damaged_blobs_and_old_revisions_stay_reported_after_a_restart() {
     writer.commit(0, Some(tid), value(9)).await.expect("commit");
     catch_up(&cluster, 2).await;
     let blob = find_file(&cluster.node(0).data_dir().join("engine/blobs"), &value(1));
-    let (blob, records) = (
-        blob.expect("a blob"),
-        cluster.node(2).data_dir().join(RECORDS),
-    );
+    let blob = blob.expect("a blob");
+    let records = cluster.node(2).data_dir().join(RECORDS);
     flip_bits(&blob, 0, 1);
     let bytes = std::fs::read(&records).expect("read the records");
     let old = bytes.windows(6).position(|it| it == b"record");

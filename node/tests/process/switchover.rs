@@ -25,7 +25,8 @@ async fn keep_writing(
     name: usize,
     end: Arc<AtomicBool>,
 ) -> (Vec<String>, Vec<String>) {
-    let (mut acknowledged, mut errors) = (Vec::new(), Vec::new());
+    let mut acknowledged = Vec::new();
+    let mut errors = Vec::new();
     while !end.load(Ordering::Relaxed) {
         let key = format!("{name}/{}", acknowledged.len() + errors.len());
         match client.put(key.as_str(), "value", None).await {

@@ -222,7 +222,8 @@ async fn a_killed_import_into_a_cluster_resumes_and_reaches_the_standby() {
     let cluster = LoopbackCluster::start_with(Path::new(BINARY), spec)
         .await
         .unwrap();
-    let (primary, standby) = (cluster.node(0), cluster.node(1));
+    let primary = cluster.node(0);
+    let standby = cluster.node(1);
     let workspace = Workspace::new();
     let identity = cluster
         .certificates()
@@ -328,7 +329,8 @@ fn an_import_into_a_data_directory_stays_in_progress_until_it_is_ended() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_import_stays_in_progress_through_a_failover() {
-    let (mut cluster, workspace) = (start::<Zeo>(3).await, Workspace::new());
+    let mut cluster = start::<Zeo>(3).await;
+    let workspace = Workspace::new();
     let servers = [0, 1].map(|at| cluster.node(at).client_address());
     let run = |at: usize, line: &str| workspace.run(&format!("{line} --server {}", servers[at]));
     run(0, &format!("{WITH_BLOBS} --keep-open")).unwrap();
@@ -369,7 +371,8 @@ async fn await_output(log: &Path, text: &str, count: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_import_follows_its_file_through_failovers() {
-    let (mut cluster, workspace) = (start::<Zeo>(4).await, Workspace::new());
+    let mut cluster = start::<Zeo>(4).await;
+    let workspace = Workspace::new();
     let history = generated(6);
     for count in [2, 4, 6] {
         workspace.write(&format!("{count}.fs"), &history[..count]);

@@ -130,7 +130,8 @@ async fn assert_gateway_enforces(cluster: &LoopbackCluster) {
     let body: Value = serde_json::from_str(body.expect("a body")).expect("JSON");
     let token = Some(body["token"].as_str().expect("a token"));
     // "a/1" and "b/secret".
-    let (own, foreign) = (r#"{"key":"YS8x"}"#, r#"{"key":"Yi9zZWNyZXQ="}"#);
+    let own = r#"{"key":"YS8x"}"#;
+    let foreign = r#"{"key":"Yi9zZWNyZXQ="}"#;
     for (path, token, body, expected) in [
         ("kv/put", token, own, "200 OK"),
         ("kv/put", None, own, ANONYMOUS),

@@ -111,7 +111,8 @@ impl Fixture {
 
     /// Restores the archive, continues it from `node`, and verifies it.
     async fn check_archive(&self, node: &Node) -> Result<()> {
-        let (build, backups) = (self.build(), self.unpack("backups.tar.gz")?);
+        let build = self.build();
+        let backups = self.unpack("backups.tar.gz")?;
         assert_eq!(
             build.restored_contents(backups.path()).await?,
             self.contents()?

@@ -235,7 +235,8 @@ async fn list_users(client: &mut Client) -> Result<String> {
     for user in client.user_list().await?.users() {
         for role in client.user_get(user).await?.roles() {
             for grant in client.role_get(role).await?.permissions() {
-                let (key, access) = (grant.key().escape_ascii(), grant.get_type());
+                let key = grant.key().escape_ascii();
+                let access = grant.get_type();
                 writeln!(text, "user {user} role={role} key={key} access={access}")?;
             }
         }

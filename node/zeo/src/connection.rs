@@ -115,7 +115,8 @@ pub(crate) async fn serve(
     let Ok(_client) = Arc::clone(&shared.connection_slots).try_acquire_owned() else {
         return shared.metrics.refused_connections.inc();
     };
-    let (id, mailbox) = (shared.new_client_id(), Arc::new(Mailbox::default()));
+    let id = shared.new_client_id();
+    let mailbox = Arc::new(Mailbox::default());
     let mut connection = Connection {
         participant: term.map(|term| term.join(id, &mailbox, Some(&source))),
         mailbox: Arc::clone(&mailbox),
@@ -250,7 +251,8 @@ impl Connection {
     }
 
     fn check_allowed(&self, call: &Call) -> Outcome {
-        let (args, method) = (Arguments::of(call), &call.method[..]);
+        let args = Arguments::of(call);
+        let method = &call.method[..];
         if self.subscription.is_none() && method != b"register" {
             return Err(Failure::Protocol(format!(
                 "{} was called before register",

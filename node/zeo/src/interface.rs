@@ -94,7 +94,8 @@ impl Interface for Zeo {
             None => (parts.tls, parts.host.client_trust()),
         };
         let tls = config.map(|config| PortTls { config, trust });
-        let (port, read_only_port) = (parts.client_port, parts.read_only_port);
+        let port = parts.client_port;
+        let read_only_port = parts.read_only_port;
         if parts.standalone && tls.is_none() {
             [&port]
                 .into_iter()
@@ -127,11 +128,13 @@ impl Interface for Zeo {
             shares: self.shares,
             service_delay: parts.service_delay,
         };
-        let (writers, readers) = (acceptor(Access::ReadWrite), acceptor(Access::ReadOnly));
+        let writers = acceptor(Access::ReadWrite);
+        let readers = acceptor(Access::ReadOnly);
         // A standalone node is always primary, so its port is open once the start is logged.
         let always_open = parts.standalone.then(|| port.listen()).transpose()?;
         let read_only = read_only_port.map(|port| port.listen()).transpose()?;
-        let (shutdown, host) = (parts.shutdown, parts.host);
+        let shutdown = parts.shutdown;
+        let host = parts.host;
         Ok(async move {
             let read_write = async {
                 let Some(listener) = &always_open else {

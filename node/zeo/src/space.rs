@@ -37,7 +37,8 @@ impl Need {
     /// A commit copies the staged records, and links each blob below a directory for each byte of
     /// its oid. Some file systems count a link as an inode.
     pub(crate) fn of_commit(transaction: &Transaction, blob_bytes: u64) -> Self {
-        let (mut inodes, mut previous) = (0, None);
+        let mut inodes = 0;
+        let mut previous = None;
         for oid in transaction.blob_oids() {
             let differing = previous.replace(oid.0).map_or(u64::MAX, |it| it ^ oid.0);
             let directories = 8 - differing.leading_zeros() / 8;
@@ -172,7 +173,8 @@ impl Space {
 }
 
 fn check_inodes(inodes: Inodes, needed: u64, place: &str) -> Result<(), Exception> {
-    let (free, reserve) = (inodes.free, inodes.reserve());
+    let free = inodes.free;
+    let reserve = inodes.reserve();
     if inodes.has(needed + reserve) {
         return Ok(());
     }

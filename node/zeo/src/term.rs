@@ -55,7 +55,8 @@ impl State {
 
     /// Runs `change`, and reports the hold of the lock that it ends, if any.
     fn unlock<T>(&mut self, now: Duration, change: impl FnOnce(&mut Coordinator) -> T) -> T {
-        let (before, waiting) = (self.coordinator.holder(), self.coordinator.waiting());
+        let before = self.coordinator.holder();
+        let waiting = self.coordinator.waiting();
         let result = change(&mut self.coordinator);
         if let Some((client, since)) = before.filter(|_| self.coordinator.holder() != before) {
             let source = self.sources.get(&client).map(Arc::as_ref);

@@ -175,7 +175,8 @@ impl CutoverRequest {
     /// A request for the cluster whose resource has this `uid`.
     #[must_use]
     pub fn new(step: CutoverStep, token: &str, uid: &str) -> Self {
-        let (token, uid) = (token.to_owned(), uid.to_owned());
+        let token = token.to_owned();
+        let uid = uid.to_owned();
         Self { step, token, uid }
     }
 

@@ -19,10 +19,8 @@ are in the [status reference](status.md), terms in the [glossary](../glossary.md
 pub(crate) fn render(definitions: &[Value]) -> String {
     let mut lines = vec![INTRODUCTION.to_owned()];
     for definition in definitions {
-        let (names, version) = (
-            &definition["spec"]["names"],
-            &definition["spec"]["versions"][0],
-        );
+        let names = &definition["spec"]["names"];
+        let version = &definition["spec"]["versions"][0];
         let schema = &version["schema"]["openAPIV3Schema"];
         let kind = text(&names["kind"]);
         lines.push(format!(

@@ -556,7 +556,8 @@ fn two_standbys_need_three_nodes_that_may_take_over() {
         }
         cluster(&spec)
     };
-    let (candidate, never) = (Some("Candidate"), Some("Never"));
+    let candidate = Some("Candidate");
+    let never = Some("Never");
     for refused in [
         spec(1, None),
         spec(2, None),

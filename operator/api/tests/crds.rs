@@ -77,10 +77,8 @@ fn schemas_avoid_keywords_the_api_server_warns_about() {
 fn manifests_fit_a_client_side_apply() {
     for definition in standby_api::crds::definitions() {
         // kubectl stores compact JSON in its annotation.
-        let (name, bytes) = (
-            &definition["metadata"]["name"],
-            definition.to_string().len(),
-        );
+        let name = &definition["metadata"]["name"];
+        let bytes = definition.to_string().len();
         assert!(bytes < APPLY_BYTES_MAX / 2, "{name} has {bytes} bytes");
     }
 }

@@ -324,7 +324,8 @@ fn a_recorded_view_is_immutable() {
 #[test]
 fn generated_changes_include_valid_and_invalid_ones() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
-    let (mut valid, mut approved) = (0, 0);
+    let mut valid = 0;
+    let mut approved = 0;
     for _ in 0..1_000 {
         let (old, new) = any_change()
             .new_tree(&mut runner)

@@ -81,7 +81,8 @@ fn nodes_of_a_release_that_cannot_forward_are_never_listed() {
 
 #[test]
 fn losing_the_primary_changes_nothing() {
-    let (mut observation, mut tracker) = (forwarding(), Tracker::default());
+    let mut observation = forwarding();
+    let mut tracker = Tracker::default();
     behind_ha(&mut observation, &mut tracker, 0);
     for serial in 2..=3 {
         observation.set_link(serial, LinkState::Silent);
@@ -108,7 +109,8 @@ fn a_follower_that_the_primary_lost_or_left_behind_leaves_after_a_second() {
         |it| it.report_of(1).peers[1].lag_bytes = 1 << 30,
     ];
     for change in changes {
-        let (mut observation, mut tracker) = (forwarding(), Tracker::default());
+        let mut observation = forwarding();
+        let mut tracker = Tracker::default();
         change(&mut observation);
         assert_eq!(behind_ha(&mut observation, &mut tracker, 0), "db-2,db-3");
         let planned = plan(&observation, &mut tracker, Micros(0));
@@ -126,7 +128,8 @@ fn a_follower_that_the_primary_lost_or_left_behind_leaves_after_a_second() {
 
 #[test]
 fn detached_followers_are_the_last_resort() {
-    let (mut observation, mut tracker) = (forwarding(), Tracker::default());
+    let mut observation = forwarding();
+    let mut tracker = Tracker::default();
     observation.report_of(1).commit = Index(1_000_000);
     behind_ha(&mut observation, &mut tracker, 0);
     assert_eq!(behind_ha(&mut observation, &mut tracker, 1_000), "db-1");
@@ -173,7 +176,8 @@ fn condition(observation: &Observation, tracker: &Tracker, kind: &str) -> Option
 
 #[test]
 fn relay_ready_follows_the_daemon_set() {
-    let (mut observation, tracker) = (forwarding(), Tracker::default());
+    let mut observation = forwarding();
+    let tracker = Tracker::default();
     assert_eq!(condition(&observation, &tracker, "RelayReady"), None);
     for (hosts, expected) in [
         (None, "False Starting"),

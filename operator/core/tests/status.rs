@@ -194,7 +194,8 @@ fn holes_are_reported_but_leave_the_cluster_ready_and_safe() {
     observation.report_of(2).has_holes = true;
     let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
     assert_eq!(conditions(&status)[0], "Ready=True ClusterIsReady");
-    let (primary, standby) = (&status.nodes[0], &status.nodes[1]);
+    let primary = &status.nodes[0];
+    let standby = &status.nodes[1];
     assert!(!primary.has_holes && standby.has_holes && standby.promotable);
     assert!(standby.reason.ends_with("its history has holes"));
     assert!(standby.promotable_reason.ends_with("its history has holes"));

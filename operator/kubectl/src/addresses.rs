@@ -17,7 +17,8 @@ pub struct Addresses {
 
 impl Addresses {
     pub(crate) fn of(cluster: &StandbyCluster) -> Self {
-        let (name, spec) = (cluster.name_any(), &cluster.spec);
+        let name = cluster.name_any();
+        let spec = &cluster.spec;
         let profile = spec.interface.profile();
         let writes = profile.read_write_port;
         let reads = profile.read_only_port.unwrap_or(writes);

@@ -47,7 +47,8 @@ impl Render for CutoverDocument {
             }
             _ => "etcd accepts writes, and the cluster follows it.",
         };
-        let (name, message) = (self.header.full_name(), one_line(&self.message));
+        let name = self.header.full_name();
+        let message = one_line(&self.message);
         format!("{name}: {message}\n{next}\n")
     }
 }

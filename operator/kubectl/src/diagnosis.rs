@@ -111,7 +111,9 @@ pub(crate) async fn top(api: &ApiClient, args: &cli::Top) -> Result<TopDocument>
     let note = format!("counting for {:?} on {}", args.duration, names.join(", "));
     ProgressLine::new(!args.common.quiet).show(&note);
     let results = join_all(names.iter().map(|name| nodes.top(name))).await;
-    let (mut counted, mut reports, mut failures) = (Vec::new(), Vec::new(), Vec::new());
+    let mut counted = Vec::new();
+    let mut reports = Vec::new();
+    let mut failures = Vec::new();
     for (name, result) in names.into_iter().zip(results) {
         match result {
             Ok(report) => {

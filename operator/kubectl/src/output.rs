@@ -50,7 +50,8 @@ impl<W: Write> Output<W> {
             return None;
         }
         let size = rustix::termios::tcgetwinsize(std::io::stdout()).ok()?;
-        let (columns, rows) = (usize::from(size.ws_col), usize::from(size.ws_row));
+        let columns = usize::from(size.ws_col);
+        let rows = usize::from(size.ws_row);
         (columns > 0 && rows > 0).then_some((columns, rows))
     }
 

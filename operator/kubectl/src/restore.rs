@@ -166,7 +166,8 @@ async fn wait(
     timeout: Duration,
     mut progress: ProgressLine,
 ) -> Result<OutcomeDocument> {
-    let (start, namespace) = (Instant::now(), &client.namespace);
+    let start = Instant::now();
+    let namespace = &client.namespace;
     loop {
         let Some(cluster) = client.get(namespace, name).await? else {
             return Err(Error::Deleted(format!("{namespace}/{name}")));

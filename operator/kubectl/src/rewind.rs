@@ -209,10 +209,8 @@ impl<'a> Run<'a> {
     }
 
     async fn etcd_client(&self, cluster: &'a StandbyCluster) -> Result<Etcd<Route<'a>>> {
-        let (user, password) = (
-            self.args.user.as_deref(),
-            self.args.password_file.as_deref(),
-        );
+        let user = self.args.user.as_deref();
+        let password = self.args.password_file.as_deref();
         let login = login(self.api, cluster, user, password).await?;
         let route = Route::open(self.api, cluster).await?;
         Ok(Etcd::new(route, login, self.display()))
@@ -223,7 +221,8 @@ impl<'a> Run<'a> {
         etcd.identity = self.cluster.uid();
         etcd.skips_conflicts = self.args.skip_conflicts;
         let plan = self.plan(&mut etcd).await?;
-        let (due, given) = (plan.file().map(Path::to_owned), saved(self.args));
+        let due = plan.file().map(Path::to_owned);
+        let given = saved(self.args);
         let file = due.clone().or(given.map(|(path, _)| path.to_owned()));
         if !self.args.apply {
             return Ok((plan.preview(), file));
@@ -242,7 +241,8 @@ impl<'a> Run<'a> {
     }
 
     async fn plan(&self, etcd: &mut Etcd<Route<'a>>) -> Result<Plan> {
-        let (args, message) = (self.args, "interrupted before anything was written");
+        let args = self.args;
+        let message = "interrupted before anything was written";
         let planned = if let Some((file, direction)) = saved(args) {
             until_interrupted(etcd.reopen(file, direction), message).await
         } else {

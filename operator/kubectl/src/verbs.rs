@@ -179,7 +179,8 @@ async fn parse_request(
         Verb::Wake(args) => (args.cluster, Request::Hibernate(false), args.flags),
         Verb::Scrub(args) => (args.cluster, Request::Scrub(Timestamp::now()), args.flags),
         Verb::Backup(args) => {
-            let (verify, at) = (args.verify, Timestamp::now());
+            let verify = args.verify;
+            let at = Timestamp::now();
             (args.cluster, Request::Backup { verify, at }, args.flags)
         }
         Verb::Demote(args) => (Some(args.cluster), Request::Demote(args.to), args.flags),

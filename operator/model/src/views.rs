@@ -173,7 +173,8 @@ fn apply_change(view: &View, change: Change) -> View {
 
 /// Whether both the core and the API server allow `next` to follow `view`.
 fn allowed(view: &View, next: &View, change: Change) -> bool {
-    let (old, mut new) = (StandbyViewSpec::from(view), StandbyViewSpec::from(next));
+    let old = StandbyViewSpec::from(view);
+    let mut new = StandbyViewSpec::from(next);
     if let Change::Recover(_) = change {
         new = new.with_consent(Consent {
             kind: ConsentKind::Recovery,

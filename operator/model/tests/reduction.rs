@@ -84,7 +84,8 @@ fn compare(bounds: Bounds) {
     let model = Model::new(bounds).reduced();
     visit_all_states(&Model::new(bounds), |state| {
         let kept = model.reduce(state);
-        let (own, representative) = (successors(&model, state), successors(&model, &kept));
+        let own = successors(&model, state);
+        let representative = successors(&model, &kept);
         assert_eq!(own.violated, representative.violated, "{state:?}\n{kept:?}");
         assert!(
             own.states.is_subset(&representative.states),

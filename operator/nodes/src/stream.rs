@@ -91,9 +91,11 @@ impl NodeStream {
     }
 
     fn spawn(target: Target, config: StreamConfig, link: NodeLink) -> Self {
-        let (namespace, cluster) = (&config.namespace, &config.cluster);
+        let namespace = &config.namespace;
+        let cluster = &config.cluster;
         let span = info_span!("stream", %namespace, %cluster, pod = %target.pod);
-        let (runtime, heartbeat) = (config.runtime.clone(), config.heartbeat);
+        let runtime = config.runtime.clone();
+        let heartbeat = config.heartbeat;
         let link = Arc::new(Mutex::new(link));
         let (commands, receiver) = watch::channel(Commands::default());
         let mut task = Task {

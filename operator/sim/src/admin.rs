@@ -165,7 +165,8 @@ impl<W: Workload> World<W> {
 
     /// Resizes a group, removes it, or adds it again.
     pub(crate) fn scale_group(&mut self, group: usize) {
-        let (profile, to) = (self.profile.groups[group].clone(), self.rng.index(4));
+        let profile = self.profile.groups[group].clone();
+        let to = self.rng.index(4);
         self.report.fault(FaultKind::GroupScaled);
         self.note(|| format!("admin: group {} to {to}", profile.name));
         self.change_spec(|spec| {

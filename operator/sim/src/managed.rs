@@ -97,10 +97,12 @@ impl Managed {
     /// Sends one write at a time to the primary, and returns how many were acknowledged.
     pub fn write_for(&mut self, millis: u64) -> u64 {
         let world = &mut self.world;
-        let (end, at_start) = (world.now + millis * MS, world.report.acknowledged);
+        let end = world.now + millis * MS;
+        let at_start = world.report.acknowledged;
         let responses = |world: &World<Etcd>| (world.report.acknowledged, world.report.refused);
         while world.now < end {
-            let (before, timeout) = (responses(world), world.now + WRITE_TIMEOUT);
+            let before = responses(world);
+            let timeout = world.now + WRITE_TIMEOUT;
             if let Some(primary) = world.primary() {
                 world.write_and_read(primary);
             }
@@ -182,7 +184,8 @@ impl Managed {
 
     /// Stops a node's process for a while.
     pub fn pause(&mut self, node: usize, millis: u64) {
-        let (proc, until) = (self.process(node).0, self.world.now + millis * MS);
+        let proc = self.process(node).0;
+        let until = self.world.now + millis * MS;
         self.world.proc_mut(proc).expect("it runs").paused_until = until;
     }
 
@@ -243,7 +246,8 @@ impl Managed {
     /// Deletes a node's pod gracefully.
     pub fn evict(&mut self, node: usize) {
         let (_, process) = self.process(node);
-        let (name, uid) = (process.node.name.clone(), process.pod_uid.clone());
+        let name = process.node.name.clone();
+        let uid = process.pod_uid.clone();
         self.world.admin_deletes_pod(&name, &uid);
     }
 

@@ -231,7 +231,8 @@ impl<W: Workload> World<W> {
         let Some(conn) = self.net.conns.get(&id) else {
             return;
         };
-        let (from, to) = (conn.sites[side], conn.sites[1 - side]);
+        let from = conn.sites[side];
+        let to = conn.sites[1 - side];
         let lost = self.net.is_blocked(from, to) || self.net.loses(from, to, &mut self.rng);
         if lost {
             self.schedule_retransmit(id, side);
@@ -325,7 +326,8 @@ impl<W: Workload> World<W> {
         let Some(conn) = self.net.conns.get(&id) else {
             return;
         };
-        let (to, sites) = (conn.ends[1 - side], conn.sites);
+        let to = conn.ends[1 - side];
+        let sites = conn.sites;
         let receiver_closed = conn.closed[1 - side];
         if self.site_of(to).is_none() || receiver_closed {
             // A reachable host responds with a connection reset.
@@ -357,8 +359,10 @@ impl<W: Workload> World<W> {
         if conn.refused {
             return;
         }
-        let (from, to) = (conn.sites[1 - side], conn.sites[side]);
-        let (end, behind) = (conn.ends[side], conn.arrives[1 - side]);
+        let from = conn.sites[1 - side];
+        let to = conn.sites[side];
+        let end = conn.ends[side];
+        let behind = conn.arrives[1 - side];
         let at = self.now + self.net.latency(from, to, &mut self.rng);
         if let Some(conn) = self.net.conns.get_mut(&id) {
             conn.refused = true;

@@ -100,7 +100,8 @@ impl Script {
     /// Stops sending requests, and fails the run unless every forwarded one succeeds.
     pub fn expect_all_answered(&mut self) {
         self.world.run_until(self.world.now + ANSWERED_MS * MS);
-        let (report, pending) = (&self.world.report, self.world.forwarded_requests_pending());
+        let report = &self.world.report;
+        let pending = self.world.forwarded_requests_pending();
         let failed = report.refused + report.timed_out;
         let message = format!("{failed} requests failed, and {pending} are pending");
         let holds = failed == 0 && pending == 0 && report.forwarded > 0;
@@ -148,7 +149,8 @@ impl Script {
 
     /// Makes `node` a pending standby of the primary. Returns whether it caught up in time.
     pub fn await_standby(&mut self, node: usize) -> bool {
-        let (view, id) = (self.view(), self.id(node));
+        let view = self.view();
+        let id = self.id(node);
         let Some(primary) = self.world.primary() else {
             return false;
         };
@@ -222,7 +224,8 @@ impl Script {
         self.kill(node);
         let pods = &self.world.hosts.all[node].pods;
         let (uid, pod) = pods.first_key_value().expect("every host has a pod");
-        let (uid, serial) = (uid.clone(), pod.serial);
+        let uid = uid.clone();
+        let serial = pod.serial;
         self.world.start_container(node, &uid, serial);
     }
 

@@ -121,7 +121,8 @@ impl SharedHost {
     /// Sends writes to every node until a new primary acknowledges one. Returns `None` if that takes
     /// longer than `limit_ms`.
     pub fn await_failover(&mut self, limit_ms: u64) -> Option<FailoverTimes> {
-        let (start, mut published_ms) = (self.world.now, None);
+        let start = self.world.now;
+        let mut published_ms = None;
         let elapsed_ms = |world: &World<Etcd>| (world.now - start) / MS;
         while elapsed_ms(&self.world) < limit_ms {
             let world = &mut self.world;

@@ -276,7 +276,8 @@ fn arbitrary_valid_view_changes_are_safe() {
     assert_passes(NODES, |script| {
         script.bootstrap(&ALL);
         for _ in 0..60 {
-            let (view, node) = (script.view(), script.random(NODES));
+            let view = script.view();
+            let node = script.random(NODES);
             let id = script.id(node);
             let some: Vec<usize> = ALL.into_iter().filter(|_| script.random(4) > 0).collect();
             match script.random(10) {

@@ -127,7 +127,8 @@ impl Actors {
             return;
         }
         let actor = Box::new(Actor::new(self.context.clone(), key.clone()));
-        let (context, stop) = (self.context.clone(), self.stop.clone());
+        let context = self.context.clone();
+        let stop = self.stop.clone();
         self.running.spawn(async move {
             supervise(&context, &key, Box::pin(actor.run(stop.clone())), &stop).await;
             key

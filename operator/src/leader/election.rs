@@ -176,7 +176,8 @@ impl Candidate {
         election: &mut Election,
         lease: &mut Option<Lease>,
     ) -> Result<(), ApiError> {
-        let (policy, sent) = (self.policy(election, Call::Read), self.clock.now());
+        let policy = self.policy(election, Call::Read);
+        let sent = self.clock.now();
         let found = call_hedged(policy, "read the lease", || self.leases.get_opt(&self.name)).await;
         let found = found.inspect_err(|error| self.failed(election, Call::Read, error))?;
         election.record_read(&self.times, sent, self.clock.now());
@@ -202,7 +203,8 @@ impl Candidate {
     ) -> Result<(), ApiError> {
         let wanted = self.lease(election, lease.as_ref(), &self.identity);
         let params = PostParams::default();
-        let (policy, sent) = (self.policy(election, Call::Write), self.clock.now());
+        let policy = self.policy(election, Call::Write);
+        let sent = self.clock.now();
         let written = if lease.is_some() {
             let call = || self.leases.replace(&self.name, &params, &wanted);
             call_hedged(policy, "write the lease", call).await
@@ -230,10 +232,8 @@ impl Candidate {
     /// Releases the lease so that the next leader need not wait for it to expire. Best effort.
     async fn release(&self, election: &Election, lease: Option<Lease>) {
         let Some(lease) = lease else { return };
-        let (empty, params) = (
-            self.lease(election, Some(&lease), ""),
-            PostParams::default(),
-        );
+        let empty = self.lease(election, Some(&lease), "");
+        let params = PostParams::default();
         let call = self.leases.replace(&self.name, &params, &empty);
         match call_api(
             self.policy(election, Call::Write),

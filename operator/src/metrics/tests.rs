@@ -104,7 +104,8 @@ fn manual_lists_exactly_the_registered_metrics_and_the_chart_uses_no_others() {
         .groups
         .record(&crate::test_support::key(), &[lagging_group()]);
     metrics.groups.refresh();
-    let (key, per_cluster) = (crate::test_support::key(), &metrics.per_cluster);
+    let key = crate::test_support::key();
+    let per_cluster = &metrics.per_cluster;
     per_cluster.track(&key);
     metrics.record_status(&key, &clusters::tests::status("", &[(2, Fault::PodGone)]));
     metrics.backups.record(&key, Some(&lagging_backup()));

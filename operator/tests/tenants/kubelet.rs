@@ -60,7 +60,8 @@ impl Kubelet {
 
     async fn start(&mut self, mut stored: Value) {
         let pod: Pod = serde_json::from_value(stored.clone()).unwrap();
-        let (namespace, name) = (pod.metadata.namespace.unwrap(), pod.metadata.name.unwrap());
+        let namespace = pod.metadata.namespace.unwrap();
+        let name = pod.metadata.name.unwrap();
         let mut pvc = self.api.get("persistentvolumeclaims", &namespace, &name);
         let secret = self.api.get("secrets", &namespace, &format!("{name}-tls"));
         let (Some(volume), Ok(secret)) = (

@@ -49,7 +49,8 @@ async fn a_healthy_cluster_fails_over_beside_odd_objects_and_wrong_reports() {
 }
 
 async fn run(seed: u64) {
-    let (api, mut random) = (ApiServer::start().await, StdRng::seed_from_u64(seed));
+    let api = ApiServer::start().await;
+    let mut random = StdRng::seed_from_u64(seed);
     let reports = Arc::new(WrongReports::new(seed));
     let mut kubelet = Kubelet::new(api.clone(), seed);
     api.store("standbyclusters", cluster(HEALTHY, "db"));
@@ -138,7 +139,8 @@ struct Operator {
 
 impl Operator {
     fn start(api: &ApiServer, directory: &Path) -> Self {
-        let (kubeconfig, log) = (directory.join("kubeconfig"), directory.join("log"));
+        let kubeconfig = directory.join("kubeconfig");
+        let log = directory.join("log");
         let config = json!({
             "current-context": "test",
             "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
@@ -171,7 +173,8 @@ impl Operator {
     async fn wait_for(&mut self, what: &str, kubelet: &mut Kubelet, is_done: impl Fn() -> bool) {
         let started = Instant::now();
         loop {
-            let (is_done, log) = (is_done(), std::fs::read_to_string(&self.log).unwrap());
+            let is_done = is_done();
+            let log = std::fs::read_to_string(&self.log).unwrap();
             let panic = log.lines().find(|line| line.contains("panicked"));
             assert_eq!(panic, None, "while waiting for {what}");
             if is_done {

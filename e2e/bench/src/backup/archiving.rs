@@ -55,7 +55,8 @@ impl Bench<'_> {
             self.options.puts
         );
         let run = async |cluster: &LoopbackCluster| {
-            let (meter, started) = (ProcessMeter::begin(archiver.pid()?)?, Instant::now());
+            let meter = ProcessMeter::begin(archiver.pid()?)?;
+            let started = Instant::now();
             let report = etcd::once(&self.programs, &cluster.client_url(0), &load).await?;
             let usage = meter.end(started.elapsed().as_secs_f64())?;
             // The last upload must not fall into the other cluster's run.
@@ -90,7 +91,8 @@ impl Bench<'_> {
         let mut client = cluster.client(0).await;
         let interval = Duration::from_millis(self.options.interval_ms.into());
         let end = Instant::now() + interval * RPO_INTERVALS;
-        let (mut waiting, mut longest) = (VecDeque::new(), Duration::ZERO);
+        let mut waiting = VecDeque::new();
+        let mut longest = Duration::ZERO;
         while Instant::now() < end || !waiting.is_empty() {
             let started = Instant::now();
             anyhow::ensure!(
@@ -120,7 +122,8 @@ pub(super) async fn grow(
     let keys = u64::from(range.start) * per_mb..u64::from(range.end) * per_mb;
     let client = cluster.client(0).await;
     let writers = (0..WRITERS).map(|writer| {
-        let (mut client, keys) = (client.kv_client(), keys.clone());
+        let mut client = client.kv_client();
+        let keys = keys.clone();
         async move {
             for key in keys.skip(writer as usize).step_by(WRITERS as usize) {
                 let mut value = vec![0; VALUE_BYTES];

@@ -50,7 +50,8 @@ impl Bench<'_> {
         cluster: &LoopbackCluster,
         prefix: &str,
     ) -> anyhow::Result<Vec<RestoreRound>> {
-        let (source, snapshot) = (cluster.client_url(0), self.directory.join("snapshot.db"));
+        let source = cluster.client_url(0);
+        let snapshot = self.directory.join("snapshot.db");
         let keys = Box::pin(count_keys(&source))
             .await
             .context("cannot count the keys")?;
@@ -83,7 +84,8 @@ impl Bench<'_> {
     }
 
     async fn restore_standby(&self, store: &[String], keys: i64) -> anyhow::Result<f64> {
-        let (mut restore, mut serve) = (Command::new(&self.node), Command::new(&self.node));
+        let mut restore = Command::new(&self.node);
+        let mut serve = Command::new(&self.node);
         let address = local_address()?;
         restore.arg("restore").args(store).arg(self.keys_flag()?);
         serve.args(["--standalone", "--client-listen", &address]);
@@ -92,10 +94,8 @@ impl Bench<'_> {
     }
 
     async fn restore_etcd(&self, snapshot: &Path, keys: i64) -> anyhow::Result<f64> {
-        let (url, peer) = (
-            format!("http://{}", local_address()?),
-            format!("http://{}", local_address()?),
-        );
+        let url = format!("http://{}", local_address()?);
+        let peer = format!("http://{}", local_address()?);
         let member = [
             format!("--initial-cluster=default={peer}"),
             format!("--initial-advertise-peer-urls={peer}"),

@@ -50,10 +50,8 @@ impl Clients {
                 .create(&PostParams::default(), &serde_json::from_value(node)?)
                 .await?;
         }
-        let (count, deployments) = (
-            pods.div_ceil(PODS_PER_DEPLOYMENT),
-            api.objects::<Deployment>(NAMESPACE),
-        );
+        let count = pods.div_ceil(PODS_PER_DEPLOYMENT);
+        let deployments = api.objects::<Deployment>(NAMESPACE);
         for number in 0..count {
             deployments
                 .create(&PostParams::default(), &deployment(number)?)
@@ -93,7 +91,8 @@ impl Clients {
 
     /// Deletes the pods of one Deployment after another.
     async fn replace_pods(&self, per_second: u32) {
-        let (pods, params) = (self.api.objects::<Pod>(NAMESPACE), DeleteParams::default());
+        let pods = self.api.objects::<Pod>(NAMESPACE);
+        let params = DeleteParams::default();
         let mut ticks = interval(Duration::from_secs(1) / per_second);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         for number in (0..self.deployments).cycle() {

@@ -65,7 +65,8 @@ impl ControlPlane {
         progress: &Progress,
     ) -> Result<Self> {
         let (kwok, stages) = programs::build_kwok(progress)?;
-        let (directory, pki) = (application.directory(), cluster.layout.pki());
+        let directory = application.directory();
+        let pki = cluster.layout.pki();
         let storage = format!(
             "--etcd-servers={servers}\n--etcd-cafile={tls}/ca.crt\n\
              --etcd-certfile={tls}/tls.crt\n--etcd-keyfile={tls}/tls.key",

@@ -75,7 +75,8 @@ impl Results {
             .cases
             .binary_search_by_key(&(fault, store), |case| (case.fault, case.store));
         let index = found.unwrap_or_else(|index| {
-            let (total, runs) = (Outcome::default(), Vec::new());
+            let total = Outcome::default();
+            let runs = Vec::new();
             self.cases.insert(
                 index,
                 Case {

@@ -156,7 +156,8 @@ impl Store for StandbyStore<'_> {
 
     /// The nodes, and the relays of all hosts.
     async fn processes(&self) -> Result<Vec<u32>> {
-        let (cluster, mut processes) = (self.db.cluster, Vec::new());
+        let cluster = self.db.cluster;
+        let mut processes = Vec::new();
         let pods = cluster.api.objects::<Pod>(&self.db.namespace);
         for pod in pods.list(&ListParams::default()).await? {
             for container in pod.spec.iter().flat_map(|spec| &spec.containers) {
@@ -181,7 +182,8 @@ impl Store for StandbyStore<'_> {
     }
 
     async fn inject(&mut self, fault: Fault) -> Result<()> {
-        let (cluster, victim) = (self.db.cluster, self.victim_of(fault).await?);
+        let cluster = self.db.cluster;
+        let victim = self.victim_of(fault).await?;
         match fault {
             Fault::RollingUpdate => self.db.replace_every_pod().await?,
             Fault::PrimaryKilled => {

@@ -49,7 +49,8 @@ pub(super) async fn start(cluster: &Cluster, namespace: &str) -> Result<Subject>
         .apply_text(&json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string())
         .await?;
     let find = async || {
-        let (mut leader, mut followers) = (None, Vec::new());
+        let mut leader = None;
+        let mut followers = Vec::new();
         for name in &names {
             let pod = cluster.api.objects(namespace).get(name).await?;
             let target = Target {

@@ -11,7 +11,8 @@ const COLORS: [&str; 2] = ["#1f6feb", "#d1570b"];
 /// Each panel has a title, and the cases of Standby and etcd.
 pub fn draw(panels: &[(&str, &[Recovery])], seconds: u32) -> String {
     let x = |second: u32| second * WIDTH / (BASELINE_SECONDS + seconds);
-    let (mut parts, mut height) = (Vec::new(), 0);
+    let mut parts = Vec::new();
+    let mut height = 0;
     for (number, (title, cases)) in (0..).zip(panels) {
         let rates = cases.iter().flat_map(|it| &it.puts_per_second);
         let top = rates.copied().fold(1, u32::max).next_multiple_of(100);

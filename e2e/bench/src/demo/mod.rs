@@ -52,7 +52,8 @@ pub async fn run(options: &Options) -> Result<()> {
     };
     operator::install(&cluster, 2, Profile::Fast, &progress).await?;
 
-    let (name, manifest) = (name(options.interface), manifest(options));
+    let name = name(options.interface);
+    let manifest = manifest(options);
     progress.println(&format!("$ kubectl apply -f - <<YAML\n{manifest}YAML"));
     let step = progress.step(&format!(
         "kubectl wait --for=condition=Ready standbycluster/{name}"
@@ -156,7 +157,8 @@ async fn inject_and_recover(
 ) -> Result<Measurement> {
     let primary = db.primary().await?;
     let host = faults::host_of(db.cluster, &primary)?;
-    let (name, node) = (primary.name_any(), host.node());
+    let name = primary.name_any();
+    let node = host.node();
     progress.println(&match fault {
         Fault::PrimaryHostGone if runs_operator_leader(db.cluster, host).await => {
             format!("powering off {node}, which runs {name} and the operator leader")

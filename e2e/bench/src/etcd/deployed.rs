@@ -228,10 +228,8 @@ impl Bench<'_> {
             "--insecure-skip-tls-verify --precise --conns={connections} --clients={clients} put \
              --total={total} --rate={rate} --key-size=8 --val-size=256 --key-space-size=100000"
         );
-        let (servers, before) = (
-            GroupMeter::begin(&system.pids, false)?,
-            children_cpu_time()?,
-        );
+        let servers = GroupMeter::begin(&system.pids, false)?;
+        let before = children_cpu_time()?;
         let report = super::generate(command, &load).await?;
         check_rate(report.per_second, rate)?;
         Ok(Round::new(
@@ -252,10 +250,8 @@ impl Bench<'_> {
         ];
         let mut mix =
             Generator::kubernetes(self.programs, &system.urls.join(","), OBJECTS, &flags).await?;
-        let (servers, generator) = (
-            GroupMeter::begin(&system.pids, false)?,
-            GroupMeter::begin(&[mix.pid], false)?,
-        );
+        let servers = GroupMeter::begin(&system.pids, false)?;
+        let generator = GroupMeter::begin(&[mix.pid], false)?;
         let window = mix.during(duration, async { Ok(()) }).await?;
         let generator = generator.end()?;
         check_rate(window.report.per_second, rate)?;

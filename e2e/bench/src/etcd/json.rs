@@ -47,7 +47,8 @@ fn leader(addresses: &str) -> io::Result<&str> {
 fn put_all(address: &str) -> io::Result<Report> {
     let clients = (0..CLIENTS).map(|_| Client::connect(address));
     let clients = clients.collect::<io::Result<Vec<_>>>()?;
-    let (sent, started) = (&AtomicU32::new(0), Instant::now());
+    let sent = &AtomicU32::new(0);
+    let started = Instant::now();
     let times_ms = std::thread::scope(|scope| {
         let threads: Vec<_> = (clients.into_iter())
             .map(|client| scope.spawn(move || client.put_until_done(sent)))
@@ -57,7 +58,8 @@ fn put_all(address: &str) -> io::Result<Report> {
             joined.map(|it| it.unwrap_or_else(|_| Err(io::Error::other("a client panicked"))));
         joined.collect::<io::Result<Vec<_>>>()
     });
-    let (seconds, times_ms) = (started.elapsed().as_secs_f64(), times_ms?.concat());
+    let seconds = started.elapsed().as_secs_f64();
+    let times_ms = times_ms?.concat();
     Ok(Report {
         per_second: f64::from(PUTS) / seconds,
         p50_ms: percentile(&times_ms, 50).unwrap_or_default(),
@@ -98,7 +100,8 @@ impl Client {
             "POST {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}"
         );
         self.0.get_mut().write_all(request.as_bytes())?;
-        let (mut head, mut length) = (String::new(), None);
+        let mut head = String::new();
+        let mut length = None;
         loop {
             let start = head.len();
             if self.0.read_line(&mut head)? <= "\r\n".len() {

@@ -112,7 +112,8 @@ async fn fail_etcd(
 ) -> Result<()> {
     let fault = cases[0].fault;
     let host = prepare(db, fault).await?;
-    let (mut names, mut clients) = (Vec::new(), Vec::new());
+    let mut names = Vec::new();
+    let mut clients = Vec::new();
     for case in cases {
         if let Client::Default(address) = case.client {
             names.push(case.name);

@@ -71,7 +71,8 @@ impl Round {
     }
 
     fn ratio(&self, cores: f64) -> f64 {
-        let (wanted, taken) = (self.without_group.home_cores, self.with_group.group_cores);
+        let wanted = self.without_group.home_cores;
+        let taken = self.with_group.group_cores;
         self.measured_ratio() / cpu_allowance(cores, wanted, taken)
     }
 }
@@ -143,7 +144,8 @@ async fn measure(
         "--total={} --rate={STEADY_RATE}",
         options.puts / STEADY_DIVISOR
     );
-    let (mut rounds, mut steady_lags) = (Vec::new(), Vec::new());
+    let mut rounds = Vec::new();
+    let mut steady_lags = Vec::new();
     for round in 0..options.rounds {
         let run = |nodes| Box::pin(once(programs, nodes, &full_speed));
         // Alternate the order: the second run finds warmer caches, or a fuller disk.
@@ -194,8 +196,10 @@ async fn once(programs: &Programs, nodes: &Nodes, limits: &str) -> Result<Run> {
         "--conns=100 --clients=100 put {limits} --key-size=8 --val-size=256 --key-space-size=100000"
     );
     let generate = async {
-        let (home, group) = (meters(&nodes.home_pids)?, meters(&nodes.group_pids)?);
-        let (began, before) = (Instant::now(), children_cpu_time()?);
+        let home = meters(&nodes.home_pids)?;
+        let group = meters(&nodes.group_pids)?;
+        let began = Instant::now();
+        let before = children_cpu_time()?;
         let report = etcd::once(programs, &nodes.primary.endpoints[0], &load).await?;
         let seconds = began.elapsed().as_secs_f64();
         let generator = children_cpu_time()?.saturating_sub(before).as_secs_f64() / seconds;

@@ -174,7 +174,8 @@ impl Bench<'_> {
                 .map(|at| trio.databases(at))
                 .collect::<Result<Vec<_>>>()
         };
-        let (before, mut returns) = (databases(trio)?, Vec::new());
+        let before = databases(trio)?;
+        let mut returns = Vec::new();
         let mut restart = async |trio: &mut Trio| {
             trio.cluster.terminate(trio.replica)?;
             trio.cluster.wait_for_exit(trio.replica)?;

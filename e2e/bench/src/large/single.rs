@@ -93,7 +93,8 @@ impl Bench<'_> {
         server.launch()?;
         self.limit("standalone", Some(server.pid()))?;
         server.await_read().await?;
-        let (took, read) = (began.elapsed(), server.inspect(Process::io)?.read_bytes);
+        let took = began.elapsed();
+        let read = server.inspect(Process::io)?.read_bytes;
         expect_objects(&mut server.client().await?, objects).await?;
         let figures = json!({
             "seconds": rounded(took.as_secs_f64()),

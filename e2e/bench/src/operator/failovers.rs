@@ -80,7 +80,8 @@ impl Failovers {
             Api::<EndpointSlice>::all(client.clone()),
             watcher::Config::default(),
         );
-        let (mut views, mut slices) = (std::pin::pin!(views), std::pin::pin!(slices));
+        let mut views = std::pin::pin!(views);
+        let mut slices = std::pin::pin!(slices);
         wait_for_sync(&mut views).await?;
         wait_for_sync(&mut slices).await?;
         let mut faults = std::pin::pin!(faults);

@@ -65,7 +65,8 @@ pub async fn measure(setup: &Setup<'_>, load: Load) -> Result<Figures> {
         Load::Index => ("index", duration.as_secs_f64().to_string()),
         Load::Rebuild => ("rebuild", setup.scaled(REBUILT_SETS).to_string()),
     };
-    let (mut failures, mut waits) = ([0; 2], [Vec::new(), Vec::new()]);
+    let mut failures = [0; 2];
+    let mut waits = [Vec::new(), Vec::new()];
     let rate = compare(setup.options.rounds, async |side| {
         let mut python = servers::python("catalog.py")?;
         python.args([name, &links[side].address, &size]);

@@ -65,7 +65,8 @@ impl Database {
     /// Runs a subcommand of the load generator on `oids`, and returns its operations per second.
     pub async fn generate(&self, generator: &Path, oids: &Range<u64>, load: &str) -> Result<f64> {
         let mut command = Command::new(generator);
-        let (first, count) = (oids.start.to_string(), (oids.end - oids.start).to_string());
+        let first = oids.start.to_string();
+        let count = (oids.end - oids.start).to_string();
         command
             .args([&self.address, &first, &count])
             .args(load.split(' '));

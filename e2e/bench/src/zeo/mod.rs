@@ -183,7 +183,8 @@ pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<(
         ..Results::default()
     };
     for &(name, part) in parts {
-        let (step, directory) = (progress.step(name), &setup.directory);
+        let step = progress.step(name);
+        let directory = &setup.directory;
         std::fs::create_dir_all(directory).map_err(Error::file("create", directory))?;
         let outcome = tokio::select! {
             outcome = Box::pin(measure(part, &setup)) => Some(outcome),

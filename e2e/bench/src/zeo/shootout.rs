@@ -32,7 +32,8 @@ struct Output {
 }
 
 pub async fn measure(setup: &Setup<'_>, load: &str) -> Result<Figures> {
-    let (options, venv) = (setup.options, Venv::relstorage()?);
+    let options = setup.options;
+    let venv = Venv::relstorage()?;
     let spec = ClusterSpec {
         interface: Interface::Zeo,
         nodes: 3,
@@ -78,7 +79,8 @@ pub async fn measure(setup: &Setup<'_>, load: &str) -> Result<Figures> {
         let clients = GroupMeter::begin(&[generator.pid], true)?;
         let servers = GroupMeter::begin(pids, true)?;
         let Output { report, objects } = generator.ask().await?;
-        let (servers, clients) = (servers.end()?, clients.end()?);
+        let servers = servers.end()?;
+        let clients = clients.end()?;
         rounds.push(
             system,
             Round::new(report, objects, servers, clients.user + clients.system),

@@ -52,7 +52,8 @@ pub async fn compare(
     }
     let [standby_rounds, runzeo_rounds] = rates;
     let median = |rates: &[f64]| percentile(rates, 50).unwrap_or_default();
-    let (standby, runzeo) = (median(&standby_rounds), median(&runzeo_rounds));
+    let standby = median(&standby_rounds);
+    let runzeo = median(&runzeo_rounds);
     Ok(Comparison {
         ratio: rounded(standby / runzeo),
         standby_per_second: standby,

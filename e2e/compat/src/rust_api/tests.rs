@@ -3,7 +3,8 @@ use crate::source::{File, Source};
 
 fn breaks(released: &str, current: &str) -> bool {
     let surface = |code| {
-        let (module, items) = (Vec::new(), syn::parse_file(code).unwrap().items);
+        let module = Vec::new();
+        let items = syn::parse_file(code).unwrap().items;
         let files = vec![File { module, items }];
         Surface::from_iter(super::items(&Source { files }))
     };

@@ -226,7 +226,8 @@ async fn cached(
     progress: &Progress,
     create: impl AsyncFnOnce(&Path) -> Result<()>,
 ) -> Result<PathBuf> {
-    let (parent, list) = (cache_directory().join("prebuilt"), packages.join(", "));
+    let parent = cache_directory().join("prebuilt");
+    let list = packages.join(", ");
     let directory = parent.join(&format!("{:x}", Sha256::digest(&list))[..16]);
     std::fs::create_dir_all(&parent).map_err(Error::file("create", &parent))?;
     // Another clone may be downloading the same packages.

@@ -14,7 +14,8 @@ use standby_e2e_base::paths;
 
 /// Writes an archive for each platform, and the manifest.
 pub(super) fn write(options: &Options, platforms: &[Binaries]) -> Result<Vec<PathBuf>> {
-    let (mut files, mut entries) = (Vec::new(), Vec::new());
+    let mut files = Vec::new();
+    let mut entries = Vec::new();
     for platform in platforms {
         let name = format!("{PLUGIN}-{VERSION}-linux-{}.tar.gz", platform.architecture);
         let bytes = archive(&platform.directory.join(PLUGIN))?;

@@ -43,7 +43,8 @@ fn options(out: &Path) -> Options {
 fn unpack(archive: impl Read) -> BTreeMap<String, Vec<u8>> {
     let mut files = BTreeMap::new();
     for entry in tar::Archive::new(archive).entries().unwrap() {
-        let (mut entry, mut bytes) = (entry.unwrap(), Vec::new());
+        let mut entry = entry.unwrap();
+        let mut bytes = Vec::new();
         entry.read_to_end(&mut bytes).unwrap();
         files.insert(entry.path().unwrap().display().to_string(), bytes);
     }

@@ -167,7 +167,8 @@ impl Cluster {
             node.stream = node.report.as_ref().map_or(Stream::None, |_| Stream::Alive);
         }
         let spec = self.reconciler.spec().cluster().expect("a spec");
-        let (facts, nodes) = (cluster_facts(spec, &self.resource), self.nodes.clone());
+        let facts = cluster_facts(spec, &self.resource);
+        let nodes = self.nodes.clone();
         let observation = self.reconciler.observation(facts, nodes, moment.wall);
         Input::Observed(Box::new(observation), CachedSlices::default())
     }

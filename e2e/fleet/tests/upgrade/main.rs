@@ -67,7 +67,8 @@ impl Fleet {
     fn run(&mut self, steps: usize) {
         for _ in 0..steps {
             self.advance(STEP_SECONDS);
-            let (settings, moment) = (&self.settings, self.moment);
+            let settings = &self.settings;
+            let moment = self.moment;
             let standing = |it: &Cluster| Standing::of(&it.resource, &settings.node_image);
             let cached: Vec<Standing> = self.clusters.iter().filter_map(standing).collect();
             for (number, cluster) in self.clusters.iter_mut().enumerate() {
@@ -153,7 +154,8 @@ fn a_wrong_tag_costs_a_hundred_namespaces_two_pods_and_reverting_heals_it() {
 #[test]
 fn one_cluster_soaks_and_then_each_wave_takes_the_slots() {
     let mut fleet = Fleet::new([1, 1, 0, 0, 0, 0].map(in_wave));
-    let (mut started, mut most) = (Vec::new(), 0);
+    let mut started = Vec::new();
+    let mut most = 0;
     for step in 0..200 {
         if step % 25 == 0 {
             fleet.start_operator(NEW);

@@ -2,7 +2,8 @@ use super::{HOSTS, Layout};
 
 #[test]
 fn two_clusters_share_no_address() {
-    let (first, second) = (Layout::new(0), Layout::new(99));
+    let first = Layout::new(0);
+    let second = Layout::new(99);
     assert_eq!(first.whole_subnet(), "10.100.0.0/16");
     assert_eq!(second.whole_subnet(), "10.199.0.0/16");
     assert_eq!(first.pod_subnet(HOSTS[2]), "10.100.3.0/24");

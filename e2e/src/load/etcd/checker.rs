@@ -105,7 +105,9 @@ pub async fn check_history(record: &Record, name: &str) -> Result<Verdict> {
     let directory = cache_directory().join("histories");
     std::fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
     let file = |end: &str| directory.join(format!("{name}-{}.{end}", now_us()));
-    let (history, verdict, visualization) = (file("json"), file("verdict.json"), file("html"));
+    let history = file("json");
+    let verdict = file("verdict.json");
+    let visualization = file("html");
     std::fs::write(&history, serde_json::to_vec(record)?)
         .map_err(Error::file("write", &history))?;
     let output = request(&program, &history, &verdict, &visualization).await?;

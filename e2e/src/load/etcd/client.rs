@@ -58,7 +58,8 @@ impl Request {
 
     async fn send(&self, client: &mut Client) -> Result<Answer, String> {
         let text = |error: etcd_client::Error| error.to_string();
-        let (key, value) = (self.key.as_str(), self.value.as_str());
+        let key = self.key.as_str();
+        let value = self.value.as_str();
         let mut answer = Answer::default();
         answer.revision = match self.kind {
             Kind::Put => revision(client.put(key, value, None).await.map_err(text)?.header())?,
@@ -181,7 +182,8 @@ pub(super) async fn mixed(
             };
         }
         let request = choose(&recorder, &known);
-        let (kind, key) = (request.kind, request.key.clone());
+        let kind = request.kind;
+        let key = request.key.clone();
         let end = stopped_or(limit, stop.clone());
         let answer = match &mut connection {
             Some(client) => sender.request(client, request, end).await,
@@ -271,8 +273,8 @@ pub(super) async fn pinned(
         } else {
             Request::of(Kind::Read, key)
         };
-        let (mut client, mut sender) =
-            (client.clone(), Sender::new(recorder.clone(), Route::Direct));
+        let mut client = client.clone();
+        let mut sender = Sender::new(recorder.clone(), Route::Direct);
         let limit = stopped_or(PINNED_TIMEOUT, stop.clone());
         in_flight.spawn(async move {
             sender.request(&mut client, request, limit).await;

@@ -76,7 +76,8 @@ impl CheckedLoad {
         self.stop_clients.send_replace(false);
         self.forwards = false;
 
-        let (recorder, stop) = (self.recorder.clone(), self.stop_clients.subscribe());
+        let recorder = self.recorder.clone();
+        let stop = self.stop_clients.subscribe();
         self.clients.spawn(client::mixed(
             self.service.clone(),
             Route::Direct,
@@ -152,7 +153,8 @@ impl CheckedLoad {
             )
         });
         for (target, route, pause) in direct.chain(forwarded) {
-            let (recorder, stop) = (recorder.clone(), clients_stop.clone());
+            let recorder = recorder.clone();
+            let stop = clients_stop.clone();
             clients.spawn(client::mixed(target.clone(), route, pause, recorder, stop));
         }
         for name in names {

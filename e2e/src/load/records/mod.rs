@@ -37,7 +37,8 @@ impl Records {
 
     /// Writes `count` records and returns their numbers. Reconnects after a failure.
     pub async fn write(&mut self, target: &Target, count: usize) -> Result<Vec<u64>> {
-        let (mut numbers, mut connection) = (Vec::new(), None);
+        let mut numbers = Vec::new();
+        let mut connection = None;
         let deadline = tokio::time::Instant::now() + FAILOVER_TIMEOUT;
         while numbers.len() < count {
             match self.attempt(target, &mut connection).await {

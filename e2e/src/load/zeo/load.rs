@@ -33,7 +33,8 @@ impl BankLoad {
     /// Starts load on a `StandbyCluster`, through its read-write and read-only Services.
     pub async fn start(db: &Database<'_>, sync: ServerSync) -> Result<Self> {
         let python = Python::zeo(db.cluster.layout)?;
-        let (service, readers) = (db.target().await?, db.target_of("ro").await?);
+        let service = db.target().await?;
+        let readers = db.target_of("ro").await?;
         let clients = plan::clients(&service, &readers, sync);
         let mut load = Self::start_clients(&python, &db.namespace, service, clients).await?;
         load.nodes = Some(db.node_lookup());
@@ -42,7 +43,8 @@ impl BankLoad {
 
     /// Starts the readers, and up to `writers` writers that do not pause.
     pub async fn start_without_pauses(db: &Database<'_>, writers: usize) -> Result<Self> {
-        let (python, service) = (Python::zeo(db.cluster.layout)?, db.target().await?);
+        let python = Python::zeo(db.cluster.layout)?;
+        let service = db.target().await?;
         let mut clients = plan::clients(&service, &service, ServerSync::Off);
         let all_writers = clients.iter_mut().filter(|it| it.role == Role::Writer);
         all_writers.take(writers).for_each(|it| it.pauses = false);
@@ -312,7 +314,8 @@ pub fn outcome(history: &History, name: &str) -> Result<Outcome> {
         std::fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
         let file = directory.join(format!("{name}-{}.json", now_us()));
         std::fs::write(&file, serde_json::to_vec(history)?).map_err(Error::file("write", &file))?;
-        let (counts, file) = (&verdict.violations, file.display());
+        let counts = &verdict.violations;
+        let file = file.display();
         problems.push(format!("in total {counts:?}; kept in {file}"));
     }
     Ok(Outcome {

@@ -57,7 +57,8 @@ pub struct Client {
 
 /// Three writers and a restarting client on `read_write`, and two readers on `read_only`.
 pub(super) fn clients(read_write: &Target, read_only: &Target, sync: ServerSync) -> Vec<Client> {
-    let (all, some) = (sync == ServerSync::All, sync != ServerSync::Off);
+    let all = sync == ServerSync::All;
+    let some = sync != ServerSync::Off;
     [
         ("writer-1", Role::Writer, read_write, true, some),
         ("writer-2", Role::Writer, read_write, false, some),

@@ -87,7 +87,8 @@ async fn everything(client: &mut Client, revision: i64) -> Result<Value> {
     let options = GetOptions::new().with_all_keys().with_revision(revision);
     let found = client.get("", Some(options)).await?;
     let describe = |it: &KeyValue| {
-        let (key, value) = (it.key_str().ok(), it.value_str().ok());
+        let key = it.key_str().ok();
+        let value = it.value_str().ok();
         let revisions = [it.create_revision(), it.mod_revision(), it.version()];
         json!([key, value, revisions, it.lease()])
     };

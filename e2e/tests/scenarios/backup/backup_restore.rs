@@ -29,7 +29,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let file = store.save("db.yaml", &env.interface.select_in(&store.sample()))?;
     let db = env.database_with(&store.sample()).await?;
     backups::wait_until_archiving(&db).await?;
-    let (mut records, target) = (Records::new(512 << 10), db.target().await?);
+    let mut records = Records::new(512 << 10);
+    let target = db.target().await?;
     records.write(&target, LARGE_RECORDS).await?;
     records.record_bytes = 200;
     fail_over_during_base_backup(env, &db).await?;
@@ -83,7 +84,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 }
 
 async fn fail_over_during_base_backup(env: &TestEnv, db: &Database<'_>) -> Result<()> {
-    let (archiver, primary) = (db.pod("db-backup").await?, db.primary().await?);
+    let archiver = db.pod("db-backup").await?;
+    let primary = db.primary().await?;
     let epoch = db.status().await?.epoch.unwrap_or_default();
     let slow = faults::starve(&env.cluster, &archiver, "backup", ARCHIVER_MILLICORES)?;
     plugin(env, "backup db").await?;
@@ -145,7 +147,8 @@ async fn newer_data_survives_the_restored_volume(
     records: &mut Records,
 ) -> Result<()> {
     records.write(&db.target().await?, 10).await?;
-    let (api, first) = (&db.cluster.api, db.pod("db-1").await?);
+    let api = &db.cluster.api;
+    let first = db.pod("db-1").await?;
     api.shell(&db.namespace, "kubectl delete pvc db-1 --wait=false")
         .await?;
     db.wait_for_replacement(&first).await?;

@@ -38,10 +38,12 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 async fn back_up_and_restore(env: &TestEnv, velero: &Velero<'_>) -> Result<()> {
     let text = manifest("db") + "  deletionProtection: true\n";
     let (db, ()) = tokio::try_join!(env.database_with(&text), velero.install())?;
-    let (mut records, before) = (Records::new(10_000), db.target().await?);
+    let mut records = Records::new(10_000);
+    let before = db.target().await?;
     records.write(&before, 100).await?;
     // A replaced pod is pinned to its volume's host.
-    let (pinned, outdated) = (db.primary().await?, db.replica().await?.name_any());
+    let pinned = db.primary().await?;
+    let outdated = db.replica().await?.name_any();
     let delete = format!("kubectl delete pod {}", pinned.name_any());
     env.cluster.api.shell(&env.namespace, &delete).await?;
     db.wait_for_replacement(&pinned).await?;
@@ -103,7 +105,8 @@ async fn expect_completed(velero: &Velero<'_>, kind: &str) -> Result<()> {
 
 /// Lifts the protection, and waits until the namespace and its volumes are gone.
 async fn delete_namespace(env: &TestEnv) -> Result<()> {
-    let (api, namespace) = (&env.cluster.api, &env.namespace);
+    let api = &env.cluster.api;
+    let namespace = &env.namespace;
     expect_protection(env).await?;
     api.unprotect(namespace).await?;
     // The admission policy reads the clusters from a cache.
@@ -125,7 +128,8 @@ async fn delete_namespace(env: &TestEnv) -> Result<()> {
 }
 
 async fn expect_protection(env: &TestEnv) -> Result<()> {
-    let (api, namespace) = (&env.cluster.api, &env.namespace);
+    let api = &env.cluster.api;
+    let namespace = &env.namespace;
     for object in ["sbc db".to_owned(), format!("namespace {namespace}")] {
         let delete = format!("kubectl delete {object} --dry-run=server");
         let what = format!("the deletion of {object} to be refused");
@@ -156,7 +160,8 @@ async fn wait_for_rebuild(env: &TestEnv, name: &str) -> Result<()> {
         let is_new = !is_restored(pod) && standby_e2e::kubernetes::is_ready(pod);
         is_new.then_some(()).ok_or(format!("{:?}", pod.status))
     };
-    let (api, key) = (&env.cluster.api, (&*env.namespace, name));
+    let api = &env.cluster.api;
+    let key = (&*env.namespace, name);
     api.wait_for(
         "the outdated pod's successor",
         key,

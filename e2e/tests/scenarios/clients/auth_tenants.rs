@@ -80,7 +80,8 @@ struct Authority {
 
 impl Authority {
     fn new() -> std::result::Result<Self, rcgen::Error> {
-        let (mut params, key) = (named("tenants"), KeyPair::generate()?);
+        let mut params = named("tenants");
+        let key = KeyPair::generate()?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         Ok(Self {
             certificate: params.self_signed(&key)?.pem(),
@@ -223,7 +224,8 @@ async fn expect_confined_on_every_node(db: &Database<'_>) -> Result<()> {
 }
 
 async fn rotate_root_password(env: &TestEnv, db: &Database<'_>) -> Result<()> {
-    let (service, primary) = (db.target().await?, db.primary().await?);
+    let service = db.target().await?;
+    let primary = db.primary().await?;
     connect(&service, Some(("root", PASSWORDS[0]))).await?;
     store_secret(env, "root", json!({"password": PASSWORDS[1]})).await?;
     // Changing a pod makes the kubelet update its volumes at once.

@@ -38,7 +38,8 @@ const PODS: &str = "kubectl get pods -l standby.dev/cluster -o \
     'jsonpath={.items[*].metadata.uid} {.items[*].status.containerStatuses[*].containerID}'";
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let (api, namespace) = (&env.cluster.api, env.namespace.as_str());
+    let api = &env.cluster.api;
+    let namespace = env.namespace.as_str();
     cert_manager::install(env).await?;
     let db = start(env).await?;
     let pods = api.shell(namespace, PODS).await?;
@@ -50,7 +51,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         enable_auth(&using(&service, &first)).await?;
     }
 
-    let (mut records, done) = (Records::new(RECORD_BYTES), Cell::new(false));
+    let mut records = Records::new(RECORD_BYTES);
+    let done = Cell::new(false);
     let renewal = async {
         renew(env, CA).await?;
         renew_issued(env).await?;
@@ -216,7 +218,8 @@ async fn replace_ca_key(env: &TestEnv, db: &Database<'_>, old: &Tls) -> Result<(
     renew(env, CA).await?;
     update_volumes("ca").await?;
     for (pod, target) in db.targets_of_pods().await? {
-        let (what, target) = (format!("{pod} to drop the old CA"), using(&target, old));
+        let what = format!("{pod} to drop the old CA");
+        let target = using(&target, old);
         poll_until(&what, POD_REPLACED_TIMEOUT, async || {
             let refused = position(&target).await.err();
             refused.ok_or_else(|| "it answers".to_owned())

@@ -16,7 +16,8 @@ use crate::runner::TestEnv;
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
     let mut fixture = env.fixture().await?;
-    let (api, namespace) = (&cluster.api, env.namespace.as_str());
+    let api = &cluster.api;
+    let namespace = env.namespace.as_str();
     let nodes: Vec<_> = fixture
         .before
         .nodes
@@ -62,7 +63,8 @@ async fn serves_current_certificate(fixture: &Fixture<'_>, node: &str) -> Result
         .unwrap_or_default();
     let wanted = String::from_utf8_lossy(&data["tls.crt"].0);
     let pod = db.pod(node).await?;
-    let (address, port) = (pod_address(&pod)?, db.interface.read_only_port());
+    let address = pod_address(&pod)?;
+    let port = db.interface.read_only_port();
     // The handshake fails for lack of a client certificate, but only after the node has sent its
     // own.
     let connect =

@@ -58,7 +58,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         ZEO_GREETING
     };
 
-    let (open, started) = (connect()?, Instant::now());
+    let open = connect()?;
+    let started = Instant::now();
     env.cluster.api.shell(&env.namespace, COMMAND).await?;
     wait_until_closed(open, greeting, LIMIT).await?;
     let closed_after = started.elapsed();

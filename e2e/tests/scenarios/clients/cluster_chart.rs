@@ -79,7 +79,8 @@ async fn helm(env: &TestEnv, verb: &str, values: &str) -> Result<String> {
 }
 
 async fn check(env: &TestEnv) -> Result<()> {
-    let (api, namespace) = (&env.cluster.api, env.namespace.as_str());
+    let api = &env.cluster.api;
+    let namespace = env.namespace.as_str();
     let notes = helm(env, "install", "name=db").await?;
     ensure(notes.contains("defaultDatastoreName: db"), || notes.clone())?;
     let db = backups::existing(env, "db");
@@ -175,7 +176,8 @@ impl Tenant {
     }
 
     async fn expect_served_and_confined(&self, db: &Database<'_>, other: &str) -> Result<()> {
-        let (name, log) = (self.name, self.application.directory().join(LOG));
+        let name = self.name;
+        let log = self.application.directory().join(LOG);
         let api = connect(db.cluster, &self.application).await;
         let api = api.map_err(|error| Error::Unexpected(format!("{error}\n{}", tail(&log))))?;
         api.kubectl(&["create", "namespace", name]).await?;

@@ -42,10 +42,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         .stdout(Stdio::piped())
         .kill_on_drop(true)
         .spawn()?;
-    let (mut output, mut line) = (
-        BufReader::new(plugin.stdout.take().expect("piped")),
-        String::new(),
-    );
+    let mut output = BufReader::new(plugin.stdout.take().expect("piped"));
+    let mut line = String::new();
     timeout(COMMAND_TIMEOUT, output.read_line(&mut line)).await??;
     let outcome = write_across_failover(&db, &serde_json::from_str(&line)?).await;
     if let Some(pid) = plugin.id() {

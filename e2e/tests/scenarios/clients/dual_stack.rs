@@ -57,7 +57,8 @@ async fn start_and_check(layout: Layout, namespace: &str) -> Result<()> {
 async fn both_families(cluster: &Cluster, namespace: &str) -> Result<()> {
     let db = Database::apply(cluster, namespace, &manifest("db")).await?;
     expect_addresses(&db, 2).await?;
-    let (writers, readers) = (targets(&db, "rw").await?, targets(&db, "ro").await?);
+    let writers = targets(&db, "rw").await?;
+    let readers = targets(&db, "ro").await?;
     let mut records = Records::new(100);
     for target in &writers {
         records.write(target, 5).await?;

@@ -50,7 +50,8 @@ async fn check(db: &Database<'_>, failure: Failure) -> Result<()> {
     let client = Box::pin(start_on_standby(db, &host)).await?;
     client.wait_for_acks(WRITES).await?;
 
-    let (before, fault_us) = (db.status().await?, now_us());
+    let before = db.status().await?;
+    let fault_us = now_us();
     let guards = inject(db, failure).await?;
     let failover = db
         .wait_for_failover_after(before.epoch.unwrap_or(0))
@@ -99,7 +100,8 @@ async fn start_on_standby(db: &Database<'_>, host: &str) -> Result<DefaultClient
 }
 
 async fn inject(db: &Database<'_>, failure: Failure) -> Result<Vec<FaultGuard>> {
-    let (cluster, primary) = (db.cluster, db.primary().await?);
+    let cluster = db.cluster;
+    let primary = db.primary().await?;
     match failure {
         Failure::Killed => {
             faults::kill_container(cluster, &primary, NODE_CONTAINER).map(|()| Vec::new())

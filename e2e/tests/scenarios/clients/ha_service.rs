@@ -20,7 +20,8 @@ use tokio::time::timeout;
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let (api, namespace) = (&env.cluster.api, env.namespace.as_str());
+    let api = &env.cluster.api;
+    let namespace = env.namespace.as_str();
     let foreign = "kubectl create service clusterip db-ha --tcp=80";
     api.shell(namespace, foreign).await?;
     let db = env.database("db").await?;
@@ -31,13 +32,12 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     ensure(ports == "80", || format!("the foreign ports are {ports}"))?;
     api.shell(namespace, "kubectl delete service db-ha").await?;
 
-    let (primary, standby, replica) = (
-        db.primary().await?,
-        db.standby().await?,
-        db.replica().await?,
-    );
+    let primary = db.primary().await?;
+    let standby = db.standby().await?;
+    let replica = db.replica().await?;
     wait_for_endpoints(&db, vec![standby.name_any(), replica.name_any()]).await?;
-    let (mut records, service) = (Records::new(100), db.target_of("ha").await?);
+    let mut records = Records::new(100);
+    let service = db.target_of("ha").await?;
     records.write(&service, 3).await?;
 
     let stopped = faults::stop_container(&env.cluster, &replica, NODE_CONTAINER)?;
@@ -92,10 +92,8 @@ async fn wait_for_endpoints(db: &Database<'_>, mut expected: Vec<String>) -> Res
         pods.sort();
         (pods == expected).then_some(()).ok_or(format!("{pods:?}"))
     };
-    let (what, key) = (
-        format!("db-ha to lead to {expected:?}"),
-        (&*db.namespace, "db-ha"),
-    );
+    let what = format!("db-ha to lead to {expected:?}");
+    let key = (&*db.namespace, "db-ha");
     let api = &db.cluster.api;
     api.wait_for(&what, key, CLUSTER_READY_TIMEOUT, check).await
 }

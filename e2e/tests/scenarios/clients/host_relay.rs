@@ -24,7 +24,8 @@ const OBJECTS: &str = "kubectl get daemonsets,pods,services,networkpolicies \
     -l app.kubernetes.io/component=relay -o name";
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let (api, namespace) = (&env.cluster.api, env.namespace.as_str());
+    let api = &env.cluster.api;
+    let namespace = env.namespace.as_str();
     let restrict = format!(
         "kubectl label namespace {namespace} pod-security.kubernetes.io/enforce=restricted --overwrite"
     );
@@ -66,7 +67,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 async fn read_on_every_host(db: &Database<'_>, records: &mut Records) -> Result<()> {
     let direct = db.target().await?;
     records.write(&direct, 1).await?;
-    let (floor, relay) = (position(&direct).await?, db.target_of("relay").await?);
+    let floor = position(&direct).await?;
+    let relay = db.target_of("relay").await?;
     for host in HOSTS {
         let namespace = db.cluster.layout.node_name(host);
         let reader = Reader::start(&namespace, relay.clone(), floor).await?;

@@ -32,7 +32,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 
 async fn check(db: &Database<'_>, application: &Application) -> Result<()> {
     let api = connect(db.cluster, application).await?;
-    let (cached, direct) = (History::default(), History::default());
+    let cached = History::default();
+    let direct = History::default();
     let histories = [&cached, &direct];
     let fail_over = async {
         wait_for_writes(histories).await?;

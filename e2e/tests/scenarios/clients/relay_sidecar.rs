@@ -60,7 +60,8 @@ async fn inject_faults(db: &Database<'_>, client: &Client) -> Result<()> {
     }
     client.expect_failures(0)?;
 
-    let (epoch, since_us) = (epoch_of(db).await?, now_us());
+    let epoch = epoch_of(db).await?;
+    let since_us = now_us();
     host.power_off().await?;
     client.wait_for_writes("host lost", since_us).await?;
     db.wait_for_failover_after(epoch).await?;
@@ -68,7 +69,9 @@ async fn inject_faults(db: &Database<'_>, client: &Client) -> Result<()> {
     db.wait_until_healthy(&primary.name_any()).await?;
     db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
 
-    let (primary, epoch, since_us) = (db.primary().await?, epoch_of(db).await?, now_us());
+    let primary = db.primary().await?;
+    let epoch = epoch_of(db).await?;
+    let since_us = now_us();
     let stopped = faults::stop_container(db.cluster, &primary, NODE_CONTAINER)?;
     client.wait_for_writes("primary stopped", since_us).await?;
     db.wait_for_failover_after(epoch).await?;
@@ -76,7 +79,8 @@ async fn inject_faults(db: &Database<'_>, client: &Client) -> Result<()> {
     db.wait_until_healthy(&primary.name_any()).await?;
     db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
 
-    let (failures, since_us) = (client.failures().len(), now_us());
+    let failures = client.failures().len();
+    let since_us = now_us();
     let epoch = epoch_of(db).await?;
     db.request_switchover(SWITCHOVER_ANY, epoch).await?;
     db.wait_for_failover_after(epoch).await?;
@@ -197,7 +201,8 @@ impl Client {
         let mut times = self.acknowledgements_after(since_us);
         times.insert(0, since_us);
         let longest = times.windows(2).map(|pair| pair[1] - pair[0]).max();
-        let (gap_ms, failures) = (longest.unwrap_or(0) / 1_000, self.failures().len());
+        let gap_ms = longest.unwrap_or(0) / 1_000;
+        let failures = self.failures().len();
         eprintln!("{title}: writes paused for {gap_ms} ms; {failures} failed requests so far");
         Ok(())
     }

@@ -26,7 +26,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let client = DefaultClient::start(&db, Address::Relay, &spared, SETTINGS).await?;
     client.wait_for_acks(WRITES).await?;
 
-    let (host, fault_us) = (host_of(db.cluster, &db.standby().await?)?, now_us());
+    let host = host_of(db.cluster, &db.standby().await?)?;
+    let fault_us = now_us();
     host.power_off().await?;
     client.wait_for_acks(WRITES).await?;
     client.report_gap("standby's host down", fault_us)?;

@@ -17,7 +17,8 @@ const DELAY: Duration = Duration::from_secs(10);
 const LINGER: Duration = Duration::from_secs(16);
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let (cluster, chart) = (&env.cluster, paths::chart());
+    let cluster = &env.cluster;
+    let chart = paths::chart();
     let value = format!("--set=serviceDelaySeconds={}", DELAY.as_secs());
     operator::deploy_with(cluster, &chart, images::TAG, OPERATORS, &[&value]).await?;
     let result = Box::pin(check(env)).await;
@@ -34,8 +35,8 @@ async fn check(env: &TestEnv) -> Result<()> {
             ("-rw", Address::ReadWrite),
             ("-ha", Address::HighAvailability),
         ] {
-            let (application, endpoints) =
-                (Application::new(&db).await?, address.endpoints(&db).await?);
+            let application = Application::new(&db).await?;
+            let endpoints = address.endpoints(&db).await?;
             clients.push((
                 name,
                 DefaultClient::start_as(application, &endpoints, SETTINGS).await?,

@@ -77,7 +77,8 @@ async fn check(db: &Database<'_>, host: Host, servers: &mut [Server; 2]) -> Resu
             format!("secret {number} is {secret}")
         })?;
     }
-    let (written, failed) = (acknowledged.len(), writer.errors.take().len());
+    let written = acknowledged.len();
+    let failed = writer.errors.take().len();
     eprintln!("       {written} secrets were written and read back, and {failed} writes failed");
     Ok(())
 }
@@ -121,7 +122,8 @@ impl Server {
     /// The server also listens on `port + 1`, for the other one.
     fn start(program: &Path, application: &Application, host: Host, port: u16) -> Result<Self> {
         let address = format!("{}:{port}", host.layout.host_address(host.name));
-        let (url, directory) = (format!("http://{address}"), application.directory());
+        let url = format!("http://{address}");
+        let directory = application.directory();
         let settings = format!(
             "{}api_addr = {url:?}\ndisable_mlock = true\n\
              listener \"tcp\" {{\n  address = {address:?}\n  tls_disable = true\n}}\n",
@@ -155,7 +157,8 @@ impl Server {
             .request(method, format!("{}/v1/{path}", self.url));
         let request = request.header("X-Vault-Token", &self.token).body(body);
         let response = request.send().await?;
-        let (status, text) = (response.status(), response.text().await?);
+        let status = response.status();
+        let text = response.text().await?;
         ensure(status.is_success(), || format!("{path}: {status}: {text}"))?;
         Ok(if text.is_empty() {
             Value::Null
@@ -203,7 +206,8 @@ impl Writer {
     /// Runs until it is dropped.
     async fn write(&self, server: &Server) {
         for number in 0_usize.. {
-            let (path, secret) = (format!("secret/{number}"), json!({"number": number}));
+            let path = format!("secret/{number}");
+            let secret = json!({"number": number});
             match server.post(&path, &secret).await {
                 Ok(_) => self.acknowledged.borrow_mut().push(number),
                 Err(error) => self.errors.borrow_mut().push(error),

@@ -21,7 +21,8 @@ const KEY: &str = "config";
 pub async fn run(env: &TestEnv) -> Result<()> {
     let text = manifest("db") + "  resources:\n    limits:\n      memory: 512Mi\n";
     let db = env.database_with(&text).await?;
-    let (target, epoch) = (db.target_of("ha").await?, db.status().await?.epoch);
+    let target = db.target_of("ha").await?;
+    let epoch = db.status().await?.epoch;
     let mut records = Records::new(16);
     records.write(&target, 1).await?;
     let mut client = target.long_timeout_client().await?;

@@ -43,7 +43,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 
 /// Checks that the fault took effect: the newly promoted standby logs timestamps from hours ago.
 async fn expect_skewed_log_timestamps(fixture: &Fixture<'_>) -> Result<()> {
-    let (db, pod) = (&fixture.db, fixture.standby.name_any());
+    let db = &fixture.db;
+    let pod = fixture.standby.name_any();
     let last = ["logs", &pod, "--tail=1", "-n", &db.namespace];
     let line = db.cluster.api.kubectl(&last).await?;
     let entry: Option<serde_json::Value> = serde_json::from_str(&line).ok();

@@ -28,7 +28,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
     let load = Workload::start(Plan::new(db.target().await?, "w")).await?;
     load.wait_for_acks(WRITES).await?;
-    let (primary, standby) = (db.primary().await?, db.standby().await?);
+    let primary = db.primary().await?;
+    let standby = db.standby().await?;
     let partition = faults::partition_pods(cluster, &primary, &replica).await?;
     load.wait_for_acks(WRITES).await?;
     let seen = header(&db).await?;

@@ -17,7 +17,8 @@ const READ_GAP_MAX: Duration = Duration::from_secs(2);
 pub async fn run(env: &TestEnv) -> Result<()> {
     let fixture = env.fixture().await?;
     let db = &fixture.db;
-    let (replica, readers) = (db.replica().await?, db.target_of("ro").await?);
+    let replica = db.replica().await?;
+    let readers = db.target_of("ro").await?;
     let others = [fixture.primary.clone(), fixture.standby.clone()];
     let partition = faults::isolate(&env.cluster, &replica, &others).await?;
     let writes = fixture.expect_steady_writes("replica partitioned", DURATION_US, GAP_MAX_MS);

@@ -21,7 +21,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     load.wait_for_acks(WRITES).await?;
     db.wait_for_condition("Safe", ConditionReason::Degraded)
         .await?;
-    let (before, fault_us) = (db.status().await?.epoch, now_us());
+    let before = db.status().await?.epoch;
+    let fault_us = now_us();
     faults::kill_container(cluster, &db.primary().await?, NODE_CONTAINER)?;
     load.wait_for_acks(WRITES).await?;
     load.report_gap("only node killed", fault_us)?;

@@ -35,7 +35,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
             let is_whole = names.len() == 4 && status.nodes.iter().all(|it| it.healthy);
             is_whole.then_some(names).ok_or(format!("{status:?}"))
         });
-        let (by_role, mut victims) = (by_role.await?, Vec::new());
+        let by_role = by_role.await?;
+        let mut victims = Vec::new();
         for index in pair {
             let pod = db.pod(&by_role[index]).await?;
             victims.push((db.pvc(&pod).await?, pod));

@@ -24,7 +24,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 
     // Stop the operators, so that the standby is not replaced.
     scale_operator(&env.cluster, 0).await?;
-    let (old, standby) = (db.primary().await?, db.standby().await?);
+    let old = db.primary().await?;
+    let standby = db.standby().await?;
     let fault_us = now_us();
     let partition = faults::drop_pod_traffic(&env.cluster, &old, &standby).await?;
     poll_until("writes to stall", FAILOVER_TIMEOUT, async || {

@@ -27,7 +27,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
     let (link, _delay) = groups::separate_zones(env, HOME_HOST).await?;
     let db = env.database_with(&groups::home_manifest()).await?;
-    let (primary, mut records) = (db.target().await?, Records::new(RECORD_BYTES));
+    let primary = db.target().await?;
+    let mut records = Records::new(RECORD_BYTES);
 
     records.write(&primary, RECORDS).await?;
     let meter = link.meter().await?;
@@ -45,7 +46,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     scale_operator(cluster, 0).await?;
     // Otherwise the container would be back within a second.
     let kubelet = faults::stop_kubelet(cluster.host(REMOTE_HOST))?;
-    let (meter, pod) = (link.meter().await?, db.pod(&puller).await?);
+    let meter = link.meter().await?;
+    let pod = db.pod(&puller).await?;
     records.write(&primary, RECORDS / 8).await?;
     faults::kill_container(cluster, &pod, NODE_CONTAINER)?;
     records.write(&primary, RECORDS - RECORDS / 8).await?;

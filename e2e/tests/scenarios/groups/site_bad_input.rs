@@ -36,7 +36,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 
     let copy = named("copy");
     wait_until_streaming(&copy).await?;
-    let (before, service) = (identities(&home).await?, copy.target_of("ro").await?);
+    let before = identities(&home).await?;
+    let service = copy.target_of("ro").await?;
     records.expect_copy("the replica", &service).await?;
     // The Secret that `copy` mounts stays valid. Only the list decides.
     home.patch_spec(&json!({"feed": {"sites": [{"name": "other"}]}}))
@@ -67,7 +68,8 @@ async fn replica_spec(home: &Database<'_>) -> Result<Value> {
 /// A cluster's name, the field that is wrong, its value, and the expected reason.
 fn mistakes() -> [(&'static str, &'static str, &'static str, SiteReason); 4] {
     use SiteReason::{CertificateRejected, ForeignFeed, SecretMissing};
-    let (secret, id) = ("/replicaOf/secretName", "/replicaOf/clusterId");
+    let secret = "/replicaOf/secretName";
+    let id = "/replicaOf/clusterId";
     [
         ("no-secret", secret, "missing", SecretMissing),
         ("wrong-secret", secret, "db-client-tls", CertificateRejected),

@@ -108,7 +108,8 @@ impl Pair {
 
     /// Moves the home role under load. Nothing is lost, and nothing is copied again.
     async fn switch(&mut self, from: &Database<'_>, to: &Database<'_>, site: &str) -> Result<()> {
-        let (meter, before) = (self.link.meter().await?, volumes(from).await?);
+        let meter = self.link.meter().await?;
+        let before = volumes(from).await?;
         let switch = async {
             plugin(from, "demote", &["--to", site, "--wait"]).await?;
             let demoted = wait_for_site(from, "a token", |it| it.token.is_some()).await?;
@@ -116,12 +117,14 @@ impl Pair {
             plugin(to, "promote-site", &["--token", &token, "--wait"]).await?;
             wait_until_home(to).await
         };
-        let (old_primary, began) = (from.target().await?, std::time::Instant::now());
+        let old_primary = from.target().await?;
+        let began = std::time::Instant::now();
         self.records.write_during(&old_primary, switch).await?;
         let seconds = began.elapsed().as_secs_f64();
         self.expect_replication(to, from).await?;
 
-        let (bytes, after) = (meter.bytes().await?, volumes(from).await?);
+        let bytes = meter.bytes().await?;
+        let after = volumes(from).await?;
         eprintln!("       switched to {site} in {seconds:.1} s; the link carried {bytes} bytes");
         ensure(bytes < SWITCHOVER_BYTES_MAX && after == before, || {
             format!("the old home was resynced: {bytes} bytes; PVCs {before:?}, then {after:?}")
@@ -136,7 +139,8 @@ impl Pair {
     /// administrator gives them up.
     async fn force(&mut self, home: &Database<'_>, remote: &Database<'_>) -> Result<()> {
         let partition = self.link.partition().await?;
-        let (old_primary, before) = (home.target().await?, volumes(home).await?);
+        let old_primary = home.target().await?;
+        let before = volumes(home).await?;
         let lost = self.records.write(&old_primary, RECORDS).await?;
         let seen = position(&old_primary).await?;
         let name = format!("--cluster={}/{}", remote.namespace, remote.name);
@@ -144,10 +148,8 @@ impl Pair {
         plugin(remote, "promote-site", &approval).await?;
         wait_until_home(remote).await?;
         // A client that saw the lost writes can tell that the history has changed.
-        let (now, status) = (
-            position(&remote.target().await?).await?,
-            remote.status().await?,
-        );
+        let now = position(&remote.target().await?).await?;
+        let status = remote.status().await?;
         ensure(now > seen && status.data_loss.len() == 1, || {
             format!("position {seen}, then {now}; {:?}", status.data_loss)
         })?;
@@ -198,7 +200,8 @@ impl Pair {
     /// Checks that no node accepts a write, even if a client reaches it directly.
     async fn expect_no_writes(&mut self, db: &Database<'_>) -> Result<()> {
         for (name, mut node) in db.targets_of_pods().await? {
-            let (pod, port) = (db.pod(&name).await?, db.interface.read_write_port());
+            let pod = db.pod(&name).await?;
+            let port = db.interface.read_write_port();
             node.endpoints = vec![db.interface.url(pod_address(&pod)?, port)];
             let written = self.records.try_write(&node).await;
             ensure(written.is_err(), || format!("{name} accepted a write"))?;

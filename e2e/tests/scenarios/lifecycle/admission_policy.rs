@@ -50,7 +50,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 }
 
 async fn replace_replica(env: &TestEnv, fixture: &Fixture<'_>) -> Result<()> {
-    let (api, db) = (&env.cluster.api, &fixture.db);
+    let api = &env.cluster.api;
+    let db = &fixture.db;
     poll_until("the policy to take effect", FAILOVER_TIMEOUT, async || {
         let answer = format!("{:?}", api.shell(&env.namespace, PROBE).await);
         let is_refused = answer.contains("node affinity is not allowed");

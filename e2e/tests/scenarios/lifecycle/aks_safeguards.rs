@@ -47,7 +47,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 }
 
 async fn check(env: &TestEnv) -> Result<()> {
-    let (api, namespace) = (&env.cluster.api, env.namespace.as_str());
+    let api = &env.cluster.api;
+    let namespace = env.namespace.as_str();
     poll_until("the policy to take effect", FAILOVER_TIMEOUT, async || {
         let probe = "kubectl run probe --image=none --dry-run=server";
         let answer = format!("{:?}", api.shell(namespace, probe).await);

@@ -89,10 +89,8 @@ async fn under_default_deny(env: &TestEnv) -> Result<()> {
 }
 
 async fn set_operator_egress(env: &TestEnv, enabled: bool) -> Result<()> {
-    let (chart, value) = (
-        paths::chart().display().to_string(),
-        format!("--set=networkPolicy.egress.enabled={enabled}"),
-    );
+    let chart = paths::chart().display().to_string();
+    let value = format!("--set=networkPolicy.egress.enabled={enabled}");
     let arguments = [
         "upgrade",
         RELEASE,
@@ -139,10 +137,8 @@ async fn expect_isolation(
 ) -> Result<()> {
     let primary = pod_address(&db.primary().await?)?.to_owned();
     let port = |port: u16| format!("{primary}:{port}");
-    let (write, read) = (
-        db.interface.read_write_port(),
-        db.interface.read_only_port(),
-    );
+    let write = db.interface.read_write_port();
+    let read = db.interface.read_only_port();
     let group = db.service_address(&format!("{GROUP}-ro")).await?;
     let mut for_clients = vec![port(write), format!("{group}:{read}")];
     for kind in write_services(db) {
@@ -156,7 +152,8 @@ async fn expect_isolation(
             .map_err(|error| error.to_string())
     };
     poll_until("the Services", FAILOVER_TIMEOUT, reachable).await?;
-    let (internal, metrics) = ([2380, 2381, 2383].map(port), [port(2382)]);
+    let internal = [2380, 2381, 2383].map(port);
+    let metrics = [port(2382)];
     tokio::try_join!(
         client.expect_access(&metrics, &internal),
         stranger.expect_access(&metrics, &for_clients)
@@ -169,7 +166,8 @@ async fn add_user(db: &Database<'_>, client: &ClientPod) -> Result<()> {
     if db.interface != Interface::Etcd {
         return Ok(());
     }
-    let (target, user) = (db.target().await?, "client.standby.dev");
+    let target = db.target().await?;
+    let user = "client.standby.dev";
     let grant = async move || {
         let options = ConnectOptions::new()
             .with_timeout(LONG_PUT_TIMEOUT)
@@ -255,7 +253,8 @@ async fn expect_records(
     services: &[&str],
 ) -> Result<()> {
     for kind in services {
-        let (name, records) = (format!("{}-{kind}", db.name), records.clone());
+        let name = format!("{}-{kind}", db.name);
+        let records = records.clone();
         let target = db.target_of(kind).await?;
         client
             .spawn(async move || records.expect_copy(&name, &target).await)

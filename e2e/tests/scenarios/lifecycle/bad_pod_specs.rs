@@ -24,7 +24,8 @@ fn image(pod: &Pod) -> Option<&str> {
 }
 
 async fn wrong_image(env: &TestEnv) -> Result<()> {
-    let (api, namespace) = (&env.cluster.api, env.namespace.as_str());
+    let api = &env.cluster.api;
+    let namespace = env.namespace.as_str();
     let mut fixture = env.fixture().await?;
     let replica = fixture.db.replica().await?.name_any();
     let wrong = json!({"image": WRONG, "imagePullPolicy": "Never"});

@@ -20,7 +20,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let owners = "kubectl get secret/db-ca pvc/db-1 pvc/db-2 pvc/db-3 \
                   -o 'jsonpath={.items[*].metadata.ownerReferences[*].name}'";
     wait_for_no_output(env, "the owners to be removed", owners).await?;
-    let (mut records, old) = (Records::new(100), db.target().await?);
+    let mut records = Records::new(100);
+    let old = db.target().await?;
     records.write(&old, 20).await?;
 
     api.helm(&["uninstall", RELEASE, "-n", OPERATOR_NAMESPACE])
@@ -50,7 +51,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 }
 
 async fn expect_refusals(env: &TestEnv) -> Result<()> {
-    let (api, namespace) = (&env.cluster.api, &env.namespace);
+    let api = &env.cluster.api;
+    let namespace = &env.namespace;
     let is_refused = async |arguments: &str| {
         let answer = api
             .shell(namespace, &format!("kubectl delete {arguments}"))

@@ -16,7 +16,8 @@ echo '{current-context: a, contexts: [{name: a, context: {cluster: a}}],
 env -i LD_LIBRARY_PATH="$PWD" KUBECONFIG=kubeconfig "$0" status db"#;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let (plugin, directory) = (Plugin::of(&env.cluster)?, tempfile::tempdir()?);
+    let plugin = Plugin::of(&env.cluster)?;
+    let directory = tempfile::tempdir()?;
     let mut command = tokio::process::Command::new("unshare");
     command.args(["--mount", "sh", "-c", SCRIPT]);
     command.arg(plugin.binary()).current_dir(&directory);

@@ -39,7 +39,8 @@ const OPTIONS: &str = "  placement:
 ";
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let (api, namespace) = (&env.cluster.api, env.namespace.as_str());
+    let api = &env.cluster.api;
+    let namespace = env.namespace.as_str();
     let text = manifest("db") + OPTIONS;
     let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/samples/full.yaml");
     api.kubectl(&["apply", "--dry-run=server", "-f", sample])

@@ -38,7 +38,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let db = Database::apply(&env.cluster, &env.namespace, &manifest).await?;
     db.wait_for_relays().await?;
     backups::wait_until_archiving(&db).await?;
-    let (mut records, target) = (Records::new(100), db.target_of("relay").await?);
+    let mut records = Records::new(100);
+    let target = db.target_of("relay").await?;
     records.write(&target, 10).await?;
 
     check_pods(&db).await?;
@@ -220,7 +221,8 @@ async fn check_exclusive_hosts(db: &Database<'_>) -> Result<()> {
         let found = conditions.contains("anti-affinity");
         found.then_some(()).ok_or(conditions)
     };
-    let (api, name) = (&db.cluster.api, format!("{}-4", db.name));
+    let api = &db.cluster.api;
+    let name = format!("{}-4", db.name);
     let what = "the scheduler to refuse the fourth node";
     api.wait_for(what, (&db.namespace, &name), FAILOVER_TIMEOUT, is_refused)
         .await?;

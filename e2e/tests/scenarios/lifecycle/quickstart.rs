@@ -120,7 +120,8 @@ impl Shell {
     /// `directory` gets the temporary files and the plugin.
     fn start(env: &TestEnv, registry: &str, directory: &Path) -> Result<Self> {
         let layout = env.cluster.layout;
-        let (tools, inherited) = (layout.bin(), std::env::var("PATH")?);
+        let tools = layout.bin();
+        let inherited = std::env::var("PATH")?;
         let path = format!("{}:{}:{inherited}", directory.display(), tools.display());
         let mut command = Command::new("bash");
         // These would make the shell's cargo compile again.

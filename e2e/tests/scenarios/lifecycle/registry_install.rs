@@ -54,10 +54,8 @@ async fn install(env: &TestEnv, registry: &str, arguments: &[&str]) -> Result<St
 async fn install_and_upgrade(env: &TestEnv, registry: &str) -> Result<()> {
     let api = &env.cluster.api;
     let current = api.kubectl(&["config", "current-context"]).await?;
-    let (context, plain) = (
-        &*format!("--context={}", current.trim()),
-        "--insecure-registry",
-    );
+    let context = &*format!("--context={}", current.trim());
+    let plain = "--insecure-registry";
     for (arguments, cause) in [
         (&[plain][..], "--context <NAME>"),
         (&[plain, "--context="], "--context <NAME>"),

@@ -37,7 +37,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 
 async fn under_load(env: &TestEnv, source: &mut Source) -> Result<()> {
     let api = connect(&env.cluster, &source.application).await?;
-    let (cached, direct) = (History::default(), History::default());
+    let cached = History::default();
+    let direct = History::default();
     let load = futures::future::join(
         Box::pin(cached.record::<ConfigMap>(api.objects("default"))),
         Box::pin(direct.record::<Secret>(api.objects("default"))),

@@ -88,10 +88,8 @@ pub async fn resume(patroni: &Patroni, application: &Application, store: &Client
 
 async fn wait_for_pause(store: &Client, is_paused: bool) -> Result<()> {
     for member in MEMBERS {
-        let (name, what) = (
-            format!("members/{member}"),
-            format!("to have pause: {is_paused}"),
-        );
+        let name = format!("members/{member}");
+        let what = format!("to have pause: {is_paused}");
         wait_for_key(store, &name, &what, |value| {
             value.is_some_and(|it| it.contains(r#""pause":true"#) == is_paused)
         })

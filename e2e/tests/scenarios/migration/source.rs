@@ -31,7 +31,8 @@ pub struct Source {
 
 impl Source {
     pub async fn create(env: &TestEnv) -> Result<Self> {
-        let (layout, programs) = (env.cluster.layout, build_etcd(&Progress::new())?);
+        let layout = env.cluster.layout;
+        let programs = build_etcd(&Progress::new())?;
         let addresses = HOSTS.map(|host| layout.host_address(host));
         let names = [NAMES, addresses.each_ref().map(String::as_str)].concat();
         let ca = Ca::new("etcd CA");
@@ -115,7 +116,8 @@ impl Source {
             .iter()
             .map(fields)
             .eq(found.kvs().iter().map(fields));
-        let (expected, found) = (expected.count(), found.count());
+        let expected = expected.count();
+        let found = found.count();
         ensure(is_equal && found > 0, || {
             format!("at revision {revision}, etcd's {expected} keys differ from the copy's {found}")
         })?;

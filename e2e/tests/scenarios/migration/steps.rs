@@ -36,10 +36,8 @@ pub async fn wait_until_following(db: &Database<'_>, source: &Source) -> Result<
         "the mirror and the nodes",
         CLUSTER_READY_TIMEOUT,
         |status| {
-            let (mirror, healthy) = (
-                status.mirror.clone().unwrap_or_default(),
-                status.ready_replicas,
-            );
+            let mirror = status.mirror.clone().unwrap_or_default();
+            let healthy = status.ready_replicas;
             let is_current = mirror.revision >= Some(wanted) && mirror.lag_ms.is_some();
             let observed = format!("{healthy} healthy nodes; etcd had {wanted}; {mirror:?}");
             (is_current && healthy == 3).then_some(()).ok_or(observed)
@@ -54,7 +52,8 @@ pub async fn wait_until_following(db: &Database<'_>, source: &Source) -> Result<
 
 /// Like a change in DNS, this takes effect when the connections to etcd end.
 pub async fn redirect_names(db: &Database<'_>, source: &Source) -> Result<()> {
-    let (address, names) = (db.service_address("ha").await?, NAMES.join(" "));
+    let address = db.service_address("ha").await?;
+    let names = NAMES.join(" ");
     let file = source.application.directory().join("hosts");
     let hosts = format!("127.0.0.1 localhost\n{address} {names}\n");
     std::fs::write(&file, hosts).map_err(Error::file("write", &file))

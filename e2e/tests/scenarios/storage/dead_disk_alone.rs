@@ -24,10 +24,12 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let mut records = Records::new(RECORD_BYTES);
 
     for hangs in [false, true] {
-        let (primary, other) = (db.primary().await?, db.standby().await?);
+        let primary = db.primary().await?;
+        let other = db.standby().await?;
         pin_operator_to(cluster, host_of(cluster, &other)?.name).await?;
         let stopped = write_without(&db, &other, &mut records).await?;
-        let (pvc, target) = (db.pvc(&primary).await?, db.target().await?);
+        let pvc = db.pvc(&primary).await?;
+        let target = db.target().await?;
         if hangs {
             let frozen = faults::freeze(cluster, &primary, &pvc).await?;
             let reported = db.wait_for_reason("Available", "DiskHangs");

@@ -14,7 +14,8 @@ const GAP_MAX_MS: f64 = 1_000.0;
 pub async fn run(env: &TestEnv) -> Result<()> {
     let fixture = env.fixture().await?;
     let db = &fixture.db;
-    let (replica, readers) = (db.replica().await?, db.target_of("ro").await?);
+    let replica = db.replica().await?;
+    let readers = db.target_of("ro").await?;
     let frozen = faults::freeze(&env.cluster, &replica, &db.pvc(&replica).await?).await?;
     db.wait_for_condition("Ready", ConditionReason::NodesNotHealthy)
         .await?;

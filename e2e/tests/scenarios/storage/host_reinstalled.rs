@@ -19,7 +19,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     fixture
         .wait_for_writes("standby's host reinstalled")
         .await?;
-    let (api, key) = (&env.cluster.api, (&*env.namespace, &*name));
+    let api = &env.cluster.api;
+    let key = (&*env.namespace, &*name);
     api.wait_for(
         "the kubelet to report the stuck pod",
         key,

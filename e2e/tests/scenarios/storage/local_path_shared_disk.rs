@@ -26,7 +26,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
             .await?;
         db.wait_for_relays().await?;
         wait_for_volumes(&db, CLASS, "1Gi").await?;
-        let (mut records, target) = (Records::new(RECORD_BYTES), db.target().await?);
+        let mut records = Records::new(RECORD_BYTES);
+        let target = db.target().await?;
         // Only this write waits for the Service. No later one may be refused.
         records.write(&target, 1).await?;
         for _ in 1..RECORDS {
@@ -47,7 +48,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 }
 
 async fn fill_shared_disk(db: &Database<'_>, records: &mut Records) -> Result<()> {
-    let (target, primary) = (db.target().await?, db.primary().await?);
+    let target = db.target().await?;
+    let primary = db.primary().await?;
     let host = faults::host_of(db.cluster, &primary)?;
     let filler = faults::fill_file_system(host, &local_path::disk(host))?;
     db.wait_for_condition("Available", ConditionReason::DiskFull)

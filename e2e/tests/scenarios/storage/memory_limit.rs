@@ -51,7 +51,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let is_kept = db.pod(&replica.name_any()).await?.uid() == replica.uid();
     ensure(is_kept, || "the replica's pod was replaced".to_owned())?;
 
-    let (primary, epoch) = (db.primary().await?, db.status().await?.epoch);
+    let primary = db.primary().await?;
+    let epoch = db.status().await?.epoch;
     faults::kill_container(&env.cluster, &primary, NODE_CONTAINER)?;
     db.wait_for_failover_after(epoch.unwrap_or(0)).await?;
     db.wait_until_healthy(&primary.name_any()).await?;

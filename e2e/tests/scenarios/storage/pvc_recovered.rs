@@ -22,7 +22,8 @@ const RESTORE_RECLAIM_POLICY: &str =
     r#"kubectl patch pv "$volume" -p '{"spec":{"persistentVolumeReclaimPolicy":"Delete"}}'"#;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let (api, namespace) = (&env.cluster.api, &env.namespace);
+    let api = &env.cluster.api;
+    let namespace = &env.namespace;
     let text = manifest("db").replace("instances: 3", "instances: 1\n  durability: Available");
     let db = env.database_with(&text).await?;
     let load = start_workload(&db).await?;

@@ -84,7 +84,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 }
 
 async fn expect_events_and_log(env: &TestEnv) -> Result<()> {
-    let (cluster, api) = (&env.cluster, &env.cluster.api);
+    let cluster = &env.cluster;
+    let api = &env.cluster.api;
     poll_until("the Events of the resync", FAILOVER_TIMEOUT, async || {
         let events = api
             .shell(&env.namespace, "kubectl events --for sbc/db")

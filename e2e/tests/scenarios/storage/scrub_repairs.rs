@@ -14,11 +14,9 @@ use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let fixture = env.fixture().await?;
-    let (db, name, plugin) = (
-        &fixture.db,
-        fixture.standby.name_any(),
-        Plugin::of(&env.cluster)?,
-    );
+    let db = &fixture.db;
+    let name = fixture.standby.name_any();
+    let plugin = Plugin::of(&env.cluster)?;
     let scrub = ["scrub", "db", "--wait", "-n", &env.namespace];
     plugin.text(&scrub).await?;
     let file = match env.interface {

@@ -36,8 +36,10 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     db.patch_spec(&json!({"storage": example["spec"]["storage"]}))
         .await?;
 
-    let (target, primary) = (db.target().await?, db.primary().await?);
-    let (mut records, start) = (Records::new(RECORD_BYTES), Instant::now());
+    let target = db.target().await?;
+    let primary = db.primary().await?;
+    let mut records = Records::new(RECORD_BYTES);
+    let start = Instant::now();
     // Only this write waits for the Service. No later one may be refused.
     records.write(&target, 1).await?;
     let mut written_bytes = 0;
@@ -52,7 +54,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
             written_bytes += RECORD_BYTES;
             sleep(pause).await;
         }
-        let (megabytes, seconds) = (written_bytes / 1_000_000, start.elapsed().as_secs());
+        let megabytes = written_bytes / 1_000_000;
+        let seconds = start.elapsed().as_secs();
         eprintln!("       the volumes have {size} after {megabytes} MB and {seconds} s");
     }
 

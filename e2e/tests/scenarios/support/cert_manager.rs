@@ -17,7 +17,8 @@ const RENEWAL_AGE: SignedDuration = SignedDuration::from_secs(20);
 
 /// Installs the CRDs, and starts the controllers. They are deleted with the namespace.
 pub async fn install(env: &TestEnv) -> Result<()> {
-    let (api, namespace) = (&env.cluster.api, &env.namespace);
+    let api = &env.cluster.api;
+    let namespace = &env.namespace;
     let (program, crds) = programs::build_cert_manager(&Progress::new())?;
     let directory = tempfile::tempdir().map_err(Error::file("create", "a directory"))?;
     let archive = directory.path().join("image.tar");
@@ -59,7 +60,8 @@ pub async fn patch(env: &TestEnv, name: &str, spec: &Value) -> Result<()> {
 
 /// Brings a certificate's scheduled renewal forward, and waits for it.
 pub async fn renew(env: &TestEnv, name: &str) -> Result<()> {
-    let (api, namespace) = (&env.cluster.api, &env.namespace);
+    let api = &env.cluster.api;
+    let namespace = &env.namespace;
     let get = format!("kubectl get certificate {name} -o 'jsonpath={{.status}}'");
     let status: Value = serde_json::from_str(&api.shell(namespace, &get).await?)?;
     let time = |field: &str| {

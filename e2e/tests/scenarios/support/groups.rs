@@ -72,7 +72,8 @@ pub fn home_manifest() -> String {
 
 /// Creates a cluster with the remote group, and starts the checked load on all its nodes.
 pub async fn fixture<'a>(env: &'a TestEnv, more_spec: &str) -> Result<Fixture<'a>> {
-    let (home, group) = (home_manifest(), remote_group(MEMBERS));
+    let home = home_manifest();
+    let group = remote_group(MEMBERS);
     let manifest = format!("{home}  replicaGroups: [{group}]\n{more_spec}");
     let db = env.database_with(&manifest).await?;
     wait_in_sync(&db, GROUP, MEMBERS).await?;
@@ -130,7 +131,8 @@ pub async fn reader(db: &Database<'_>, namespace: &str) -> Result<Reader> {
 
 /// The UID of every pod and PVC, by kind and name.
 pub async fn identities(db: &Database<'_>) -> Result<BTreeMap<String, Option<String>>> {
-    let (api, all) = (&db.cluster.api, ListParams::default());
+    let api = &db.cluster.api;
+    let all = ListParams::default();
     let pods = api.objects::<Pod>(&db.namespace).list(&all).await?;
     let pvcs = api.objects::<PersistentVolumeClaim>(&db.namespace);
     let pvcs = pvcs.list(&all).await?;

@@ -58,10 +58,8 @@ pub fn disk(host: Host) -> PathBuf {
 
 /// The directories of the test's volumes on a host.
 pub async fn directories(env: &TestEnv, host: Host) -> Result<Vec<String>> {
-    let (listed, part) = (
-        on_disk(host, r#"ls "$0""#).await?,
-        format!("_{}_", env.namespace),
-    );
+    let listed = on_disk(host, r#"ls "$0""#).await?;
+    let part = format!("_{}_", env.namespace);
     Ok(listed
         .lines()
         .filter(|name| name.contains(&part))
@@ -130,7 +128,8 @@ async fn make_default(cluster: &Cluster) -> Result<FaultGuard> {
     let kubeconfig = format!("--kubeconfig={}", cluster.layout.kubeconfig().display());
     let kubectl = cluster.programs.text("kubectl");
     let annotate = ["annotate", "--overwrite", "storageclass", CLASS];
-    let (set, unset) = (format!("{IS_DEFAULT}=true"), format!("{IS_DEFAULT}-"));
+    let set = format!("{IS_DEFAULT}=true");
+    let unset = format!("{IS_DEFAULT}-");
     let undo = [&[kubectl.as_str(), &kubeconfig], &annotate[..], &[&unset]].concat();
     let guard = FaultGuard::by_command(undo.into_iter().map(String::from).collect());
     cluster
@@ -163,7 +162,8 @@ async fn uninstall(env: &TestEnv, manifest: &Path) -> Result<()> {
 async fn on_disk(host: Host, script: &str) -> Result<String> {
     let init = host.init();
     let init = init.ok_or_else(|| Error::Unexpected(format!("{} is powered off", host.node())))?;
-    let (init, disk) = (init.to_string(), disk(host).display().to_string());
+    let init = init.to_string();
+    let disk = disk(host).display().to_string();
     command::run(
         "nsenter",
         &["-t", &init, "-m", "-p", "sh", "-ec", script, &disk],

@@ -204,7 +204,8 @@ impl Patroni {
 
     /// Checks that no server has restarted or changed its role, and that a commit is replicated.
     pub async fn expect_undisturbed(&self) -> Result<()> {
-        let (started, now) = (&self.started, self.servers().await?);
+        let started = &self.started;
+        let now = self.servers().await?;
         ensure(now == *started, || {
             format!(
                 "the servers' recovery states and start times were {started:?}, and are {now:?}"

@@ -39,7 +39,8 @@ pub async fn site_manifest(db: &Database<'_>, site: &str, flags: &[&str]) -> Res
     let key = (&*db.namespace, &*service);
     let api = &db.cluster.api;
     let port = api.wait_for("the feed", key, FAILOVER_TIMEOUT, node_port);
-    let (port, layout) = (port.await?, db.cluster.layout);
+    let port = port.await?;
+    let layout = db.cluster.layout;
     let endpoints = HOSTS.map(|host| format!("--endpoint={}:{port}", layout.host_address(host)));
     let endpoints = endpoints.each_ref().map(String::as_str);
     plugin(

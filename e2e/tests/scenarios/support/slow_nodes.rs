@@ -59,7 +59,8 @@ pub async fn expect_replacement(
     pod: &Pod,
     fault: Degradation,
 ) -> Result<FaultGuard> {
-    let (db, fault_us) = (&fixture.db, now_us());
+    let db = &fixture.db;
+    let fault_us = now_us();
     let guard = fault.inject(db.cluster, pod).await?;
     db.wait_for_demotion(&[pod.name_any()]).await?;
     eprintln!(

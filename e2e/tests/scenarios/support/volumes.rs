@@ -23,10 +23,8 @@ pub async fn volumes(db: &Database<'_>) -> Result<Vec<String>> {
     let describe = |pvc: PersistentVolumeClaim| {
         let pvc = json!(pvc);
         let text = |path| pvc.pointer(path).and_then(|it| it.as_str()).unwrap_or("-");
-        let (class, size) = (
-            text("/spec/storageClassName"),
-            text("/status/capacity/storage"),
-        );
+        let class = text("/spec/storageClassName");
+        let size = text("/status/capacity/storage");
         format!("{class} {size}")
     };
     let listed = pvcs.list(&ListParams::default()).await?;

@@ -19,7 +19,8 @@ rm -r $PWD
 ";
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let (cluster, namespace) = (&env.cluster, &env.namespace);
+    let cluster = &env.cluster;
+    let namespace = &env.namespace;
     let shell = async |commands: &str| cluster.api.shell(namespace, commands).await;
     shell(CREATE_SECRETS).await?;
     shell("kubectl create secret generic witness").await?;

@@ -27,7 +27,8 @@ items:
 ";
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let (cluster, namespace) = (&env.cluster, &env.namespace);
+    let cluster = &env.cluster;
+    let namespace = &env.namespace;
     cluster
         .api
         .apply_text(&APPLICATION.replace("NAMESPACE", namespace))

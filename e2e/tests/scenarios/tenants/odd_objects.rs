@@ -13,7 +13,8 @@ use crate::support::tenants::{create_with_template, expect_no_restarts, wait_unt
 const LAST_SECOND: &str = "9999-12-31T23:59:59Z";
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let (cluster, namespace) = (&env.cluster, &env.namespace);
+    let cluster = &env.cluster;
+    let namespace = &env.namespace;
     let mut fixture = env.fixture().await?;
     for (name, volumes, problem) in [
         (

@@ -24,7 +24,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let replica = fixture.db.replica().await?;
     pin_operator_to(cluster, host_of(cluster, &replica)?.name).await?;
     fixture.reset_baseline().await?;
-    let (db, load) = (&fixture.db, &fixture.load);
+    let db = &fixture.db;
+    let load = &fixture.load;
 
     // Once the replica has the notice, it also has every earlier commit.
     let replicated_us = now_us();

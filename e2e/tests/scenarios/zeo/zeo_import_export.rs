@@ -21,7 +21,8 @@ use crate::support::backups::plugin;
 pub async fn run(env: &TestEnv) -> Result<()> {
     let python = Python::zeo(env.cluster.layout)?;
     let directory = python.create_directory("files")?;
-    let (source, exported) = (directory.join("source"), directory.join("exported"));
+    let source = directory.join("source");
+    let exported = directory.join("exported");
     let bank_files = async |directory: &Path, arguments: &[&str]| {
         let mut command = python.script("bank_files.py");
         command.arg(directory).args(arguments);

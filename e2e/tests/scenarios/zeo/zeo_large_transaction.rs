@@ -20,7 +20,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let target = fixture.db.target().await?;
     let address = target.endpoints[0].trim_start_matches("zeo://");
     let mut client = Client::connect(address, &zeo_options(&target)?).await?;
-    let (id, data) = (client.begin(), record(std::iter::empty(), 1_000_000));
+    let id = client.begin();
+    let data = record(std::iter::empty(), 1_000_000);
     for oid in FIRST_OID..FIRST_OID + 500 {
         client.store(id, (Oid(oid), Tid::ZERO, &data));
         client.flush_if_full().await?;

@@ -18,7 +18,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let text = manifest("db") + RELAY + "  tls: {client: Disabled}\n";
     let db = env.database_with(&text).await?;
     db.wait_for_relays().await?;
-    let (primary, replica) = (db.primary().await?, db.replica().await?);
+    let primary = db.primary().await?;
+    let replica = db.replica().await?;
     let spared = host_of(db.cluster, &primary)?.node();
     let writer = Counter::start(&db, "relay", &spared).await?;
     writer.wait_for_acks(READS).await?;
@@ -40,7 +41,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let switchover_us = now_us();
     switch_over_to(&db, &db.standby().await?.name_any()).await?;
     reader.wait_for_acks(READS).await?;
-    let (failed, older) = (reader.failures(switchover_us), reader.lost());
+    let failed = reader.failures(switchover_us);
+    let older = reader.lost();
     ensure(failed == 0 && older == 0, || {
         format!(
             "{failed} reads failed in the switchover, and {older} were older than an earlier one"

@@ -20,7 +20,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let db = env.database_with(&(manifest("db") + EVERY_MINUTE)).await?;
     let load = BankLoad::start(&db, ServerSync::Some).await?;
     let fixture = Fixture::with_load(db, Box::new(load)).await?;
-    let (db, load) = (&fixture.db, &fixture.load);
+    let db = &fixture.db;
+    let load = &fixture.load;
 
     // A pack may run at any time, so repeat until there is something left for the next one.
     let primary = db.target().await?;

@@ -39,10 +39,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 async fn printed_zconfig(env: &TestEnv) -> Result<String> {
     let plugin = Plugin::of(&env.cluster)?;
     let status = ["status", "db", "-n", &env.namespace];
-    let (text, json) = (
-        plugin.text(&status).await?,
-        plugin.json::<Value>(&status).await?,
-    );
+    let text = plugin.text(&status).await?;
+    let json = plugin.json::<Value>(&status).await?;
     let mut snippets = json["clients"].as_array().into_iter().flatten();
     let snippet = snippets.find(|one| one["format"] == "ZConfig" && one["readOnly"] == false);
     let snippet = snippet.and_then(|one| one["text"].as_str());

@@ -88,7 +88,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
             }
         }
         Load::Commits { seconds } => {
-            let (duration, mut committers) = (Duration::try_from_secs_f64(seconds)?, Vec::new());
+            let duration = Duration::try_from_secs_f64(seconds)?;
+            let mut committers = Vec::new();
             for oid in oids {
                 committers.push(Committer::open(&address, oid).await?);
             }
@@ -97,7 +98,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
             }
         }
     }
-    let (began, mut operations) = (Instant::now(), 0);
+    let began = Instant::now();
+    let mut operations = 0;
     while let Some(done) = tasks.join_next().await {
         operations += done??;
     }
@@ -149,7 +151,9 @@ async fn load_for(
     in_flight: usize,
     duration: Duration,
 ) -> Result<usize, ClientError> {
-    let (began, mut loads, mut requests) = (Instant::now(), 0, Vec::new());
+    let began = Instant::now();
+    let mut loads = 0;
+    let mut requests = Vec::new();
     while began.elapsed() < duration {
         for _ in 0..in_flight {
             requests.push(request_load(&mut client, rand::random_range(oids.clone())));
@@ -163,7 +167,8 @@ async fn load_for(
 }
 
 async fn commit_for(mut committer: Committer, duration: Duration) -> Result<usize, ClientError> {
-    let (began, mut commits) = (Instant::now(), 0);
+    let began = Instant::now();
+    let mut commits = 0;
     while began.elapsed() < duration {
         committer.commit().await?;
         commits += 1;

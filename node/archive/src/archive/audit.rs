@@ -113,7 +113,8 @@ impl Audit {
 }
 
 async fn examine(archive: &Archive, name: String) -> Result<Finding> {
-    let (bytes, store) = (archive.fetch(&name).await, archive.store.clone());
+    let bytes = archive.fetch(&name).await;
+    let store = archive.store.clone();
     let key = bytes
         .as_deref()
         .ok()

@@ -94,7 +94,8 @@ impl Archive {
         dir: &str,
         mut take: impl FnMut(&Listed) -> Option<()>,
     ) -> Result<u64> {
-        let (dir, mut newest_ms) = (self.name(history, dir), 0);
+        let dir = self.name(history, dir);
+        let mut newest_ms = 0;
         let mut objects = std::pin::pin!(self.store.list(&dir)?);
         while let Some(object) = objects.try_next().await? {
             if take(&object).is_some() {
@@ -130,7 +131,8 @@ impl Archive {
     }
 
     async fn list_bases(&self, epoch: Epoch, history: &mut History) -> Result<u64> {
-        let (mut found, mut complete) = (BTreeMap::new(), Vec::new());
+        let mut found = BTreeMap::new();
+        let mut complete = Vec::new();
         let newest_ms = self
             .visit(epoch, names::BASES, |it| add(&mut found, it))
             .await?;
@@ -209,7 +211,8 @@ impl Archive {
 /// Adds an object to its base backup; `None` if it belongs to none.
 fn add(found: &mut BTreeMap<BaseId, Objects>, object: &Listed) -> Option<()> {
     let (id, rest) = object.name.split_at(object.name.find(['.', '/'])?);
-    let (id, time) = (BaseId::parse(id)?, Some(object.modified_ms));
+    let id = BaseId::parse(id)?;
+    let time = Some(object.modified_ms);
     match rest.split_at(1) {
         (".", names::MANIFEST) => found.entry(id).or_default().manifest_ms = time,
         (".", names::VERIFIED) => found.entry(id).or_default().verified_ms = time,

@@ -107,7 +107,8 @@ async fn an_archive_without_its_record_is_damaged_and_a_foreign_directory_is_ign
 
 #[tokio::test]
 async fn an_audit_finds_the_stretch_of_log_whose_key_was_replaced_until_it_returns() {
-    let (bucket, mut audit) = (Bucket::new(), Audit::default());
+    let bucket = Bucket::new();
+    let mut audit = Audit::default();
     put_base(&bucket.open(&[]), 0).await;
     put_logs(&bucket.open(&[]), 1..4).await;
     put_logs(&bucket.open(&[("a", "1")]), 4..7).await;
@@ -141,7 +142,8 @@ async fn stored_tips_and_stamps_keep_their_meaning() {
     };
     let archive = Archive::new(Store::open(&options).unwrap(), "standalone");
     let catalog = archive.catalog().await.unwrap();
-    let (range, history) = (catalog.ranges()[0], &catalog.histories[&FIRST]);
+    let range = catalog.ranges()[0];
+    let history = &catalog.histories[&FIRST];
     let manifest = history.bases[&range.from].manifest;
     assert_eq!((manifest.mark, manifest.sequence), (2, 1));
     assert!(manifest.stamp.unwrap().unix_ms.unwrap() < manifest.archiver_unix_ms.unwrap());

@@ -16,7 +16,8 @@ fn command(index: u64) -> Entry {
 
 #[test]
 fn an_object_holds_its_entries_and_is_dated_by_their_clock() {
-    let (mut batch, entries) = (batch(), [Entry::clock(at(5), 700), command(6)]);
+    let mut batch = batch();
+    let entries = [Entry::clock(at(5), 700), command(6)];
     batch.push(&entries, 1_000).unwrap();
     let (id, bytes) = batch.take().unwrap();
     assert_eq!((id.first, id.last, id.until_ms), (Index(5), at(6), 700));

@@ -85,8 +85,10 @@ impl BaseId {
 
 impl fmt::Display for BaseId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (index, epoch) = (self.index.0, self.epoch.0);
-        let (unix_ms, attempt) = (self.unix_ms, self.attempt);
+        let index = self.index.0;
+        let epoch = self.epoch.0;
+        let unix_ms = self.unix_ms;
+        let attempt = self.attempt;
         write!(f, "{index:020}-{epoch:020}-{unix_ms:013}-{attempt:010}")
     }
 }
@@ -117,7 +119,9 @@ impl LogId {
 
 impl fmt::Display for LogId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (first, last, epoch) = (self.first.0, self.last.index.0, self.last.epoch.0);
+        let first = self.first.0;
+        let last = self.last.index.0;
+        let epoch = self.last.epoch.0;
         write!(
             f,
             "{first:020}-{last:020}-{epoch:020}-{:013}",

@@ -60,7 +60,8 @@ pub fn seal(name: &str, level: u32, payload: &[u8], keys: &Keys) -> Result<Bytes
     out.put_u32_le(u32::try_from(payload.len()).expect("the size was checked"));
     out.put_u8(DEFLATED);
     out.put_u8(u8::try_from(id.len()).expect("IDs are checked when they are read"));
-    let (mut salt, failed) = ([0; SALT_BYTES], || Error::configuration("cannot encrypt"));
+    let mut salt = [0; SALT_BYTES];
+    let failed = || Error::configuration("cannot encrypt");
     if !id.is_empty() {
         SystemRandom::new().fill(&mut salt).map_err(|_| failed())?;
         out.put_slice(id.as_bytes());
@@ -101,8 +102,10 @@ pub fn open(name: &str, mut bytes: Bytes, keys: &Keys) -> Result<Bytes> {
         return Err(Error::damaged(name, what));
     }
     let mut fields = &bytes[MAGIC.len()..];
-    let (version, level) = (fields.get_u32_le(), fields.get_u32_le());
-    let (size, compression) = (fields.get_u32_le() as usize, fields.get_u8());
+    let version = fields.get_u32_le();
+    let level = fields.get_u32_le();
+    let size = fields.get_u32_le() as usize;
+    let compression = fields.get_u8();
     let id_bytes = usize::from(fields.get_u8());
     if version != VERSION || compression > DEFLATED {
         return Err(Error::newer(name, format!("format version {version}")));

@@ -33,7 +33,8 @@ pub fn decode_log(name: &str, id: LogId, mut input: Bytes) -> Result<(Position, 
     let invalid = || Error::damaged(name, "its entries do not match its name");
     let epoch = Epoch(input.try_get_u64_le().map_err(|_| invalid())?);
     let previous = Position::new(epoch, Index(id.first.0.saturating_sub(1)));
-    let (mut last, mut entries) = (previous, Vec::new());
+    let mut last = previous;
+    let mut entries = Vec::new();
     while !input.is_empty() {
         let epoch = Epoch(input.try_get_u64_le().map_err(|_| invalid())?);
         let kind = input.try_get_u8().map_err(|_| invalid())?;

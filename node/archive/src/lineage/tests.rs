@@ -6,7 +6,8 @@ use crate::catalog::tests::{catalog, tip};
 
 /// Archives with their sources. None has grown since a restore.
 fn lineage(archives: &[(&str, Option<&str>)]) -> Lineage {
-    let (mut clusters, mut extents) = (Clusters::default(), BTreeMap::new());
+    let mut clusters = Clusters::default();
+    let mut extents = BTreeMap::new();
     let end = idle(1).end();
     for &(id, from) in archives {
         let cluster = Cluster {
@@ -104,7 +105,8 @@ fn a_restore_without_a_record_supersedes_nothing() {
 
 #[test]
 fn an_archive_without_its_record_counts_unless_it_is_superseded() {
-    let (mut lineage, error) = (lineage(&CHAIN), Error::missing("a/cluster"));
+    let mut lineage = lineage(&CHAIN);
+    let error = Error::missing("a/cluster");
     lineage.clusters.intact.remove(0);
     lineage.clusters.damaged.push(("a".into(), error.clone()));
     assert_eq!(chosen(&lineage, None).unwrap(), "c");

@@ -150,7 +150,8 @@ fn a_request_is_satisfied_once_even_if_the_sources_clock_is_behind() {
 
 #[test]
 fn a_new_history_continues_from_another_archivers_base_if_there_is_one() {
-    let (mut alone, mut second) = (listed(catalog(&[10], &[])), listed(catalog(&[10], &[])));
+    let mut alone = listed(catalog(&[10], &[]));
+    let mut second = listed(catalog(&[10], &[]));
     second.listed(catalog(&[10], &[]).with(7, &[12], &[]));
     alone.history_began(Epoch(7));
     second.history_began(Epoch(7));
@@ -206,7 +207,8 @@ fn b3_a_gap_is_filled_only_by_a_source_that_matches_on_both_sides() {
 
 #[test]
 fn a_base_without_a_stamp_vouches_only_for_the_first_connection() {
-    let (mut progress, unknown) = (listed(Catalog::default()), Likeness::Unknown);
+    let mut progress = listed(Catalog::default());
+    let unknown = Likeness::Unknown;
     begin(&mut progress, 0, 10).unwrap();
     assert_eq!(
         progress.compared(cursor(0, 10), unknown, unknown),

@@ -47,7 +47,8 @@ fn execute(catalog: &mut Catalog, policy: Policy, now_ms: u64) {
 #[test]
 fn a_base_and_its_log_are_deleted_only_a_delay_after_it_was_retired() {
     let mut catalog = catalog(&[10, 20, 30], &[(11, 20), (21, 30)]);
-    let (policy, oldest) = (policy(100), base(0, 10).id);
+    let policy = policy(100);
+    let oldest = base(0, 10).id;
     assert_eq!(plan(&catalog, policy, None, 299), []);
     assert_eq!(
         plan(&catalog, policy, None, 300),
@@ -98,7 +99,8 @@ fn the_last_verified_base_stays_if_asked_for() {
 
 #[test]
 fn an_unfinished_base_keeps_its_log_and_expires_unless_it_is_running() {
-    let (mut catalog, id) = (catalog(&[], &[(11, 20)]), base(0, 10).id);
+    let mut catalog = catalog(&[], &[(11, 20)]);
+    let id = base(0, 10).id;
     assert_eq!(
         plan(&catalog, policy(0), None, 999),
         [],
@@ -159,7 +161,8 @@ fn no_single_clock_and_no_fresh_step_expires_anything() {
 #[test]
 fn a_base_from_the_past_expires_no_earlier_one_and_one_from_the_future_stops_nothing() {
     for (unix_ms, window_ms, retired) in [(0, 350, 0), (99_000, 100, 2)] {
-        let (mut catalog, mut wrong) = (catalog(&[10, 30, 40], &[]), base(0, 20));
+        let mut catalog = catalog(&[10, 30, 40], &[]);
+        let mut wrong = base(0, 20);
         wrong.id.unix_ms = unix_ms;
         catalog.history_mut(FIRST).bases.insert(wrong.id, wrong);
         assert_eq!(plan(&catalog, policy(window_ms), None, 400).len(), retired);

@@ -62,7 +62,8 @@ fn is_listed(name: &str) -> bool {
 
 fn inspect(dir: &Path, entry: &DirEntry) -> walkdir::Result<Option<Found>> {
     let name = entry.path().strip_prefix(dir).unwrap_or(entry.path());
-    let (name, metadata) = (name.display().to_string(), entry.metadata()?);
+    let name = name.display().to_string();
+    let metadata = entry.metadata()?;
     if !metadata.is_file() {
         return Ok(metadata.is_dir().then_some(Found::Directory(name)));
     }

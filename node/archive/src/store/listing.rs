@@ -29,8 +29,11 @@ pub(super) fn without_strays(page: &[u8]) -> Result<String, Invalid> {
     let page = String::from_utf8_lossy(page);
     let mut reader = Reader::from_str(&page);
     let offset = |reader: &Reader<&[u8]>| page.len() - reader.get_ref().len();
-    let (mut kept, mut copied) = (String::with_capacity(page.len()), 0);
-    let (mut is_listing, mut is_truncated, mut has_token) = (false, false, false);
+    let mut kept = String::with_capacity(page.len());
+    let mut copied = 0;
+    let mut is_listing = false;
+    let mut is_truncated = false;
+    let mut has_token = false;
     loop {
         let start = offset(&reader);
         let element = match reader.read_event()? {

@@ -16,7 +16,8 @@ use crate::files::Files;
 /// Trusts the public roots, which are built in because the image has none, and the certificates in
 /// the files of `--ca-dir`.
 pub(super) fn config(ca_dir: Option<&Files>) -> Result<ClientConfig> {
-    let (mut roots, mut pinned) = (public_roots(), Vec::new());
+    let mut roots = public_roots();
+    let mut pinned = Vec::new();
     for (name, pem) in ca_dir.into_iter().flatten() {
         let file = PemFile::new("--ca-dir", name.into(), pem.clone());
         pinned.extend(file.add_to(&mut roots).map_err(Error::configuration)?);

@@ -58,7 +58,8 @@ impl<S: HttpService> HttpService for Transport<S> {
         let mut pause_ms = THROTTLED_PAUSE_MIN_MS;
         loop {
             let response = self.attempt(&request).await?;
-            let (status, left) = (response.status(), deadline - Instant::now());
+            let status = response.status();
+            let left = deadline - Instant::now();
             if !matches!(status.as_u16(), 429 | 503) || left.is_zero() {
                 return Ok(response);
             }

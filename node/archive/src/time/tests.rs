@@ -47,7 +47,8 @@ impl Archived {
         for object in writes.chunks(per_object) {
             tip(batch.last().index, ms(object[0].0 + object[0].2) - 200);
             for (second, source, archiver) in object {
-                let (last, now_ms) = (batch.last().index, ms(second + archiver));
+                let last = batch.last().index;
+                let now_ms = ms(second + archiver);
                 batch.heartbeat(last, now_ms - 100, now_ms);
                 let clock = Entry::clock(at(last.0 + 1), ms(second + source));
                 batch

@@ -21,7 +21,8 @@ fn value() -> impl Strategy<Value = Bytes> {
 /// Checks what bbolt relies on: each page but the root has one reference, and a branch has at
 /// least two children, named by their first keys.
 fn assert_well_formed(file: &[u8]) {
-    let (mut first_keys, mut id) = (BTreeMap::new(), META_PAGES);
+    let mut first_keys = BTreeMap::new();
+    let mut id = META_PAGES;
     let mut rest = Bytes::copy_from_slice(&file[2 * PAGE..]);
     while let Some(header) = Header::decode(&rest) {
         let page = rest.split_to((1 + header.overflow as usize) * PAGE);

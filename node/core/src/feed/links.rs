@@ -232,7 +232,8 @@ impl Links {
         self.failures.retain(|(known, _)| *known != source);
         let Some(main) = &self.main else { return };
         let attached = is_attached(state);
-        let (detached, is_member) = (main.is_detached(now), source.kind == SourceKind::Member);
+        let detached = main.is_detached(now);
+        let is_member = source.kind == SourceKind::Member;
         // A snapshot is neither started nor moved just to use another node at the same distance.
         let is_cheap = if main.phase == Phase::Streaming {
             !resyncs

@@ -136,7 +136,8 @@ impl Publisher {
         let Some((subscribe, since)) = &self.waiting else {
             return Vec::new();
         };
-        let (own, theirs) = (offer.log.last, subscribe.log.last);
+        let own = offer.log.last;
+        let theirs = subscribe.log.last;
         let (start, follows) = match compare(offer, subscribe) {
             Match::ContinuesFrom(start) => (Some(start), Action::Stream { start }),
             // Sending the subscriber elsewhere would copy the same snapshot over the link twice.
@@ -186,7 +187,9 @@ fn refuse(kind: FailureKind, detail: impl Into<String>) -> Vec<Action> {
 }
 
 fn compare(offer: &Offer, subscribe: &Subscribe) -> Match {
-    let (own, theirs, commit) = (&offer.log, &subscribe.log, subscribe.commit);
+    let own = &offer.log;
+    let theirs = &subscribe.log;
+    let commit = subscribe.commit;
     // Such a log may be the only copy of writes that the forced promotion lost, whether or not the
     // subscriber knows that they were committed. Nothing of it is overwritten.
     let predates_history = theirs.last != Position::START && theirs.last.epoch < offer.history;

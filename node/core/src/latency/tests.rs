@@ -33,7 +33,8 @@ impl Cluster {
 
     /// Steps the primary `elapsed` into a write that takes each node `takes`.
     fn step(&mut self, takes: [u64; 3], elapsed: u64) {
-        let (now, last) = (Micros(self.now + elapsed), Index(self.index));
+        let now = Micros(self.now + elapsed);
+        let last = Index(self.index);
         let durable = takes.map(|took| Index(self.index - u64::from(elapsed < took)));
         let followers = (0..2).map(|at| (&self.nodes[at], last, durable[at + 1]));
         self.latencies.observe((last, durable[0]), followers, now);
@@ -70,7 +71,9 @@ impl Cluster {
 #[test]
 fn a_slow_disk_is_blamed_on_its_node_until_it_recovers() {
     for slow in 0..3 {
-        let (mut cluster, mut takes, mut expected) = (Cluster::healthy(), HEALTHY, [0; 3]);
+        let mut cluster = Cluster::healthy();
+        let mut takes = HEALTHY;
+        let mut expected = [0; 3];
         (takes[slow], expected[slow]) = (66 * MS, 20);
         cluster.run(30, |_| takes);
         assert_eq!(cluster.slow_seconds(), expected);
@@ -92,7 +95,8 @@ fn rare_long_waits_count_although_the_mean_is_low() {
 #[test]
 fn packet_loss_that_costs_a_fifth_of_the_rate_counts_unless_both_followers_have_it() {
     let lossy = |index| if index % 50 == 0 { 40 * MS } else { 2 * MS };
-    let (mut one, mut both) = (Cluster::healthy(), Cluster::healthy());
+    let mut one = Cluster::healthy();
+    let mut both = Cluster::healthy();
     one.run(12, |index| [MS, lossy(index), 2 * MS]);
     assert!(matches!(one.slow_seconds(), [0, 5 | 6, 0]));
     both.run(12, |index| [MS, lossy(index), lossy(index + 7)]);

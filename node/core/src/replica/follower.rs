@@ -384,7 +384,8 @@ impl Replica {
     /// Sends the durable index to the primary.
     pub(super) fn acknowledge(&mut self) {
         self.advance_commit();
-        let (epoch, durable) = (self.epoch(), self.log.durable());
+        let epoch = self.epoch();
+        let durable = self.log.durable();
         let (Role::Follower(follower), Some(session)) = (&self.role, self.connected) else {
             return;
         };
@@ -447,7 +448,8 @@ impl Replica {
             self.reset_silence_timers();
             return;
         }
-        let (now, timing) = (self.now, self.timing);
+        let now = self.now;
+        let timing = self.timing;
         // A restore can pause reading. Closing the connection for that silence would restart the
         // snapshot.
         let session = self.connected.filter(|_| !self.restoring);

@@ -87,7 +87,8 @@ impl Replica {
             Role::Primary(primary) if !primary.stepped_down => primary.inbox.take(),
             _ => return None,
         };
-        let (mut senders, mut payloads) = (Vec::new(), Vec::new());
+        let mut senders = Vec::new();
+        let mut payloads = Vec::new();
         for (sender, command) in queued {
             if let Err(refusal) = admit(&command) {
                 self.refuse_forwarded(sender, command.ticket, refusal);
@@ -130,7 +131,8 @@ impl Replica {
     /// Sends the commit index to the followers whose clients wait for it. The log stream would hold
     /// it back for entries to carry it.
     pub(super) fn notify_forwarders(&mut self) {
-        let (notice, commit) = (self.commit_notice(None), self.commit);
+        let notice = self.commit_notice(None);
+        let commit = self.commit;
         let Role::Primary(primary) = &mut self.role else {
             return;
         };

@@ -85,7 +85,8 @@ impl Replica {
         if age == Micros(u64::MAX) {
             return;
         }
-        let (own, now) = (self.commit, self.now);
+        let own = self.commit;
+        let now = self.now;
         self.freshness.record_contact(now, age);
         self.freshness.record_commit(own, commit, now, age);
     }

@@ -106,7 +106,8 @@ impl Replica {
 
     /// Records a lease grant or an acknowledgement in the current epoch.
     pub(super) fn record_grant(&mut self) {
-        let (now, epoch) = (self.now, self.epoch());
+        let now = self.now;
+        let epoch = self.epoch();
         let validity = self.timing.lease.plus(self.timing.drift);
         self.grants.retain(|_, at| now.since(*at) < validity);
         self.grants.insert(epoch, now);
@@ -227,7 +228,8 @@ impl Replica {
         if epoch != self.epoch() || self.storing.is_some() || self.is_conflicted() {
             return;
         }
-        let (now, lease) = (self.now, self.timing.lease);
+        let now = self.now;
+        let lease = self.timing.lease;
         let Role::Primary(primary) = &mut self.role else {
             return;
         };
@@ -353,7 +355,9 @@ impl Replica {
         let Timing {
             heartbeat, lease, ..
         } = self.timing;
-        let (now, epoch, commit) = (self.now, self.epoch(), self.commit);
+        let now = self.now;
+        let epoch = self.epoch();
+        let commit = self.commit;
         self.record_primacy();
         let Role::Primary(primary) = &mut self.role else {
             return;

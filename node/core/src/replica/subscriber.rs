@@ -115,7 +115,8 @@ impl Replica {
     }
 
     fn on_reply(&mut self, session: SessionId, reply: Reply) {
-        let (now, last) = (self.now, self.log.last());
+        let now = self.now;
+        let last = self.log.last();
         let Some(links) = self.links() else { return };
         links.on_alive(now, session);
         let main = links.main().filter(|link| link.session == session);
@@ -155,7 +156,8 @@ impl Replica {
         state: SourceState,
         asked_at: Micros,
     ) {
-        let (now, damaged) = (self.now, self.bars_primacy());
+        let now = self.now;
+        let damaged = self.bars_primacy();
         let Role::Subscriber(subscriber) = &mut self.role else {
             return;
         };
@@ -256,7 +258,9 @@ impl Replica {
     }
 
     pub(super) fn subscriber_tick(&mut self) {
-        let (now, last, damaged) = (self.now, self.log.last().index, self.bars_primacy());
+        let now = self.now;
+        let last = self.log.last().index;
+        let damaged = self.bars_primacy();
         let Role::Subscriber(subscriber) = &mut self.role else {
             return;
         };

@@ -15,7 +15,8 @@ fn only_printable_text_is_kept() {
 
 #[test]
 fn a_long_name_is_truncated() {
-    let (name, kept) = (vec![b'k'; 1 << 20], "k".repeat(NAME_BYTES_MAX));
+    let name = vec![b'k'; 1 << 20];
+    let kept = "k".repeat(NAME_BYTES_MAX);
     assert_eq!(escape(&name[..NAME_BYTES_MAX]), kept);
     assert_eq!(escape(&name), kept + "…");
     assert_eq!(escape(shorten(&name)), escape(&name));

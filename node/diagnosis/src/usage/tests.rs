@@ -2,7 +2,8 @@ use super::*;
 
 #[test]
 fn more_groups_than_fit_leave_the_total_and_the_largest_keys_exact() {
-    let (mut tally, count) = (Tally::new(2), 3 * USAGE_GROUPS_MAX as u64);
+    let mut tally = Tally::new(2);
+    let count = 3 * USAGE_GROUPS_MAX as u64;
     for number in 0..count {
         let size = Size {
             keys: 1,

@@ -58,7 +58,8 @@ impl Jwt {
             let read = |path| std::fs::read(path).map_err(|why| format!("{name} {path}: {why}"));
             given.get(name).copied().map(read).transpose()
         };
-        let (private, public) = (read("priv-key")?, read("pub-key")?);
+        let private = read("priv-key")?;
+        let public = read("pub-key")?;
         let (signing, verifying) = keys(algorithm, private.as_deref(), public)?;
         let jwt = Self {
             algorithm,
@@ -151,7 +152,8 @@ fn keys(
 /// Converts a DER-encoded ECDSA signature to the two numbers of `width` bytes that a JWT has.
 fn fixed_width(der: &[u8], width: usize) -> Option<Vec<u8>> {
     // Every length is below 128, so each tag and length takes two bytes.
-    let (mut rest, mut fixed) = (der.get(2..)?, Vec::new());
+    let mut rest = der.get(2..)?;
+    let mut fixed = Vec::new();
     while let [_, length, after @ ..] = rest {
         let number;
         (number, rest) = after.split_at_checked(usize::from(*length))?;

@@ -115,7 +115,8 @@ impl AuthStore {
                 .filter(|it| [kind as i32, Type::Readwrite as i32].contains(&it.perm_type));
             KeySet::of(granted.map(|it| (&it.key, &it.range_end)))
         };
-        let (readable, writable) = (keys(Type::Read), keys(Type::Write));
+        let readable = keys(Type::Read);
+        let writable = keys(Type::Write);
         let user = User {
             is_root: record.roles.iter().any(|role| role == ROOT),
             readable,

@@ -48,7 +48,8 @@ pub fn revoke_role(name: &str) -> Change {
 
 /// Enables auth with root, and a user `a` who may use the prefix `a/` and write the key `drop`.
 pub fn setup() -> Vec<Change> {
-    let (user, role) = ("a".to_owned(), "a".to_owned());
+    let user = "a".to_owned();
+    let role = "a".to_owned();
     vec![
         add_user("a"),
         Change::AddRole("a".to_owned()),
@@ -157,7 +158,8 @@ fn auth_survives_a_restart_and_a_snapshot() {
     let mut m = machine();
     m.reopen();
     assert_confined(&mut m);
-    let (mut source, mut copy) = (m.state.snapshot().unwrap(), Machine::new());
+    let mut source = m.state.snapshot().unwrap();
+    let mut copy = Machine::new();
     copy.state.begin_restore().unwrap();
     while let Some(chunk) = source.next_chunk().unwrap() {
         copy.state.restore_chunk(chunk).unwrap();

@@ -203,7 +203,8 @@ impl Tokens {
         }
         let (body, tag) = token.split_once('.')?;
         let [body, tag] = [body, tag].map(|it| URL_SAFE_NO_PAD.decode(it).ok());
-        let (body, tag) = (body?, tag?);
+        let body = body?;
+        let tag = tag?;
         let (&issued, rest) = body.split_first_chunk()?;
         let (&nonce, name) = rest.split_first_chunk()?;
         let name = str::from_utf8(name).ok()?;

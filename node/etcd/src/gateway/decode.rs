@@ -122,7 +122,8 @@ impl<'a> Tokens<'a> {
             return Err(EtcdError::TxnTooDeep.into());
         }
         // Sets of field numbers.
-        let (mut seen, mut set) = (0_u128, 0_u128);
+        let mut seen = 0_u128;
+        let mut set = 0_u128;
         let bit = |field: &FieldDescriptor| 1_u128 << field.number();
         while self.advance() != "}" {
             let name = self.text()?.unwrap_or_default();
@@ -143,7 +144,8 @@ impl<'a> Tokens<'a> {
             if let Some(oneof) = field.containing_oneof()
                 && oneof.fields().any(|other| set & bit(&other) != 0)
             {
-                let (name, oneof) = (key.quoted(), oneof.full_name());
+                let name = key.quoted();
+                let oneof = oneof.full_name();
                 let what = format!("error parsing {name}, oneof {oneof} is already set");
                 return Err(key.error("", what));
             }
@@ -166,7 +168,8 @@ impl<'a> Tokens<'a> {
         out: &mut Vec<u8>,
         depth: usize,
     ) -> Result<(), Status> {
-        let (number, kind) = (field.number(), field.kind());
+        let number = field.number();
+        let kind = field.kind();
         if let Kind::Message(message) = &kind {
             let mut inner = Vec::new();
             self.message(message, &mut inner, depth + 1)?;
@@ -211,7 +214,8 @@ impl<'a> Tokens<'a> {
                 Kind::Enum(_) => "enum".to_owned(),
                 scalar => format!("{scalar:?}"),
             };
-            let (name, value) = (field.json_name(), self.quoted());
+            let name = field.json_name();
+            let value = self.quoted();
             let what = format!("invalid value for {kind} field {name}: {value}");
             self.error("", what)
         })

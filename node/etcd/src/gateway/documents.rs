@@ -33,7 +33,8 @@ impl Documents {
 
     /// The next value, whose syntax is valid; `None` at the end of the body.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
-        let (mut scanner, mut joined) = (Scanner::default(), Vec::new());
+        let mut scanner = Scanner::default();
+        let mut joined = Vec::new();
         let mut memory = self.limits.memory().request();
         loop {
             if joined.is_empty() {

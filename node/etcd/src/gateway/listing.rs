@@ -16,7 +16,8 @@ const LIST_START: &[u8] = br#""kvs":["#;
 
 /// Re-encodes `body`, given its `outline` in JSON and the descriptor of a `KeyValue`.
 pub(super) fn to_json(body: ListingBody, outline: &[u8], record: MessageDescriptor) -> ListingBody {
-    let (mut joints, mut rest) = (Vec::new(), outline);
+    let mut joints = Vec::new();
+    let mut rest = outline;
     for section in body.listing.sections() {
         let mut candidates = rest.windows(STAND_IN.len());
         let found = candidates.position(|text| section.keys > 0 && text == STAND_IN);

@@ -32,7 +32,8 @@ impl Reply {
     /// The error of a call with one response. etcd has dropped `error`, but APISIX reads it.
     pub(super) fn error(self, status: &Status) -> Response<Body> {
         self.failure(status, |status| {
-            let (code, text) = (i32::from(code(status)), Value::from(status.message()));
+            let code = i32::from(code(status));
+            let text = Value::from(status.message());
             format!(r#"{{"error":{text},"code":{code},"message":{text}}}"#).into()
         })
     }
@@ -66,7 +67,8 @@ impl Reply {
 /// APISIX reconnects in a tight loop.
 pub(super) fn error_line(status: &Status) -> Bytes {
     let http = http_status(code(status));
-    let (code, text) = (i32::from(code(status)), Value::from(status.message()));
+    let code = i32::from(code(status));
+    let text = Value::from(status.message());
     let (http, reason) = (http.as_u16(), http.canonical_reason().unwrap_or_default());
     let legacy = format!(r#""grpc_code":{code},"http_code":{http},"http_status":"{reason}""#);
     format!("{{\"error\":{{\"code\":{code},\"message\":{text},{legacy}}}}}\n").into()

@@ -31,7 +31,8 @@ pub(super) struct Clients {
 impl Clients {
     /// Runs until the driver stops.
     pub(super) async fn run(mut self) {
-        let (mut before, mut epoch) = (Role::Unassigned, Epoch(0));
+        let mut before = Role::Unassigned;
+        let mut epoch = Epoch(0);
         let mut handled_epoch = None;
         loop {
             let now = self.role.borrow_and_update().clone();
@@ -152,7 +153,8 @@ impl Clients {
 
     /// Closes client connections after `delay`, unless this node is primary again by then.
     fn close_after(&self, delay: Duration) {
-        let (server, role) = (self.server.clone(), self.role.clone());
+        let server = self.server.clone();
+        let role = self.role.clone();
         tokio::spawn(async move {
             sleep(delay).await;
             if !role.borrow().role.is_primary() {

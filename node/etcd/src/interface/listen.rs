@@ -139,7 +139,8 @@ impl ListenOptions {
     /// Each list that is given, with its flag and what its ports serve.
     fn lists(&self) -> impl Iterator<Item = (&'static str, &Urls, Traffic)> {
         let client = self.client_traffic();
-        let (http, metrics) = (&self.listen_client_http_urls, &self.listen_metrics_urls);
+        let http = &self.listen_client_http_urls;
+        let metrics = &self.listen_metrics_urls;
         [
             ("--listen-client-urls", &self.listen_client_urls, client),
             ("--listen-client-http-urls", http, Traffic::Http),
@@ -200,7 +201,8 @@ impl ListenOptions {
         let listed = self.lists().flat_map(|(flag, urls, traffic)| {
             urls.sockets.iter().map(move |it| (flag, it, traffic))
         });
-        let (mut reserved, mut opened) = (Some(client_port), Vec::new());
+        let mut reserved = Some(client_port);
+        let mut opened = Vec::new();
         for (flag, socket, traffic) in default.chain(listed) {
             let port = reserved.take();
             let port = port.map_or_else(|| Port::reserve(&socket.address), Ok);

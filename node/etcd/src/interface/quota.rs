@@ -76,7 +76,8 @@ pub(super) async fn watch_quota(node: Node<Log>, host: Arc<dyn Host>, follows_di
             node.view().reclaim_if_due();
         }
         if host.set_quota_reached(reached) != reached {
-            let (quota_bytes, state_bytes) = (node.quota_bytes(), node.view().counted_bytes());
+            let quota_bytes = node.quota_bytes();
+            let state_bytes = node.view().counted_bytes();
             if reached {
                 tracing::warn!(
                     quota_bytes,
@@ -95,7 +96,9 @@ pub(super) async fn watch_quota(node: Node<Log>, host: Arc<dyn Host>, follows_di
 }
 
 fn publish_memory(memory: &Memory, host: &dyn Host) {
-    let (state_bytes, limit_bytes, full) = (memory.state_bytes(), memory.limit(), memory.is_full());
+    let state_bytes = memory.state_bytes();
+    let limit_bytes = memory.limit();
+    let full = memory.is_full();
     match (
         host.set_memory(state_bytes, memory.needed_limit(), full),
         full,

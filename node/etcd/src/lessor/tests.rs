@@ -155,7 +155,8 @@ fn renewal_fails_once_the_revocation_is_in_flight() {
 #[test]
 fn deadlines_start_over_only_after_a_skipped_epoch() {
     let (m, lessor) = promoted(1);
-    let (view, now) = (m.state.view(), seconds(105));
+    let view = m.state.view();
+    let now = seconds(105);
     for (epoch, remaining) in [(4, 6), (3, 6), (5, 6), (7, 11)] {
         lessor.hold(Epoch(epoch), now);
         lessor.promote(Epoch(epoch), &view, now);

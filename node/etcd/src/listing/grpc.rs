@@ -48,7 +48,8 @@ pub(crate) fn txn_response(
         revision: header.revision,
         ..ResponseHeader::default()
     };
-    let (mut joints, mut joint) = (Vec::new(), response.encode_to_vec());
+    let mut joints = Vec::new();
+    let mut joint = response.encode_to_vec();
     for section in listing.sections() {
         let fields = RangeFields::of(section, range_header);
         let range_bytes = fields.before_kvs.len() + section.kvs_bytes + fields.after_kvs.len();

@@ -88,7 +88,8 @@ impl Rewriter {
         self.phase = Phase::Rewriting;
         let length = frame.len() - HEADER_BYTES - value.len() + REPLACEMENT.len();
         let length = (length as u64).to_be_bytes();
-        let (before, after) = (&frame[3..value.start], &frame[value.end..]);
+        let before = &frame[3..value.start];
+        let after = &frame[value.end..];
         for part in [&length[5..], before, REPLACEMENT, after] {
             self.output.extend_from_slice(part);
         }

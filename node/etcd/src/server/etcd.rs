@@ -116,7 +116,8 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
         ha_port: Option<HaPort>,
         shutdown: CancellationToken,
     ) -> Result<(), ServeError> {
-        let (node, options) = (&self.node, &self.options);
+        let node = &self.node;
+        let options = &self.options;
         crate::watch::register_metrics(&self.hub, &options.registry)?;
         metrics::register(node, &options.registry)?;
         let memory = node.view().memory();

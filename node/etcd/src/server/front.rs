@@ -61,7 +61,8 @@ impl<S: Handler> Service<Request<Body>> for Front<S> {
         if let Some(call) = request.extensions().get::<Call>() {
             call.set_converted();
         }
-        let (services, conversions) = (self.services.clone(), Arc::clone(&self.conversions));
+        let services = self.services.clone();
+        let conversions = Arc::clone(&self.conversions);
         Either::Right(Box::pin(async move {
             Ok(match &conversions.gateway {
                 _ if !is_json => gzip::call(services, request, conversions.limits.clone()).await,

@@ -212,7 +212,8 @@ impl<S: Handler> Connection<S> {
     }
 
     async fn serve_http(self, io: Box<dyn Stream>, peer: Option<Peer>, generation: Generation) {
-        let (service, slot) = (self.service, self.slot);
+        let service = self.service;
+        let slot = self.slot;
         if peer.is_some() {
             slot.identify();
         }

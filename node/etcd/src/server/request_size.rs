@@ -85,7 +85,8 @@ impl Limited {
         self.prefix[self.prefix_seen..][..taken].copy_from_slice(&data[..taken]);
         self.prefix_seen += taken;
         let [_, length @ ..] = self.prefix;
-        let (given, max) = (u32::from_be_bytes(length) as usize, self.max_bytes);
+        let given = u32::from_be_bytes(length) as usize;
+        let max = self.max_bytes;
         if self.prefix_seen == PREFIX_BYTES && given > max {
             return Err(too_large(given as u64, max));
         }

@@ -87,7 +87,8 @@ impl<R: Replication<Outcome>> AuthService<R> {
         self.node.barrier().await?;
         let (who, message) = Credentials::split(request);
         let caller = self.node.authorize(&who, |access| rule(access, &message));
-        let (caller, call) = (caller.await?, who.extensions().get().cloned());
+        let caller = caller.await?;
+        let call = who.extensions().get().cloned();
         Ok((Requester { caller, call }, message))
     }
 

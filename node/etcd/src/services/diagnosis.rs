@@ -102,7 +102,8 @@ impl<R: Replication<Outcome>> DiagnosisService<R> {
             let run = self.top.start(query.grouping);
             let run = run.map_err(|error| busy(error.to_string()))?;
             let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-            let (started, total) = (Instant::now(), millis(query.duration));
+            let started = Instant::now();
+            let total = millis(query.duration);
             let progress = move || Progress {
                 done: millis(started.elapsed()).min(total),
                 total,
@@ -152,7 +153,8 @@ impl<R: Replication<Outcome>> DiagnosisService<R> {
         let Some(store) = self.node.guard().enforced()? else {
             return Ok(());
         };
-        let (store, caller) = (&*store, caller.as_ref());
+        let store = &*store;
+        let caller = caller.as_ref();
         Ok(Access { store, caller }.admin()?)
     }
 
@@ -165,11 +167,13 @@ impl<R: Replication<Outcome>> DiagnosisService<R> {
     ) -> Result<Usage, EtcdError> {
         let view = self.node.view();
         let start = || run_blocking(|| UsageScan::start(view, query.grouping.clone(), query.rows));
-        let (mut scan, mut attempts) = (start()?, 1);
+        let mut scan = start()?;
+        let mut attempts = 1;
         loop {
             let turn = timeout(Duration::from_millis(TURN_WAIT_MS), client.turn(0)).await;
             let turn = turn.map_err(|_| EtcdError::Timeout)?;
-            let (started, step) = (Instant::now(), Duration::from_micros(USAGE_STEP_US));
+            let started = Instant::now();
+            let step = Duration::from_micros(USAGE_STEP_US);
             let is_done = run_blocking(|| scan.step(|| started.elapsed() < step))?;
             drop(turn);
             if !scan.is_exact() && attempts < USAGE_ATTEMPTS {

@@ -135,7 +135,8 @@ impl<R: Replication<Outcome>> Node<R> {
         A: Message + Default + 'static,
     {
         let (who, message) = Credentials::split(request);
-        let (mut client, requests) = (Client::new(who), [message]);
+        let mut client = Client::new(who);
+        let requests = [message];
         let called = self.call_primary(forwarding, &mut client, path, &requests);
         Ok(called.await?.swap_remove(0))
     }

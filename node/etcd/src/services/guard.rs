@@ -263,7 +263,8 @@ impl Guard {
         if user.has_no_password() {
             return Err(AuthError::NoPasswordUser.into());
         }
-        let (hash, tokens) = (user.record.password.clone(), Arc::clone(&self.tokens));
+        let hash = user.record.password.clone();
+        let tokens = Arc::clone(&self.tokens);
         let issue = move || tokens.issue(&store, &name, unix_time());
         let token = self.passwords.verify_then(password.as_bytes(), hash, issue);
         Ok(token.await?.ok_or(AuthError::Failed)??)

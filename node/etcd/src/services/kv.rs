@@ -78,7 +78,8 @@ impl<R: Replication<Outcome>> KvService<R> {
         who: &Credentials,
         range: &RangeRequest,
     ) -> Result<Call, EtcdError> {
-        let (call, view) = (self.call(who), self.node.view());
+        let call = self.call(who);
+        let view = self.node.view();
         let read = |memory: &mut _| view.range_within(range, memory).map(drop);
         reads::reserve_for_write(&call, view, Effort::of_range(&range.range_end), read).await?;
         Ok(call)
@@ -152,11 +153,13 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
                 "RangeStream does not support revision filters",
             ));
         }
-        let (guard, range) = (Arc::clone(self.node.guard()), request.clone());
+        let guard = Arc::clone(self.node.guard());
+        let range = request.clone();
         let rule = move |access: Access<'_>| may_read(access, &range);
         self.node.authorize(&who, &rule).await?;
         self.await_readable(request.serializable).await?;
-        let (call, view) = (self.call(&who), self.node.view().clone());
+        let call = self.call(&who);
+        let view = self.node.view().clone();
         let recheck = move || guard.check(&who, rule).map(drop);
         Ok(Response::new(chunks::stream(
             call,

@@ -466,7 +466,9 @@ async fn keep_alives<R: Replication<Outcome>>(
 ) {
     // A stream error means that the client has disconnected.
     let id_of = |request: Option<Result<LeaseKeepAliveRequest, Status>>| Some(request?.ok()?.id);
-    let (mut ids, mut is_open, mut client) = (Vec::new(), true, Client::new(who));
+    let mut ids = Vec::new();
+    let mut is_open = true;
+    let mut client = Client::new(who);
     loop {
         if ids.is_empty() {
             let request = tokio::select! {

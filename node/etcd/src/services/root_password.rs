@@ -32,7 +32,8 @@ impl<R: Replication<Outcome>> Node<R> {
     /// Maintains the auth state whenever this node is primary, until the future is dropped.
     pub(crate) async fn run_auth(self) {
         let mut role = self.replication().role();
-        let (mut verified, mut last_error) = (None, None);
+        let mut verified = None;
+        let mut last_error = None;
         loop {
             if role.borrow_and_update().role == Role::Primary {
                 let error = self.maintain_auth(&mut verified).await.err();

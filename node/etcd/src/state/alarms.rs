@@ -21,7 +21,8 @@ pub(crate) struct Alarms(BTreeSet<(i32, u64)>);
 
 impl Alarms {
     pub fn load(engine: &dyn Engine) -> Result<Self, MachineError> {
-        let (from, to) = (&[records::ALARM][..], &[records::ALARM + 1][..]);
+        let from = &[records::ALARM][..];
+        let to = &[records::ALARM + 1][..];
         let pairs = engine.range(Bound::Included(from), Bound::Excluded(to));
         let alarms = pairs.map(|pair| {
             let (key, _) = pair.map_err(storage)?;
@@ -44,7 +45,8 @@ impl Alarms {
         request: &AlarmRequest,
         batch: &mut Batch,
     ) -> Result<Option<AlarmMember>, EtcdError> {
-        let (alarm, member_id) = (request.alarm, request.member_id);
+        let alarm = request.alarm;
+        let member_id = request.member_id;
         let mut key = vec![records::ALARM];
         key.put_i32(alarm);
         key.put_u64(member_id);

@@ -167,7 +167,8 @@ impl KeyIndex {
         from: i64,
         max: usize,
     ) -> Option<i64> {
-        let (mut first, mut visited) = (i64::MAX, 0);
+        let mut first = i64::MAX;
+        let mut visited = 0;
         for range in ranges {
             let before = visited;
             let searched = self.walk(range, &|_| false, &mut |_, versions| {
@@ -197,7 +198,8 @@ impl KeyIndex {
     /// Returns the first of the range's keys that exist at `revision`, in order, until they take
     /// `max_bytes` of memory. Also returns whether it stopped for that reason.
     pub fn keys(&self, range: KeyRange<'_>, revision: i64, max_bytes: usize) -> (Vec<Bytes>, bool) {
-        let (mut keys, mut bytes) = (Vec::new(), 0);
+        let mut keys = Vec::new();
+        let mut bytes = 0;
         let visited = self.visit(range, revision, |key, _| {
             keys.push(Bytes::copy_from_slice(key));
             bytes += size_of::<Bytes>() + key.len();
@@ -248,7 +250,8 @@ impl KeyIndex {
     ) -> Swept {
         let mut visited = 0;
         let swept = self.root.sweep(cursor.as_deref(), &mut |key, versions| {
-            let (before, dropped_before) = (versions.footprint(key), dropped.len());
+            let before = versions.footprint(key);
+            let dropped_before = dropped.len();
             let done = visited < max_keys && versions.compact(revision, max_revs, dropped);
             let freed = before + Footprint::versions(dropped.len() - dropped_before);
             self.footprint = self.footprint + versions.footprint(key) - freed;

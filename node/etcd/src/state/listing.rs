@@ -183,7 +183,9 @@ impl Listing {
         let wanted = batch
             .iter()
             .filter(|(_, version)| range::passes_filters(&section.request, version.located));
-        let (mut keys, mut kvs_bytes, mut more) = (section.keys, section.kvs_bytes, false);
+        let mut keys = section.keys;
+        let mut kvs_bytes = section.kvs_bytes;
+        let mut more = false;
         for (key, version) in wanted {
             if keys == range::limit(&section.request) {
                 more = true;

@@ -200,7 +200,8 @@ fn transition(
 
 /// Checks that the copy is complete, and replaces its leases with the source's.
 fn seal(txn: &mut WriteTxn<'_>, source: &Transition, index: u64) -> Checked {
-    let (revision, keys) = (txn.base(), txn.core.index.existing());
+    let revision = txn.base();
+    let keys = txn.core.index.existing();
     if (revision, keys) != (source.revision, source.keys) {
         return Err(format!(
             "the source has {} keys at revision {}, but the copy has {keys} at revision {revision}",

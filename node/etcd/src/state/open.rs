@@ -98,7 +98,8 @@ fn remove_partial_entry(engine: &dyn Engine, revision: i64) -> Result<(), Machin
 /// Loads the users and roles.
 pub(super) fn auth(engine: &dyn Engine) -> Result<Arc<AuthStore>, MachineError> {
     let mut store = AuthStore::default();
-    let (from, to) = (&[auth::KEY_PREFIX][..], &[auth::KEY_PREFIX + 1][..]);
+    let from = &[auth::KEY_PREFIX][..];
+    let to = &[auth::KEY_PREFIX + 1][..];
     for pair in engine.range(Bound::Included(from), Bound::Excluded(to)) {
         let (key, value) = pair.map_err(storage)?;
         let set = store.set(&key, Some(&value));
@@ -129,7 +130,8 @@ fn number(engine: &dyn Engine, name: &'static [u8]) -> Result<Option<i64>, Machi
 }
 
 fn load_leases(engine: &dyn Engine, core: &mut Core) -> Result<(), MachineError> {
-    let (from, to) = (&[records::LEASE][..], &[records::LEASE + 1][..]);
+    let from = &[records::LEASE][..];
+    let to = &[records::LEASE + 1][..];
     for pair in engine.range(Bound::Included(from), Bound::Excluded(to)) {
         let (key, value) = pair.map_err(storage)?;
         let id = records::lease_id(&key).ok_or_else(|| {

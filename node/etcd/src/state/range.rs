@@ -102,7 +102,9 @@ pub(crate) fn plan(
     // One extra key shows whether to set `more`.
     let wanted = limit(request).saturating_add(1);
     let stops_early = is_key_order(request) && !has_revision_filters(request);
-    let (mut found, mut visited, mut reserved) = (Vec::new(), 0, 0);
+    let mut found = Vec::new();
+    let mut visited = 0;
+    let mut reserved = 0;
     let collect = |key: &[u8], located, is_newest| {
         if request.count_only || (stops_early && found.len() == wanted) {
             return ControlFlow::Break(Ok(()));

@@ -63,7 +63,8 @@ impl<'a> ReadAhead<'a> {
     /// Returns `None` if the record is not among the next few.
     fn scan_to(&mut self, rev: Rev) -> Result<Option<Bytes>, EtcdError> {
         let scan = self.scan.get_or_insert_with(|| {
-            let (from, to) = (records::record_key(rev), [records::RECORD + 1]);
+            let from = records::record_key(rev);
+            let to = [records::RECORD + 1];
             (self.engine).range(Bound::Included(&from), Bound::Excluded(&to))
         });
         for pair in scan.take(READ_AHEAD_GAP_RECORDS.into()) {

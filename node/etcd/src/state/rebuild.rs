@@ -19,8 +19,10 @@ use crate::limits::{INDEX_LOAD_BYTES, INDEX_LOAD_DIVISOR};
 
 /// Builds the index, and attaches keys to the leases, which must be loaded already.
 pub(super) fn index(engine: &dyn Engine, core: &mut Core) -> Result<(), MachineError> {
-    let (from, to) = (&[records::RECORD][..], &[records::RECORD + 1][..]);
-    let (from, to) = (Bound::Included(from), Bound::Excluded(to));
+    let from = &[records::RECORD][..];
+    let to = &[records::RECORD + 1][..];
+    let from = Bound::Included(from);
+    let to = Bound::Excluded(to);
     let pairs = if engine.retained_bytes().is_some() {
         core.sizes = None;
         engine.summaries(from, to)
@@ -36,7 +38,8 @@ pub(super) fn index(engine: &dyn Engine, core: &mut Core) -> Result<(), MachineE
         is_done: false,
     };
     let index = &mut core.index;
-    let (mut batch, mut next) = (LoadBatch::default(), LoadBatch::default());
+    let mut batch = LoadBatch::default();
+    let mut next = LoadBatch::default();
     reader.read(&mut batch, batch_bytes(index))?;
     while !reader.is_done {
         let bytes = batch_bytes(index);

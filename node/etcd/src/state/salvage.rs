@@ -99,7 +99,8 @@ impl Salvage {
 
     /// Returns the uncompacted revisions that have no record.
     fn read_records(&mut self, head: Head) -> io::Result<Vec<RangeInclusive<i64>>> {
-        let (mut missing, mut last) = (Vec::new(), head.compacted.max(Head::EMPTY.revision));
+        let mut missing = Vec::new();
+        let mut last = head.compacted.max(Head::EMPTY.revision);
         for pair in self.remains.pairs() {
             let (key, record) = pair?;
             let Some(rev) = records::record_rev(&key).filter(|it| it.main <= self.revision) else {
@@ -242,7 +243,8 @@ impl Salvage {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let write = |batch| engine.write(batch).map_err(io::Error::other);
-        let (mut batch, mut bytes) = (Batch::default(), 0);
+        let mut batch = Batch::default();
+        let mut bytes = 0;
         for pair in self.remains.pairs() {
             let (key, record) = pair?;
             let Some(rev) = records::record_rev(&key).filter(|it| it.main <= self.revision) else {

@@ -73,7 +73,8 @@ fn take(records: &mut Vec<Record>, rev: Rev) -> u64 {
 }
 
 fn encode(records: &[Record]) -> Box<[u8]> {
-    let (mut chunk, mut main) = (Vec::new(), records[0].0.main);
+    let mut chunk = Vec::new();
+    let mut main = records[0].0.main;
     for (rev, bytes) in records {
         for number in [rev.main.abs_diff(main), rev.sub.into(), *bytes] {
             encode_varint(number, &mut chunk);

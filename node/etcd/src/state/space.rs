@@ -99,7 +99,8 @@ impl Shared {
     pub fn refresh_size(&self) {
         let space = &self.space;
         let _latest = space.refreshing.lock();
-        let (used, known) = (self.engine.disk_bytes(), self.engine.retained_bytes());
+        let used = self.engine.disk_bytes();
+        let known = self.engine.retained_bytes();
         let retained = {
             let core = self.core.read();
             let records = known.or_else(|| core.sizes.as_ref().map(Sizes::bytes));

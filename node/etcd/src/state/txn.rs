@@ -255,7 +255,8 @@ pub(crate) fn put(txn: &mut WriteTxn<'_>, request: PutRequest) -> Result<PutResp
     } else {
         None
     };
-    let (mut value, mut lease) = (request.value, request.lease);
+    let mut value = request.value;
+    let mut lease = request.lease;
     if request.ignore_value {
         value = previous
             .as_ref()

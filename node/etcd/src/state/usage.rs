@@ -41,7 +41,8 @@ impl UsageScan {
 
     /// Reads at least one record, and more while `goes_on`. Returns whether all are read.
     pub(crate) fn step(&mut self, mut goes_on: impl FnMut() -> bool) -> Result<bool, EtcdError> {
-        let (image, mut is_done) = (&self.image, true);
+        let image = &self.image;
+        let mut is_done = true;
         for record in image.stored_from(self.next, image.head.revision) {
             let Record { rev, kv, .. } = record?;
             let bytes = (kv.key.len() + kv.value.len()) as u64;

@@ -332,7 +332,8 @@ impl ReadView {
             revisions: Vec::new(),
             covered: to,
         };
-        let (mut bytes, mut scanned) = (0, 0);
+        let mut bytes = 0;
+        let mut scanned = 0;
         let mut seen = from - 1;
         let pairs = self
             .shared

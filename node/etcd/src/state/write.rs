@@ -301,7 +301,8 @@ impl<'a> WriteTxn<'a> {
     /// the response is dropped.
     pub fn range(&mut self, request: &RangeRequest) -> Result<RangeResponse, EtcdError> {
         if !self.is_response_dropped {
-            let (revisions, memory) = ((self.newest(), self.compacted), &mut self.response_memory);
+            let revisions = (self.newest(), self.compacted);
+            let memory = &mut self.response_memory;
             let fetch = |rev| fetch(self.engine, rev);
             let plan = range::plan(self.core, revisions, request, memory);
             match plan.and_then(|plan| plan.finish_pinned(request, &fetch, memory)) {

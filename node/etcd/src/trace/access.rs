@@ -10,7 +10,8 @@ impl Trace {
     /// `name` is what the client has claimed, and need not be a user.
     pub(crate) fn log_failed_login(&self, name: &str, error: &EtcdError) {
         request_log::write(Kind::Login, || {
-            let (user, error) = (escape(name.as_bytes()), error.to_string());
+            let user = escape(name.as_bytes());
+            let error = error.to_string();
             let address = self.author().address;
             move || tracing::warn!(target: TARGET, user, address, error, "failed login")
         });

@@ -120,7 +120,8 @@ where
     let Some(trace) = call.as_ref().and_then(Call::trace) else {
         return serve(request).await;
     };
-    let (message, mut deletions) = (request.get_ref(), Deletions::new(trace));
+    let message = request.get_ref();
+    let mut deletions = Deletions::new(trace);
     if let Some(range) = message.range() {
         trace.note_range(range);
     }
@@ -131,10 +132,8 @@ where
     let reply = serve(request).await;
     match &reply {
         Ok(response) => {
-            let (message, listed) = (
-                response.get_ref(),
-                response.extensions().get::<ListingBody>(),
-            );
+            let message = response.get_ref();
+            let listed = response.extensions().get::<ListingBody>();
             let mut answer = Q::answer(message);
             deletions.applied(answer.revision, |path| Q::deleted(message, path));
             let sections = listed.map_or(&[][..], |body| body.listing.sections());

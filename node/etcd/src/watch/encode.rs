@@ -24,7 +24,9 @@ impl Item {
         let empty_bytes = prost::Message::encoded_len(&response);
         // Each message's start, with the position of its first event.
         let mut starts: Vec<(usize, Bytes)> = Vec::new();
-        let (mut first, mut bytes, mut total) = (0, 0, 0);
+        let mut first = 0;
+        let mut bytes = 0;
+        let mut total = 0;
         for (at, event) in events.iter().enumerate() {
             let size = event.encoded(options.prev_kv).len();
             if at > first && empty_bytes + bytes + size >= limit {

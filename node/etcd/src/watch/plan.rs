@@ -207,7 +207,8 @@ impl KeyFilter for ReadPlan {
         let (Some(budget), Some(kv)) = (&self.budget, &event.kv) else {
             return true;
         };
-        let (mut budget, whole) = (budget.lock(), delivery_bytes(event));
+        let mut budget = budget.lock();
+        let whole = delivery_bytes(event);
         let previous = event
             .prev_kv
             .as_ref()

@@ -119,7 +119,8 @@ impl Item {
         let ItemKind::Events(options, events) = &mut self.kind else {
             return None;
         };
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         for revision in events.chunk_by(|one, next| one.revision() == next.revision()) {
             let more = size_of_events(revision);
             if count > 0 && ITEM_BYTES + bytes + more > max_bytes {

@@ -104,7 +104,8 @@ async fn calls_carry_metadata_and_are_counted() {
 
 #[tokio::test]
 async fn calls_are_forwarded_after_a_switchover() {
-    let (old, new) = (LocalServer::start().await, LocalServer::start().await);
+    let old = LocalServer::start().await;
+    let new = LocalServer::start().await;
     old.replication.set_role(Role::Follower, true);
     let proxy = old.server.proxy();
     proxy.forward_to(tcp(&new.url).await).await.unwrap();

@@ -273,7 +273,8 @@ async fn a_page_larger_than_the_free_memory_is_served_from_one_window() {
         "the whole response must not fit"
     );
     let mut body = store.start_range(&request).await;
-    let (budget, mut bytes) = (store.view.memory().budget(), 0);
+    let budget = store.view.memory().budget();
+    let mut bytes = 0;
     while let Some(chunk) = body.data().await.transpose().unwrap() {
         assert!(budget.reserved() < 2 << 20, "{budget:?}");
         body.flow_control().release_capacity(chunk.len()).unwrap();
@@ -324,7 +325,8 @@ async fn a_dozen_slow_json_clients_are_all_served() {
     let read_slowly = async |_| {
         let request = gateway::request("/v3/kv/range", to_json(&everything()).to_string());
         let mut body = gateway::send(&store.server.url, request).await.into_body();
-        let (mut bytes, start) = (Vec::new(), tokio::time::Instant::now());
+        let mut bytes = Vec::new();
+        let start = tokio::time::Instant::now();
         while let Some(frame) = body.frame().await {
             bytes.extend_from_slice(frame.unwrap().data_ref().unwrap());
             // Two bytes in each microsecond are 2 MB/s.
@@ -340,7 +342,8 @@ async fn a_dozen_slow_json_clients_are_all_served() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn watch_streams_have_a_limit_of_their_own_and_give_way_to_keys() {
     let mut store = Store::with_keys(0, |_| 0).await;
-    let (mut streams, mut channel) = (Vec::new(), connect(&store.server).await);
+    let mut streams = Vec::new();
+    let mut channel = connect(&store.server).await;
     let refusal = loop {
         match watch(channel.clone(), None).await {
             Ok(stream) => streams.push(stream),

@@ -63,7 +63,8 @@ impl Server {
             request.metadata_mut().insert("token", token);
         }
         let path = format!("/etcdserverpb.{method}").parse();
-        let (path, codec) = (path.expect("a valid path"), ProstCodec::<Q, A>::default());
+        let path = path.expect("a valid path");
+        let codec = ProstCodec::<Q, A>::default();
         self.grpc.ready().await.expect("the channel is open");
         let responses = self.grpc.server_streaming(request, path, codec).await;
         let mut responses = responses?.into_inner();
@@ -106,7 +107,8 @@ impl Run {
     }
 
     fn range(&mut self) -> (Bytes, Bytes) {
-        let (key, end) = (self.pick(&KEYS), self.pick(&ENDS));
+        let key = self.pick(&KEYS);
+        let end = self.pick(&ENDS);
         let is_valid = key < end || end == "\0";
         (key.into(), if is_valid { end } else { "" }.into())
     }
@@ -130,7 +132,8 @@ impl Run {
     }
 
     async fn log_in(&mut self, name: &str, password: &str) {
-        let (name, password) = (name.to_owned(), password.to_owned());
+        let name = name.to_owned();
+        let password = password.to_owned();
         let request = pb::AuthenticateRequest { name, password };
         let mut texts = [String::new(), String::new()];
         for (server, text) in self.servers.iter_mut().zip(&mut texts) {
@@ -143,7 +146,8 @@ impl Run {
     }
 
     async fn manage_users(&mut self) {
-        let (name, role) = (self.name(&USERS), self.name(&ROLES));
+        let name = self.name(&USERS);
+        let role = self.name(&ROLES);
         let password = self.name(&PASSWORDS);
         match self.rng.random_range(0..12) {
             0..3 => {
@@ -192,7 +196,8 @@ impl Run {
 
     async fn manage_roles(&mut self) {
         let (role, (key, end)) = (self.name(&ROLES), self.pick(&GRANTS));
-        let (key, range_end) = (Bytes::from(key), Bytes::from(end));
+        let key = Bytes::from(key);
+        let range_end = Bytes::from(end);
         match self.rng.random_range(0..24) {
             0..4 => {
                 let request = pb::AuthRoleAddRequest { name: role };
@@ -355,7 +360,8 @@ impl Run {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn auth_matches_etcd() {
-    let (ours, real) = (LocalServer::start().await, empty_etcd().await);
+    let ours = LocalServer::start().await;
+    let real = empty_etcd().await;
     let mut run = Run {
         servers: [
             Server::connect(&real.urls[0]).await,

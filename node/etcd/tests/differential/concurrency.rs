@@ -142,7 +142,9 @@ async fn elections(url: &str) -> Vec<String> {
     let name = || LeaderRequest { name: "q".into() };
     let candidate = client.clone();
     let campaign = |lease, value: &'static str| {
-        let (mut client, name, value) = (candidate.clone(), "q".into(), value.into());
+        let mut client = candidate.clone();
+        let name = "q".into();
+        let value = value.into();
         tokio::spawn(async move {
             client
                 .campaign(CampaignRequest { name, lease, value })

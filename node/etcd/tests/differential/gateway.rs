@@ -47,7 +47,8 @@ fn generated_requests() -> Vec<String> {
         format!(r#"POST /v3/kv/put {{"key":"YQ==","value":"{value}"}}"#)
     };
     let nested = |depth| {
-        let (open, close) = ("[".repeat(depth), "]".repeat(depth));
+        let open = "[".repeat(depth);
+        let close = "]".repeat(depth);
         format!(r#"POST /v3/kv/range {{"key":"eg==","x":{open}{close}}}"#)
     };
     let control = "POST /v3/kv/range {\"key\":\"a\tb\"}".to_owned();
@@ -59,7 +60,8 @@ fn generated_requests() -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn raw_json_requests_match_etcd() {
-    let (ours, real) = (LocalServer::start().await, empty_etcd().await);
+    let ours = LocalServer::start().await;
+    let real = empty_etcd().await;
     let generated = generated_requests();
     let mut differences = Vec::new();
     for line in REQUESTS.lines().chain(generated.iter().map(String::as_str)) {

@@ -41,7 +41,8 @@ pub async fn connect(url: &str, transport: Transport) -> Channel {
     let grpc = endpoint.connect().await.expect("connect to the server");
     let url = url.to_owned();
     Channel::new(tower::service_fn(move |request: Request<Body>| {
-        let (url, grpc) = (url.clone(), grpc.clone());
+        let url = url.clone();
+        let grpc = grpc.clone();
         async move {
             match (transport, gateway_path(request.uri().path())) {
                 (Transport::Json, Some(path)) => Ok(call(&url, &path, request).await),
@@ -71,7 +72,8 @@ async fn call(url: &str, path: &str, request: Request<Body>) -> Response<Body> {
     let service = POOL.get_service_by_name(service).expect("a known service");
     let method = service.methods().find(|method| method.name() == name);
     let method = method.expect("a known method");
-    let (input, output) = (method.input(), method.output());
+    let input = method.input();
+    let output = method.output();
     // tonic puts only whole messages in a frame.
     let body = request
         .into_body()

@@ -161,7 +161,8 @@ impl Pair {
         if real == ours {
             return Ok(());
         }
-        let (real, ours) = (real.last(), ours.last());
+        let real = real.last();
+        let ours = ours.last();
         Err(Difference(format!(
             "stream {stream}: etcd sent\n{real:#?}\nbut Standby sent\n{ours:#?}"
         )))

@@ -44,7 +44,8 @@ pub async fn compare_hashes(real: &str, ours: &str) -> Result<(), Difference> {
     let (_, compacted, current) = hash_kv(ours, 0).await.map_err(Difference)?;
     let oldest = compacted.max(0) + 1;
     for revision in [-1, oldest, i64::midpoint(oldest, current + 1), current + 1] {
-        let (real, ours) = (hash_kv(real, revision).await, hash_kv(ours, revision).await);
+        let real = hash_kv(real, revision).await;
+        let ours = hash_kv(ours, revision).await;
         if real != ours {
             return Err(Difference(format!(
                 "HashKV({revision}): etcd returned {real:?}, but Standby {ours:?}"
@@ -60,7 +61,8 @@ async fn snapshot(url: &str) -> Vec<u8> {
         .expect("connect to the server");
     let blobs = client.snapshot(SnapshotRequest {}).await;
     let mut blobs = blobs.expect("start a snapshot").into_inner();
-    let (mut file, mut sizes) = (Vec::new(), Vec::new());
+    let mut file = Vec::new();
+    let mut sizes = Vec::new();
     while let Some(message) = blobs.message().await.expect("receive a blob") {
         file.extend(message.blob);
         sizes.push(file.len() as u64 + message.remaining_bytes);

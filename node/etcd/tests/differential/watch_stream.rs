@@ -91,10 +91,8 @@ impl Log {
             return;
         };
         let modified = |event: &Event| event.kv.as_ref().map_or(0, |kv| kv.mod_revision);
-        let (first, last) = (
-            modified(&response.events[0]),
-            response.events.last().map(modified),
-        );
+        let first = modified(&response.events[0]);
+        let last = response.events.last().map(modified);
         if seen
             .events
             .last()

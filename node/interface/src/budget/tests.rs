@@ -79,10 +79,12 @@ async fn one_oversized_read_runs_at_a_time_and_smaller_ones_pass_the_next() {
 #[tokio::test(start_paused = true)]
 async fn a_light_connection_goes_before_the_queued_reads_of_a_heavy_one() {
     let budget = budget();
-    let (heavy, light) = (budget.client(), budget.client());
+    let heavy = budget.client();
+    let light = budget.client();
     let (order, mut finished) = mpsc::unbounded_channel();
     let read = |client: &Client, name: &'static str, ms| {
-        let (client, order) = (client.clone(), order.clone());
+        let client = client.clone();
+        let order = order.clone();
         tokio::spawn(async move {
             let _turn = client.turn(1).await;
             sleep(Duration::from_millis(ms)).await;
@@ -119,10 +121,12 @@ async fn stalled_responses_are_evicted_only_for_a_waiting_read_and_harmlessly_fi
 
 #[test]
 fn a_client_falls_behind_by_reading_slowly_and_earns_no_credit_by_reading_fast() {
-    let (start, step) = (Instant::now(), Duration::from_millis(10));
+    let start = Instant::now();
+    let step = Duration::from_millis(10);
     let per_step = usize::try_from(READER_BYTES_PER_S / 100).unwrap();
     for (bytes, is_behind) in [(per_step / 2, true), (per_step * 100, false)] {
-        let (mut pace, mut now) = (Pace::default(), start);
+        let mut pace = Pace::default();
+        let mut now = start;
         assert!(!pace.allows(Eviction::Release, now + LONG));
         while now < start + 3 * ABORT_AFTER {
             now += step;

@@ -101,12 +101,14 @@ impl Budget {
 
     /// Starts the turns that can run, and returns the memory that the next one lacks.
     pub(super) fn grant_turns(&self) -> u64 {
-        let (mut grants, mut lacking) = (Vec::new(), 0);
+        let mut grants = Vec::new();
+        let mut lacking = 0;
         let mut queue = self.0.turns.lock();
         while let Some((place, waiter)) = queue.next(self) {
             // Set first, so that a release during the attempt leads to another one.
             self.0.is_blocked.store(true, SeqCst);
-            let (mut memory, ceiling) = (self.reservation(), self.ceiling(Priority::Low));
+            let mut memory = self.reservation();
+            let ceiling = self.ceiling(Priority::Low);
             if !memory.grow_below(waiter.bytes, ceiling) {
                 let total = self.0.charged.load(SeqCst) + self.charge(waiter.bytes);
                 lacking = total.saturating_sub(ceiling).max(1);
@@ -165,7 +167,8 @@ impl Client {
             let due = queue.now.max(self.0.due.load(SeqCst)) + self.0.last_turn_us.load(SeqCst) + 1;
             self.0.due.store(due, SeqCst);
             queue.arrivals += 1;
-            let (place, client) = ((due, queue.arrivals), self.clone());
+            let place = (due, queue.arrivals);
+            let client = self.clone();
             queue.waiting.insert(
                 place,
                 Waiter {

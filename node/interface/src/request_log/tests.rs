@@ -8,7 +8,8 @@ fn dropped(log: &RequestLog, kind: &str) -> u64 {
 
 #[test]
 fn a_blocked_output_drops_lines_instead_of_blocking() {
-    let (log, mut now) = (RequestLog::start(), Instant::now());
+    let log = RequestLog::start();
+    let mut now = Instant::now();
     let ((unblock, blocked), (entered, is_writing)) = (channel::<()>(), channel());
     log.write(Kind::Auth, now, || {
         move || {
@@ -31,7 +32,8 @@ fn a_blocked_output_drops_lines_instead_of_blocking() {
 
 #[test]
 fn a_flood_of_one_kind_displaces_no_other() {
-    let (log, now) = (RequestLog::start(), Instant::now());
+    let log = RequestLog::start();
+    let now = Instant::now();
     for _ in 0..5_000 {
         log.write(Kind::Slow, now, || || {});
     }

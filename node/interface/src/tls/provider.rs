@@ -124,7 +124,8 @@ where
     K: PrehashVerifier<S> + for<'a> TryFrom<&'a [u8]>,
     S: for<'a> TryFrom<&'a [u8]>,
 {
-    let (key, signature) = (K::try_from(key).ok()?, S::try_from(signature).ok()?);
+    let key = K::try_from(key).ok()?;
+    let signature = S::try_from(signature).ok()?;
     key.verify_prehash(digest, &signature).ok()
 }
 

@@ -82,7 +82,8 @@ impl Trust {
         registry.verifier = Some(Arc::clone(verifier));
         let clients: Vec<_> = registry.clients.iter().filter_map(Weak::upgrade).collect();
         drop(registry);
-        let (mut verdicts, mut closed) = (HashMap::new(), 0_usize);
+        let mut verdicts = HashMap::new();
+        let mut closed = 0_usize;
         for client in &clients {
             let verdict = verdicts.entry(&client.chain);
             if !*verdict.or_insert_with(|| client.passes(&**verifier)) {

@@ -86,7 +86,9 @@ impl ClientVerifier {
     pub fn like_runzeo(flag: &'static str, path: &Path) -> Result<Self, PemError> {
         let invalid = |what| PemError::Content(flag, path.into(), what);
         let files = PemFile::read_all(flag, path)?;
-        let (mut this, mut roots, mut crls) = (Self::default(), RootCertStore::empty(), Vec::new());
+        let mut this = Self::default();
+        let mut roots = RootCertStore::empty();
+        let mut crls = Vec::new();
         for file in &files {
             let lists = file.sections()?;
             this.revoked.extend(revocations(file, &lists)?);
@@ -207,7 +209,8 @@ fn revocations(
     for list in lists {
         let (_, list) = CertificateRevocationList::from_der(list)
             .map_err(|_| file.error("not a certificate revocation list in PEM or DER"))?;
-        let (issuer, entries) = (list.issuer().as_raw(), list.iter_revoked_certificates());
+        let issuer = list.issuer().as_raw();
+        let entries = list.iter_revoked_certificates();
         all.extend(entries.map(|entry| (Some(issuer.to_vec()), entry.serial().to_bytes_be())));
     }
     Ok(all)

@@ -28,7 +28,8 @@ impl<'a> Version1<'a> {
         algorithms: &WebPkiSupportedAlgorithms,
     ) -> bool {
         let name = issuer.subject().as_raw();
-        let (signed, signature) = (&self.0.tbs_certificate, &self.0.signature_value.data);
+        let signed = &self.0.tbs_certificate;
+        let signature = &self.0.signature_value.data;
         self.0.issuer().as_raw() == name
             && may_issue(issuer)
             && matches!(issuer.name_constraints(), Ok(None))

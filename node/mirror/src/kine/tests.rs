@@ -38,7 +38,8 @@ impl Model {
     }
 
     fn matching(&self, request: &RangeRequest) -> Vec<KeyValue> {
-        let (from, to) = (&request.key, &request.range_end);
+        let from = &request.key;
+        let to = &request.range_end;
         let previous = from.strip_suffix(b"\0");
         let previous = self.rows.iter().position(|it| previous == Some(&it.key));
         let matches = |kv: &&KeyValue| match (self.minor, &to[..]) {
@@ -119,7 +120,8 @@ async fn assert_refused(kine: &Model, cause: &str) {
 
 #[tokio::test]
 async fn a_listing_that_loses_or_changes_keys_is_refused() {
-    let (mut old, mut new) = (Model::new(10, &[]), Model::new(17, &["\u{e9}"]));
+    let mut old = Model::new(10, &[]);
+    let mut new = Model::new(17, &["\u{e9}"]);
     assert_refused(&new, "must start with an ASCII character").await;
 
     // The old version's count cannot show this.

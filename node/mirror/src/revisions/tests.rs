@@ -37,9 +37,11 @@ fn batch(assembler: &Assembler) -> Vec<(i64, usize)> {
 
 #[test]
 fn a_revision_is_returned_only_whole_wherever_the_fragments_end() {
-    let (events, whole) = ([2, 3, 3, 3, 4, 5, 5], [(2, 1), (3, 3), (4, 1), (5, 2)]);
+    let events = [2, 3, 3, 3, 4, 5, 5];
+    let whole = [(2, 1), (3, 3), (4, 1), (5, 2)];
     for cuts in 0..1_u32 << (events.len() - 1) {
-        let (mut assembler, mut start) = (after(1), 0);
+        let mut assembler = after(1);
+        let mut start = 0;
         for end in (1..events.len()).filter(|end| cuts >> (end - 1) & 1 == 1) {
             assembler
                 .add(response(&events[start..end], true, 0))
@@ -84,14 +86,16 @@ fn a_batch_is_bounded_but_never_empty() {
     assert_eq!(batch(&assembler), [(2, 3)]);
     assembler.continue_after(2);
     assert_eq!(batch(&assembler), [(3, 1), (4, 1)]);
-    let (mut assembler, many) = (after(1), (2..2_000).collect::<Vec<_>>());
+    let mut assembler = after(1);
+    let many = (2..2_000).collect::<Vec<_>>();
     assembler.add(response(&many, false, 0)).unwrap();
     assert_eq!(batch(&assembler).len(), BATCH_REVISIONS);
 }
 
 #[test]
 fn fragments_that_exceed_a_log_entry_are_refused() {
-    let (mut assembler, half) = (after(1), response(&[2], true, REVISION_BYTES_MAX / 2));
+    let mut assembler = after(1);
+    let half = response(&[2], true, REVISION_BYTES_MAX / 2);
     assembler.add(half.clone()).unwrap();
     assert_eq!(assembler.add(half).unwrap_err().reason, SOURCE_UNSUPPORTED);
 }

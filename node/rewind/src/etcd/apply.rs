@@ -49,7 +49,8 @@ impl<P: Primary> Etcd<P> {
     /// Finds what is left to do for an earlier rewind, or for its undo. Writes nothing.
     pub async fn reopen(&mut self, path: &Path, direction: Direction) -> Result<Plan> {
         let journal = Journal::open(path)?;
-        let (now, saved) = (self.header(&journal).await?, journal.read()?.cluster_id);
+        let now = self.header(&journal).await?;
+        let saved = journal.read()?.cluster_id;
         let identity = self.identity.as_ref().unwrap_or(&now.cluster_id);
         if *identity != saved {
             return Err(Error::Refused(format!(
@@ -58,7 +59,8 @@ impl<P: Primary> Etcd<P> {
                 escape(saved.as_bytes()),
             )));
         }
-        let (mut report, direction) = (Report::default(), Some(direction));
+        let mut report = Report::default();
+        let direction = Some(direction);
         report.before = now.revision.to_string();
         let cost = self
             .pass(&journal, direction, Pass::Inspect, &mut report)
@@ -88,7 +90,8 @@ impl<P: Primary> Etcd<P> {
     /// # Panics
     /// If the plan has changes, but its request named no file.
     pub async fn apply(&mut self, plan: Plan) -> Result<Report> {
-        let (mut report, direction) = (plan.report, plan.direction);
+        let mut report = plan.report;
+        let direction = plan.direction;
         plan.obstacle.map_or(Ok(()), Err)?;
         if report.changed() == 0 {
             return Ok(report);
@@ -129,7 +132,9 @@ impl<P: Primary> Etcd<P> {
             "comparing"
         };
         let mut progress = Progress::start(activity, reader.size, self.display.quiet);
-        let (mut queue, mut limit, mut cost) = (Vec::new(), BATCH_KEYS_MAX, 0);
+        let mut queue = Vec::new();
+        let mut limit = BATCH_KEYS_MAX;
+        let mut cost = 0;
         loop {
             fill(&mut queue, &mut reader, direction)?;
             let batch = &queue[..queue.len().min(limit)];
@@ -195,7 +200,8 @@ impl<P: Primary> Etcd<P> {
         };
         let mut states = outcomes.clone();
         for _ in 0..WRITE_ATTEMPTS {
-            let (mut guards, mut writes) = (Vec::new(), Vec::new());
+            let mut guards = Vec::new();
+            let mut writes = Vec::new();
             for ((change, state), outcome) in batch.iter().zip(states).zip(&mut outcomes) {
                 let key = &change.key;
                 match state {

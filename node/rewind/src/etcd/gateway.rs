@@ -137,7 +137,8 @@ impl<P: Primary> Gateway<P> {
 
     /// Calls a path below `/v3/`. The request must be safe to repeat.
     pub async fn call<T: DeserializeOwned>(&mut self, path: &str, request: &Value) -> Result<T> {
-        let (body, mut outage) = (Bytes::from(request.to_string()), Outage::new(self.is_quiet));
+        let body = Bytes::from(request.to_string());
+        let mut outage = Outage::new(self.is_quiet);
         loop {
             match self.attempt(path, body.clone()).await {
                 Err(Error::Unavailable(cause)) if self.has_answered => {

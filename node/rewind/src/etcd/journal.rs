@@ -118,7 +118,8 @@ pub(super) struct Journal {
 
 impl Journal {
     pub fn open(path: &Path) -> Result<Self> {
-        let (file, path) = (File::open(path).map_err(at(path))?, path.to_owned());
+        let file = File::open(path).map_err(at(path))?;
+        let path = path.to_owned();
         Ok(Self { path, file })
     }
 
@@ -187,7 +188,8 @@ impl Reader<'_> {
     }
 
     fn line(&mut self) -> Result<Option<Line>> {
-        let (mut bytes, mut input) = (Vec::new(), self.input.by_ref().take(LINE_BYTES_MAX));
+        let mut bytes = Vec::new();
+        let mut input = self.input.by_ref().take(LINE_BYTES_MAX);
         input.read_until(b'\n', &mut bytes).map_err(at(self.path))?;
         self.offset += bytes.len() as u64;
         self.crc32c = crc32c::crc32c_append(self.crc32c, &bytes);

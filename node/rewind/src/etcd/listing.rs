@@ -65,7 +65,8 @@ impl Listing {
     /// The next key, which stays the next until it is taken.
     pub async fn peek(&mut self, gateway: &mut Gateway<impl Primary>) -> Result<Option<&[u8]>> {
         while let Some(from) = self.from.as_ref().filter(|_| self.page.is_empty()) {
-            let (revision, limit) = (self.revision, self.limit);
+            let revision = self.revision;
+            let limit = self.limit;
             let request = json!({"key": from, "range_end": self.end,
                 "revision": revision.to_string(), "limit": limit});
             match gateway.call("kv/range", &request).await {

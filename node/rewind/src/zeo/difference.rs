@@ -84,7 +84,8 @@ impl Difference {
             let size = session.source_remote.size;
             let mut progress = Progress::start("scanning the copy", size, display.quiet);
             let mut history = History::open(copy, Tid::ZERO, target).await?;
-            let (mut tid, mut bytes) = (Tid::ZERO, 0);
+            let mut tid = Tid::ZERO;
+            let mut bytes = 0;
             while let Some(item) = history.next(copy).await? {
                 match item {
                     Item::Transaction(transaction) => tid = transaction.tid,
@@ -138,13 +139,15 @@ impl Difference {
 
     /// Advances `last`, and returns the objects that were written meanwhile.
     async fn scan(&mut self, session: &mut Session) -> Result<RoaringTreemap> {
-        let (client, mut changed) = (&mut session.cluster, RoaringTreemap::new());
+        let client = &mut session.cluster;
+        let mut changed = RoaringTreemap::new();
         let last = client.last_transaction().await?;
         if last <= self.last {
             self.last = last;
             return Ok(changed);
         }
-        let (mut progress, mut bytes) = (Progress::start("scanning", 0, self.display.quiet), 0);
+        let mut progress = Progress::start("scanning", 0, self.display.quiet);
+        let mut bytes = 0;
         let mut history = History::open(client, self.last.next(), last).await?;
         while let Some(item) = history.next(client).await? {
             match item {
@@ -172,7 +175,9 @@ impl Difference {
 
     async fn compare(&mut self, session: &mut Session, candidates: &RoaringTreemap) -> Result<()> {
         let mut progress = Progress::start("comparing", 0, self.display.quiet);
-        let (mut rest, mut done, mut bytes) = (candidates.iter().map(Oid), 0, 0);
+        let mut rest = candidates.iter().map(Oid);
+        let mut done = 0;
+        let mut bytes = 0;
         while done < candidates.len() {
             let oids: Vec<_> = rest.by_ref().take(BATCH_OBJECTS).collect();
             let mut deleted = Vec::new();
@@ -219,7 +224,8 @@ impl Difference {
                     .request("loadBefore", (oid, self.target.next())),
             )
         };
-        let (requests, mut pairs) = (oids.iter().map(request).collect::<Vec<_>>(), Vec::new());
+        let requests = oids.iter().map(request).collect::<Vec<_>>();
+        let mut pairs = Vec::new();
         for (oid, current, wanted) in requests {
             let current = revision(&mut session.cluster, current).await?;
             let wanted = revision(session.source(), wanted).await?;
@@ -315,14 +321,13 @@ async fn download(
     oid: Oid,
     old: &Revision,
 ) -> Result<Option<std::fs::File>> {
-    let (is_blob, remote) = (record::is_blob(&old.data), session.source_remote);
+    let is_blob = record::is_blob(&old.data);
+    let remote = session.source_remote;
     if !is_blob && !record::is_opaque(&old.data) {
         return Ok(None);
     }
-    let (mut file, revision) = (
-        tempfile::tempfile().map_err(ClientError::Blob)?,
-        (oid, old.start),
-    );
+    let mut file = tempfile::tempfile().map_err(ClientError::Blob)?;
+    let revision = (oid, old.start);
     let state = remote
         .download(session.source(), revision, &mut file)
         .await?;
@@ -335,7 +340,9 @@ async fn download(
 
 /// Adds the blobs to the sizes and to the comparison. All blobs have the same record.
 async fn compare_blobs(session: &mut Session, pair: &mut Pair) -> Result<()> {
-    let (oid, remote, source_remote) = (pair.oid, session.remote, session.source_remote);
+    let oid = pair.oid;
+    let remote = session.remote;
+    let source_remote = session.source_remote;
     let Some(wanted) = pair.wanted.as_mut().filter(|it| it.may_have_blob) else {
         return Ok(());
     };

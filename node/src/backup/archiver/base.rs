@@ -44,7 +44,8 @@ impl Archiver {
         let mut repairs = Backoff::from_millis(ARCHIVE_RETRY_MIN_MS, ARCHIVE_BASE_RETRY_MAX_MS);
         // The wall clock only gives the age at the start, so no step stops the schedule (B7).
         let age = |state: &State| {
-            let (progress, now_ms) = (&state.progress, self.clock.now().unix_ms);
+            let progress = &state.progress;
+            let now_ms = self.clock.now().unix_ms;
             let age_ms = now_ms.saturating_sub(progress.base_covers_ms(0, now_ms));
             progress
                 .is_listed()
@@ -109,7 +110,8 @@ impl Archiver {
             let state = self.state.borrow();
             (state.progress.head(), state.base_after_ms)
         };
-        let (cluster_id, name) = (self.cluster_id(), NAME.to_owned());
+        let cluster_id = self.cluster_id();
+        let name = NAME.to_owned();
         let request = Request::Base { cluster_id, name };
         let mut client = self.connect(&archive, source, &request).await?;
         let Packet::BaseInfo(info, stamp) = next(&mut client, source).await? else {
@@ -131,7 +133,8 @@ impl Archiver {
         let attempt = (uuid::Uuid::new_v4().as_fields().0, manifest);
         let base = self.update(|state| state.progress.begin_base(info, before, attempt))?;
         if base.unix_ms() != info.unix_ms {
-            let (theirs, own) = (rfc3339(info.unix_ms), rfc3339(base.unix_ms()));
+            let theirs = rfc3339(info.unix_ms);
+            let own = rfc3339(base.unix_ms());
             tracing::warn!(
                 theirs,
                 own,
@@ -202,7 +205,8 @@ impl Parts<'_> {
             .await?;
         let mut part = std::mem::take(&mut self.payload);
         payload::end_part(&mut part, is_last);
-        let (archive, base) = (self.archive.clone(), self.base);
+        let archive = self.archive.clone();
+        let base = self.base;
         self.base.manifest.parts += 1;
         self.uploads
             .push_back(AbortOnDropHandle::new(tokio::spawn(async move {

@@ -80,7 +80,8 @@ fn newest<T>(items: impl DoubleEndedIterator<Item = T>) -> Vec<T> {
 }
 
 fn report(state: &State, now_ms: u64) -> v1::ArchiveReport {
-    let (progress, catalog) = (&state.progress, state.progress.catalog());
+    let progress = &state.progress;
+    let catalog = state.progress.catalog();
     // A failure of the source may be the consequence of another.
     let failures = state.failures.iter().flatten().chain(progress.unrepaired());
     let failure = failures.min_by_key(|error| error.reason == SOURCE_UNREACHABLE);

@@ -167,7 +167,8 @@ impl Stream<'_> {
 
     /// Receives what was committed before the shutdown, unless the source takes too long.
     async fn drain(&mut self) -> Result<()> {
-        let (began, now_ms) = (Instant::now(), self.archiver.clock.now().unix_ms);
+        let began = Instant::now();
+        let now_ms = self.archiver.clock.now().unix_ms;
         let limit = Duration::from_millis(ARCHIVE_LAST_HEARTBEAT_MS);
         while self.batch.until_ms() < now_ms
             && let Some(left) = limit.checked_sub(began.elapsed())
@@ -179,7 +180,8 @@ impl Stream<'_> {
 
     /// Returns whether everything that was received is archived.
     fn record_tip(&self) -> bool {
-        let (history, tip) = (self.batch.start().history, self.batch.tip());
+        let history = self.batch.start().history;
+        let tip = self.batch.tip();
         tip.inspect(|tip| {
             self.archiver
                 .update(|state| state.progress.caught_up(history, *tip));
@@ -233,7 +235,8 @@ impl Stream<'_> {
     }
 
     fn accepted(&mut self) {
-        let (source, after) = (&self.source.name, self.batch.start().position);
+        let source = &self.source.name;
+        let after = self.batch.start().position;
         tracing::info!(source, %after, "archiving the log");
         self.accepted_at = Some(Instant::now());
         self.archiver.set_failure(Task::Log, None);
@@ -274,7 +277,8 @@ impl Stream<'_> {
 
     /// Uploads the batch, however long that takes.
     async fn upload(&mut self) {
-        let (archiver, start) = (self.archiver, self.batch.start());
+        let archiver = self.archiver;
+        let start = self.batch.start();
         let Some((id, payload)) = self.batch.take() else {
             return;
         };

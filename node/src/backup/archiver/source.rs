@@ -61,7 +61,8 @@ impl Archiver {
         interface: InterfaceName,
         request: &Request,
     ) -> Result<Client, Failure> {
-        let (state, clock) = (self.state.subscribe(), self.clock.clone());
+        let state = self.state.subscribe();
+        let clock = self.clock.clone();
         let ping = move || {
             let cursor = state.borrow().progress.cursor();
             let archived = cursor.map_or(Index(0), |cursor| cursor.position.index);
@@ -122,7 +123,8 @@ impl Archiver {
             None => archive.stamp(end, trail).await?,
         };
         self.update(|state| state.stamp = stamp.map(|stamp| (end, stamp)));
-        let (interface, end) = (self.interface(source).await?, end.position);
+        let interface = self.interface(source).await?;
+        let end = end.position;
         // Without a stamp, the positions can still show a difference.
         let request = self.subscribe(stamp.map_or(end, |it| it.after), stamp.is_none());
         let compared =
@@ -147,7 +149,8 @@ impl Archiver {
         source: &Source,
         request: &Request,
     ) -> Result<Client> {
-        let (own, theirs) = (archive.cluster_id(), self.archive_id(Some(source)).await?);
+        let own = archive.cluster_id();
+        let theirs = self.archive_id(Some(source)).await?;
         if own != theirs {
             let message = format!(
                 "the node {} now serves {theirs}, not {own}; restart the archiver",

@@ -138,7 +138,8 @@ impl<I: Interface> Restorer<'_, I> {
             indexes.drain(LISTED_MAX - 1..indexes.len() - 1);
         }
         self.choice.base = None;
-        let (mut marks, mut state) = (Vec::new(), None::<(I::Machine, Plan)>);
+        let mut marks = Vec::new();
+        let mut state = None::<(I::Machine, Plan)>;
         for target in indexes.into_iter().map(Target::Index) {
             let base = target::plan(&self.catalog, self.choice, target)?.base;
             let (mut machine, mut plan) = match state.filter(|(_, plan)| plan.base == base) {

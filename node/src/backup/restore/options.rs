@@ -168,7 +168,8 @@ impl Options {
                 return Err(Error::configuration(message));
             }
         }
-        let (has_url, is_running) = (self.store.url.is_some(), self.source.is_given());
+        let has_url = self.store.url.is_some();
+        let is_running = self.source.is_given();
         let refusal = if !has_url && !is_running && self.etcd_snapshot.is_none() {
             "--etcd-endpoints, --url or --etcd-snapshot is required"
         } else if has_url && is_running {

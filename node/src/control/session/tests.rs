@@ -81,7 +81,8 @@ async fn execute_all(
     let (near, far) = tokio::io::duplex(64 << 10);
     let mut operator = OperatorSession::new(near);
     let mut orders = (1..).zip(orders);
-    let (mut commands, mut contacts) = (Vec::new(), Vec::new());
+    let mut commands = Vec::new();
+    let mut contacts = Vec::new();
     let running = session.run(far);
     tokio::pin!(running);
     loop {

@@ -112,7 +112,8 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
             PeerLink::Send(message) => self.send(&message).await?,
             PeerLink::Stream { epoch, start } => {
                 self.snapshot = None;
-                let (upto, commit) = (start.index, Index(0));
+                let upto = start.index;
+                let commit = Index(0);
                 let sent_commit = commit;
                 self.stream = Some(Stream {
                     epoch,
@@ -216,10 +217,8 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
         if let Some(Snapshot::AwaitingCursor { at_least }) = self.snapshot
             && cursor.attempt == self.announced
         {
-            let (jobs, losses) = (
-                &self.context.apply_jobs,
-                self.follower_has(features::LOSSES),
-            );
+            let jobs = &self.context.apply_jobs;
+            let losses = self.follower_has(features::LOSSES);
             self.snapshot = Some(Snapshot::open(jobs, at_least, cursor.bytes, losses)?);
         }
         Ok(())

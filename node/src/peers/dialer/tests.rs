@@ -24,7 +24,9 @@ async fn listener() -> TcpListener {
 
 #[tokio::test]
 async fn reconnects_only_when_the_primary_address_changes() {
-    let (first, second, other) = (listener().await, listener().await, listener().await);
+    let first = listener().await;
+    let second = listener().await;
+    let other = listener().await;
     let (context, mut inbox) = context();
     let (_follow, follow_rx) = watch::channel(Some(NodeId::new("p", "1")));
     let (known, addresses_rx) = watch::channel(addresses(&[("p", &first)]));

@@ -50,7 +50,8 @@ fn every_message_round_trips() {
         Entry::open(at(3, 9)),
         Entry::data(at(3, 10), Bytes::from("value")),
     ];
-    let (epoch, commit) = (Epoch(3), Index(8));
+    let epoch = Epoch(3);
+    let commit = Index(8);
     round_trip(&Message::Append {
         epoch,
         previous: at(2, 8),
@@ -136,7 +137,9 @@ fn forwarded(payload: Bytes) -> Message {
 fn forwarding_messages_round_trip() {
     round_trip(&forwarded(Bytes::from_static(b"x")));
     round_trip(&Message::Forward(Forward::Read { sequence: 4 }));
-    let (epoch, ticket, commit) = (Epoch(3), Ticket(1), Index(9));
+    let epoch = Epoch(3);
+    let ticket = Ticket(1);
+    let commit = Index(9);
     for read in [None, Some(4)] {
         round_trip(&Message::Forward(Forward::Commit {
             epoch,
@@ -251,7 +254,8 @@ fn connection_messages_keep_their_encoding() {
 
 #[test]
 fn oversized_cursor_is_neither_sent_nor_accepted() {
-    let (attempt, bytes) = (1, Bytes::from(vec![0; SNAPSHOT_CURSOR_BYTES + 1]));
+    let attempt = 1;
+    let bytes = Bytes::from(vec![0; SNAPSHOT_CURSOR_BYTES + 1]);
     let cursor = bytes.clone();
     assert!(decode(finish(WireKind::Cursor(WireCursor { attempt, cursor }))).is_err());
     assert!(encode_cursor(Cursor { attempt, bytes }).is_err());

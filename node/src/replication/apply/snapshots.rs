@@ -69,7 +69,8 @@ impl<M: StateMachine> ApplyThread<M> {
                     continue;
                 }
             };
-            let (mark, sending) = (self.machine.mark(), Arc::clone(&self.shared.scrub.sending));
+            let mark = self.machine.mark();
+            let sending = Arc::clone(&self.shared.scrub.sending);
             // The follower may have disconnected.
             let _ = reply.send(snapshots.outgoing.track(source, mark, sending));
         }

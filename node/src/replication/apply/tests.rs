@@ -40,7 +40,8 @@ fn start_with_entries_of(store: Store, payload_bytes: u64) -> Running {
     writer.append(&entries).expect("append the entries");
     let runtime = tokio::runtime::Builder::new_current_thread().build();
     let runtime = runtime.expect("create a runtime");
-    let (store, shared) = (Arc::new(Mutex::new(store)), Arc::new(Shared::new(Index(0))));
+    let store = Arc::new(Mutex::new(store));
+    let shared = Arc::new(Shared::new(Index(0)));
     let (driver, inbox) = jobs().expect("create a queue");
     let (sender, queue) = jobs().expect("create a queue");
     let thread = ApplyThread {

@@ -36,7 +36,8 @@ impl<O: Send + 'static> Driver<O> {
 
     /// Appends commands, dated if the format level allows it. Returns the index of the first.
     pub(super) fn append_commands(&mut self, payloads: Vec<Bytes>) -> Result<Index, NotAccepting> {
-        let (now, date) = (self.parts.clock.now(), self.date());
+        let now = self.parts.clock.now();
+        let date = self.date();
         self.parts.replica.propose_at(now, date, payloads)
     }
 

@@ -71,9 +71,11 @@ impl<O: Send + 'static> Driver<O> {
 }
 
 fn log_subscription(subscription: &Subscription) {
-    let (state, attached) = (subscription.state, subscription.attached);
+    let state = subscription.state;
+    let attached = subscription.attached;
     if let Some((source, error)) = &subscription.failure {
-        let (source, reason) = (&source.name, error.kind);
+        let source = &source.name;
+        let reason = error.kind;
         tracing::warn!(?state, source, ?reason, %error, "a source does not feed this node");
     } else {
         let source = subscription.source.as_ref().map(|source| &source.name);

@@ -143,7 +143,8 @@ impl<O: Send + 'static> Driver<O> {
                 Ok(())
             }
         };
-        let (now, date) = (self.parts.clock.now(), self.date());
+        let now = self.parts.clock.now();
+        let date = self.date();
         let last = self.parts.replica.append_forwarded(now, date, admit)?;
         let first = last.0 + 1 - sizes.len() as u64;
         for (bytes, index) in sizes.into_iter().zip(first..) {

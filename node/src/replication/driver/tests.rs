@@ -142,7 +142,8 @@ fn bulk_data_waits_while_the_primary_or_its_standby_has_much_to_apply() {
         log.append(&[entry]).expect("append an entry");
     }
     let mut driver = driver_on(reader);
-    let (standby, session) = (NodeId::new("b", "2"), SessionId(1));
+    let standby = NodeId::new("b", "2");
+    let session = SessionId(1);
     let view = first_view().with_synchronous([standby.clone()].into());
     driver.adopt(&first_view());
     driver.adopt(&view);

@@ -13,7 +13,8 @@ use crate::config::Config;
 /// Creates the certificate and its key unless both exist, and returns their paths.
 pub(super) fn ensure(config: &Config) -> anyhow::Result<(PathBuf, PathBuf)> {
     let dir = config.data_dir.join("fixtures/client");
-    let (certificate, key) = (dir.join("cert.pem"), dir.join("key.pem"));
+    let certificate = dir.join("cert.pem");
+    let key = dir.join("key.pem");
     if certificate.exists() && key.exists() {
         return Ok((certificate, key));
     }

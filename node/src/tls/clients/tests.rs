@@ -112,7 +112,8 @@ impl Client<'_> {
 async fn user_ca_adds_clients_but_no_nodes() {
     let fixture = Fixture::new();
     let server = fixture.load(IN_CLUSTER).unwrap();
-    let (user, cluster) = (&fixture.user, &fixture.cluster);
+    let user = &fixture.user;
+    let cluster = &fixture.cluster;
     for (pair, accepted_as) in [
         (user.issue(2, "tenant", &[]), Some("tenant")),
         (user.issue(3, "fake", &[NODE_IDENTITY]), Some("fake")),
@@ -177,7 +178,8 @@ async fn changed_files_take_effect_unless_they_are_unusable() {
     let fixture = Fixture::new();
     fixture.write("crl", fixture.user.revoke(9).pem().unwrap());
     let server = fixture.load(&format!("{IN_CLUSTER} --client-crl-file=DIR/crl"));
-    let (server, pair) = (server.unwrap(), fixture.user.issue(2, "tenant", &[]));
+    let server = server.unwrap();
+    let pair = fixture.user.issue(2, "tenant", &[]);
     let renewed_ca = Ca::new("renewed");
     let renewed = renewed_ca.issue(1, "db", &["db.example"]);
     fixture.write("user.crt", &renewed.0);

@@ -255,7 +255,8 @@ impl Shared {
     }
 
     pub fn write(&self, batch: Batch) -> Result<(), EngineError> {
-        let (mut records, mut hot) = (Vec::with_capacity(batch.changes.len()), Vec::new());
+        let mut records = Vec::with_capacity(batch.changes.len());
+        let mut hot = Vec::new();
         for (key, value) in batch.changes {
             if key >= self.hot_keys_from {
                 hot.push((key, value));

@@ -53,7 +53,8 @@ impl Scrubbable for LogFiles {
 }
 
 fn verify(file: &mut ScrubReader<'_>, header: &Header, end: u64) -> io::Result<()> {
-    let (mut bytes, context) = (Vec::new(), header.context());
+    let mut bytes = Vec::new();
+    let context = header.context();
     file.fill(&mut bytes, FRAMES_START as usize)?;
     if !header.is_in(&bytes) {
         return Err(damage("both copies of the header are invalid"));

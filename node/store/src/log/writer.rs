@@ -271,7 +271,8 @@ impl LogWriter {
             );
             last = *position;
             if payload.len() > max_bytes {
-                let (index, payload_bytes) = (position.index, payload.len());
+                let index = position.index;
+                let payload_bytes = payload.len();
                 return Err(LogError::TooLarge {
                     index,
                     payload_bytes,

@@ -140,7 +140,8 @@ fn compactions_and_resyncs_cause_no_finding() {
 fn only_a_repeated_io_error_is_damage() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let findings = |errors: &[Errno]| {
-        let (mut found, mut errors) = (Vec::new(), errors.iter());
+        let mut found = Vec::new();
+        let mut errors = errors.iter();
         let read = |_: &mut ScrubReader<'_>| errors.next().map_or(Ok(()), |it| Err((*it).into()));
         let checked = check_file(&mut found, 0, || file.path().into(), read, || Ok(true));
         checked.ok().map(|_| found.len())

@@ -86,7 +86,8 @@ impl Volume {
 
     /// Durably replaces the identity.
     pub fn repair_identity(&mut self, identity: Identity) -> Result<(), VolumeError> {
-        let (file, kept) = (self.path.join(IDENTITY_FILE), self.kept_as(IDENTITY_FILE));
+        let file = self.path.join(IDENTITY_FILE);
+        let kept = self.kept_as(IDENTITY_FILE);
         unless_missing(fs::copy(file, &kept).map(drop)).map_err(VolumeError::io("write", &kept))?;
         self.replace_identity(identity)
     }
@@ -112,7 +113,8 @@ impl Volume {
 
     /// After an interruption between the two renames, a start would otherwise find no log.
     pub(super) fn finish_log_replacement(&self) -> Result<(), VolumeError> {
-        let (log, new) = (self.log_dir(), self.path.join(NEW_LOG_DIR));
+        let log = self.log_dir();
+        let new = self.path.join(NEW_LOG_DIR);
         if new.exists() && !log.exists() {
             return self.rename(&new, &log);
         }

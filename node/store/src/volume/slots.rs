@@ -154,7 +154,8 @@ impl Slots {
         name: &str,
         value: impl Record,
     ) -> Result<(), VolumeError> {
-        let (number, slot) = (self.number + 1, 1 - self.newest);
+        let number = self.number + 1;
+        let slot = 1 - self.newest;
         let text = encode_slot(number, value);
         overwrite(dir, name, slot, &text)?;
         *self = Self {

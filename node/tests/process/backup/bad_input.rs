@@ -38,8 +38,10 @@ async fn a_damaged_or_missing_object_or_a_wrong_key_fails_the_restore_by_name() 
     let tip = archiver.wait("a tip", |it| it.restorable[0].until_unix_ms > now);
     tip.await.expect("uploaded");
     drop((cluster, archiver));
-    let (logs, bases) = (bucket.list("log"), bucket.list("base"));
-    let (part, key) = (bases[0].join("0000000000"), bucket.scratch("keys/first"));
+    let logs = bucket.list("log");
+    let bases = bucket.list("base");
+    let part = bases[0].join("0000000000");
+    let key = bucket.scratch("keys/first");
     let flip: fn(&Path) = |file| flip_bits(file, 40, 1);
     let remove: fn(&Path) = |file| fs::remove_file(file).expect("remove");
     let data_dir = bucket.scratch("data");
@@ -173,17 +175,17 @@ async fn a_verification_finds_a_base_that_the_log_does_not_lead_to() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_etcd_snapshot_is_imported_from_the_store_unless_it_is_damaged() {
-    let (bucket, cluster) = (Bucket::new(), start::<Client>(1).await);
+    let bucket = Bucket::new();
+    let cluster = start::<Client>(1).await;
     let mut client = cluster.client(0).await;
     create_all(&mut client, 0..5).await;
-    let (mut stream, mut bytes) = (client.snapshot().await.expect("opened"), Vec::new());
+    let mut stream = client.snapshot().await.expect("opened");
+    let mut bytes = Vec::new();
     while let Some(part) = stream.message().await.expect("read") {
         bytes.extend(part.blob());
     }
-    let (file, flags) = (
-        bucket.scratch("bucket/etcd.db"),
-        ["--etcd-snapshot=etcd.db"],
-    );
+    let file = bucket.scratch("bucket/etcd.db");
+    let flags = ["--etcd-snapshot=etcd.db"];
     bucket
         .run::<Client>("restore", &flags)
         .await

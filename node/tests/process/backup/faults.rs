@@ -80,7 +80,8 @@ async fn a_base_that_a_failover_interrupts_is_taken_again<W: Workload>() {
 }
 
 async fn a_base_of_a_full_volume_leaves_the_node_running<W: Workload>() {
-    let (bucket, disk) = (Bucket::new(), Tmpfs::mount(448));
+    let bucket = Bucket::new();
+    let disk = Tmpfs::mount(448);
     let spec = ClusterSpec {
         interface: W::INTERFACE,
         nodes: 1,
@@ -172,7 +173,8 @@ async fn a_restore_finishes_although_retention_retires_its_base<W: Workload>() {
         create_all(&mut writer, key..key + 1).await;
         archiver.catch_up(&cluster).await.expect("archived");
     }
-    let (dir, logs) = (bucket.scratch("restored"), bucket.list("log"));
+    let dir = bucket.scratch("restored");
+    let logs = bucket.list("log");
     let mut restore = Command::new(binary());
     restore
         .args(["restore", W::INTERFACE.flag()])

@@ -85,7 +85,8 @@ async fn the_archiver_reports_an_archive_that_its_cluster_does_not_descend_from(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_or_read_only_volume_fails_archiving_and_stops_no_write() {
-    let (mut bucket, volume) = (Bucket::new(), Tmpfs::mount(8));
+    let mut bucket = Bucket::new();
+    let volume = Tmpfs::mount(8);
     bucket.flags = vec![
         "--url=file:///prefix/shop/db".to_owned(),
         format!("--volume-dir={}", volume.path().display()),

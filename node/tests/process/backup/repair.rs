@@ -95,10 +95,8 @@ async fn plain_objects_cause_a_warning_or_a_refusal_until_encryption_has_its_bas
     let (cluster, archiver, _) = archived::<Client>(&bucket, 1, &[]).await;
     drop(archiver);
     bucket.flags.push(keys);
-    let (commands, strict) = (
-        [("restore", RESTORED), ("verify", VERIFIED)],
-        ["--require-encryption"],
-    );
+    let commands = [("restore", RESTORED), ("verify", VERIFIED)];
+    let strict = ["--require-encryption"];
     for (command, reason) in commands {
         bucket
             .run::<Client>(command, &[])
@@ -178,7 +176,8 @@ async fn overlapping_log_objects_of_two_copies_are_refused() {
     });
     let archive = Archive::new(store.expect("a directory"), "loopback");
     let range = archive.catalog().await.expect("listed").ranges()[0];
-    let (history, position) = (range.history, range.end);
+    let history = range.history;
+    let position = range.end;
     for copy in 1..=2 {
         let mut batch = Batch::new(Cursor { history, position });
         let at = |n| Position::new(position.epoch, Index(position.index.0 + n));

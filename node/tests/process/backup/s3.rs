@@ -77,9 +77,11 @@ fn build_server() -> PathBuf {
 
 async fn start_server() -> (S3Process, Bucket) {
     static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
-    let (program, parent) = (PROGRAM.get_or_init(build_server), std::env::temp_dir());
+    let program = PROGRAM.get_or_init(build_server);
+    let parent = std::env::temp_dir();
     let server = S3Process::start(program, Ipv4Addr::LOCALHOST.into(), &parent).await;
-    let (server, mut bucket) = (server.expect("start the S3 server"), Bucket::new());
+    let server = server.expect("start the S3 server");
+    let mut bucket = Bucket::new();
     bucket.flags = server.flags(&format!("s3://{BUCKET}/shop/db"));
     (server, bucket)
 }

@@ -58,10 +58,8 @@ impl Standalone {
     }
 
     fn command(&self, name: &str) -> Command {
-        let (mut command, clock) = (
-            Command::new(binary()),
-            self.bucket.scratch(&format!("{name}.clock")),
-        );
+        let mut command = Command::new(binary());
+        let clock = self.bucket.scratch(&format!("{name}.clock"));
         if clock.exists() {
             let switches = [
                 "FAKETIME_NO_CACHE",

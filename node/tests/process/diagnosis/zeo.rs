@@ -14,10 +14,8 @@ fn record(class: &str, padding: usize) -> Vec<u8> {
 }
 
 async fn reader(cluster: &LoopbackCluster, at: usize) -> Client {
-    let (address, options) = (
-        cluster.node(at).read_only_address(),
-        ClientOptions::read_only(),
-    );
+    let address = cluster.node(at).read_only_address();
+    let options = ClientOptions::read_only();
     Client::connect(address, &options).await.expect("connect")
 }
 
@@ -68,7 +66,8 @@ async fn usage_equals_a_listing() {
         add_listing(&mut writer, Oid(number), size.or_default()).await;
     }
     catch_up(&cluster, 1).await;
-    let (mut reader, query) = (reader(&cluster, 1).await, Query::default());
+    let mut reader = reader(&cluster, 1).await;
+    let query = Query::default();
     let usage = zeo::usage(&mut reader, &query, true).await.expect("scan");
     assert_equal(&usage, &listing);
     assert_eq!(usage.largest[0].name, format!("{} ZODB.blob.Blob", Oid(9)));
@@ -81,7 +80,8 @@ async fn conflicts_and_holders_of_the_lock_are_logged_and_counted() {
     let Zeo(mut writer) = client(&cluster, 0).await;
     let labeled = writer.call("set_client_label", ("zope-1",)).await;
     labeled.expect("set the label");
-    let (page, folder) = (record("app.Page", 0), record("app.Folder", 0));
+    let page = record("app.Page", 0);
+    let folder = record("app.Folder", 0);
     let stores = [(Oid(1), Tid::ZERO, &page[..]), (Oid(2), Tid::ZERO, &folder)];
     let first = writer.commit(&stores).await.expect("committed");
     let stores = stores.map(|(oid, _, data)| (oid, first, data));
@@ -100,7 +100,8 @@ async fn conflicts_and_holders_of_the_lock_are_logged_and_counted() {
             writer.load(Oid(1)).await.expect("load");
         }
     };
-    let (mut observer, query) = (reader(&cluster, 0).await, lasting(Duration::from_secs(2)));
+    let mut observer = reader(&cluster, 0).await;
+    let query = lasting(Duration::from_secs(2));
     let report = tokio::select! {
         report = zeo::top(&mut observer, &query) => report,
         never = load => never,

@@ -22,10 +22,12 @@ impl Link {
             bytes: Arc::default(),
             partitioned: watch::Sender::new(false),
         };
-        let (bytes, partitioned) = (Arc::clone(&link.bytes), link.partitioned.subscribe());
+        let bytes = Arc::clone(&link.bytes);
+        let partitioned = link.partitioned.subscribe();
         tokio::spawn(async move {
             while let Ok((near, _)) = listener.accept().await {
-                let (target, bytes) = (target.clone(), Arc::clone(&bytes));
+                let target = target.clone();
+                let bytes = Arc::clone(&bytes);
                 let mut partitioned = partitioned.clone();
                 tokio::spawn(async move {
                     tokio::select! {
@@ -61,7 +63,8 @@ async fn relay(
 ) -> std::io::Result<()> {
     let mut far = TcpStream::connect(target).await?;
     let ((mut requests, mut to_near), (replies, mut to_far)) = (near.split(), far.split());
-    let (mut replies, mut buffer) = (replies.take(limit), vec![0; 64 << 10]);
+    let mut replies = replies.take(limit);
+    let mut buffer = vec![0; 64 << 10];
     let downstream = async {
         while let count @ 1.. = replies.read(&mut buffer).await? {
             bytes.fetch_add(count as u64, Ordering::SeqCst);

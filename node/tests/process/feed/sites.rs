@@ -181,7 +181,8 @@ async fn sites_switch_without_a_resync_and_a_forced_promotion_supersedes<W: Work
     a.set_feed(0, None).await.expect("push");
     wait_for(&a, 0, |it| it.source.is_empty()).await;
     create_all(&mut client::<W>(&b, 0).await, 6..7).await;
-    let (epoch, total) = (Epoch((1 << 32) + (1 << 24)), 1 << 36);
+    let epoch = Epoch((1 << 32) + (1 << 24));
+    let total = 1 << 36;
     promote(&mut a, &closing, epoch, Some(Loss { epoch, total })).await;
     configure(&mut a, "b", &b).await;
     let superseded = |report: &v1::Report| report.feed.clone()?.superseded_by;

@@ -18,7 +18,8 @@ use crate::support::binary;
 
 /// Replaces or removes files of the credentials, and puts them back.
 async fn assert_bad_credentials_fail(etcd: &RealEtcd, dir: &Path) -> Result<()> {
-    let (flags, other_ca) = (etcd.flags(), Ca::new("other").own.0);
+    let flags = etcd.flags();
+    let other_ca = Ca::new("other").own.0;
     let cases: [(&[&str], Option<&str>, &str, &str); 8] = [
         (
             &["password"],
@@ -84,7 +85,8 @@ async fn assert_bad_credentials_fail(etcd: &RealEtcd, dir: &Path) -> Result<()> 
 #[tokio::test]
 async fn a_failed_copy_names_its_cause_and_is_never_served() -> Result<()> {
     let mut etcd = RealEtcd::start(programs::etcd(), 1, true).await?;
-    let (mut source, dir) = (etcd.client().await?, tempfile::tempdir()?);
+    let mut source = etcd.client().await?;
+    let dir = tempfile::tempdir()?;
     put(&mut source, "a", vec![0; 4096]).await?;
     source.user_add("app", "secret", None).await?;
     etcd.enable_auth("secret").await?;
@@ -152,7 +154,8 @@ async fn a_grpc_proxy_is_never_frozen_and_copied_only_without_a_namespace() -> R
     mirror.kill().await?;
     put(&mut source, "tenant/key", "").await?;
     for namespace in ["tenant/", ""] {
-        let (dir, address) = (tempfile::tempdir()?, format!("127.0.0.1:{}", free_port()?));
+        let dir = tempfile::tempdir()?;
+        let address = format!("127.0.0.1:{}", free_port()?);
         let mut proxy = Command::new(programs::etcd());
         proxy.args(["grpc-proxy", "start", "--namespace", namespace]);
         proxy.args(["--endpoints", &etcd.urls[0], "--listen-addr", &address]);
@@ -215,7 +218,8 @@ async fn a_node_takes_no_operator_command_from_a_mirror() -> Result<()> {
     let stream = TlsConnector::from(tls)
         .connect("node-0".try_into()?, stream)
         .await?;
-    let (mut session, epoch) = (OperatorSession::new(stream), cluster.view()?.epoch.0);
+    let mut session = OperatorSession::new(stream);
+    let epoch = cluster.view()?.epoch.0;
     let order = Some(v1::order::Order::StepDown(v1::StepDown { epoch }));
     session.send(&v1::Order { sequence: 1, order })?;
     assert!(!matches!(session.recv().await, Ok(Some(_))));
@@ -243,7 +247,8 @@ async fn a_large_source_is_copied_in_fragments_or_names_the_limit() -> Result<()
         .wait("the limit", |it| it.failure_reason == "SourceExceedsMemory")
         .await?;
     drop((small_quota, small_memory));
-    let (dir, flags) = (tempfile::tempdir()?, etcd.flags());
+    let dir = tempfile::tempdir()?;
+    let flags = etcd.flags();
     assert_fails(
         restore(dir.path(), &flags, &["--memory-limit=134217728"]).await,
         "[SourceExceedsMemory]",

@@ -83,7 +83,8 @@ async fn watched(client: &mut Client, first: i64, last: i64) -> Result<Vec<i64>>
 pub async fn moves_under_load(program: &Path) -> Result<()> {
     let mut etcd = RealEtcd::start(program, 3, true).await?;
     etcd.enable_auth("secret").await?;
-    let (mut source, bucket) = (etcd.client().await?, tempfile::tempdir()?);
+    let mut source = etcd.client().await?;
+    let bucket = tempfile::tempdir()?;
     let revoked = source.lease_grant(600, None).await?.id();
     write_mixed(&mut source).await?;
     let (mut cluster, mut mirror) = follow(&etcd, 2, &[]).await?;
@@ -110,7 +111,8 @@ pub async fn moves_under_load(program: &Path) -> Result<()> {
     etcd.kill(2).await?;
     let scrubbed = cluster.scrub("pass", 1 << 30).await?;
     assert!(scrubbed.iter().all(|it| it.findings.is_empty()));
-    let (mut target, report) = (root(&cluster).await?, cluster.fresh_report(0).await?);
+    let mut target = root(&cluster).await?;
+    let report = cluster.fresh_report(0).await?;
     assert_eq!((report.mirroring, report.level), (true, 5));
     assert_fails(target.put("a", "", None).await, MIRRORING);
     assert_fails(target.get("a", None).await, MIRRORING);
@@ -277,7 +279,8 @@ async fn a_cutover_waits_for_a_stopped_side_and_no_lease_runs_meanwhile() -> Res
     fail_over(&mut cluster, true).await?;
     sleep(Duration::from_secs(15)).await;
     mirror.reach(Finish, "second").await?;
-    let (mut target, finished) = (cluster.client(0).await, Instant::now());
+    let mut target = cluster.client(0).await;
+    let finished = Instant::now();
     assert_eq!(contents(&mut target).await?, frozen);
     while target.get("held", None).await?.count() == 1 {
         assert!(
@@ -299,7 +302,8 @@ async fn exactly_one_side_takes_writes_after_a_kill_and_an_abort_at_any_moment()
     let (etcd, mut source) = one_member().await?;
     let (mut cluster, mut mirror) = follow(&etcd, 2, &[]).await?;
     // It settles around the length of a cutover, on any machine.
-    let (mut span_us, mut outcomes) = (20_000, [0, 0]);
+    let mut span_us = 20_000;
+    let mut outcomes = [0, 0];
     for round in 0..60 {
         let token = round.to_string();
         write_mixed(&mut source).await?;

@@ -138,8 +138,10 @@ async fn a_source_that_went_back_never_changes_the_copy() -> Result<()> {
     assert_fails(mirror.reach(Finish, "overtaken").await, "[SourceChanged]");
 
     // The manual's way out that needs no mirror.
-    let (dir, mut target) = (tempfile::tempdir()?, cluster.client(0).await);
-    let (mut parts, mut snapshot) = (target.snapshot().await?, Vec::new());
+    let dir = tempfile::tempdir()?;
+    let mut target = cluster.client(0).await;
+    let mut parts = target.snapshot().await?;
+    let mut snapshot = Vec::new();
     while let Some(part) = parts.message().await? {
         snapshot.extend_from_slice(part.blob());
     }
@@ -207,7 +209,8 @@ async fn an_address_that_leads_to_the_cluster_counts_as_stopped() -> Result<()> 
     for (client_tls, scheme) in [("disabled", "http"), ("mutual", "https")] {
         let mut etcd = RealEtcd::start(programs::etcd(), 1, scheme == "https").await?;
         etcd.enable_auth("secret").await?;
-        let (dir, mut flags) = (tempfile::tempdir()?, etcd.flags());
+        let dir = tempfile::tempdir()?;
+        let mut flags = etcd.flags();
         restore(dir.path(), &flags, FOLLOW).await?;
         let spec = ClusterSpec {
             nodes: 1,

@@ -208,13 +208,15 @@ async fn kine_is_copied_with_its_resource_versions_and_leases() -> Result<()> {
         "e2e/go/kine",
         "github.com/k3s-io/kine",
     ));
-    let (dir, address) = (tempfile::tempdir()?, format!("127.0.0.1:{}", free_port()?));
+    let dir = tempfile::tempdir()?;
+    let address = format!("127.0.0.1:{}", free_port()?);
     let _kine = kine
         .args(["--metrics-bind-address=0", "--listen-address", &address])
         .current_dir(&dir)
         .kill_on_drop(true)
         .spawn()?;
-    let (url, started) = (format!("http://{address}"), Instant::now());
+    let url = format!("http://{address}");
+    let started = Instant::now();
     while tokio::net::TcpStream::connect(&address).await.is_err() {
         ensure!(
             started.elapsed() < Duration::from_mins(1),

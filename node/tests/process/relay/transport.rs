@@ -74,7 +74,8 @@ async fn the_longest_stalled_connection_is_reset_near_the_memory_limit() {
     // It allows six stalled directions.
     let (node, relay) = MockNode::with_relay(&["--memory-limit=4Mi"]).await;
     let (mut client, mut server) = node.connect(&relay).await;
-    let (mut stalled, data) = (Vec::new(), vec![0; 1 << 20]);
+    let mut stalled = Vec::new();
+    let data = vec![0; 1 << 20];
     for _ in 0..7 {
         let (reader, mut writer) = node.connect(&relay).await;
         while timeout(Duration::from_millis(300), writer.write(&data))

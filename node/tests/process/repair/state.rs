@@ -288,9 +288,11 @@ async fn damaged_zeo_stage_is_refilled_from_the_log_or_ends_it() {
         cluster.start_node(2).await.expect("start");
 
         // The replica's state ends between the stage and the commit, and its log has both.
-        let (engine, copy) = (data.join("engine"), data.with_extension("engine"));
+        let engine = data.join("engine");
+        let copy = data.with_extension("engine");
         let Zeo(mut writer) = client(&cluster, 0).await;
-        let (transaction, large) = (writer.begin(), large_value(KEYS));
+        let transaction = writer.begin();
+        let large = large_value(KEYS);
         writer.store(transaction, (Oid(KEYS), Tid::ZERO, &large));
         writer.vote(transaction).await.expect("vote");
         let has_stage = |_: &_| engine.join("stages/0.stage").exists();

@@ -156,11 +156,13 @@ impl Plugin {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_histories_equal_their_target_and_watches_continue() {
     let cluster = start::<Client>(1).await;
-    let (mut client, mut plugin) = (cluster.client(0).await, Plugin::of(&cluster, None));
+    let mut client = cluster.client(0).await;
+    let mut plugin = Plugin::of(&cluster, None);
     let watch = client
         .watch(PREFIX, Some(WatchOptions::new().with_prefix()))
         .await;
-    let (mut watch, mut rng) = (watch.expect("watch"), StdRng::seed_from_u64(1));
+    let mut watch = watch.expect("watch");
+    let mut rng = StdRng::seed_from_u64(1);
     let mut states = Vec::new();
     for _ in 0..4 {
         for _ in 0..2 {
@@ -168,7 +170,8 @@ async fn random_histories_equal_their_target_and_watches_continue() {
             scramble(&mut client, &mut rng).await;
         }
         let (wanted, target) = states[rng.random_range(1..states.len())].clone();
-        let (before, untouched) = (values(&mut client).await, others(&mut client).await);
+        let before = values(&mut client).await;
+        let untouched = others(&mut client).await;
         let request = Request {
             keys: Keys::Prefix(PREFIX.into()),
             source: Source::Revision(target),
@@ -216,7 +219,8 @@ async fn random_histories_equal_their_target_and_watches_continue() {
 
 /// Applies a watch's events up to the revision `last`.
 async fn watched_until(watch: &mut WatchStream, last: i64) -> Values {
-    let (mut seen, mut watched) = (0, Values::new());
+    let mut seen = 0;
+    let mut watched = Values::new();
     while seen < last {
         for event in watch
             .message()
@@ -248,7 +252,8 @@ async fn two_states(client: &mut Client, seed: u64) -> ((Values, i64), Values) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_rewind_is_resumed_or_undone_after_a_compaction() {
     let cluster = start::<Client>(1).await;
-    let (mut client, mut plugin) = (cluster.client(0).await, Plugin::of(&cluster, None));
+    let mut client = cluster.client(0).await;
+    let mut plugin = Plugin::of(&cluster, None);
     for direction in [Direction::Resume, Direction::Undo] {
         let ((wanted, target), before) = two_states(&mut client, direction as u64).await;
         let held = plugin.link.hold(TXN, 1);
@@ -276,12 +281,14 @@ async fn a_killed_rewind_is_resumed_or_undone_after_a_compaction() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rewind_continues_after_a_lost_reply_and_a_killed_primary() {
     let mut cluster = start::<Client>(2).await;
-    let (mut client, mut plugin) = (cluster.client(0).await, Plugin::of(&cluster, None));
+    let mut client = cluster.client(0).await;
+    let mut plugin = Plugin::of(&cluster, None);
     let ((wanted, target), before) = two_states(&mut client, 2).await;
     let link = plugin.link.clone();
     let first = link.hold(TXN, 0);
     let faults = async {
-        let (held, second) = (first.await, link.hold(TXN, 2));
+        let held = first.await;
+        let second = link.hold(TXN, 2);
         held.send(Then::LoseReply).expect("it is held");
         let _held = second.await;
         link.fail_over(&mut cluster).await;
@@ -304,12 +311,14 @@ async fn a_rewind_continues_after_a_lost_reply_and_a_killed_primary() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_key_that_another_client_changes_is_never_overwritten() {
     let cluster = start::<Client>(1).await;
-    let (mut client, mut plugin) = (cluster.client(0).await, Plugin::of(&cluster, None));
+    let mut client = cluster.client(0).await;
+    let mut plugin = Plugin::of(&cluster, None);
     let ((mut wanted, target), mut before) = two_states(&mut client, 3).await;
     let differing = wanted
         .keys()
         .rfind(|key| before.get(*key) != wanted.get(*key));
-    let (key, held) = (differing.expect("a key").clone(), plugin.link.hold(TXN, 0));
+    let key = differing.expect("a key").clone();
+    let held = plugin.link.hold(TXN, 0);
     let write = async {
         let held = held.await;
         client.put(&*key, "theirs", None).await.expect("put");
@@ -348,7 +357,8 @@ async fn a_key_that_another_client_changes_is_never_overwritten() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_the_selected_keys_without_leases_change() {
     let cluster = start::<Client>(1).await;
-    let (mut client, mut plugin) = (cluster.client(0).await, Plugin::of(&cluster, None));
+    let mut client = cluster.client(0).await;
+    let mut plugin = Plugin::of(&cluster, None);
     let lease = client.lease_grant(600, None).await.expect("grant").id();
     let leased = || Some(PutOptions::new().with_lease(lease));
     for name in ["changed", "deleted", "deleted-too", "now-leased"] {
@@ -417,7 +427,8 @@ async fn a_copy_is_written_within_a_nodes_limits() {
     let copy = LoopbackCluster::start_as(binary(), "copy", spec)
         .await
         .expect("start");
-    let (mut client, mut plugin) = (cluster.client(0).await, Plugin::of(&cluster, None));
+    let mut client = cluster.client(0).await;
+    let mut plugin = Plugin::of(&cluster, None);
     let from_copy = || Source::Copy(Etcd::new(Link::to(&copy), None, DISPLAY));
     client.put(key(999), "new", None).await.expect("put");
     assert_fails(
@@ -453,10 +464,12 @@ async fn a_copy_is_written_within_a_nodes_limits() {
 async fn bad_input_is_refused_before_any_write() {
     let flags = [SMALL_SEGMENTS, "--quota-backend-bytes=8388608"];
     let cluster = start_with::<Client>(1, &flags).await;
-    let (mut client, mut plugin) = (cluster.client(0).await, Plugin::of(&cluster, None));
+    let mut client = cluster.client(0).await;
+    let mut plugin = Plugin::of(&cluster, None);
     let ((_, target), _) = two_states(&mut client, 5).await;
     plugin.rewind(target).await.expect("rewind");
-    let (saved, mut value) = (plugin.file(), vec![0_u8; 1 << 20]);
+    let saved = plugin.file();
+    let mut value = vec![0_u8; 1 << 20];
     let mut full = 0;
     for number in 0..5 {
         rand::rng().fill(&mut value[..]);
@@ -504,10 +517,8 @@ async fn bad_input_is_refused_before_any_write() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_that_follows_another_etcd_is_refused() {
-    let (source, directory) = (
-        start::<Client>(1).await,
-        TempDir::new().expect("a directory"),
-    );
+    let source = start::<Client>(1).await;
+    let directory = TempDir::new().expect("a directory");
     let ((_, target), _) = two_states(&mut source.client(0).await, 6).await;
     let endpoint = [format!("--etcd-endpoints={}", source.client_url(0))];
     mirror::restore(directory.path(), &endpoint, mirror::FOLLOW)

@@ -53,7 +53,8 @@ impl Site {
             .last_transaction()
             .await
             .expect("the last transaction");
-        let (mut found, mut pending) = (Contents::new(), vec![Oid::ROOT]);
+        let mut found = Contents::new();
+        let mut pending = vec![Oid::ROOT];
         while let Some(oid) = pending.pop() {
             let revision = self.0.load(oid).await.expect("load").expect("it exists");
             let mut blob = (revision.data == BLOB).then(Vec::new);
@@ -119,8 +120,9 @@ impl Site {
             .into_iter()
             .choose(rng)
             .expect("the root");
-        let (value, mut changes, mut children) =
-            (rng.random_range(0..3), Contents::new(), children(&data));
+        let value = rng.random_range(0..3);
+        let mut changes = Contents::new();
+        let mut children = children(&data);
         let image = (BLOB.to_vec(), Some(vec![value; 300_000]));
         if rng.random_bool(0.25) && oid != Oid::ROOT {
             children.pop();
@@ -162,8 +164,10 @@ async fn rewind(link: &Link, target: Tid) -> Result<Report> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_histories_equal_their_target_and_clients_get_one_invalidation() {
     let cluster = start::<Zeo>(1).await;
-    let (link, mut site) = (Link::to(&cluster), Site::on(&cluster, 0).await);
-    let (mut states, mut rng) = (vec![site.create().await], StdRng::seed_from_u64(1));
+    let link = Link::to(&cluster);
+    let mut site = Site::on(&cluster, 0).await;
+    let mut states = vec![site.create().await];
+    let mut rng = StdRng::seed_from_u64(1);
     for round in 0..6 {
         let (wanted, target) = states[rng.random_range(0..states.len())].clone();
         for _ in 0..6 {
@@ -230,13 +234,15 @@ async fn random_histories_equal_their_target_and_clients_get_one_invalidation() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commits_to_other_objects_during_a_rewind_are_rewound_too() {
     let cluster = start::<Zeo>(1).await;
-    let (link, mut site) = (Link::to(&cluster), Site::on(&cluster, 0).await);
+    let link = Link::to(&cluster);
+    let mut site = Site::on(&cluster, 0).await;
     let (wanted, target) = site.create().await;
     // The first is taken in before the vote. The second is found only under the lock, and the
     // third is a conflict.
     for (request, oid) in [("storea", 2), ("vote", 2), ("vote", 1)] {
         site.set(1, folder([], 1)).await;
-        let (held, mut last) = (link.hold(request, 0), Tid::ZERO);
+        let held = link.hold(request, 0);
+        let mut last = Tid::ZERO;
         let commit = async {
             let held = held.await;
             last = site.set(oid, folder([], 2)).await;
@@ -258,7 +264,8 @@ async fn commits_to_other_objects_during_a_rewind_are_rewound_too() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_interrupted_rewind_commits_once_or_not_at_all() {
     let mut cluster = start::<Zeo>(2).await;
-    let (link, mut site) = (Link::to(&cluster), Site::on(&cluster, 0).await);
+    let link = Link::to(&cluster);
+    let mut site = Site::on(&cluster, 0).await;
     let (wanted, target) = site.create().await;
     let last = site.set(0, folder([], 1)).await;
     let held = link.hold("tpc_finish", 0);
@@ -269,7 +276,8 @@ async fn an_interrupted_rewind_commits_once_or_not_at_all() {
     assert_eq!(site.state().await.1, last);
 
     for (loses_reply, kills_primary) in [(true, false), (false, false), (false, true)] {
-        let (last, held) = (site.set(0, folder([], 1)).await, link.hold("tpc_finish", 0));
+        let last = site.set(0, folder([], 1)).await;
+        let held = link.hold("tpc_finish", 0);
         let fault = async {
             let held = held.await;
             if loses_reply {
@@ -295,8 +303,10 @@ async fn an_interrupted_rewind_commits_once_or_not_at_all() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_brings_back_what_was_deleted_and_packed() {
-    let (cluster, copy) = (start::<Zeo>(1).await, start::<Zeo>(1).await);
-    let (link, mut site) = (Link::to(&cluster), Site::on(&cluster, 0).await);
+    let cluster = start::<Zeo>(1).await;
+    let copy = start::<Zeo>(1).await;
+    let link = Link::to(&cluster);
+    let mut site = Site::on(&cluster, 0).await;
     let from_copy =
         async || zeo::rewind(at(&link), Source::Copy(at(&Link::to(&copy))), APPLY).await;
     let (wanted, target) = site.create().await;
@@ -330,7 +340,8 @@ async fn a_copy_brings_back_what_was_deleted_and_packed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bad_input_is_refused_before_any_write() {
     let cluster = start::<Zeo>(1).await;
-    let (link, mut site) = (Link::to(&cluster), Site::on(&cluster, 0).await);
+    let link = Link::to(&cluster);
+    let mut site = Site::on(&cluster, 0).await;
     let (_, target) = site.create().await;
     let dangling = site.set(2, folder([Oid(99)], 0)).await;
     let last = site.set(2, folder([], 1)).await;
@@ -387,17 +398,17 @@ async fn bad_input_is_refused_before_any_write() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pack_that_overtakes_a_rewind_aborts_it() {
     let cluster = start::<Zeo>(1).await;
-    let (link, mut site) = (Link::to(&cluster), Site::on(&cluster, 0).await);
+    let link = Link::to(&cluster);
+    let mut site = Site::on(&cluster, 0).await;
     let (_, target) = site.create().await;
-    let (last, held) = (site.set(0, folder([], 1)).await, link.hold("vote", 0));
+    let last = site.set(0, folder([], 1)).await;
+    let held = link.hold("vote", 0);
     let packing = async {
-        let (held, all) = (
-            held.await,
-            PackOptions {
-                days: Some(0),
-                ..PackOptions::default()
-            },
-        );
+        let held = held.await;
+        let all = PackOptions {
+            days: Some(0),
+            ..PackOptions::default()
+        };
         assert_eq!(pack(&mut site.0, &all).await.expect("pack").objects, 3);
         held.send(Then::Pass).expect("it is held");
     };
@@ -428,7 +439,8 @@ async fn a_history_with_a_hole_is_refused() {
     cluster.kill(0).expect("the node is running");
     take_over(&mut cluster, 2, 1).await;
 
-    let (link, mut site) = (Link::to(&cluster), Site::on(&cluster, 2).await);
+    let link = Link::to(&cluster);
+    let mut site = Site::on(&cluster, 2).await;
     *link.address.lock() = cluster.node(2).client_address();
     let wanted = site.state().await.0;
     site.set(2, folder([], 3)).await;
@@ -450,15 +462,14 @@ async fn a_full_disk_refuses_the_whole_rewind() {
     let cluster = LoopbackCluster::start_with(binary(), spec)
         .await
         .expect("start");
-    let (link, mut site) = (Link::to(&cluster), Site::on(&cluster, 0).await);
+    let link = Link::to(&cluster);
+    let mut site = Site::on(&cluster, 0).await;
     let (_, target) = site.create().await;
     let last = site.set(0, folder([], 1)).await;
     let ballast = std::fs::File::create(disk.path().join("ballast")).expect("a file");
     let space = rustix::fs::fstatvfs(&ballast).expect("the free space");
-    let (flags, bytes) = (
-        rustix::fs::FallocateFlags::empty(),
-        space.f_bavail * space.f_frsize,
-    );
+    let flags = rustix::fs::FallocateFlags::empty();
+    let bytes = space.f_bavail * space.f_frsize;
     rustix::fs::fallocate(&ballast, flags, 0, bytes - (40 << 20)).expect("fill the disk");
     cluster
         .wait(0, "a full disk", |it| it.disk_full)

@@ -43,7 +43,8 @@ async fn serve(dir: &Path, options: Option<ConnectOptions>) -> (Child, Client) {
         .spawn()
         .expect("start");
     let mut lines = BufReader::new(node.stderr.take().expect("a pipe")).lines();
-    let (mut address, mut is_ready) = (None, false);
+    let mut address = None;
+    let mut is_ready = false;
     loop {
         let line = tokio::time::timeout(START_LIMIT, lines.next_line()).await;
         let line = line.expect("the node starts in time").expect("read");

@@ -67,7 +67,8 @@ impl Workload for Zeo {
 
     async fn contents(node: &NodeProcess) -> Result<BTreeMap<u64, Vec<u8>>> {
         let Self(mut client) = Self::read_only(node).await?;
-        let (mut found, mut next) = (BTreeMap::new(), Value::None);
+        let mut found = BTreeMap::new();
+        let mut next = Value::None;
         loop {
             let record = client.call("record_iternext", (next,)).await?;
             let Some([oid, _tid, data, after]) = record.as_slice() else {

@@ -28,10 +28,12 @@ fn remount(disk: &Tmpfs, option: &str) {
 
 /// A cluster whose node 2 has a volume of its own with 400 inodes.
 pub async fn cluster_with_small_follower<W: Workload>(flags: &[&str]) -> (Tmpfs, LoopbackCluster) {
-    let (disk, mut cluster) = (Tmpfs::mount(512), start_with::<W>(3, flags).await);
+    let disk = Tmpfs::mount(512);
+    let mut cluster = start_with::<W>(3, flags).await;
     remount(&disk, "nr_inodes=400");
     shut_down(&mut cluster, 2);
-    let (data, moved) = (cluster.node(2).data_dir(), disk.path().join("data"));
+    let data = cluster.node(2).data_dir();
+    let moved = disk.path().join("data");
     assert!(
         Command::new("mv")
             .arg(data)
@@ -152,7 +154,8 @@ async fn a_follower_that_cannot_free_inodes_reports_a_full_disk_and_waits() {
 
 #[tokio::test]
 async fn an_external_blob_directory_that_cannot_take_a_blob_fails_the_vote() {
-    let (data, disk) = (tempfile::tempdir().unwrap(), Tmpfs::mount(2));
+    let data = tempfile::tempdir().unwrap();
+    let disk = Tmpfs::mount(2);
     let blob_dir = format!("--zeo-blob-dir={}", disk.path().display());
     let (_node, address) =
         standalone::start(data.path(), &["--client-listen=127.0.0.1:0", &blob_dir]).await;

@@ -19,7 +19,8 @@ pub const GREETING: &[u8] = b"\0\0\0\x02Z5";
 
 /// The server's first message, or what arrived before it closed the connection.
 pub async fn greeting(stream: impl AsyncRead + Unpin) -> Vec<u8> {
-    let (mut stream, mut received) = (stream.take(GREETING.len() as u64), Vec::new());
+    let mut stream = stream.take(GREETING.len() as u64);
+    let mut received = Vec::new();
     let read = timeout(TIMEOUT, stream.read_to_end(&mut received)).await;
     // A reset also closes the connection.
     let _ = read.expect("the server greets or closes");

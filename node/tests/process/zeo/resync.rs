@@ -28,7 +28,8 @@ async fn stop_behind_proxy(cluster: &mut LoopbackCluster, limit: u64) -> (u64, A
     let held = catch_up(cluster, 2).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let proxy = listener.local_addr().expect("an address").to_string();
-    let (primary, traffic) = (cluster.node(0).peer_address(), Arc::new(Traffic::default()));
+    let primary = cluster.node(0).peer_address();
+    let traffic = Arc::new(Traffic::default());
     let counted = Arc::clone(&traffic);
     tokio::spawn(async move {
         while let Ok((follower, _)) = listener.accept().await {
@@ -56,7 +57,8 @@ async fn relay(
     let mut primary = TcpStream::connect(primary).await?;
     let ((mut requests, mut to_follower), (replies, mut to_primary)) =
         (follower.split(), primary.split());
-    let (mut replies, mut buffer) = (replies.take(limit), vec![0; 64 << 10]);
+    let mut replies = replies.take(limit);
+    let mut buffer = vec![0; 64 << 10];
     let downstream = async {
         while let count @ 1.. = replies.read(&mut buffer).await? {
             to_follower.write_all(&buffer[..count]).await?;

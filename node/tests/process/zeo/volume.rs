@@ -64,7 +64,8 @@ async fn volume_is_refused_and_unchanged_under_the_other_interface<W: Workload>(
 async fn damaged_record_exits_the_node_and_the_next_start_rebuilds_the_state() {
     let mut cluster = used_cluster::<Zeo>().await;
     shut_down(&mut cluster, 2);
-    let (data, wanted) = (cluster.node(2).data_dir().to_owned(), value(37));
+    let data = cluster.node(2).data_dir().to_owned();
+    let wanted = value(37);
     let found = files(&data.join("engine/records"))
         .into_iter()
         .find_map(|(path, bytes)| {

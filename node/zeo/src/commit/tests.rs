@@ -97,7 +97,8 @@ fn the_lock_is_granted_in_order_and_skips_clients_that_left() {
 
 #[test]
 fn a_vote_with_conflicts_keeps_the_lock_for_a_second_and_cannot_finish() {
-    let (mut coordinator, mut transaction) = (coordinator(), storing(X, STALE.read));
+    let mut coordinator = coordinator();
+    let mut transaction = storing(X, STALE.read);
     assert!(coordinator.acquire(A, START));
     coordinator
         .conclude(A, &mut transaction, &[STALE], START)
@@ -120,7 +121,8 @@ fn a_vote_with_conflicts_keeps_the_lock_for_a_second_and_cannot_finish() {
 #[test]
 fn a_repeated_merge_keeps_the_lock_until_it_stalls_or_times_out() {
     for stalls_at in [3 * LOCK_KEPT, 2 * TIMEOUT] {
-        let (mut coordinator, mut transaction) = (coordinator(), storing(X, STALE.read));
+        let mut coordinator = coordinator();
+        let mut transaction = storing(X, STALE.read);
         for under_lock in [false, true] {
             assert!(coordinator.acquire(A, START));
             coordinator
@@ -141,7 +143,8 @@ fn a_repeated_merge_keeps_the_lock_until_it_stalls_or_times_out() {
 
 #[test]
 fn the_ninth_vote_with_conflicts_fails() {
-    let (mut coordinator, mut transaction) = (coordinator(), storing(X, STALE.read));
+    let mut coordinator = coordinator();
+    let mut transaction = storing(X, STALE.read);
     for vote in 1..=VOTES_MAX {
         assert!(coordinator.acquire(A, START));
         let result = coordinator.conclude(A, &mut transaction, &[STALE], START);
@@ -154,7 +157,8 @@ fn the_ninth_vote_with_conflicts_fails() {
 
 #[test]
 fn only_a_voted_transaction_times_out() {
-    let (mut coordinator, mut transaction) = (coordinator(), empty(None));
+    let mut coordinator = coordinator();
+    let mut transaction = empty(None);
     assert!(coordinator.acquire(A, START));
     assert_eq!(coordinator.expire(2 * TIMEOUT), Expired::default());
     coordinator
@@ -180,10 +184,8 @@ fn a_paused_lock_lets_only_its_holder_vote() {
 #[test]
 fn commits_form_a_chain_although_the_clock_stands_still() {
     let mut coordinator = coordinator();
-    let (first, second) = (
-        commit(&mut coordinator, empty(None)),
-        commit(&mut coordinator, empty(None)),
-    );
+    let first = commit(&mut coordinator, empty(None));
+    let second = commit(&mut coordinator, empty(None));
     assert_eq!(
         (first.previous, first.tid),
         (LAST, Tid::from_unix(UNIX_NOW))
@@ -310,7 +312,8 @@ fn too_many_conflicts_fail_the_transaction() {
 
 #[test]
 fn an_undo_fails_once_its_transaction_is_being_packed() {
-    let (mut coordinator, mut transaction) = (coordinator(), empty(None));
+    let mut coordinator = coordinator();
+    let mut transaction = empty(None);
     transaction.note_undo(LAST);
     coordinator.pack(LAST);
     assert!(coordinator.acquire(A, START));
@@ -373,8 +376,10 @@ fn oids_are_handed_out_only_once_reserved_and_skip_stored_ones() {
 
 #[test]
 fn a_vote_repeats_under_the_lock_only_the_lookups_that_a_commit_has_changed() {
-    let (mut coordinator, mut vote) = (coordinator(), Vote::default());
-    let (mut transaction, other) = (storing(X, LAST), Oid(2));
+    let mut coordinator = coordinator();
+    let mut vote = Vote::default();
+    let mut transaction = storing(X, LAST);
+    let other = Oid(2);
     transaction.check_current(other, LAST).unwrap();
     let live = |tid| {
         Some(Current {
@@ -391,7 +396,9 @@ fn a_vote_repeats_under_the_lock_only_the_lookups_that_a_commit_has_changed() {
         vote.advance(transaction, voter, || (coordinator, START))
             .unwrap()
     };
-    let (vote, transaction, coordinator) = (&mut vote, &mut transaction, &mut coordinator);
+    let vote = &mut vote;
+    let transaction = &mut transaction;
+    let coordinator = &mut coordinator;
 
     assert!(coordinator.acquire(A, START));
     assert_eq!(

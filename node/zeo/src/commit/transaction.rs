@@ -242,7 +242,8 @@ impl Transaction {
     /// object is deleted or not written.
     pub fn locate(&self, oid: Oid) -> Option<(StageId, Range<u64>, &[u8])> {
         let write = self.writes.get(&oid)?;
-        let (start, end) = (write.offset, write.offset + u64::from(write.size?));
+        let start = write.offset;
+        let end = write.offset + u64::from(write.size?);
         let in_buffer = |at: u64| usize::try_from(at.saturating_sub(self.staged)).ok();
         let buffered = self.buffer.get(in_buffer(start)?..in_buffer(end)?)?;
         let staged = start.min(self.staged)..end.min(self.staged);
@@ -283,7 +284,8 @@ impl Transaction {
                 }));
             }
         }
-        let (mut conflicts, mut bytes) = (Vec::new(), 0);
+        let mut conflicts = Vec::new();
+        let mut bytes = 0;
         for (&oid, write) in &self.writes {
             let Some(read) = write.serial else { continue };
             let current = match write.lookup.current(oid)? {

@@ -60,7 +60,8 @@ impl Connection {
     /// `set_importing(flag)` returns the previous value.
     pub(super) async fn set_importing(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
         let flag = |value: &Value| matches!(value, Value::Bool(_)).then(|| value.is_true());
-        let (importing, term) = (args.get(0, "True or False", flag)?, self.term()?);
+        let importing = args.get(0, "True or False", flag)?;
+        let term = self.term()?;
         let previous = term.set_importing(importing).await?;
         self.set_copying(importing);
         if importing != previous {
@@ -83,10 +84,12 @@ impl Connection {
     /// `history_status(tid)` waits for the queued commits and packs, which `lastTransaction` does not
     /// see. So for the holder of the commit lock, `last` and `packed` are final.
     pub(super) async fn history_status(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
-        let (tid, term) = (args.tid(0)?, self.term()?);
+        let tid = args.tid(0)?;
+        let term = self.term()?;
         term.writer.flush().await?;
         self.catch_up().await?;
-        let (shared, info) = (&self.shared, self.shared.reader.info());
+        let shared = &self.shared;
+        let info = self.shared.reader.info();
         Ok(Some(Value::dict([
             ("last", info.last.into()),
             ("packed", info.packed.into()),
@@ -100,8 +103,11 @@ impl Connection {
     /// `check_blob(oid, tid, read)` returns the blob's size, or `None` if the revision has no blob.
     /// It raises `POSKeyError` if the revision is gone, and `StorageError` if the file is bad.
     pub(super) fn check_blob(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
-        let (oid, tid, read) = (args.oid(0)?, args.tid(1)?, args.value(2).is_true());
-        let (shared, abandoned) = (Arc::clone(&self.shared), CancellationToken::new());
+        let oid = args.oid(0)?;
+        let tid = args.tid(1)?;
+        let read = args.value(2).is_true();
+        let shared = Arc::clone(&self.shared);
+        let abandoned = CancellationToken::new();
         self.answer_later(args, async move {
             let _guard = abandoned.clone().drop_guard();
             let checked = shared.scan(move |reader| match reader.inspect_blob(oid, tid)? {

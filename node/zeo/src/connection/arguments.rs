@@ -49,7 +49,8 @@ impl<'a> Arguments<'a> {
     ) -> Result<T, Exception> {
         let value = self.value(index);
         convert(value).ok_or_else(|| {
-            let (method, position) = (self.method(), index + 1);
+            let method = self.method();
+            let position = index + 1;
             type_error(format!(
                 "argument {position} of {method} must be {expected}, not {value}"
             ))

@@ -31,7 +31,9 @@ impl Download {
 
 impl Connection {
     pub(super) async fn send_blob(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
-        let (id, oid, tid) = (args.id().clone(), args.oid(0)?, args.tid(1)?);
+        let id = args.id().clone();
+        let oid = args.oid(0)?;
+        let tid = args.tid(1)?;
         // An export passes an extra argument, so that a bad file does not stop the node.
         let open = if args.value(2).is_true() {
             Reader::inspect_blob
@@ -61,7 +63,8 @@ impl Connection {
         let Some(download) = self.downloads.pop_front() else {
             return Ok(());
         };
-        let (id, bytes) = (download.id.clone(), self.chunk_bytes().await?);
+        let id = download.id.clone();
+        let bytes = self.chunk_bytes().await?;
         match self.shared.read(move |_| download.next_chunk(bytes)).await {
             Ok((download, chunk)) => self.send_chunk(download, chunk),
             // Without `receiveBlobStop` the client never uses the partial file.
@@ -79,7 +82,8 @@ impl Connection {
     }
 
     fn send_chunk(&mut self, download: Download, chunk: Option<Bytes>) {
-        let (oid, tid) = (download.oid, download.tid);
+        let oid = download.oid;
+        let tid = download.tid;
         if let Some(chunk) = chunk {
             self.link.notify("receiveBlobChunk", (oid, tid, chunk));
         }

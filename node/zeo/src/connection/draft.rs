@@ -226,7 +226,8 @@ impl Draft {
         write: impl FnOnce(&mut Transaction, StageId) -> Result<(), Refusal>,
     ) -> Outcome {
         let upload = self.upload.as_mut().ok_or_else(interleaved_blobs)?;
-        let (stage, bytes) = (upload.stage, mem::take(&mut upload.buffer).freeze());
+        let stage = upload.stage;
+        let bytes = mem::take(&mut upload.buffer).freeze();
         // An empty blob needs one piece to create its stage.
         if !bytes.is_empty() || upload.size == 0 {
             self.term

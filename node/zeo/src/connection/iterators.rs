@@ -73,7 +73,8 @@ impl Iterators {
     }
 
     pub(super) fn start_records(&mut self, args: Arguments<'_>, shared: &Shared) -> Outcome<Reply> {
-        let (parent, tid) = (iterator_id(args)?, args.tid(1)?);
+        let parent = iterator_id(args)?;
+        let tid = args.tid(1)?;
         let cursor = self
             .transactions
             .get(&parent)
@@ -127,7 +128,8 @@ impl Connection {
             .transactions
             .remove(&id)
             .ok_or_else(|| key_error(id))?;
-        let (from, turn) = (cursor.next, self.link.turn().await?);
+        let from = cursor.next;
+        let turn = self.link.turn().await?;
         let found = self.shared.read(move |reader| {
             let _turn = turn;
             Ok(reader.transaction_from(from)?)

@@ -116,7 +116,8 @@ impl Link {
         if let Some((_, state)) = &mut self.large_input
             && let LargeInput::Waiting(share) = state
         {
-            let (share, progress) = (share.await, Instant::now());
+            let share = share.await;
+            let progress = Instant::now();
             *state = LargeInput::Reading { share, progress };
         }
     }
@@ -170,7 +171,8 @@ impl Link {
         id: &Value,
         read: impl Fn(&mut Meter) -> Metered<T> + Send + Sync + 'static,
     ) {
-        let (id, encoding) = (id.clone(), self.encoding);
+        let id = id.clone();
+        let encoding = self.encoding;
         self.output.defer(Arc::new(move |meter, out| {
             match read(meter) {
                 Ok(result) => {

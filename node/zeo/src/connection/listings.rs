@@ -60,10 +60,13 @@ impl Connection {
         let oid = args
             .oid(0)
             .map_err(|_| missing_object(args.value(0).clone()))?;
-        let (size, seen, shared) = (args.number(1, 1), self.seen, Arc::clone(&self.shared));
+        let size = args.number(1, 1);
+        let seen = self.seen;
+        let shared = Arc::clone(&self.shared);
         self.link.reply_with(args.id(), move |meter| {
             meter.add_scan()?;
-            let (reader, mut listing) = (&shared.reader, Listing::new(&shared));
+            let reader = &shared.reader;
+            let mut listing = Listing::new(&shared);
             reader
                 .revision(oid, seen)?
                 .ok_or_else(|| missing_object(oid))?;
@@ -88,15 +91,19 @@ impl Connection {
 
     /// Searches in the background, because a filter may have to read the whole history.
     pub(super) fn undo_log(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
-        let (first, last) = (args.number(0, 0)?, args.number(1, -20)?);
+        let first = args.number(0, 0)?;
+        let last = args.number(1, -20)?;
         // A negative `last` is a count.
         let range = first..if last < 0 {
             first.saturating_sub(last)
         } else {
             last
         };
-        let (id, filter, seen) = (args.id().clone(), args.value(2).clone(), self.seen);
-        let (shared, abandoned) = (Arc::clone(&self.shared), CancellationToken::new());
+        let id = args.id().clone();
+        let filter = args.value(2).clone();
+        let seen = self.seen;
+        let shared = Arc::clone(&self.shared);
+        let abandoned = CancellationToken::new();
         self.in_background(async move {
             let _guard = abandoned.clone().drop_guard();
             let owned = Arc::clone(&shared);

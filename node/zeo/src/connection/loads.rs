@@ -21,7 +21,8 @@ pub(super) struct QueuedLoad {
 
 impl Connection {
     pub(super) fn load_before(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
-        let (oid, before) = (args.oid(0)?, args.tid(1)?);
+        let oid = args.oid(0)?;
+        let before = args.tid(1)?;
         self.shared.metrics.loads.inc();
         let reader = &self.shared.reader;
         let fits = |head: Revision| self.link.output.has_room(head.size as usize);
@@ -46,7 +47,8 @@ impl Connection {
                 self.flush().await?;
             }
             let wanted = self.loads.iter().map(|load| (load.oid, load.before));
-            let (wanted, seen) = (wanted.collect::<Vec<_>>(), self.seen);
+            let wanted = wanted.collect::<Vec<_>>();
+            let seen = self.seen;
             let room = self.link.output.room();
             let batch = move |reader: &Reader| Ok(load_batch(reader, &wanted, seen, room));
             let loaded = self.shared.read(batch).await?;
@@ -69,7 +71,8 @@ impl Connection {
     }
 
     fn send_large_load(&mut self, QueuedLoad { id, oid, before }: QueuedLoad) {
-        let (reader, seen) = (self.shared.reader.clone(), self.seen);
+        let reader = self.shared.reader.clone();
+        let seen = self.seen;
         let source = Arc::clone(&self.source);
         self.link.reply_with(&id, move |meter| {
             meter.add(size(&reader, oid, before.previous().min(seen))?)?;
@@ -96,7 +99,8 @@ impl Connection {
     }
 
     pub(super) async fn load_serial(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
-        let (oid, tid) = (args.oid(0)?, args.tid(1)?);
+        let oid = args.oid(0)?;
+        let tid = args.tid(1)?;
         if tid == PENDING_SERIAL {
             let shared = Arc::clone(&self.shared);
             let data = self.draft()?.data(&shared, oid).await?;
@@ -112,7 +116,8 @@ impl Connection {
     }
 
     pub(super) async fn current_tid(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
-        let (oid, seen) = (args.oid(0)?, self.seen);
+        let oid = args.oid(0)?;
+        let seen = self.seen;
         let revision = self
             .shared
             .read(move |reader| Ok(reader.revision(oid, seen)?))
@@ -125,7 +130,8 @@ impl Connection {
 
     pub(super) fn next_current_record(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
         let from = args.optional(0, Arguments::oid)?.unwrap_or(Oid::ROOT);
-        let (reader, seen) = (self.shared.reader.clone(), self.seen);
+        let reader = self.shared.reader.clone();
+        let seen = self.seen;
         self.link.reply_with(args.id(), move |meter| {
             let found = next_live_object(&reader, from, seen)?;
             let (oid, Revision { tid, size, .. }) =

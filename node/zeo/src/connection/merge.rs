@@ -35,7 +35,8 @@ impl Connection {
             rest = &rest[self.merge_batch(rest).await?..];
             self.keep_alive().await?;
         }
-        let (draft, found) = (self.draft()?, conflicts.len());
+        let draft = self.draft()?;
+        let found = conflicts.len();
         conflicts.retain(|it| draft.transaction.serial(it.oid) == Some(it.read));
         draft.conflicts += (found - conflicts.len()) as u64;
         draft.declined = conflicts;
@@ -45,16 +46,15 @@ impl Connection {
     /// Afterwards a merged object is based on the committed revision.
     pub(super) async fn merge_under_lock(&mut self, conflicts: &[Conflict]) -> Outcome {
         let draft = self.draft()?;
-        let (declined, before) = (
-            std::mem::take(&mut draft.declined),
-            draft.transaction.size(),
-        );
+        let declined = std::mem::take(&mut draft.declined);
+        let before = draft.transaction.size();
         let is_new = |conflict: &Conflict| {
             let found = declined.binary_search_by_key(&conflict.oid, |it| it.oid);
             !found.is_ok_and(|at| declined[at] == *conflict)
         };
         let conflicts: Vec<_> = conflicts.iter().copied().filter(is_new).collect();
-        let (mut rest, start) = (&conflicts[..], Instant::now());
+        let mut rest = &conflicts[..];
+        let start = Instant::now();
         while !rest.is_empty() && start.elapsed() < LOCKED_MERGE_TIME {
             rest = &rest[self.merge_batch(rest).await?..];
         }
@@ -69,7 +69,8 @@ impl Connection {
     async fn merge_batch(&mut self, conflicts: &[Conflict]) -> Outcome<usize> {
         let shared = Arc::clone(&self.shared);
         let draft = self.draft()?;
-        let (mut inputs, mut bytes) = (Vec::new(), 0);
+        let mut inputs = Vec::new();
+        let mut bytes = 0;
         for &conflict in conflicts.iter().take(BATCH_ITEMS) {
             let new = draft.locate(conflict.oid).await?;
             let new = new.filter(|new| new.size() <= LEAF_BYTES_MAX);
@@ -113,7 +114,8 @@ struct Batch {
 
 impl Batch {
     fn run(&mut self, reader: &Reader, inputs: Vec<(Conflict, Option<NewData>)>) -> Outcome {
-        let (limit, start) = (self.bytes + BATCH_BYTES, Instant::now());
+        let limit = self.bytes + BATCH_BYTES;
+        let start = Instant::now();
         for (conflict, new) in inputs {
             let merged = match new {
                 Some(new) => self.merge(reader, &conflict, &new.read(reader)?)?,

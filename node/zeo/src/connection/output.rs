@@ -181,7 +181,8 @@ impl Output {
     /// Reserves memory for a full batch if there is any, and returns how much may be added.
     pub(super) fn room(&mut self) -> usize {
         let rest = |total: usize| total.saturating_sub(self.buffer.len());
-        let (batch, unreserved) = (rest(BATCH_BYTES), rest(UNRESERVED_BYTES));
+        let batch = rest(BATCH_BYTES);
+        let unreserved = rest(UNRESERVED_BYTES);
         if self.has_room(batch) {
             batch
         } else {

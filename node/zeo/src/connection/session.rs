@@ -31,7 +31,8 @@ impl Connection {
         if self.subscription.is_some() {
             return Err(value_error("duplicate register() call").into());
         }
-        let (storage, served) = (args.value(0), &shared.options.storage);
+        let storage = args.value(0);
+        let served = &shared.options.storage;
         if storage.as_str() != Some(served) {
             let problem = format!("unknown storage: {storage}; this server has {served:?}");
             shared.log.write(Severity::Warning, &self.label, &problem);
@@ -66,7 +67,8 @@ impl Connection {
 
     /// With `extended`, the reply also shows that this server has the calls of `admin`.
     pub(super) fn describe(&self, extended: bool) -> Value {
-        let (info, options) = (self.shared.reader.info(), &self.shared.options);
+        let info = self.shared.reader.info();
+        let options = &self.shared.options;
         let blob_interfaces = BLOB_INTERFACES.into_iter().filter(|_| options.blobs);
         let interfaces = (blob_interfaces.chain(STORAGE_INTERFACES))
             .map(|name| ("ZODB.interfaces", name))
@@ -128,14 +130,17 @@ impl Connection {
 
     /// The objects changed since a reconnecting client's last tid. `None` makes it drop its cache.
     pub(super) fn missed_invalidations(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
-        let (tid, seen, options) = (args.tid(0)?, self.seen, &self.shared.options);
+        let tid = args.tid(0)?;
+        let seen = self.seen;
+        let options = &self.shared.options;
         let recent = |age: std::time::Duration| unix_now() - tid.to_unix() < age.as_secs_f64();
         let limit = if options.invalidation_age.is_some_and(recent) {
             usize::MAX
         } else {
             options.invalidation_queue_size
         };
-        let (shared, label) = (Arc::clone(&self.shared), self.label.clone());
+        let shared = Arc::clone(&self.shared);
+        let label = self.label.clone();
         self.link.reply_with(args.id(), move |meter| {
             let reader = &shared.reader;
             let mut metered = Ok(());

@@ -81,7 +81,8 @@ impl Step {
                 .transpose()?
                 .flatten())
         };
-        let (previous, newest) = (as_of(undone.tid.previous())?, as_of(Tid::MAX)?);
+        let previous = as_of(undone.tid.previous())?;
+        let newest = as_of(Tid::MAX)?;
         // After a pack, a missing previous revision would look like the object's creation.
         let newest = newest.filter(|_| reader.info().packed < undone.tid);
         let newest = newest.ok_or(Refusal::Packed(undone.tid))?;
@@ -121,11 +122,10 @@ impl Connection {
         if undo.requested.is_empty() && undo.deferred.is_empty() {
             return Ok(Vec::new());
         }
-        let (requested, deferred) = (
-            mem::take(&mut undo.requested),
-            mem::take(&mut undo.deferred),
-        );
-        let (shared, mut merges) = (Arc::clone(&self.shared), Merges::default());
+        let requested = mem::take(&mut undo.requested);
+        let deferred = mem::take(&mut undo.deferred);
+        let shared = Arc::clone(&self.shared);
+        let mut merges = Merges::default();
         for (oid, deferred) in deferred {
             for tid in deferred.undone {
                 let step = shared.read(move |reader| {
@@ -180,7 +180,8 @@ fn undoable_records(reader: &Reader, tid: Tid) -> Outcome<Records> {
 
 /// Loads a batch of steps, and returns the records unless they are exhausted.
 fn load_steps(reader: &Reader, mut records: Records) -> Outcome<(Vec<Step>, Option<Records>)> {
-    let (mut steps, mut bytes) = (Vec::new(), 0);
+    let mut steps = Vec::new();
+    let mut bytes = 0;
     while bytes < BATCH_BYTES && steps.len() < BATCH_ITEMS {
         let Some(record) = records.next().transpose()? else {
             return Ok((steps, None));
@@ -193,7 +194,8 @@ fn load_steps(reader: &Reader, mut records: Records) -> Outcome<(Vec<Step>, Opti
 }
 
 async fn apply(shared: &Shared, draft: &mut Draft, step: Step, merges: &mut Merges) -> Outcome {
-    let (oid, undone) = (step.undone.oid, step.undone.tid);
+    let oid = step.undone.oid;
+    let undone = step.undone.tid;
     if let Some(deferred) = draft.undo.deferred.get_mut(&oid) {
         deferred.undone.push_back(undone);
         return Ok(());

@@ -63,7 +63,8 @@ impl Connection {
     async fn run_vote(&mut self, id: Value, mut since: Instant) -> Outcome<Reply> {
         let mut requests = Vec::new();
         loop {
-            let (delivered, seen) = (self.delivered, self.seen);
+            let delivered = self.delivered;
+            let seen = self.seen;
             let (participant, draft) = self.voter()?;
             match participant.advance(&mut draft.vote, &mut draft.transaction, delivered, seen) {
                 Ok(Step::Prepare(oids)) => {

@@ -50,7 +50,8 @@ impl Open {
 
 impl Connection {
     pub(super) fn begin(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
-        let (term, id) = (self.term()?, args.value(0));
+        let term = self.term()?;
+        let id = args.value(0);
         match &self.open {
             Some(open) if open.id.equals(id) => return Ok(NONE),
             Some(_) => {
@@ -222,7 +223,8 @@ async fn apply_change(shared: &Shared, draft: &mut Draft, args: Arguments<'_>) -
             transaction.write(&change, None)?;
         }
         _ => {
-            let (oid, serial) = (args.oid(0)?, args.serial(1)?);
+            let oid = args.oid(0)?;
+            let serial = args.serial(1)?;
             let pending = (serial == PENDING_SERIAL).then(|| transaction.serial(oid));
             transaction.store(oid, pending.flatten().unwrap_or(serial), args.bytes(2)?)?;
             draft.undo.merged(oid);
@@ -243,7 +245,9 @@ async fn apply_blob_call(shared: &Shared, draft: &mut Draft, args: Arguments<'_>
         b"storeBlobChunk" => return draft.append_blob(&args.bytes(0)?).await,
         _ => {}
     }
-    let (oid, serial, data) = (args.oid(0)?, args.serial(1)?, args.bytes(2)?);
+    let oid = args.oid(0)?;
+    let serial = args.serial(1)?;
+    let data = args.bytes(2)?;
     if args.name() == b"storeBlobShared" {
         let name = args.get(3, "a file name", Value::as_str)?;
         draft

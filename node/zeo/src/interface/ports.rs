@@ -56,7 +56,8 @@ impl Acceptor {
     pub(super) async fn serve(&self, listener: &Listener) {
         loop {
             let (accepted, slot) = self.accept(listener).await;
-            let (server, access) = (self.server.clone(), self.access);
+            let server = self.server.clone();
+            let access = self.access;
             tokio::spawn(async move {
                 let peer = accepted.peer.clone();
                 let in_transaction = Arc::clone(&accepted.in_transaction);

@@ -187,7 +187,8 @@ impl Collector {
 
     /// Handles a reference to the missing object `oid` in a revision that the root reaches.
     fn dangling(&mut self, oid: Oid, from: &Record) -> Result<(), PackError> {
-        let (referrer, tid) = (from.oid, from.tid);
+        let referrer = from.oid;
+        let tid = from.tid;
         if !self.allow_dangling {
             return Err(PackError::Dangling { oid, referrer, tid });
         }

@@ -98,7 +98,8 @@ pub(crate) fn start(
             );
         };
         log(Severity::Info, "started");
-        let (started, outcome) = (Instant::now(), work.await);
+        let started = Instant::now();
+        let outcome = work.await;
         match &outcome {
             Ok(Tally { objects, .. }) => {
                 let seconds = started.elapsed().as_secs_f64();
@@ -174,7 +175,9 @@ async fn remove(
 ) -> Result<u64, Failure> {
     let mailbox = Arc::new(Mailbox::default());
     let participant = term.join(shared.new_client_id(), &mailbox, None);
-    let (mut locked_steps, mut removed, mut unwritten) = (PACK_LOCKED_STEPS, 0, Some(tid));
+    let mut locked_steps = PACK_LOCKED_STEPS;
+    let mut removed = 0;
+    let mut unwritten = Some(tid);
     while unwritten.is_some() || collector.garbage() > 0 {
         collector = catch_up(shared, collector).await?;
         while !participant.acquire() {

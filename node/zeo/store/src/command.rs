@@ -123,8 +123,11 @@ impl Change {
 
     pub(crate) fn decode(bytes: Bytes) -> Result<Self> {
         let mut input = Decoder::new(bytes, "change");
-        let (len, oid, flags) = (input.u32()?, input.oid()?, input.u8()?);
-        let (data_txn, blob) = (input.tid()?, StageId(input.u64()?));
+        let len = input.u32()?;
+        let oid = input.oid()?;
+        let flags = input.u8()?;
+        let data_txn = input.tid()?;
+        let blob = StageId(input.u64()?);
         let data = input.take(len)?;
         if flags & !(Self::HAS_DATA | Self::HAS_DATA_TXN | Self::HAS_BLOB) != 0 {
             return Err(input.error("unknown flags"));
@@ -195,7 +198,8 @@ pub enum Command {
 impl Command {
     /// The command that sets [`Info::importing`](crate::Info::importing).
     pub fn set_importing(importing: bool) -> Self {
-        let (stage, bytes) = (StageId::IMPORT, Bytes::new());
+        let stage = StageId::IMPORT;
+        let bytes = Bytes::new();
         if importing {
             Self::Piece { stage, bytes }
         } else {

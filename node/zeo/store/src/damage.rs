@@ -98,7 +98,8 @@ impl Shared {
 
     /// Records or forgets a loss. The next checkpoint makes that durable.
     pub fn set_lost(&self, part: Part, is_lost: bool) -> Result<()> {
-        let (mut losses, mut changes) = (self.damage.losses.lock(), Changes::default());
+        let mut losses = self.damage.losses.lock();
+        let mut changes = Changes::default();
         changes.set_lost(part, is_lost);
         self.index.write(&mut changes)?;
         if is_lost {
@@ -129,7 +130,8 @@ impl Shared {
         let view = self.view.read();
         let layers = view.overlay.revisions.iter().chain(&view.frozen.revisions);
         let mut batch: Vec<_> = layers.map(|((oid, _), it)| (*oid, *it)).collect();
-        let (mut last, mut count) = (view.summary.last.max(first), 0);
+        let mut last = view.summary.last.max(first);
+        let mut count = 0;
         drop(view);
         let mut revisions = BTreeMap::<Tid, BTreeMap<Oid, Revision>>::new();
         let mut scan = RevisionScan::all();

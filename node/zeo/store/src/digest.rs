@@ -13,10 +13,8 @@ use crate::store::Store;
 pub(crate) fn digest(store: &Arc<Store>) -> Result<u64> {
     // From here on, the engine has all garbage marks.
     store.checkpoint()?;
-    let (reader, summary) = (
-        Reader::new(Arc::clone(store)),
-        store.shared.view.read().summary,
-    );
+    let reader = Reader::new(Arc::clone(store));
+    let summary = store.shared.view.read().summary;
     let mut hash = DefaultHasher::new();
     (summary.last.0, summary.next_oid.0, summary.pack.tid.0).hash(&mut hash);
     let mut from = Some(Oid::ROOT);

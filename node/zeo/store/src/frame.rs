@@ -94,7 +94,9 @@ impl Record {
     /// Decodes and verifies a record frame of transaction `tid`.
     pub(crate) fn decode(frame: Bytes, tid: Tid) -> Result<Self> {
         let mut input = verified(frame, RECORD, tid)?;
-        let (oid, flags, len) = (input.oid()?, input.u8()?, input.u32()?);
+        let oid = input.oid()?;
+        let flags = input.u8()?;
+        let len = input.u32()?;
         let data_txn = (flags & HAS_DATA_TXN != 0).then(|| input.tid());
         let blob = (flags & HAS_BLOB != 0).then(|| BlobInfo::decode(&mut input));
         let data = input.take(len)?;
@@ -126,7 +128,8 @@ impl Header {
 
     pub fn decode(frame: Bytes) -> Result<Self> {
         let mut input = verified(frame, TRANSACTION, Tid::ZERO)?;
-        let (tid, metadata) = (input.tid()?, Metadata::decode(&mut input)?);
+        let tid = input.tid()?;
+        let metadata = Metadata::decode(&mut input)?;
         input.finish(Self { tid, metadata })
     }
 }
@@ -176,10 +179,13 @@ pub(crate) fn verify_next(
     end: u64,
     tid: &mut Tid,
 ) -> io::Result<Option<(Oid, BlobInfo)>> {
-    let (at, mut head) = (file.offset(), Vec::new());
+    let at = file.offset();
+    let mut head = Vec::new();
     let invalid = |what| damage(format!("the frame at byte {at} has a wrong {what}"));
     file.fill(&mut head, RECORD_HEADER_BYTES)?;
-    let (is_record, id, flags) = (head[0] == RECORD, (&head[1..]).get_u64(), head[9]);
+    let is_record = head[0] == RECORD;
+    let id = (&head[1..]).get_u64();
+    let flags = head[9];
     let (head_bytes, seed) = if is_record {
         (record_head_bytes(flags), *tid)
     } else {
@@ -199,7 +205,8 @@ pub(crate) fn verify_next(
     }
     Ok((is_record && flags & HAS_BLOB != 0).then(|| {
         let mut blob = &head[record_head_bytes(flags & !HAS_BLOB)..];
-        let (size, checksum) = (blob.get_u64(), blob.get_u32());
+        let size = blob.get_u64();
+        let checksum = blob.get_u32();
         (Oid(id), BlobInfo { size, checksum })
     }))
 }

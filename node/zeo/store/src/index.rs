@@ -129,7 +129,8 @@ impl Changes {
     }
 
     pub fn set_garbage_marks(&mut self, oid: Oid, marks: &[PackPoint]) {
-        let (key, mut value) = (key(GARBAGE, oid.0).to_vec(), Vec::new());
+        let key = key(GARBAGE, oid.0).to_vec();
+        let mut value = Vec::new();
         for mark in marks {
             mark.encode(&mut value);
         }
@@ -209,7 +210,8 @@ impl Index {
         let pairs = self.0.range(Included(&[LOSS]), Excluded(&[LOSS + 1]));
         let decode = |(key, _): Pair| {
             let mut key = key_fields(key)?;
-            let (tid, oid) = (key.tid()?, key.oid().ok());
+            let tid = key.tid()?;
+            let oid = key.oid().ok();
             key.finish(Part { tid, oid })
         };
         pairs.map(|pair| decode(pair?)).collect()
@@ -217,7 +219,8 @@ impl Index {
 
     /// The newest revision of `oid` up to `through`.
     pub fn newest(&self, oid: Oid, through: Tid) -> Result<Option<Revision>> {
-        let (from, to) = (revision_key(oid, Tid::ZERO), revision_key(oid, through));
+        let from = revision_key(oid, Tid::ZERO);
+        let to = revision_key(oid, through);
         let pair = self.0.last(Included(&from), Included(&to))?;
         let found = pair.map(decode_revision).transpose()?;
         Ok(found.map(|(_, revision)| revision))
@@ -230,7 +233,8 @@ impl Index {
         limit: usize,
     ) -> Result<Vec<(Oid, Revision)>> {
         let (from, to) = range.into_inner();
-        let (from, to) = (revision_key(from.0, from.1), revision_key(to.0, to.1));
+        let from = revision_key(from.0, from.1);
+        let to = revision_key(to.0, to.1);
         let pairs = self.0.range(Included(&from), Included(&to)).take(limit);
         pairs.map(|pair| decode_revision(pair?)).collect()
     }
@@ -241,10 +245,8 @@ impl Index {
         range: RangeInclusive<Tid>,
         limit: usize,
     ) -> Result<Vec<(Tid, Extent)>> {
-        let (from, to) = (
-            key(TRANSACTION, range.start().0),
-            key(TRANSACTION, range.end().0),
-        );
+        let from = key(TRANSACTION, range.start().0);
+        let to = key(TRANSACTION, range.end().0);
         let pairs = self.0.range(Included(&from), Included(&to)).take(limit);
         pairs.map(|pair| decode_transaction(pair?)).collect()
     }
@@ -272,7 +274,8 @@ impl Index {
         from: Oid,
         select: impl Fn(PackPoint) -> bool,
     ) -> Result<Option<Oid>> {
-        let (mut changes, mut next) = (Changes::default(), None);
+        let mut changes = Changes::default();
+        let mut next = None;
         let from = key(GARBAGE, from.0);
         let pairs = self.0.range(Included(&from), Excluded(&[GARBAGE + 1]));
         for (count, pair) in pairs.enumerate() {
@@ -345,7 +348,8 @@ fn key_fields(key: Bytes) -> Result<Decoder> {
 }
 
 fn decode_revision((key, value): Pair) -> Result<(Oid, Revision)> {
-    let (mut key, mut value) = (key_fields(key)?, Decoder::new(value, "index entry"));
+    let mut key = key_fields(key)?;
+    let mut value = Decoder::new(value, "index entry");
     let oid = key.oid()?;
     let revision = Revision {
         tid: key.tid()?,

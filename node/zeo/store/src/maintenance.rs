@@ -103,7 +103,8 @@ impl Maintenance {
         name: &str,
         work: impl FnOnce(&Self) + Send + 'static,
     ) -> io::Result<()> {
-        let (this, thread) = (self.clone(), thread::Builder::new().name(name.to_owned()));
+        let this = self.clone();
+        let thread = thread::Builder::new().name(name.to_owned());
         let thread = thread.spawn(move || work(&this))?;
         self.0.threads.lock().push(thread);
         Ok(())
@@ -142,7 +143,9 @@ impl Maintenance {
     }
 
     fn run_checkpoints(&self) -> Result<()> {
-        let (mut seen, mut seen_at, mut last) = (None, Instant::now(), Instant::now());
+        let mut seen = None;
+        let mut seen_at = Instant::now();
+        let mut last = Instant::now();
         let quiet = Duration::from_millis(CHECKPOINT_QUIET_MS);
         while !self.is_stopping() {
             let (backlog, progress) = {

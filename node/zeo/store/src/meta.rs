@@ -89,7 +89,8 @@ impl Holes {
 
     pub fn decode(input: &mut Decoder) -> Result<Self> {
         let hole = |input: &mut Decoder| {
-            let (after, through) = (input.tid()?, input.tid()?);
+            let after = input.tid()?;
+            let through = input.tid()?;
             Ok(Hole { after, through })
         };
         input.list(hole).map(Self)
@@ -203,7 +204,8 @@ pub(crate) struct Progress {
 
 impl Progress {
     pub fn encode(&self, out: &mut Vec<u8>) {
-        let (history, received) = (self.history.0, self.received.0);
+        let history = self.history.0;
+        let received = self.received.0;
         for value in [history, received, self.source_last.0, self.source_pack] {
             out.put_u64(value);
         }

@@ -64,7 +64,8 @@ impl Salvage {
             FjallEngine::open(&index_dir, &FjallOptions::with_hot_keys_from(HOT_KEYS_FROM))?;
         }
         let mut remains = Remains::read(&index_dir, HOT_KEYS_FROM, AfterBreak::Keep)?;
-        let (mut stored, mut listed) = (None, BTreeMap::new());
+        let mut stored = None;
+        let mut listed = BTreeMap::new();
         for pair in remains.pairs() {
             let (key, value) = pair?;
             if key == META {
@@ -191,7 +192,8 @@ impl Salvage {
             }
             return Ok(engine.persist()?);
         };
-        let (index, mut meta) = (Index(engine), self.meta.clone());
+        let index = Index(engine);
+        let mut meta = self.meta.clone();
         if let Some((position, lost_entries)) = jumps_to {
             let skipped = lost_entries.saturating_mul(OID_BLOCK);
             let next = meta.summary.next_oid;

@@ -76,10 +76,12 @@ impl ZeoState {
             self.end_stream()?;
             self.store.abandon_resync()?;
         }
-        let (mut writer, mut commits) = (self.store.writer.lock(), Vec::new());
+        let mut writer = self.store.writer.lock();
+        let mut commits = Vec::new();
         let pack = writer.meta.summary.pack;
         let count = writer.apply(entries, &mut commits)?;
-        let (backlog, packed) = (writer.backlog(), writer.meta.summary.pack != pack);
+        let backlog = writer.backlog();
+        let packed = writer.meta.summary.pack != pack;
         self.applied = writer.meta.applied;
         drop(writer);
         if let Some(observer) = self.observer.as_ref().filter(|_| !commits.is_empty()) {

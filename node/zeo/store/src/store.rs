@@ -119,7 +119,8 @@ impl Store {
             return Err(io::Error::new(*kind, message).into());
         }
         let mut writer = self.writer.lock();
-        let (unsynced, meta) = (std::mem::take(&mut writer.unsynced), writer.meta.clone());
+        let unsynced = std::mem::take(&mut writer.unsynced);
+        let meta = writer.meta.clone();
         if !unsynced.any {
             return Ok(());
         }
@@ -208,7 +209,8 @@ impl Store {
         let Some(mut file) = self.shared.file(id) else {
             return Ok(());
         };
-        let (name, size) = (FileName::Records(id), file.handle.size()?);
+        let name = FileName::Records(id);
+        let size = file.handle.size()?;
         tracing::error!(file = ?name, "a record file was deleted; writing it again");
         let copy = self.shared.files.create(name)?;
         for offset in (0..size).step_by(IO_BYTES) {
@@ -262,7 +264,8 @@ impl Store {
             .filter(|(_, it)| it.file == id);
         let end = kept.map_or(FILE_HEADER.len() as u64, |(_, it)| it.range().end);
         let mut scanner = Scanner::new(Arc::clone(&file.handle), end..file.info.len);
-        let (mut changes, mut tid) = (Changes::default(), Tid::ZERO);
+        let mut changes = Changes::default();
+        let mut tid = Tid::ZERO;
         while let Some(frame) = scanner.next_frame()? {
             let placeholder = |_| Frame::decode(invert_checksum(&frame), tid);
             match Frame::decode(frame.clone(), tid).or_else(placeholder)? {
@@ -316,7 +319,8 @@ impl Store {
 
     /// Durably removes everything. No compaction may be running.
     pub fn clear(&self) -> Result<()> {
-        let (mut released, mut writer) = (self.checkpoints.lock(), self.writer.lock());
+        let mut released = self.checkpoints.lock();
+        let mut writer = self.writer.lock();
         let mut view = self.shared.view.write();
         let generation = view.generation + 1;
         *view = View::default();

@@ -160,7 +160,8 @@ impl Shared {
         if let Some(head) = self.heads.get(&oid).filter(|head| head.tid <= through) {
             return Ok(Some(head));
         }
-        let (last, generation) = (view.summary.last, view.generation);
+        let last = view.summary.last;
+        let generation = view.generation;
         let in_memory = view.newest(oid, through.min(last));
         let unfinished_pack = Some(view.summary.pack).filter(|pack| *pack != view.compacted);
         drop(view);
@@ -186,7 +187,8 @@ impl Shared {
 
     /// Reads a revision's record, without reporting damage; `None` if a pack has just removed it.
     pub fn read_record(&self, oid: Oid, mut revision: Revision) -> Result<Option<Framed<Record>>> {
-        let (tid, part) = (revision.tid, Part::revision(oid, revision.tid));
+        let tid = revision.tid;
+        let part = Part::revision(oid, revision.tid);
         for _ in 0..READ_ATTEMPTS {
             if let Some(file) = self.file(revision.file) {
                 let read = file.read(revision.offset, revision.frame_len as usize);

@@ -78,7 +78,8 @@ impl Writer {
 
     /// Applies and publishes a prefix of `entries`, and returns its length.
     pub fn apply(&mut self, entries: &[Entry], commits: &mut Vec<Committed>) -> Result<usize> {
-        let (mut applied, mut budget) = (0, self.shared.options.step_bytes.max(1));
+        let mut applied = 0;
+        let mut budget = self.shared.options.step_bytes.max(1);
         for entry in entries {
             if budget == 0 || !self.apply_entry(entry, &mut budget, commits)? {
                 break;
@@ -174,7 +175,8 @@ impl Writer {
     pub fn publish(&mut self) -> Result<()> {
         self.unsynced.any = true;
         let appended = self.appender.flush(&mut self.unsynced)?;
-        let (heads, mut view) = (&self.shared.heads, self.shared.view.write());
+        let heads = &self.shared.heads;
+        let mut view = self.shared.view.write();
         let last = self.meta.summary.last;
         if self.heads_stale && last != view.summary.last {
             heads.clear();

@@ -125,7 +125,8 @@ async fn a_bad_change_fails_the_vote_and_leaves_the_connection_usable() {
 async fn new_object_may_have_any_empty_serial() {
     let node = Node::start();
     let mut client = node.client().await;
-    let (id, data) = (client.begin(), Value::Bytes("data".into()));
+    let id = client.begin();
+    let data = Value::Bytes("data".into());
     let serials = [
         Value::None,
         Value::Int(0),

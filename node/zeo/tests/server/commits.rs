@@ -14,7 +14,8 @@ const Y: Oid = Oid(2);
 #[tokio::test]
 async fn the_lock_is_free_before_a_commit_is_durable_and_nothing_is_visible_until_then() {
     let node = Node::start();
-    let (mut first, mut second) = (node.client().await, node.client().await);
+    let mut first = node.client().await;
+    let mut second = node.client().await;
     node.log.hold();
     let mut finishes = Vec::new();
     for (client, oid) in [(&mut first, X), (&mut second, Y)] {
@@ -46,11 +47,9 @@ async fn the_lock_is_free_before_a_commit_is_durable_and_nothing_is_visible_unti
 #[tokio::test]
 async fn a_conflict_with_a_queued_commit_follows_its_invalidation_and_keeps_the_lock() {
     let node = Node::start();
-    let (mut winner, mut loser, mut third) = (
-        node.client().await,
-        node.client().await,
-        node.client().await,
-    );
+    let mut winner = node.client().await;
+    let mut loser = node.client().await;
+    let mut third = node.client().await;
     let read = winner.commit(&[(X, Tid::ZERO, b"0")]).await.unwrap();
     node.log.hold();
     let id = winner.begin();
@@ -94,7 +93,8 @@ async fn a_conflict_with_a_queued_commit_follows_its_invalidation_and_keeps_the_
 #[tokio::test]
 async fn a_commit_published_while_a_vote_waits_is_a_conflict() {
     let node = Node::start();
-    let (mut holder, mut waiter) = (node.client().await, node.client().await);
+    let mut holder = node.client().await;
+    let mut waiter = node.client().await;
     let read = holder.commit(&[(X, Tid::ZERO, b"0")]).await.unwrap();
     let held = holder.begin();
     holder.store(held, (X, read, b"1"));
@@ -153,7 +153,8 @@ async fn the_server_adds_up_concurrent_changes_of_a_length() {
 #[tokio::test]
 async fn large_records_and_blobs_are_staged_and_read_back() {
     let node = Node::start();
-    let (mut writer, mut reader) = (node.client().await, node.client().await);
+    let mut writer = node.client().await;
+    let mut reader = node.client().await;
     // Larger than the budget for large messages.
     let large: Vec<u8> = (0..=250).cycle().take(5 << 20).collect();
     let id = writer.begin();
@@ -214,7 +215,8 @@ async fn a_client_that_does_not_finish_in_time_is_disconnected() {
         transaction_timeout: Duration::from_millis(300),
         ..ServerOptions::default()
     });
-    let (mut slow, mut next) = (node.client().await, node.client().await);
+    let mut slow = node.client().await;
+    let mut next = node.client().await;
     let id = slow.begin();
     slow.store(id, (X, Tid::ZERO, b"slow"));
     slow.vote(id).await.unwrap();

@@ -77,7 +77,8 @@ async fn transactions_without_buffers_are_staged_in_small_pieces() {
     }
     for (mut client, id, first) in open {
         client.vote(id).await.unwrap();
-        let (tid, mut blob) = (client.finish(id).await.unwrap(), Vec::new());
+        let tid = client.finish(id).await.unwrap();
+        let mut blob = Vec::new();
         for (oid, record) in (first..).zip(content.chunks(10_000)) {
             assert!(data(&mut client, Oid(oid)).await.unwrap() == record);
         }
@@ -113,7 +114,8 @@ async fn too_many_objects_are_a_conflict_unless_they_never_fit() {
 async fn only_the_client_that_is_behind_with_invalidations_is_disconnected() {
     // 100 commits fit.
     let node = Node::within(ServerOptions::default(), Some(4_800));
-    let (mut writer, mut observer) = (node.client().await, node.client().await);
+    let mut writer = node.client().await;
+    let mut observer = node.client().await;
     store_large(&mut writer).await;
     observer.next_invalidation().await.unwrap();
     let (mut stalled, request) = stall(&node).await;

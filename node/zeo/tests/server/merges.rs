@@ -78,7 +78,8 @@ async fn the_setting_leaves_btrees_to_the_client_but_not_counters() {
 #[tokio::test]
 async fn a_large_transaction_merges_without_the_lock_and_then_only_what_changed_meanwhile() {
     let node = Node::start();
-    let (mut editor, mut indexer) = (node.client().await, node.client().await);
+    let mut editor = node.client().await;
+    let mut indexer = node.client().await;
     // Several batches, some of them staged.
     let oids: Vec<_> = (1..=1_500).map(Oid).collect();
     let with = |more: &[u16]| set((0..60).chain(more.iter().copied()));

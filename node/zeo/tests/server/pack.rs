@@ -65,7 +65,8 @@ async fn a_pack_removes_garbage_and_old_revisions_on_a_full_disk() {
 #[tokio::test]
 async fn a_commit_during_a_pack_saves_the_garbage_that_it_refers_to() {
     let node = Node::start();
-    let (mut writer, mut packer) = (node.client().await, node.client().await);
+    let mut writer = node.client().await;
+    let mut packer = node.client().await;
     let first = populate(&mut writer).await;
     let id = writer.begin();
     writer.store(id, (ROOT, first, &object(&[1, 2])));
@@ -141,7 +142,8 @@ async fn a_dangling_reference_fails_the_pack_until_the_object_is_restored() {
 /// pack time before that, and the serial of object 1.
 async fn add_and_delete_page(client: &mut Client, targets: &[u64]) -> (f64, Tid) {
     let first = populate(client).await;
-    let (link, page) = (object(&[7]), object(targets));
+    let link = object(&[7]);
+    let page = object(targets);
     let stores = [(Oid(1), first, &link[..]), (Oid(7), Tid::ZERO, &page)];
     let added = client.commit(&stores).await.unwrap();
     let deleted = client.commit(&[(Oid(1), added, &object(&[]))]).await;
@@ -165,7 +167,8 @@ async fn a_dangling_reference_in_deleted_content_does_not_fail_the_pack() {
 #[tokio::test]
 async fn a_dangling_reference_that_becomes_reachable_during_the_pack_fails_it() {
     let node = Node::start();
-    let (mut writer, mut packer) = (node.client().await, node.client().await);
+    let mut writer = node.client().await;
+    let mut packer = node.client().await;
     let (time, serial) = add_and_delete_page(&mut writer, &[9]).await;
     let id = writer.begin();
     writer.store(id, (Oid(1), serial, &object(&[7])));
@@ -183,7 +186,8 @@ async fn deleting_a_reachable_object_makes_nothing_else_garbage() {
     for deleted in [ROOT, Oid(1)] {
         let node = Node::start();
         let mut client = node.client().await;
-        let (first, id) = (populate(&mut client).await, client.begin());
+        let first = populate(&mut client).await;
+        let id = client.begin();
         client.one_way("deleteObject", (deleted, first, id));
         client.vote(id).await.unwrap();
         client.finish(id).await.unwrap();
@@ -220,7 +224,8 @@ async fn the_flag_or_the_call_allows_dangling_references() {
 async fn a_dry_run_counts_what_the_pack_then_removes() {
     let node = Node::start();
     let mut client = node.client().await;
-    let (first, id) = (populate(&mut client).await, client.begin());
+    let first = populate(&mut client).await;
+    let id = client.begin();
     client.store(id, (Oid(1), first, &object(&[1])));
     client
         .store_blob(id, (Oid(4), first, &object(&[])), &[7; 1000][..])
@@ -255,7 +260,8 @@ async fn a_dry_run_counts_what_the_pack_then_removes() {
 #[tokio::test]
 async fn an_import_stops_a_pack_that_is_already_running() {
     let node = Node::start();
-    let (mut writer, mut packer) = (node.client().await, node.client().await);
+    let mut writer = node.client().await;
+    let mut packer = node.client().await;
     populate(&mut writer).await;
     let id = writer.begin();
     writer.vote(id).await.unwrap();
@@ -288,7 +294,8 @@ async fn copy_root(client: &mut Client, tid: Tid) {
 #[tokio::test]
 async fn a_client_that_copies_transactions_holds_off_the_packs_of_others() {
     let node = Node::start();
-    let (mut copier, mut other) = (node.client().await, node.client().await);
+    let mut copier = node.client().await;
+    let mut other = node.client().await;
     copy_root(&mut copier, Tid(10)).await;
     let error = other.call("pack", (FUTURE, true)).await.unwrap_err();
     assert!(error.to_string().contains("copying"), "{error}");

@@ -28,10 +28,8 @@ async fn the_read_only_port_never_writes_and_keeps_its_clients_through_role_chan
             .unwrap()
             .is("ReadOnlyError")
     );
-    let (mut reader, mut writer) = (
-        node.connect(Access::ReadOnly, true).await.unwrap(),
-        node.client().await,
-    );
+    let mut reader = node.connect(Access::ReadOnly, true).await.unwrap();
+    let mut writer = node.client().await;
     assert!(reader.new_oids(1).await.unwrap_err().is("ReadOnlyError"));
     assert!(
         reader
@@ -56,8 +54,10 @@ async fn the_read_only_port_never_writes_and_keeps_its_clients_through_role_chan
 #[tokio::test]
 async fn a_quiesce_lets_the_holder_finish_and_starts_no_other_vote() {
     let node = Node::start();
-    let (mut holder, mut waiter) = (node.client().await, node.client().await);
-    let (held, waiting) = (holder.begin(), waiter.begin());
+    let mut holder = node.client().await;
+    let mut waiter = node.client().await;
+    let held = holder.begin();
+    let waiting = waiter.begin();
     holder.vote(held).await.unwrap();
     let vote = waiter.request("vote", (waiting,));
     await_waiting(&mut waiter, 1).await;

@@ -8,9 +8,11 @@ use crate::harness::Node;
 
 #[tokio::test]
 async fn two_votes_are_not_promised_the_same_space() {
-    let (node, record) = (Node::start(), vec![0; 600_000]);
+    let node = Node::start();
+    let record = vec![0; 600_000];
     node.log.free_bytes.store(1_000_000, Ordering::SeqCst);
-    let (mut first, mut second) = (node.client().await, node.client().await);
+    let mut first = node.client().await;
+    let mut second = node.client().await;
     let id = first.begin();
     first.store(id, (Oid(1), Tid::ZERO, &record));
     first.vote(id).await.unwrap();

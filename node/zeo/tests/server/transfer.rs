@@ -91,7 +91,8 @@ async fn applications_cannot_commit_until_the_import_has_ended() {
         let mut earlier = node.client().await;
         node.log.set_role(Role::Primary);
         earlier.next_invalidation().await.unwrap_err();
-        let (mut client, page) = (node.client().await, object(&[]));
+        let mut client = node.client().await;
+        let page = object(&[]);
         let write = [(Oid(50), Tid::ZERO, &page[..])];
         let refused = [
             client.commit(&write).await.unwrap_err(),
@@ -113,8 +114,10 @@ async fn applications_cannot_commit_until_the_import_has_ended() {
 #[tokio::test]
 async fn a_vote_that_is_queued_when_an_import_begins_is_refused() {
     let node = Node::start();
-    let (mut holder, mut queued) = (node.client().await, node.client().await);
-    let (first, second) = (holder.begin(), queued.begin());
+    let mut holder = node.client().await;
+    let mut queued = node.client().await;
+    let first = holder.begin();
+    let second = queued.begin();
     holder.vote(first).await.unwrap();
     let vote = queued.request("vote", (second,));
     queued.flush().await.unwrap();
@@ -169,8 +172,10 @@ async fn a_reference_that_dangles_in_the_file_is_a_warning_and_fails_the_check()
 
 /// Writes the root and its blobs 1 to 3, each of which takes several chunks.
 async fn write_blobs(node: &Node) -> Tid {
-    let (mut client, serial) = (node.client().await, node.reader.last_tid());
-    let (id, blob) = (client.begin(), record("ZODB.blob\nBlob", &[]));
+    let mut client = node.client().await;
+    let serial = node.reader.last_tid();
+    let id = client.begin();
+    let blob = record("ZODB.blob\nBlob", &[]);
     client.store(id, (Oid::ROOT, serial, &object(&[1, 2, 3])));
     for oid in (1..=3).map(Oid) {
         client
@@ -198,7 +203,8 @@ async fn export(
 
 #[tokio::test]
 async fn lost_and_damaged_blobs_are_named_and_the_rest_is_exported() {
-    let (node, out) = (Node::start(), tempfile::tempdir().unwrap());
+    let node = Node::start();
+    let out = tempfile::tempdir().unwrap();
     let tid = write_blobs(&node).await;
     let stored = |oid| node.dir.path().join("blobs").join(blob_path(Oid(oid), tid));
     assert_eq!(node.staged_files(), 0);
@@ -237,7 +243,8 @@ async fn interleave<T>(
     let (mut from_server, mut to_server) = tokio::io::split(node.socket(Access::ReadOnly));
     tokio::spawn(async move { tokio::io::copy(&mut from_server, &mut replies).await });
     let forward = async {
-        let (mut chunk, mut meanwhile) = (Vec::with_capacity(1 << 16), Some(meanwhile));
+        let mut chunk = Vec::with_capacity(1 << 16);
+        let mut meanwhile = Some(meanwhile);
         while requests.read_buf(&mut chunk).await.unwrap() > 0 {
             if let Some(due) =
                 meanwhile.take_if(|_| chunk.windows(method.len()).any(|it| it == method))
@@ -266,7 +273,8 @@ async fn an_export_that_meets_a_pack_says_so() {
         ("sendBlob", true),
         ("iterator_record_next", false),
     ] {
-        let (node, out) = (Node::start(), tempfile::tempdir().unwrap());
+        let node = Node::start();
+        let out = tempfile::tempdir().unwrap();
         write_blobs(&node).await;
         write_blobs(&node).await;
         let work = async |client| export(client, out.path(), allow).await;

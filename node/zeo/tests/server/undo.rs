@@ -20,7 +20,8 @@ fn begin_undo(client: &mut Client, tids: &[Tid]) -> TransactionId {
 
 /// Commits four different states of `X`.
 async fn revisions(client: &mut Client, class: &str) -> Vec<(Tid, Vec<u8>)> {
-    let (mut revisions, mut serial) = (Vec::new(), Tid::ZERO);
+    let mut revisions = Vec::new();
+    let mut serial = Tid::ZERO;
     for state in 0..4 {
         let data = record(class, &[Oid(state)]);
         serial = client.commit(&[(X, serial, &data)]).await.unwrap();
@@ -32,7 +33,8 @@ async fn revisions(client: &mut Client, class: &str) -> Vec<(Tid, Vec<u8>)> {
 #[tokio::test]
 async fn undoing_a_blob_change_restores_its_content() {
     let node = Node::start();
-    let (mut client, mut serial) = (node.client().await, Tid::ZERO);
+    let mut client = node.client().await;
+    let mut serial = Tid::ZERO;
     for content in [b"old", b"new"] {
         let id = client.begin();
         client
@@ -47,7 +49,8 @@ async fn undoing_a_blob_change_restores_its_content() {
         client.call("vote", (id,)).await.unwrap(),
         Value::List(vec![X.into()])
     );
-    let (tid, mut content) = (client.finish(id).await.unwrap(), Vec::new());
+    let tid = client.finish(id).await.unwrap();
+    let mut content = Vec::new();
     client.load_blob(X, tid, &mut content).await.unwrap();
     assert_eq!(content, b"old");
 }

@@ -119,7 +119,9 @@ impl CheckReport {
 
 impl fmt::Display for CheckReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (objects, blobs, bytes) = (self.objects, self.blobs, HumanBytes(self.bytes));
+        let objects = self.objects;
+        let blobs = self.blobs;
+        let bytes = HumanBytes(self.bytes);
         write!(
             f,
             "checked {objects} objects and {blobs} blobs ({bytes}) as of transaction {}: ",

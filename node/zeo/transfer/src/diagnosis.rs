@@ -98,7 +98,8 @@ pub async fn usage(
     let last = client.last_transaction().await?;
     let remote = Remote::describe(client).await?;
     let mut progress = Progress::start("scanning", remote.size, quiet);
-    let (mut objects, mut tid) = (Objects::default(), Tid::ZERO);
+    let mut objects = Objects::default();
+    let mut tid = Tid::ZERO;
     let mut history = History::open(client, Tid::ZERO, last).await?;
     while let Some(item) = history.next(client).await.map_err(during_scan)? {
         match item {

@@ -168,7 +168,8 @@ impl Export {
         remote: &Remote,
         record: &Record,
     ) -> Result<bool, TransferError> {
-        let (oid, tid) = (record.oid, self.summary.last);
+        let oid = record.oid;
+        let tid = self.summary.last;
         let data = record.data.as_deref().unwrap_or_default();
         let required = record::is_blob(data);
         // Only the server knows whether an encrypted record is a blob, so it is asked for each.

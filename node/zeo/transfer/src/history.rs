@@ -215,7 +215,8 @@ async fn collect<T>(
     requests: Vec<Pending>,
     convert: fn(&Value) -> Option<T>,
 ) -> Result<(Vec<T>, bool), ClientError> {
-    let (mut items, mut exhausted) = (Vec::new(), false);
+    let mut items = Vec::new();
+    let mut exhausted = false;
     for request in requests {
         match client.reply(request).await {
             // The server forgets an iterator after its last item.
@@ -236,7 +237,8 @@ fn first_tid(item: &Value) -> Option<Tid> {
 }
 
 fn parse_damage(tid: &Value, oid: Option<Oid>, message: &Value) -> Option<Damage> {
-    let (tid, message) = (tid.as_tid()?, message.as_str()?.to_owned());
+    let tid = tid.as_tid()?;
+    let message = message.as_str()?.to_owned();
     Some(Damage { tid, oid, message })
 }
 

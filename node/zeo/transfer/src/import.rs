@@ -206,7 +206,8 @@ impl Import {
         self.blob_bytes = present.blob_bytes;
         let lacking = self.manifest.compare_blobs(client, remote).await?;
         if lacking.count > 0 && !self.options.allow_missing_blobs {
-            let (count, first) = (lacking.count, lacking.first);
+            let count = lacking.count;
+            let first = lacking.first;
             return Err(TransferError::TargetLacksBlobs { count, first });
         }
         self.summary
@@ -260,10 +261,8 @@ impl Import {
                 self.send_record(client, id, *tid, &record).await?;
                 progress.set(self.source.offset() + self.blob_bytes);
             }
-            let (vote, finish) = (
-                client.request("vote", (id,)),
-                client.request("tpc_finish", (id,)),
-            );
+            let vote = client.request("vote", (id,));
+            let finish = client.request("tpc_finish", (id,));
             window.push_back(InFlight {
                 tid: *tid,
                 vote,

@@ -60,7 +60,8 @@ impl Progress {
             }
             Display::Lines(last) if last.elapsed() >= PROGRESS_INTERVAL => {
                 *last = Instant::now();
-                let (done, total) = (HumanBytes(done), HumanBytes(self.total));
+                let done = HumanBytes(done);
+                let total = HumanBytes(self.total);
                 // A closed standard error must not stop the transfer.
                 let _ = writeln!(io::stderr(), "{}: {done} of {total}", self.activity);
             }

@@ -83,10 +83,8 @@ impl Walk {
         client: &mut Client,
         mut visit: impl FnMut(Link, Found),
     ) -> Result<(), ClientError> {
-        let (from, before) = (
-            self.unvisited.len().saturating_sub(CHECK_REQUESTS),
-            self.last.next(),
-        );
+        let from = self.unvisited.len().saturating_sub(CHECK_REQUESTS);
+        let before = self.last.next();
         let request = |link: Link| (link, client.request("loadBefore", (link.oid, before)));
         let requests: Vec<_> = self.unvisited.drain(from..).map(request).collect();
         for (link, request) in requests {

@@ -25,7 +25,8 @@ struct Target {
 }
 
 pub(super) fn snippets(cluster: &StandbyCluster) -> Vec<Snippet> {
-    let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
+    let name = cluster.name_any();
+    let namespace = cluster.namespace().unwrap_or_default();
     let has_tls = cluster.spec.tls.client != Client::Disabled;
     let target = |suffix: &str, port: u16| Target {
         address: format!("{name}-{suffix}.{namespace}.svc:{port}"),
@@ -85,7 +86,8 @@ impl Target {
             let note = format!("{SCHEME}:// has no TLS options, so save the ZConfig as {path}");
             (Some(note), format!("zconfig://{path}"))
         } else {
-            let (address, storage) = (&self.address, &self.storage);
+            let address = &self.address;
+            let storage = &self.storage;
             let mode = if self.read_only {
                 "&read_only=true"
             } else {

@@ -98,10 +98,8 @@ fn adjust_standby_count(
             ..Situation::new(Phase::ReplacingSynchronous, why)
         });
     }
-    let (count, wanted) = (
-        view.synchronous.len(),
-        observation.cluster.synchronous_standbys,
-    );
+    let count = view.synchronous.len();
+    let wanted = observation.cluster.synchronous_standbys;
     let has_target = || !standby_targets::targets(observation, current, view, primary).is_empty();
     (count > wanted || (count < wanted && has_target())).then(|| {
         let why = format!("spec.synchronousStandbys is {wanted}, and the view has {count}");

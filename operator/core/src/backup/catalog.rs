@@ -31,13 +31,15 @@ impl Pass<'_> {
     /// The previous `status.backup`, updated from the archiver's report. Without a report it stays,
     /// since the archive is most needed when nothing runs.
     pub(super) fn catalog_status(&mut self) -> BackupStatus {
-        let (cluster, previous) = (self.inputs.cluster, self.inputs.previous_backup());
+        let cluster = self.inputs.cluster;
+        let previous = self.inputs.previous_backup();
         let mut status = previous.cloned().unwrap_or_default();
         status.cluster_id = cluster.id.to_string();
         let Some(catalog) = self.inputs.catalog() else {
             return status;
         };
-        let (known_base, known_gaps) = (status.bases.first().cloned(), status.gaps());
+        let known_base = status.bases.first().cloned();
+        let known_gaps = status.gaps();
         // Retention keeps the newest base backups, so this is another store, or an emptied one.
         let is_listed = |known: &BaseBackup| catalog.bases.iter().any(|it| it.name == known.name);
         if known_base.as_ref().is_some_and(|known| !is_listed(known)) {

@@ -32,7 +32,8 @@ impl Pass<'_> {
 
     /// Records the outcome, and returns whether the request is still in effect.
     fn report_cutover(&mut self, request: &CutoverRequest) -> bool {
-        let (order, value) = (short(ANNOTATION_CUTOVER), request.to_string());
+        let order = short(ANNOTATION_CUTOVER);
+        let value = request.to_string();
         let mut rows = self.inputs.previous.into_iter().flat_map(|it| &it.orders);
         let previous = rows.find(|row| row.order == order && row.value == value);
         // A completed freeze must be held, and can still be lost.

@@ -17,7 +17,8 @@ impl Pass<'_> {
         backup: &BackupStatus,
         troubled_since: &mut Option<Micros>,
     ) {
-        let (inputs, now) = (self.inputs, self.inputs.moment.now);
+        let inputs = self.inputs;
+        let now = self.inputs.moment.now;
         let state = evaluate(inputs, archive, backup);
         let may_pass = matches!(
             state.reason,
@@ -56,7 +57,8 @@ impl Pass<'_> {
         let Some(newest) = report.unrelated.last() else {
             return;
         };
-        let (namespace, name) = (&inputs.cluster.namespace, &inputs.cluster.name);
+        let namespace = &inputs.cluster.namespace;
+        let name = &inputs.cluster.name;
         let message = format!(
             "{} also holds the backups of another cluster named {name}, whose data this one lacks \
              (ID {}); `kubectl standby restore NEW-NAME -n {namespace} --from {name} --cluster-id \

@@ -15,7 +15,8 @@ impl LagMeter {
     /// backup.
     pub(super) fn measure(&mut self, inputs: Inputs<'_>, archived: Option<i64>) -> Option<i64> {
         let archived = Index(archived?.unsigned_abs());
-        let (samples, now) = (&mut self.0, inputs.moment.now);
+        let samples = &mut self.0;
+        let now = inputs.moment.now;
         let primary = inputs.observation.live_primary();
         if let Some(commit) = primary.filter(|it| it.serving).map(|it| it.commit) {
             // A forced promotion gives the lost indexes to new writes.

@@ -137,7 +137,8 @@ impl Pass<'_> {
 
     /// Sets the headline and `Stalled`, unless the nodes have a problem of their own.
     fn summarize_mirror(&mut self, state: &State, troubled_since: &mut Option<Micros>) {
-        let (plan, now) = (self.inputs.plan, self.inputs.moment.now);
+        let plan = self.inputs.plan;
+        let now = self.inputs.moment.now;
         let works = matches!(state.reason, Reason::Mirroring | Reason::CuttingOver);
         *troubled_since = troubled_since.or(Some(now)).filter(|_| !works);
         let mut conditions = self.status.conditions.iter();

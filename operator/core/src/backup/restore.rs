@@ -127,7 +127,8 @@ impl Pass<'_> {
     }
 
     fn report_restore(&mut self, pod: Option<&TaskPod>) {
-        let (inputs, ctx) = (self.inputs, self.inputs.context());
+        let inputs = self.inputs;
+        let ctx = self.inputs.context();
         let backups = &inputs.cluster.backups;
         let exit = pod.and_then(|pod| pod.exit.as_ref());
         let exit = exit.filter(|exit| !exit.found_no_archive());

@@ -87,7 +87,8 @@ impl Election {
     /// How long the lease may stay unchanged before it is taken early. `None` unless the leader's host
     /// is silent and nothing suggests that the API server is slow.
     pub(super) fn overdue_after(&self, times: &LeaseTimes) -> Option<Micros> {
-        let (evidence, margin) = (&self.evidence, Micros::from_millis(LEASE_OVERDUE_MS));
+        let evidence = &self.evidence;
+        let margin = Micros::from_millis(LEASE_OVERDUE_MS);
         let holder = evidence.holder.as_ref()?;
         // The Lease stores whole seconds.
         let seconds = |duration: Micros| duration.as_millis().div_ceil(1_000);

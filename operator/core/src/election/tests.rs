@@ -54,7 +54,8 @@ fn leadership_is_lost_when_the_lease_names_another_holder() {
 
 #[test]
 fn write_timeouts_lengthen_the_lease_until_writes_are_fast_again() {
-    let (mut election, times) = (Election::default(), LeaseTimes::default());
+    let mut election = Election::default();
+    let times = LeaseTimes::default();
     for _ in 0..10 {
         election.record_timeout(Call::Write, ms(0));
     }
@@ -73,7 +74,8 @@ fn write_timeouts_lengthen_the_lease_until_writes_are_fast_again() {
 
 #[test]
 fn isolated_fast_writes_do_not_shorten_the_lease() {
-    let (mut election, times) = (Election::default(), LeaseTimes::default());
+    let mut election = Election::default();
+    let times = LeaseTimes::default();
     election.record_timeout(Call::Write, ms(0));
     for took in [10, 1_200].repeat(20) {
         election.record_write(ME, "1", &times, ms(0), ms(took));
@@ -83,7 +85,8 @@ fn isolated_fast_writes_do_not_shorten_the_lease() {
 
 #[test]
 fn a_follower_resets_its_write_stretch_after_a_while() {
-    let (mut election, times) = (Election::default(), LeaseTimes::default());
+    let mut election = Election::default();
+    let times = LeaseTimes::default();
     election.record_timeout(Call::Write, ms(0));
     for (now, duration) in [(1_000, 6_000), (LEASE_STRETCH_KEPT_MS, 3_000)] {
         election.record_read(&times, ms(now), ms(now));
@@ -101,7 +104,8 @@ fn a_write_timeout_does_not_extend_the_leaders_deadline() {
 
 #[test]
 fn read_timeouts_extend_only_the_read_timeout() {
-    let (mut election, times) = (Election::default(), LeaseTimes::default());
+    let mut election = Election::default();
+    let times = LeaseTimes::default();
     election.record_timeout(Call::Read, ms(0));
     assert!(election.call_timeout(Call::Read, &times) > ms(LEASE_CALL_MS));
     assert_eq!(election.duration(&times), times.duration);

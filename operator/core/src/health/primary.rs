@@ -271,7 +271,8 @@ fn isolated_from_followers(
         .iter()
         .map(|witness| witness.node.name.as_str())
         .collect();
-    let (name, names) = (&report.node.name, names.join(" and "));
+    let name = &report.node.name;
+    let names = names.join(" and ");
     Some(format!(
         "{name} reaches no other node, and {names} have lost it"
     ))
@@ -279,7 +280,8 @@ fn isolated_from_followers(
 
 /// Detects a primary whose own disk is blocking writes or their responses.
 fn stuck_write_path(observation: &Observation, view: &View, report: &NodeReport) -> Option<String> {
-    let (name, timeout) = (&report.node.name, observation.cluster.stuck_write_timeout);
+    let name = &report.node.name;
+    let timeout = observation.cluster.stuck_write_timeout;
     if let Some(stall) = &report.stall
         && stall.local_disk
         && stall.waiting >= timeout

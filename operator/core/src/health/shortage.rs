@@ -111,7 +111,9 @@ fn share_a_host(observation: &Observation, [one, other]: [&NodeId; 2]) -> bool {
 /// The loss on the primary's best link to another host. Its links must lead to two hosts or more,
 /// because either end may be to blame for a single one.
 fn packet_loss(observation: &Observation, primary: &NodeReport) -> Option<(Shortage, Micros)> {
-    let (mut followers, mut permille, mut lasted) = (Vec::new(), u64::MAX, Micros(u64::MAX));
+    let mut followers = Vec::new();
+    let mut permille = u64::MAX;
+    let mut lasted = Micros(u64::MAX);
     for peer in &primary.peers {
         let ends = [&primary.node, &peer.node];
         if let [Some(out), Some(back)] = link(observation, ends)

@@ -125,7 +125,8 @@ pub struct HeldByFinalizers {
 
 impl std::fmt::Display for HeldByFinalizers {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (kind, finalizers) = (self.kind, &self.finalizers);
+        let kind = self.kind;
+        let finalizers = &self.finalizers;
         write!(
             f,
             "its {kind} is being deleted, and waits for the finalizer {finalizers}"

@@ -237,7 +237,8 @@ impl Observation {
         let others = self.all_nodes();
         let others = others.filter(|(name, _)| Some(name.as_str()) != replaced);
         let grown = others.filter_map(|(name, facts)| {
-            let (pvc, own) = (facts.pvc.as_ref()?, self.cluster.desired_for(name));
+            let pvc = facts.pvc.as_ref()?;
+            let own = self.cluster.desired_for(name);
             let bytes = Some(pvc.reached_bytes()).filter(|it| *it > own.storage_bytes)?;
             if pvc.lacks_class(own.storage_class.as_deref()) {
                 Some(bytes.min(desired.storage_max_bytes?))

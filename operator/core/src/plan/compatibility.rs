@@ -16,7 +16,8 @@ impl Planner<'_> {
     /// cannot open the volumes afterward, so it is never raised without need.
     pub(super) fn raise_level(&mut self, view: &View) {
         let observation = self.ctx.observation;
-        let (desired, current) = (&observation.cluster.desired, observation.level());
+        let desired = &observation.cluster.desired;
+        let current = observation.level();
         let for_clients = observation.live_reports().map(|it| it.wants_level).max();
         let for_clients = for_clients.filter(|it| *it > current.max(desired.level));
         let needed = [desired.level, desired.format_level].into_iter();

@@ -12,7 +12,8 @@ impl Planner<'_> {
     pub(super) fn expand_pvc(&mut self, name: &str, pvc: &PvcFacts) {
         let observation = self.ctx.observation;
         let desired = observation.cluster.desired_for(name);
-        let (bytes, current) = (observation.volume_bytes(desired), pvc.requested_bytes);
+        let bytes = observation.volume_bytes(desired);
+        let current = pvc.requested_bytes;
         if current == 0 {
             return;
         }
@@ -48,7 +49,8 @@ impl Planner<'_> {
 
     /// Steps are large and never overlap, because providers limit how often a volume is resized.
     fn grow_if_filling(&mut self, name: &str, pvc: &PvcFacts) {
-        let (observation, tracker) = (self.ctx.observation, self.ctx.tracker);
+        let observation = self.ctx.observation;
+        let tracker = self.ctx.tracker;
         let (Some(max), Some(report), Some(since), Some(is_expandable)) = (
             observation.cluster.desired_for(name).storage_max_bytes,
             observation.live_by_name(name),
@@ -84,7 +86,8 @@ impl Planner<'_> {
             let grown = size
                 .saturating_add(size / 2)
                 .checked_next_multiple_of(1 << 30);
-            let (node, bytes) = (name.to_owned(), grown.unwrap_or(max).min(max));
+            let node = name.to_owned();
+            let bytes = grown.unwrap_or(max).min(max);
             return self.plan.act(Action::ExpandPvc { node, bytes }, why);
         };
         let message = format!("{why}, and {obstacle}");

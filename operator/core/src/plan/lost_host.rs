@@ -117,7 +117,8 @@ impl Planner<'_> {
     /// primary. As a standby, it acknowledges writes and grants read leases (V5) to any primary
     /// that asks. The risk ends when another node has taken its role or the host has been deleted.
     fn may_force_delete(&self, name: &str, facts: &NodeFacts) -> bool {
-        let (observation, situation) = (self.ctx.observation, self.situation);
+        let observation = self.ctx.observation;
+        let situation = self.situation;
         if matches!(facts.host, HostFacts::Gone(_)) || situation.unused_volumes.contains(name) {
             return true;
         }
@@ -134,7 +135,8 @@ impl Planner<'_> {
     /// Whether the cluster is hibernating and its primary, which is not `name`, has stepped down or
     /// is gone. No node can then acknowledge a write.
     fn hibernation_stopped_writes(&self, name: &str) -> bool {
-        let (observation, situation) = (self.ctx.observation, self.situation);
+        let observation = self.ctx.observation;
+        let situation = self.situation;
         situation.phase.is_hibernation()
             && observation.view().is_some_and(|view| {
                 let primary = &view.primary.name;

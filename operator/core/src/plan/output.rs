@@ -183,7 +183,8 @@ impl fmt::Display for Plan {
             writeln!(f, "(later) {what}\n    because {why}")?;
         }
         for request in &self.requests {
-            let (name, value) = (&request.name, &request.value);
+            let name = &request.name;
+            let value = &request.value;
             writeln!(
                 f,
                 "> {name} {value}: {:?}: {}",

@@ -111,7 +111,8 @@ impl<'a> Planner<'a> {
 
     /// Reports a delayed failover, or a delayed switchover to a preferred node.
     pub(super) fn report_deferred_promotion(&mut self) {
-        let (ctx, situation) = (self.ctx, self.situation);
+        let ctx = self.ctx;
+        let situation = self.situation;
         if ctx.observation.cluster.policy.has_preference() {
             self.wait_for_timer(ctx.tracker.timers.healthy, limits::PREFERRED_AFTER_MS);
         }

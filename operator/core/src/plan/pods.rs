@@ -216,7 +216,8 @@ impl Planner<'_> {
     /// Removes a surplus node that the view does not need. That view must be known to be current:
     /// one restored from a backup may name the wrong nodes as complete.
     fn remove_surplus_node(&mut self, name: &str, facts: &NodeFacts) {
-        let (observation, situation) = (self.ctx.observation, self.situation);
+        let observation = self.ctx.observation;
+        let situation = self.situation;
         let Some(view) = observation.view() else {
             return;
         };
@@ -279,7 +280,8 @@ impl Planner<'_> {
         let Some(pvc) = facts.pvc.as_ref().filter(|pvc| !pvc.deleting) else {
             return;
         };
-        let (observation, node) = (self.ctx.observation, name.to_owned());
+        let observation = self.ctx.observation;
+        let node = name.to_owned();
         let action = match (pvc.owned, must_retain(observation, facts)) {
             (true, true) => Action::RetainPvcs { nodes: vec![node] },
             (false, false) if is_known_to_be_ours(observation, facts) => Action::OwnPvc { node },

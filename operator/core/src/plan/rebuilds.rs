@@ -213,7 +213,9 @@ impl Planner<'_> {
     }
 
     fn check_may_rebuild(&self, name: &str) -> Result<(), String> {
-        let (observation, situation, plan) = (self.ctx.observation, self.situation, &self.plan);
+        let observation = self.ctx.observation;
+        let situation = self.situation;
+        let plan = &self.plan;
         if let Some(why) = situation
             .keep_all_volumes
             .as_ref()

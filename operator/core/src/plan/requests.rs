@@ -130,7 +130,8 @@ fn revocation(ctx: Context<'_>) -> Verdict {
 
 /// The verdict for a request that names an epoch other than the recorded one.
 fn epoch_mismatch(tracker: &Tracker, view: &View, request: &NodeRequest) -> Option<Verdict> {
-    let (recorded, requested) = (view.epoch, request.epoch);
+    let recorded = view.epoch;
+    let requested = request.epoch;
     if requested == recorded {
         return None;
     }

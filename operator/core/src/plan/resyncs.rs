@@ -11,13 +11,15 @@ use crate::model::LinkState;
 impl Planner<'_> {
     /// Lists the progress of each resync, and emits Events for those that take a while.
     pub(super) fn report_resyncs(&mut self) {
-        let (observation, resyncs) = (self.ctx.observation, &self.ctx.tracker.resyncs);
+        let observation = self.ctx.observation;
+        let resyncs = &self.ctx.tracker.resyncs;
         let threshold = Micros::from_millis(limits::RESYNC_REPORTED_AFTER_MS);
         for report in observation.live_reports() {
             let Some(resync) = resyncs.of(report) else {
                 continue;
             };
-            let (name, progress) = (&report.node.name, resync.describe(report));
+            let name = &report.node.name;
+            let progress = resync.describe(report);
             let is_linked = report.link.is_some_and(|link| link.state == LinkState::Up);
             if is_linked || primary_reaches(observation, name) {
                 self.plan

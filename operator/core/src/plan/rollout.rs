@@ -80,7 +80,8 @@ impl Planner<'_> {
     /// A new pod that never becomes healthy stops the rolling update. The other pods stay as they
     /// are until a newer spec replaces it.
     fn handle_blocked_rollout(&mut self, name: &str, left: usize, why: &str) {
-        let (observation, tracker) = (self.ctx.observation, self.ctx.tracker);
+        let observation = self.ctx.observation;
+        let tracker = self.ctx.tracker;
         let pod = observation.node(name).and_then(NodeFacts::active_pod);
         let blocked = tracker
             .rollout_blocked_on

@@ -10,7 +10,8 @@ use crate::rules::slow_nodes;
 impl Planner<'_> {
     /// A stall is listed only while it causes a swap. Otherwise it ends, or becomes a failure.
     pub(super) fn assess_slow_nodes(&mut self) {
-        let (ctx, observation) = (self.ctx, self.ctx.observation);
+        let ctx = self.ctx;
+        let observation = self.ctx.observation;
         let Some((view, primary)) = observation.view().zip(observation.live_primary()) else {
             return;
         };
@@ -22,7 +23,9 @@ impl Planner<'_> {
             (stays, it.shortage.is_none())
         });
         for finding in findings.into_iter().chain(named) {
-            let (node, own, shortage) = (finding.node, finding.latency, finding.shortage);
+            let node = finding.node;
+            let own = finding.latency;
+            let shortage = finding.shortage;
             let running = self
                 .situation
                 .slow_move

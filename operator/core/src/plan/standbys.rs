@@ -18,7 +18,8 @@ impl Planner<'_> {
     /// Records the best nodes that are in sync as the standbys (V4). Without any, lets the primary
     /// acknowledge alone if the spec allows that (V7).
     pub(super) fn establish_standbys(&mut self, view: &View) {
-        let (observation, situation) = (self.ctx.observation, self.situation);
+        let observation = self.ctx.observation;
+        let situation = self.situation;
         let Some(primary) = observation.live(&view.primary) else {
             return;
         };
@@ -56,7 +57,8 @@ impl Planner<'_> {
         primary: &NodeReport,
         targets: &[NodeId],
     ) -> Option<BTreeSet<NodeId>> {
-        let (observation, situation) = (self.ctx.observation, self.situation);
+        let observation = self.ctx.observation;
+        let situation = self.situation;
         let mut chosen = Vec::from_iter(situation.next_standby.clone());
         if !chosen.iter().all(|node| self.is_in_sync(primary, node)) {
             return None;
@@ -152,7 +154,8 @@ impl Planner<'_> {
     }
 
     fn go_alone_if_allowed(&mut self, view: &View, primary: &NodeReport, targets: &[NodeId]) {
-        let (observation, situation) = (self.ctx.observation, self.situation);
+        let observation = self.ctx.observation;
+        let situation = self.situation;
         let wants_single_copy =
             sync_standby::primary_suffices(observation, view) && targets.is_empty();
         // With a hung disk the primary could acknowledge nothing, and the absent standby could no

@@ -156,7 +156,8 @@ fn unreachable_since(
     facts: &NodeFacts,
     pod: &PodFacts,
 ) -> Option<Micros> {
-    let (observation, tracker) = (ctx.observation, ctx.tracker);
+    let observation = ctx.observation;
+    let tracker = ctx.tracker;
     if facts.live().is_some() || facts.host != HostFacts::Ready {
         return None;
     }

@@ -19,7 +19,8 @@ pub(super) fn update(
         return;
     };
     let ctx = Context::new(observation, tracker, now);
-    let (phase, failure) = (situation.phase, situation.failure.as_ref());
+    let phase = situation.phase;
+    let failure = situation.failure.as_ref();
     let healthy = matches!(
         phase,
         Phase::Healthy | Phase::PreparingSwitchover | Phase::SwitchingOver

@@ -82,14 +82,16 @@ impl Planner<'_> {
     /// Whether another node is about to get the pod under trial. A second replacement would take the
     /// trial from it, and it would return with the last healthy spec.
     pub(super) fn awaits_trial_pod(&mut self, name: &str) -> bool {
-        let (observation, trials) = (self.ctx.observation, &self.ctx.tracker.trials);
+        let observation = self.ctx.observation;
+        let trials = &self.ctx.tracker.trials;
         let since = trials.without_pod_since(observation, name);
         since.is_some_and(|since| !self.wait_since(since, limits::POD_STUCK_MS))
     }
 
     /// Whether writes have been waiting while the pod under trial has had its time to join.
     fn blocks_writes(&mut self, name: &str, facts: &NodeFacts, pod: &PodFacts) -> bool {
-        let (observation, timers) = (self.ctx.observation, &self.ctx.tracker.timers);
+        let observation = self.ctx.observation;
+        let timers = &self.ctx.tracker.timers;
         let has_joined = primary_reaches(observation, name)
             || (facts.live().is_some() && observation.live_primary().is_none())
             || (facts.live().is_some()

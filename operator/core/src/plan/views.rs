@@ -87,7 +87,8 @@ impl<'a> Planner<'a> {
 
     /// Emits warnings about a lasting suspicion, lost writes and a stalled cluster.
     pub(super) fn warn_about_primary(&mut self) {
-        let (observation, situation) = (self.ctx.observation, self.situation);
+        let observation = self.ctx.observation;
+        let situation = self.situation;
         if let Some(why) = &situation.suspicion
             && self.wait_for_timer(
                 self.ctx.tracker.timers.suspicion,
@@ -164,7 +165,8 @@ impl<'a> Planner<'a> {
     /// Pushes the recorded view, once a node has confirmed it or no node can still report a later
     /// one. If it were pushed earlier, a lagging node would adopt it and appear to confirm it.
     pub(super) fn push_recorded_view(&mut self, view: &View) {
-        let (ctx, situation) = (self.ctx, self.situation);
+        let ctx = self.ctx;
+        let situation = self.situation;
         let is_confirmed = ctx.tracker.confirmed_epoch == Some(view.epoch);
         if !is_confirmed && !takeover_grace::pending_nodes(ctx, view).is_empty() {
             return;
@@ -198,7 +200,8 @@ impl<'a> Planner<'a> {
     }
 
     pub(super) fn step_down(&mut self, view: &View) {
-        let (node, epoch) = (view.primary.name.clone(), view.epoch);
+        let node = view.primary.name.clone();
+        let epoch = view.epoch;
         self.plan
             .act(Action::StepDown { node, epoch }, &self.situation.why);
     }
@@ -299,7 +302,9 @@ impl<'a> Planner<'a> {
             // The other nodes may lack entries that these know to be committed (V11).
             next.complete = refusing;
         }
-        let (old, epoch, why) = (&view.primary.name, next.epoch, &situation.why);
+        let old = &view.primary.name;
+        let epoch = next.epoch;
+        let why = &situation.why;
         let message = if *target == view.primary {
             format!("{old} resumes as primary in epoch {epoch}: {why}")
         } else {

@@ -18,7 +18,8 @@ impl Planner<'_> {
 
     /// Whether deleting the node's pod would also destroy a volume that may be needed.
     pub(super) fn holds_needed_pvc(&self, name: &str) -> bool {
-        let (facts, situation) = (self.ctx.observation.node(name), self.situation);
+        let facts = self.ctx.observation.node(name);
+        let situation = self.situation;
         let Some(facts) = facts.filter(|it| it.holds_deleted_pvc()) else {
             return false;
         };
@@ -65,7 +66,8 @@ impl Planner<'_> {
     /// node, it is left alone until others are in sync. Then its pod is deleted to make way for a
     /// new PVC.
     pub(super) fn replace_lost_volume(&mut self, name: &str, facts: &NodeFacts, pvc: &PvcFacts) {
-        let (observation, situation) = (self.ctx.observation, self.situation);
+        let observation = self.ctx.observation;
+        let situation = self.situation;
         let problem = if pvc.deleting {
             "the PVC is being deleted"
         } else {
@@ -124,7 +126,8 @@ impl Planner<'_> {
     /// it may hold data that is still needed. An unusable volume of this cluster is deleted once
     /// other nodes have every write it could hold.
     pub(super) fn handle_refused_volume(&mut self, name: &str, facts: &NodeFacts) {
-        let (observation, situation) = (self.ctx.observation, self.situation);
+        let observation = self.ctx.observation;
+        let situation = self.situation;
         let (Some(pod), Some(pvc)) = (facts.active_pod(), &facts.pvc) else {
             return;
         };

@@ -30,7 +30,8 @@ impl Standing {
     /// upgrade counts as waiting, so that no cluster overtakes one whose status is about to be written.
     #[must_use]
     pub fn of(resource: &StandbyCluster, image: &str) -> Option<Self> {
-        let (meta, spec) = (&resource.metadata, &resource.spec);
+        let meta = &resource.metadata;
+        let spec = &resource.spec;
         if spec.image.is_some() || meta.deletion_timestamp.is_some() {
             return None;
         }

@@ -130,7 +130,8 @@ impl PodSpecs {
 /// The current spec with the image of an outdated pod, unless the pod has the current image. Its other
 /// fields cannot be read back from it.
 fn entry_from_pod(spec: &ValidatedCluster, pod: &PodFacts) -> Option<HealthyPodSpec> {
-    let (image, hash) = (pod.image.as_ref()?, pod.built_from.as_ref()?);
+    let image = pod.image.as_ref()?;
+    let hash = pod.built_from.as_ref()?;
     if *image == spec.image {
         return None;
     }

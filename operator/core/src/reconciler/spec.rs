@@ -155,7 +155,8 @@ impl ActiveSpec {
 
     fn fall_back(&mut self, resource: &StandbyCluster, error: &str, context: &SpecContext<'_>) {
         if self.cluster.is_none() || self.partial {
-            let (id, serial) = ((context.adopted_id)(), (context.highest_serial)());
+            let id = (context.adopted_id)();
+            let serial = (context.highest_serial)();
             let partial = validate_for_failover(resource, context.settings, id, serial);
             self.partial = partial.is_some();
             self.validated = partial;

@@ -160,7 +160,8 @@ impl Reconciler {
         ready: &Condition,
         wall: Timestamp,
     ) -> Option<(State, String)> {
-        let (observation, is_behind) = (&round.observation, self.spec.is_behind());
+        let observation = &round.observation;
+        let is_behind = self.spec.is_behind();
         let cluster = &observation.cluster;
         let is_ready = ready.status == "True";
         let is_unready_for = |limit_ms| {
@@ -226,7 +227,8 @@ impl Reconciler {
     }
 
     fn soak(&self, has_begun: bool, wall: Timestamp) -> (State, String) {
-        let (soak, status) = (self.upgrade.soak, self.upgrade.status.as_ref());
+        let soak = self.upgrade.soak;
+        let status = self.upgrade.status.as_ref();
         if has_begun && status.is_some_and(|it| has_lasted(&it.since, soak, wall)) {
             return Self::soak_passed();
         }

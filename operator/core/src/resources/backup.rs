@@ -194,7 +194,8 @@ pub fn verification(
         }),
         ..Volume::default()
     });
-    let (spec, due) = (pod_spec(cluster, command, "Never"), due.to_string());
+    let spec = pod_spec(cluster, command, "Never");
+    let due = due.to_string();
     objects(
         cluster,
         Task::Verify,

@@ -40,10 +40,8 @@ pub enum Step {
 /// certificates match that CA.
 #[must_use]
 pub fn due(secret: &Secret, now: Timestamp) -> Option<Step> {
-    let (next, old) = (
-        secret_text(secret, KEY_CA_NEXT),
-        secret_text(secret, KEY_CA_OLD),
-    );
+    let next = secret_text(secret, KEY_CA_NEXT);
+    let old = secret_text(secret, KEY_CA_OLD);
     let can_reissue = can_reissue(secret, now);
     let must_replace = |key: &str| {
         can_reissue && secret_text(secret, key).is_some_and(|pem| needs_replacement(&pem, now))
@@ -163,7 +161,8 @@ pub fn patch(
             key,
         })
     };
-    let (mut settled, mut annotations) = (Value::Null, json!({}));
+    let mut settled = Value::Null;
+    let mut annotations = json!({});
     let data = match step {
         Step::Settle => {
             settled = json!(now.to_string());

@@ -401,7 +401,8 @@ fn parse_certificate(pem: &str) -> Option<(Timestamp, Timestamp, Vec<String>)> {
             _ => None,
         })
         .collect();
-    let (from, until) = (at(validity.not_before)?, at(validity.not_after)?);
+    let from = at(validity.not_before)?;
+    let until = at(validity.not_after)?;
     Some((from, renewal_time(from, until), names))
 }
 

@@ -15,7 +15,8 @@ use crate::spec::validate::ValidatedCluster;
 /// cluster ID annotation lets a later cluster of the same name adopt it (V10).
 #[must_use]
 pub fn volume_claim(cluster: &ValidatedCluster, name: &str, bytes: u64) -> PersistentVolumeClaim {
-    let (protected, cluster) = (cluster.protected, cluster.for_node(name));
+    let protected = cluster.protected;
+    let cluster = cluster.for_node(name);
     let mut metadata = meta::owned(
         cluster,
         name.to_owned(),

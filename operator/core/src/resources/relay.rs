@@ -177,7 +177,8 @@ fn pod_spec(cluster: &ValidatedCluster, relay: &Relay) -> PodSpec {
 }
 
 fn container(cluster: &ValidatedCluster, of_node: Container) -> Container {
-    let (client, probe) = (cluster.profile().read_write_port, limits::PORT_PROBE);
+    let client = cluster.profile().read_write_port;
+    let probe = limits::PORT_PROBE;
     let nodes = addresses::nodes_service_name(&cluster.name);
     let port = |(name, port): (&str, u16)| ContainerPort {
         name: Some(name.to_owned()),

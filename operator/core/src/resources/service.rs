@@ -79,10 +79,8 @@ pub fn forwarding(cluster: &ValidatedCluster) -> Option<Service> {
 /// The Service `NAME-nodes`. It is headless, so it takes no address and no work from kube-proxy.
 #[must_use]
 pub fn nodes(cluster: &ValidatedCluster) -> Service {
-    let (name, port) = (
-        addresses::nodes_service_name(&cluster.name),
-        node_port(cluster),
-    );
+    let name = addresses::nodes_service_name(&cluster.name);
+    let port = node_port(cluster);
     let mut service = from_template(cluster, name, ServiceTemplate::default(), (port, port));
     service.spec.get_or_insert_default().cluster_ip = Some("None".to_owned());
     service

@@ -77,7 +77,8 @@ pub(crate) fn check_loss_approval(
     approval: &DataLossApproval,
 ) -> Result<ApprovedLoss, String> {
     let observation = ctx.observation;
-    let (name, epoch) = (&approval.node, view.epoch);
+    let name = &approval.node;
+    let epoch = view.epoch;
     check_cluster(observation, &approval.cluster)?;
     if approval.epoch != epoch.0 {
         return Err(format!(

@@ -90,7 +90,8 @@ pub(crate) fn hash_mismatch(observation: &Observation) -> Option<String> {
         .filter(|(_, it)| *it == one || it.contradicts(one))
         .map(|(name, it)| format!("{name} has hash {}", it.hash))
         .collect();
-    let (revision, compared) = (one.revision, compared.join(", "));
+    let revision = one.revision;
+    let compared = compared.join(", ");
     Some(format!(
         "the keys differ at revision {revision}: {compared}"
     ))

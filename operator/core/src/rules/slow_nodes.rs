@@ -93,7 +93,8 @@ pub(crate) fn move_from(
     primary: &NodeReport,
     finding: Finding<'_>,
 ) -> Result<SlowMove, String> {
-    let (old, own) = (finding.node, finding.latency);
+    let old = finding.node;
+    let own = finding.latency;
     let observation = ctx.observation;
     let cluster = &observation.cluster;
     let (role, new) = if *old == view.primary {

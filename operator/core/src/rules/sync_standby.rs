@@ -308,7 +308,8 @@ pub(crate) fn failing_pending_standby(
         .iter()
         .filter(|peer| peer.awaited && !view.synchronous.contains(&peer.node));
     pending.find_map(|peer| {
-        let (primary_name, name) = (&primary.node.name, &peer.node.name);
+        let primary_name = &primary.node.name;
+        let name = &peer.node.name;
         // A node that refuses, for example after a rollback (V11), will never be in sync.
         if let Some(report) = observation
             .live(&peer.node)

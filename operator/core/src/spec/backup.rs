@@ -111,7 +111,8 @@ struct Checker<'a> {
 
 impl Checker<'_> {
     fn reject(&mut self, field: &str, problem: &str) {
-        let (field, problem) = (field.to_owned(), problem.to_owned());
+        let field = field.to_owned();
+        let problem = problem.to_owned();
         self.errors.push(Invalid::Backup { field, problem });
     }
 
@@ -129,7 +130,8 @@ impl Checker<'_> {
             "spec.backup.resources",
             Some(&backup.resources.limits),
         );
-        let (base, verify) = (&backup.base, &backup.verify);
+        let base = &backup.base;
+        let verify = &backup.verify;
         let base = self.schedule("spec.backup.base", &base.schedule, &base.time_zone);
         let verify = self.schedule("spec.backup.verify", &verify.schedule, &verify.time_zone);
         let interval = self.duration(
@@ -285,7 +287,8 @@ impl Checker<'_> {
                     let field = "spec.bootstrap.etcdSnapshot.store.requireEncryption";
                     self.reject(field, "cannot be met: snapshots of etcd are not encrypted");
                 }
-                let (field, path) = ("spec.bootstrap.etcdSnapshot.path", &snapshot.path);
+                let field = "spec.bootstrap.etcdSnapshot.path";
+                let path = &snapshot.path;
                 let expected = "a relative path, such as snapshots/etcd.db";
                 self.require(is_path(path), field, expected, path);
             }

@@ -27,7 +27,9 @@ pub(super) fn within_limits<'a>(
 }
 
 fn check_size(given: &Value) -> Result<(), String> {
-    let (mut pending, mut values, mut text_bytes) = (vec![given], 0, 0);
+    let mut pending = vec![given];
+    let mut values = 0;
+    let mut text_bytes = 0;
     while let Some(value) = pending.pop() {
         match value {
             Value::Array(entries) if entries.len() > LIST_ENTRIES_MAX => {

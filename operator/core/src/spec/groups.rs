@@ -79,7 +79,8 @@ pub(super) fn candidates(spec: &StandbyClusterSpec) -> i64 {
 }
 
 fn check_totals(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) {
-    let (candidates, all) = (candidates(spec), total(spec, |_| true));
+    let candidates = candidates(spec);
+    let all = total(spec, |_| true);
     let field = "spec.instances plus the instances of all Candidate groups";
     check_range(errors, field, candidates, 1, names::INSTANCES_MAX.into());
     let field = "spec.instances plus the instances of all spec.replicaGroups";
@@ -88,7 +89,8 @@ fn check_totals(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) {
 
 /// The cluster's spec with the group's settings in place of its own.
 pub(super) fn overlay(spec: &StandbyClusterSpec, group: &ReplicaGroup) -> StandbyClusterSpec {
-    let (mut spec, group) = (spec.clone(), group.clone());
+    let mut spec = spec.clone();
+    let group = group.clone();
     spec.replica_groups = Vec::new();
     (spec.backup, spec.bootstrap) = (None, None);
     spec.instances = group.instances;

@@ -231,7 +231,8 @@ impl Requests {
             | names::ANNOTATION_SCRUB
             | names::ANNOTATION_REVOKE_CERTIFICATES => {
                 if value.chars().count() > REQUEST_LENGTH_MAX {
-                    let (field, max) = ("the value", REQUEST_LENGTH_MAX);
+                    let field = "the value";
+                    let max = REQUEST_LENGTH_MAX;
                     return Err(RequestError::Length { field, max });
                 }
                 if annotation == names::ANNOTATION_SCRUB {

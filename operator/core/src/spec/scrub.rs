@@ -25,12 +25,14 @@ pub(super) fn validate(scrub: &Scrub, errors: &mut Vec<Invalid>) -> ScrubSetting
     let seconds = (given.parse::<SignedDuration>().ok())
         .and_then(|interval| u64::try_from(interval.as_secs()).ok())
         .filter(|seconds| INTERVAL_SECONDS.contains(seconds));
-    let (field, expected) = ("spec.scrub.interval", "a duration from 1m to 8760h");
+    let field = "spec.scrub.interval";
+    let expected = "a duration from 1m to 8760h";
     let seconds = or_error(seconds, field, expected, given, errors);
 
     let given = &scrub.bytes_per_second;
     let rate = quantity::whole(given).filter(|rate| *rate >= BYTES_PER_SECOND_MIN);
-    let (field, expected) = ("spec.scrub.bytesPerSecond", "a quantity of at least 64Ki");
+    let field = "spec.scrub.bytesPerSecond";
+    let expected = "a quantity of at least 64Ki";
     ScrubSettings {
         interval_seconds: seconds.filter(|_| scrub.enabled).unwrap_or_default(),
         bytes_per_second: or_error(rate, field, expected, &given.0, errors).unwrap_or_default(),

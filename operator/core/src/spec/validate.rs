@@ -86,10 +86,8 @@ pub fn validate_for_failover(
             _ => false,
         })
     };
-    let (bad_detection, bad_replace_after) = (
-        is_invalid("spec.failover.detection"),
-        is_invalid("spec.failover.replaceAfterMs"),
-    );
+    let bad_detection = is_invalid("spec.failover.detection");
+    let bad_replace_after = is_invalid("spec.failover.replaceAfterMs");
     if bad_detection {
         checked.detection = Validator::default().detection(&default.detection);
     }
@@ -381,10 +379,8 @@ impl Validator {
     fn storage(&mut self, storage: &Storage, size_bytes: u64) -> ValidatedStorage {
         let max_bytes = storage.max_size.as_ref().and_then(|given| {
             let bytes = quantity::whole(given).filter(|bytes| *bytes >= size_bytes);
-            let (field, expected) = (
-                "spec.storage.maxSize",
-                "a quantity of at least storage.size",
-            );
+            let field = "spec.storage.maxSize";
+            let expected = "a quantity of at least storage.size";
             or_error(bytes, field, expected, &given.0, &mut self.0)
         });
         ValidatedStorage {
@@ -397,7 +393,8 @@ impl Validator {
     }
 
     fn synchronous_standbys(&mut self, spec: &StandbyClusterSpec) -> usize {
-        let (field, given) = ("spec.synchronousStandbys", spec.synchronous_standbys);
+        let field = "spec.synchronousStandbys";
+        let given = spec.synchronous_standbys;
         self.range(field, given.into(), 1, 2);
         match (given, groups::candidates(spec)) {
             (2, 3..) => 2,
@@ -454,8 +451,8 @@ impl Validator {
             let Some(limit) = resources.limits.get(name) else {
                 continue;
             };
-            let (requested, allowed) =
-                (quantity::thousandths(request), quantity::thousandths(limit));
+            let requested = quantity::thousandths(request);
+            let allowed = quantity::thousandths(limit);
             if requested
                 .zip(allowed)
                 .is_some_and(|(requested, allowed)| requested > allowed)

@@ -167,7 +167,8 @@ pub(super) fn site_condition(inputs: Inputs<'_>) -> Option<Condition> {
 }
 
 fn condition(inputs: Inputs<'_>, kind: &str, state: &State) -> Condition {
-    let (status, reason) = (state.status.as_str(), state.reason.as_str());
+    let status = state.status.as_str();
+    let reason = state.reason.as_str();
     build_condition(inputs, kind, status, reason, &state.message)
 }
 

@@ -53,7 +53,8 @@ pub fn status(
         previous,
         moment,
     };
-    let (cluster, view) = (&observation.cluster, observation.view());
+    let cluster = &observation.cluster;
+    let view = observation.view();
     let nodes = nodes::rows(inputs);
     let unhealthy: Vec<&str> = cluster
         .wanted

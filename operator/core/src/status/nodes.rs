@@ -45,7 +45,8 @@ fn row(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> NodeStatus {
     let unchanged_since = previous
         .filter(|row| row.healthy == healthy)
         .and_then(|row| row.since.clone());
-    let (report, pod) = (facts.report.as_ref(), facts.pod.as_ref());
+    let report = facts.report.as_ref();
+    let pod = facts.pod.as_ref();
     let mut row = NodeStatus::new(name, role_in(observation.view(), name));
     row.volume = report.map(|report| report.node.volume.0.clone());
     row.host = pod.and_then(|pod| pod.host.clone());
@@ -83,7 +84,8 @@ pub(super) fn slow_condition(inputs: Inputs<'_>) -> Option<Condition> {
         HealthReason::ReplicaSlow
     };
     let parts: Vec<String> = slow.iter().map(ToString::to_string).collect();
-    let (kind, message) = (names::CONDITION_SLOW_NODES, parts.join("; "));
+    let kind = names::CONDITION_SLOW_NODES;
+    let message = parts.join("; ");
     (!slow.is_empty()).then(|| build_condition(inputs, kind, "True", reason.as_str(), &message))
 }
 

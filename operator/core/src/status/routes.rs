@@ -22,7 +22,8 @@ pub(super) fn conditions(inputs: Inputs<'_>) -> impl Iterator<Item = Condition> 
     let kind = names::CONDITION_SERVICE_REFUSED;
     let services = refused(kind, "True", [Route::Forwarding, Route::NodeNames]);
 
-    let (cluster, kind) = (&inputs.observation.cluster, names::CONDITION_RELAY_READY);
+    let cluster = &inputs.observation.cluster;
+    let kind = names::CONDITION_RELAY_READY;
     let relay = cluster.relay.map(|facts| {
         // The relay finds the nodes through their names.
         refused(kind, "False", [Route::Relay, Route::NodeNames]).unwrap_or_else(|| {

@@ -84,10 +84,8 @@ pub(super) fn condition(inputs: Inputs<'_>) -> Option<Condition> {
         .as_deref()
         .into_iter()
         .chain(repairs.iter().map(Delay::why));
-    let (kind, message) = (
-        names::CONDITION_DATA_DAMAGED,
-        parts.collect::<Vec<_>>().join("; "),
-    );
+    let kind = names::CONDITION_DATA_DAMAGED;
+    let message = parts.collect::<Vec<_>>().join("; ");
     Some(build_condition(
         inputs,
         kind,
@@ -100,7 +98,8 @@ pub(super) fn condition(inputs: Inputs<'_>) -> Option<Condition> {
 /// The state of the requested scrub, until it has an outcome. It fails if it found damage, even if
 /// that is repaired by then, or if a node could not be verified.
 pub(super) fn verdict(inputs: Inputs<'_>, rows: &[ScrubStatus]) -> Option<RequestVerdict> {
-    let (observation, name) = (inputs.observation, short(names::ANNOTATION_SCRUB));
+    let observation = inputs.observation;
+    let name = short(names::ANNOTATION_SCRUB);
     let value = observation.cluster.requests.scrub.as_ref()?;
     let mut orders = inputs.previous.into_iter().flat_map(|it| &it.orders);
     let accepted = match orders.find(|row| row.order == name && row.value == *value) {
@@ -114,7 +113,9 @@ pub(super) fn verdict(inputs: Inputs<'_>, rows: &[ScrubStatus]) -> Option<Reques
         .filter(|row| row.damaged || is_new(row))
         .map(|row| format!("found damage on {} ({})", row.name, row.findings.join(", ")))
         .collect();
-    let (mut nodes, mut remaining, mut pending) = (0, 0, Vec::new());
+    let mut nodes = 0;
+    let mut remaining = 0;
+    let mut pending = Vec::new();
     for node in wanted(observation) {
         nodes += 1;
         let facts = observation.any_node(node).filter(|it| it.report.is_some());
@@ -138,7 +139,8 @@ pub(super) fn verdict(inputs: Inputs<'_>, rows: &[ScrubStatus]) -> Option<Reques
     let (outcome, reason) = if observation.cluster.hibernated {
         (Outcome::Refused, "the cluster is hibernated".to_owned())
     } else if !pending.is_empty() {
-        let (done, pending) = (100 - remaining.div_ceil(nodes), pending.join(", "));
+        let done = 100 - remaining.div_ceil(nodes);
+        let pending = pending.join(", ");
         problems.insert(0, format!("{done} % verified, waiting for {pending}"));
         (Outcome::Accepted, problems.join("; "))
     } else if problems.is_empty() {

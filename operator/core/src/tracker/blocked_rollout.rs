@@ -50,7 +50,8 @@ impl BlockedRollout {
 
 impl Remaining {
     fn of(observation: &Observation, name: &str) -> Option<Self> {
-        let (primary, report) = (observation.live_primary()?, observation.live_by_name(name)?);
+        let primary = observation.live_primary()?;
+        let report = observation.live_by_name(name)?;
         let peer = primary.peer(&report.node)?;
         let is_catching_up = peer.connected && primary.excessive_lag(peer).is_some();
         is_catching_up.then(|| Self {

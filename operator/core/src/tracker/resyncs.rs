@@ -24,7 +24,8 @@ impl Resync {
     /// How far the node has come, as in "is resyncing from the log: 3 of 9 entries applied".
     pub(crate) fn describe(&self, report: &NodeReport) -> String {
         if !self.from_snapshot {
-            let (applied, goal) = (report.applied, self.goal);
+            let applied = report.applied;
+            let goal = self.goal;
             return format!("is resyncing from the log: {applied} of {goal} entries applied");
         }
         match report.received_bytes.saturating_sub(self.received_before) >> 20 {

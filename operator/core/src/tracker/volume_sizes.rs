@@ -14,7 +14,8 @@ impl VolumeSizes {
     pub(super) fn observe(&mut self, observation: &Observation, now: Micros) {
         let current = observation.all_nodes().filter_map(|(name, facts)| {
             observation.cluster.desired.storage_max_bytes?;
-            let (pvc, report) = (facts.pvc.as_ref()?, facts.report.as_ref()?);
+            let pvc = facts.pvc.as_ref()?;
+            let report = facts.report.as_ref()?;
             let sizes = [
                 pvc.requested_bytes,
                 pvc.capacity_bytes,

@@ -65,7 +65,8 @@ fn working_archiver_is_fed_by_the_primary_and_its_progress_causes_no_status_writ
         part
     };
     assert_ne!(before.backup, world.status.backup);
-    let (before, after) = (own_part(&before), own_part(&world.status));
+    let before = own_part(&before);
+    let after = own_part(&world.status);
     assert!(!differs(&before, &after), "{before:#?}\n{after:#?}");
     assert!(world.plan.actions.is_empty() && world.events().is_empty());
 }

@@ -52,7 +52,8 @@ fn an_archiver_that_never_reached_its_store_is_recreated_with_a_backoff() {
 
 #[test]
 fn other_archivers_are_kept() {
-    let (identity, listed) = (store_with_identity(), Catalog::default());
+    let identity = store_with_identity();
+    let listed = Catalog::default();
     assert!(archiver_deletions(&store(), "AccessDenied", None).is_empty());
     assert!(archiver_deletions(&identity, "BucketNotFound", None).is_empty());
     assert!(archiver_deletions(&identity, "StoreUnreachable", Some(&listed)).is_empty());

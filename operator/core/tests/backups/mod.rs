@@ -118,7 +118,8 @@ impl World {
             highest_serial: &|| 3,
             name_conflict: &|_| None,
         };
-        let (reconciler, moment) = (&mut self.reconciler, self.moment);
+        let reconciler = &mut self.reconciler;
+        let moment = self.moment;
         reconciler.load_spec(&self.resource, None, &context, moment);
         assert_eq!(reconciler.spec().error(), None);
         let desired = cluster_facts(reconciler.spec().cluster().expect("a spec"), &self.resource);

@@ -154,7 +154,8 @@ fn workload_identity_gets_an_account_whose_change_recreates_the_pod() {
     };
     for url in ["s3://bucket", "gs://bucket", "az://container"] {
         let objects = with_client(url, "a");
-        let (pod, account) = (json!(objects.pod), json!(objects.account));
+        let pod = json!(objects.pod);
+        let account = json!(objects.account);
         assert_eq!(
             pod["spec"]["serviceAccountName"],
             account["metadata"]["name"]

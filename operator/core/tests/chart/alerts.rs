@@ -64,7 +64,8 @@ fn alerts_name_their_cluster_and_link_to_the_runbook() {
     let rules = rule_file(&format!("metrics.prometheusRule.runbookUrl={url}"));
     let mut names = BTreeSet::new();
     for alert in alerts(&rules) {
-        let (name, annotations) = (text(&alert["alert"]), &alert["annotations"]);
+        let name = text(&alert["alert"]);
+        let annotations = &alert["annotations"];
         let section = format!("{url}#{}", name.to_lowercase());
         assert_eq!(annotations["runbook_url"], section);
         let cluster = "{{ $labels.cluster_namespace }}/{{ $labels.cluster_name }}";

@@ -168,7 +168,8 @@ fn the_data_must_fit_whatever_the_old_class_has_provided() {
 
 #[test]
 fn a_volume_without_a_successor_is_reported_and_checked_again() {
-    let (observation, mut tracker) = (changing_class(GIB), Tracker::default());
+    let observation = changing_class(GIB);
+    let mut tracker = Tracker::default();
     tracker.observe(&observation, NOW);
     let why = "no provisioner".to_owned();
     tracker

@@ -35,7 +35,8 @@ fn writes_wait_for_a_trial_as_long_as_its_start_may_take() {
         ("PodInitializing", false, 300),
         ("", true, 1_800),
     ] {
-        let (mut observation, tracker) = (with_new_spec(), &mut Tracker::default());
+        let mut observation = with_new_spec();
+        let tracker = &mut Tracker::default();
         observation.cluster.desired.rolled_back = is_retry;
         observation.cluster.wanted.pop();
         observation.nodes.remove("db-3");
@@ -56,7 +57,8 @@ fn writes_wait_for_a_trial_as_long_as_its_start_may_take() {
 
 #[test]
 fn a_brief_crash_does_not_bring_back_a_spec_that_was_rolled_back() {
-    let (mut observation, tracker) = (with_new_spec(), &mut Tracker::default());
+    let mut observation = with_new_spec();
+    let tracker = &mut Tracker::default();
     observation.cluster.desired.rolled_back = true;
     observation.report_of(2).at = Micros::from_millis(990_000);
     let report = observation.node_of(2).report.clone();
@@ -74,7 +76,8 @@ fn crash_looping() -> Observation {
 
 #[test]
 fn a_trial_on_a_dead_host_keeps_the_spec_from_no_broken_pod() {
-    let (mut observation, tracker) = (crash_looping(), &mut Tracker::default());
+    let mut observation = crash_looping();
+    let tracker = &mut Tracker::default();
     observation.pod_of(3).built_from = Some("new".into());
     observation.pod_of(3).since = Micros::from_millis(90_000);
     assert_eq!(replaced(&observation, tracker, 100), "");
@@ -86,7 +89,8 @@ fn a_trial_on_a_dead_host_keeps_the_spec_from_no_broken_pod() {
 fn broken_pods_wait_until_the_first_has_its_successor() {
     // Before and after a crash loop alone is a reason to replace a pod.
     for start in [100, 400] {
-        let (mut observation, tracker) = (crash_looping(), &mut Tracker::default());
+        let mut observation = crash_looping();
+        let tracker = &mut Tracker::default();
         assert_eq!(replaced(&observation, tracker, start), "db-1 Desired");
         observation.pod_of(1).deleting_since = Some(Micros::from_millis(start * 1_000));
         assert_eq!(replaced(&observation, tracker, start + 1), "");

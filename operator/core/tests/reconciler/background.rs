@@ -12,7 +12,8 @@ fn executed_action_is_not_repeated_until_the_caches_have_had_time() {
     driver.start();
     let actions = driver.offered.take().expect("background work");
     assert_eq!(actions.len(), 1, "{actions:?}");
-    let (background, now) = (driver.reconciler.background(), driver.now);
+    let background = driver.reconciler.background();
+    let now = driver.now;
     assert!(background.try_start(now));
     assert!(!background.try_start(now), "one batch at a time");
     background.finish(true, actions.clone(), now);
@@ -28,7 +29,8 @@ fn executed_action_is_not_repeated_until_the_caches_have_had_time() {
 #[test]
 fn deferred_batch_shortens_the_requeue_time() {
     let mut driver = Driver::steady();
-    let (background, now) = (driver.reconciler.background(), driver.now);
+    let background = driver.reconciler.background();
+    let now = driver.now;
     assert!(background.try_start(now));
     background.finish(false, Vec::new(), now);
     assert!(!background.try_start(now));

@@ -51,10 +51,12 @@ impl CachedObjects for Modified {
 fn with_every_lane() -> Driver {
     let spec = json!({"storage": {"size": "1Gi"}, "relay": {}, "replicaGroups": [{"name": "eu"}],
         "backup": {"store": {"url": "s3://backups", "credentialsSecret": {"name": "keys"}}}});
-    let (mut driver, object) = (Driver::without_spec(), resource("c0ffee", &spec));
+    let mut driver = Driver::without_spec();
+    let object = resource("c0ffee", &spec);
     driver.load(&object, None);
     let cluster = driver.reconciler.spec().cluster().expect("a valid spec");
-    let (facts, world) = (cluster_facts(cluster, &object), &mut driver.world);
+    let facts = cluster_facts(cluster, &object);
+    let world = &mut driver.world;
     (world.cluster.groups, world.cluster.relay) = (facts.groups, facts.relay);
     world.recorded_level = 2;
     (1..=3).for_each(|serial| world.report_of(serial).capabilities.level_max = 2);
@@ -66,7 +68,9 @@ fn schedule(driver: &mut Driver, modified: &'static [&'static str]) -> Schedule 
         observation: driver.world.clone(),
         plan: driver.world.first_plan(driver.now),
     };
-    let (cached, facts, moment) = (Modified(modified), BackupFacts::default(), driver.moment());
+    let cached = Modified(modified);
+    let facts = BackupFacts::default();
+    let moment = driver.moment();
     (driver.reconciler).schedule_background(&round, Vec::new(), &cached, facts, moment)
 }
 
@@ -154,7 +158,8 @@ fn a_refusal_is_emitted_once_shown_in_the_status_and_retried_after_a_backoff() {
 
 #[test]
 fn a_write_is_repeated_only_once_the_caches_should_show_it() {
-    let (driver, modified) = (&mut with_every_lane(), &["db-ha", "db-eu-ro"]);
+    let driver = &mut with_every_lane();
+    let modified = &["db-ha", "db-eu-ro"];
     let batches = schedule(driver, &[]).batches;
     finish(driver, batches, &Ok(()));
     assert!(schedule(driver, modified).batches.is_empty());
@@ -184,14 +189,13 @@ fn refused_pass(driver: &mut Driver) -> (Arc<Round>, String, bool) {
         Effect::Planned(round) => Some(round.clone()),
         _ => None,
     });
-    let (round, actions) = (
-        round.expect("a plan"),
-        driver.offered.take().expect("actions"),
-    );
+    let round = round.expect("a plan");
+    let actions = driver.offered.take().expect("actions");
     let deletes = actions
         .iter()
         .any(|it| it.action.to_string().starts_with("delete"));
-    let (facts, moment) = (BackupFacts::default(), driver.moment());
+    let facts = BackupFacts::default();
+    let moment = driver.moment();
     let schedule =
         (driver.reconciler).schedule_background(&round, actions, &Modified(&[]), facts, moment);
     let event = Event::new(EventReason::ObjectRefused, "denied".to_owned());
@@ -202,7 +206,8 @@ fn refused_pass(driver: &mut Driver) -> (Arc<Round>, String, bool) {
 #[test]
 fn a_refused_check_of_a_group_is_repeated_slowly_and_its_member_keeps_serving() {
     for is_repair in [false, true] {
-        let (driver, mut world) = (&mut Driver::steady(), observed_with_group());
+        let driver = &mut Driver::steady();
+        let mut world = observed_with_group();
         if is_repair {
             world.member_report(3).storage.scrub = Some(damaged("d1"));
             for facts in world.nodes.values_mut() {

@@ -67,7 +67,8 @@ fn cluster_is_unavailable_while_its_slice_is_refused() {
             Effect::Planned(round) => Some(round.clone()),
             _ => None,
         });
-        let (now, wall) = (driver.now, Timestamp::UNIX_EPOCH);
+        let now = driver.now;
+        let wall = Timestamp::UNIX_EPOCH;
         let reconciler = &mut driver.reconciler;
         let status = reconciler.update_status(&round.expect("a plan"), Moment { now, wall });
         status.conditions[1].reason.clone()

@@ -14,7 +14,8 @@ const SILENCE: Micros = Micros::from_millis(2_000);
 
 /// Makes the primary silent to the operator and to the standby.
 fn silence_primary(mut driver: Driver) -> Driver {
-    let (silence, phi) = (SILENCE, 20.0);
+    let silence = SILENCE;
+    let phi = 20.0;
     driver.world.node_of(1).stream = Stream::Lost(Loss::Silent { silence, phi });
     driver.world.report_of(2).link = Some(PrimaryLink {
         state: LinkState::Silent,
@@ -56,7 +57,9 @@ fn a_silent_standby_counts_if_the_primary_confirms_it_and_only_for_its_own_host(
     let is_lost = |serial, driver: &mut Driver| {
         monitor_with_leader_beside(serial, driver, &healthy_view()).host_lost
     };
-    let (mut driver, silence, phi) = (Driver::new(), SILENCE, 20.0);
+    let mut driver = Driver::new();
+    let silence = SILENCE;
+    let phi = 20.0;
     driver.world.node_of(2).stream = Stream::Lost(Loss::Silent { silence, phi });
     assert!(!is_lost(2, &mut driver));
     let peer = &mut driver.world.report_of(1).peers[0];
@@ -124,7 +127,8 @@ fn successor(stored: StandbyClusterStatus, object: StandbyView) -> (Driver, Stan
         Effect::Planned(round) => Some(round.clone()),
         _ => None,
     });
-    let (round, moment) = (round.expect("a plan"), driver.moment());
+    let round = round.expect("a plan");
+    let moment = driver.moment();
     let status = driver.reconciler.update_status(&round, moment);
     (driver, status)
 }

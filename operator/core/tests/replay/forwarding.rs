@@ -8,7 +8,8 @@ use crate::support::TEMPLATE;
 /// Runs until the cluster settles, and returns each different set of nodes behind the Service. Only
 /// pods whose spec hash passes `forwards` have the feature.
 fn endpoints(sim: &mut Sim, forwards: fn(&str) -> bool) -> Vec<String> {
-    let (mut seen, mut unchanged) = (Vec::new(), 0);
+    let mut seen = Vec::new();
+    let mut unchanged = 0;
     for _ in 0..STEPS_MAX {
         let mut observation = sim.observe();
         for (name, facts) in &mut observation.nodes {

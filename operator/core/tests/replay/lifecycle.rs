@@ -303,7 +303,9 @@ fn run_seed(seed: u64) -> (Vec<String>, bool) {
 }
 
 fn run_seeds(seeds: Range<u64>) {
-    let (mut deletions, mut converged, mut failed) = (Vec::new(), 0, Vec::new());
+    let mut deletions = Vec::new();
+    let mut converged = 0;
+    let mut failed = Vec::new();
     for seed in seeds.clone() {
         match std::panic::catch_unwind(|| run_seed(seed)) {
             Ok((more, has_converged)) => {

@@ -277,11 +277,9 @@ impl Sim {
         for group in &plan.groups {
             let members = group.members.iter().filter(|member| member.serving);
             let serving: Vec<&str> = members.map(|member| member.name.as_str()).collect();
-            let (name, state, serving) = (
-                group.name.in_spec().unwrap_or_default(),
-                group.state,
-                serving.join(", "),
-            );
+            let name = group.name.in_spec().unwrap_or_default();
+            let state = group.state;
+            let serving = serving.join(", ");
             writeln!(text, "group {name}: {state}, serving [{serving}]")
                 .expect("write to a string");
         }

@@ -26,7 +26,8 @@ impl Sim {
         if self.is_intact() {
             return false;
         }
-        let (observation, mut ran) = (self.observe(), false);
+        let observation = self.observe();
+        let mut ran = false;
         let requests = scrub_requests(&observation);
         let is_resyncing = |name| self.disk(name).is_some_and(|it| it.entries == 0);
         let any_resync = self.pods.keys().map(String::as_str).any(is_resyncing);

@@ -22,7 +22,8 @@ fn bind_volumes(sim: &mut Sim) {
     sim.local_volumes = true;
     let names: Vec<String> = sim.pvcs.keys().cloned().collect();
     for name in &names {
-        let (host, volume) = (sim.host_of(name), sim.pvcs[name].volume.clone());
+        let host = sim.host_of(name);
+        let volume = sim.pvcs[name].volume.clone();
         let volume = volume.and_then(|volume| sim.volumes.get_mut(&volume));
         volume.expect("the node has a volume").host = Some(host);
     }
@@ -302,7 +303,8 @@ fn all_pods_can_be_deleted_at_once() {
 #[test]
 fn cluster_recovers_when_the_zone_of_primary_and_standby_returns() {
     let mut sim = Sim::new(3);
-    let (one, two) = (sim.host_of("db-1"), sim.host_of("db-2"));
+    let one = sim.host_of("db-1");
+    let two = sim.host_of("db-2");
     sim.note("the hosts of primary and standby go down");
     sim.host(&one, Host::Down);
     sim.host(&two, Host::Down);
@@ -322,7 +324,8 @@ fn cluster_hibernates_and_resumes_without_loss() {
     settle_in(&mut sim, Phase::Hibernated);
     assert_eq!((sim.pods.len(), sim.pvcs.len()), (0, 3));
     assert_eq!(sim.published, None);
-    let (epoch, written) = (sim.recorded.clone().map(|v| v.epoch), sim.acknowledged);
+    let epoch = sim.recorded.clone().map(|v| v.epoch);
+    let written = sim.acknowledged;
     sim.note("spec.hibernated: false");
     sim.cluster.hibernated = false;
     settle_in(&mut sim, Phase::Healthy);

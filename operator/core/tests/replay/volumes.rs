@@ -122,7 +122,8 @@ fn a_class_that_cannot_provision_stops_after_the_first_and_can_be_changed_back()
         let mut sim = Sim::create(4, 5);
         sim.set_class(old);
         sim.settle();
-        let (view, blocked) = (sim.recorded.clone(), sim.writes.1);
+        let view = sim.recorded.clone();
+        let blocked = sim.writes.1;
         sim.broken.insert("bad".into());
         sim.set_class(Some("bad"));
         sim.settle_checked();

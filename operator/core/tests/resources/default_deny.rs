@@ -96,7 +96,8 @@ impl Network {
             };
             let policies = (self.policies.iter()).filter(|it| selects(&it["podSelector"], labels));
             policies.flat_map(|it| items(&it[direction])).any(|rule| {
-                let (ports, peers) = (&rule["ports"], &rule[peers]);
+                let ports = &rule["ports"];
+                let peers = &rule[peers];
                 (ports.is_null() || items(ports).any(|it| it["port"] == port))
                     && (peers.is_null() || items(peers).any(|it| self.is_peer(it, other)))
             })
@@ -121,7 +122,8 @@ impl Network {
 
 #[test]
 fn needed_connections_are_allowed_and_strangers_are_refused() {
-    let (candidates, nodes) = ("db-1 db-near-1", "db-1 db-near-1 db-eu-1");
+    let candidates = "db-1 db-near-1";
+    let nodes = "db-1 db-near-1 db-eu-1";
     for (interface, [writes, second, reads]) in
         [("Etcd", [2379, 2384, 2379]), ("Zeo", [8100, 8101, 8101])]
     {

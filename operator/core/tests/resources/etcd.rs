@@ -79,7 +79,8 @@ fn the_root_password_reaches_every_node_as_a_file() {
     let spec = json!({ "etcd": auth, "replicaGroups": [{ "name": "eu" }] });
     for name in ["db-1", "db-eu-1"] {
         let pod = &pod_with(&spec, name)["spec"];
-        let (secret, node) = (&pod["volumes"][2]["secret"], &pod["containers"][0]);
+        let secret = &pod["volumes"][2]["secret"];
+        let node = &pod["containers"][0];
         assert_eq!(secret["secretName"], "admin");
         let items = json!([{ "key": "password", "path": "root" }]);
         assert_eq!(secret["items"], items);

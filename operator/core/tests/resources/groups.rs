@@ -59,7 +59,8 @@ fn objects_of_a_group_match_their_snapshot() {
 
 #[test]
 fn adding_or_scaling_a_group_changes_no_other_pod() {
-    let (before, after) = (valid(&with_groups(&json!([]))), valid(&two_groups()));
+    let before = valid(&with_groups(&json!([])));
+    let after = valid(&two_groups());
     assert_eq!(
         pod::pod(&before, "db-1", None),
         pod::pod(&after, "db-1", None)

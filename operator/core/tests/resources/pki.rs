@@ -110,7 +110,8 @@ fn only_the_operator_certificate_has_the_operator_san() {
 fn reloaded_ca_signs_with_its_own_key() {
     let stored = reloaded(&authority());
     let issued = stored.issue(&NODE, now()).expect("issue the certificate");
-    let (ca, leaf) = (der(stored.certificate_pem()), der(&issued.certificate_pem));
+    let ca = der(stored.certificate_pem());
+    let leaf = der(&issued.certificate_pem);
     let (_, ca) = X509Certificate::from_der(&ca).expect("parse the certificate");
     let (_, leaf) = X509Certificate::from_der(&leaf).expect("parse the certificate");
     assert_eq!(leaf.issuer(), ca.subject());
@@ -357,7 +358,8 @@ fn ca_overlap_is_not_shortened_by_a_slow_clock() {
 
 #[test]
 fn an_expired_ca_is_replaced_once_the_nodes_trust_its_successor() {
-    let (expired, minutes) = (now() + days(3_700), SignedDuration::from_mins);
+    let expired = now() + days(3_700);
+    let minutes = SignedDuration::from_mins;
     let mut stored = secret::authority(&cluster(), &authority());
     for step in [Step::Introduce, Step::Settle] {
         assert_eq!(ca_rotation::due(&stored, expired), Some(step));
@@ -451,7 +453,8 @@ fn a_revocation_drops_every_earlier_ca_within_minutes_and_only_once() {
         ca.issue(&Subject::Client, now()).expect("a certificate")
     });
     let start = ca_rotation::start_revocation(&rotating, "1", "db", "shop", now());
-    let (mut stored, mut at) = (patched(&rotating, &start.expect("a patch")), now());
+    let mut stored = patched(&rotating, &start.expect("a patch"));
+    let mut at = now();
     let site_secrets = |stored: &Secret| {
         let mut node = Secret::default();
         secret::add_site_secrets(&mut node, &Authority::from_secret(stored).expect("a CA"));

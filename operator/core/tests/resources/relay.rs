@@ -86,7 +86,8 @@ fn the_relay_admits_only_the_clients_of_the_nodes() {
     let before = valid_with(&more);
     more["relay"] = json!({});
     let cluster = valid_with(&more);
-    let (of_relay, mut of_nodes) = (ingress(policy(&cluster)), ingress(network_policy(&cluster)));
+    let of_relay = ingress(policy(&cluster));
+    let mut of_nodes = ingress(network_policy(&cluster));
     assert_eq!(of_relay[0]["from"], of_nodes[0]["from"]);
 
     // The nodes gain one rule: the relayed ports, and no namespace but their own.

@@ -9,8 +9,10 @@ use super::objects::{assert_refused, assert_yaml, targets, valid_with};
 
 #[test]
 fn objects_match_their_snapshot() {
-    let (cluster, all) = (valid_with(&json!({})), targets());
-    let (targets, draining) = (&all[..1], &all[1..2]);
+    let cluster = valid_with(&json!({}));
+    let all = targets();
+    let targets = &all[..1];
+    let draining = &all[1..2];
     let objects = json!([
         service::forwarding(&cluster),
         endpoint_slice::forwarding(&cluster, Family::V4, targets, draining),
@@ -22,7 +24,8 @@ fn objects_match_their_snapshot() {
 
 #[test]
 fn endpoints_name_the_nodes_and_have_no_empty_subset() {
-    let (cluster, targets) = (valid_with(&json!({})), &targets()[..1]);
+    let cluster = valid_with(&json!({}));
+    let targets = &targets()[..1];
     let slices = [Family::V6, Family::V4].map(|it| endpoint_slice::nodes(&cluster, it, targets));
     assert_yaml("endpoints", &endpoints::nodes(&cluster, &slices));
     assert_eq!(

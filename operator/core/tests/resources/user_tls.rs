@@ -88,7 +88,8 @@ fn only_the_needed_keys_of_the_users_secrets_are_mounted() {
     });
     let spec = &pod_with(&json!({ "tls": tls }), "db-1")["spec"];
     let item = |key: &str, path: &str| json!({ "key": key, "path": path });
-    let (server, trusted) = (&spec["volumes"][2]["secret"], &spec["volumes"][3]["secret"]);
+    let server = &spec["volumes"][2]["secret"];
+    let trusted = &spec["volumes"][3]["secret"];
     assert_eq!(server["secretName"], "server");
     assert_eq!(
         server["items"],

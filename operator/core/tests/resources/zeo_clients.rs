@@ -39,7 +39,8 @@ fn mount(secret: &Secret, directory: &Path) {
 /// Mounts a node's and the client's Secret as they are during a CA rotation, when two trusted CAs
 /// have the same name. Returns the name of the client's Secret.
 fn mount_secrets(root: &Path) -> String {
-    let (cluster, now) = (valid(&spec("Mutual")), Timestamp::now());
+    let cluster = valid(&spec("Mutual"));
+    let now = Timestamp::now();
     let new_authority = || Authority::new("db", "shop", now).expect("generate a CA");
     let stored = secret::authority(&cluster, &new_authority());
     let authority = Authority::from_secret(&stored).expect("load the CA");

@@ -138,7 +138,8 @@ fn different_hashes_are_only_reported_and_only_after_the_same_compaction() {
 #[test]
 fn a_request_shows_progress_and_keeps_its_findings_across_the_repair_and_new_operators() {
     let mut observation = observed(Some(healthy_view()));
-    let (mut status, mut second) = (None, 0);
+    let mut status = None;
+    let mut second = 0;
     let mut outcome = |observation: &Observation| {
         second += 1;
         let next = status_of(

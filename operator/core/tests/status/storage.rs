@@ -8,7 +8,8 @@ use crate::support::{ObservationExt, healthy_view, observed_zeo};
 
 #[test]
 fn an_import_is_shown_until_a_primary_reports_its_end() {
-    let (idle, tracker) = (observed_zeo(Some(healthy_view())), &mut Tracker::default());
+    let idle = observed_zeo(Some(healthy_view()));
+    let tracker = &mut Tracker::default();
     let mut observation = idle.clone();
     observation.report_of(1).storage.importing = true;
     let status = status_of(&observation, tracker, None, moment(1));

@@ -96,7 +96,8 @@ pub async fn wait(
     mut progress: ProgressLine,
 ) -> Result<OutcomeDocument> {
     let start = Instant::now();
-    let (namespace, name) = (&applied.namespace, &applied.name);
+    let namespace = &applied.namespace;
+    let name = &applied.name;
     loop {
         let Some(cluster) = client.get(namespace, name).await? else {
             return Err(Error::Deleted(format!("{namespace}/{name}")));

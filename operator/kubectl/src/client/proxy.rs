@@ -80,10 +80,8 @@ pub(super) fn client(config: Config) -> kube::Result<Client> {
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
     tcp.set_connect_timeout(config.connect_timeout);
-    let (host, port) = (
-        proxy.host().unwrap_or_default(),
-        proxy.port_u16().unwrap_or(SOCKS_PORT),
-    );
+    let host = proxy.host().unwrap_or_default();
+    let port = proxy.port_u16().unwrap_or(SOCKS_PORT);
     let address = Uri::builder()
         .scheme("socks5")
         .authority(format!("{host}:{port}"));

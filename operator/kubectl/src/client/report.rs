@@ -174,7 +174,8 @@ impl Collector<'_> {
     }
 
     async fn objects(&mut self) {
-        let (namespace, cluster) = (self.namespace.clone(), self.cluster.clone());
+        let namespace = self.namespace.clone();
+        let cluster = self.cluster.clone();
         let api_prefix = format!(
             "/apis/{}/{}/namespaces/{namespace}",
             names::GROUP,

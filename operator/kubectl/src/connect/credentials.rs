@@ -36,7 +36,8 @@ impl Credentials {
             server_name: LOOPBACK.to_owned(),
             notes: Vec::new(),
         };
-        let (tls, is_zeo) = (&cluster.spec.tls, cluster.spec.interface == Interface::Zeo);
+        let tls = &cluster.spec.tls;
+        let is_zeo = cluster.spec.interface == Interface::Zeo;
         if tls.client != Client::Disabled {
             let secret = api.client_secret(cluster).await?;
             // ZConfig requires a certificate even if the server asks for none.

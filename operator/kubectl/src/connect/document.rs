@@ -35,7 +35,8 @@ impl<'a> ConnectionDocument<'a> {
         directory: &'a str,
         credentials: &'a Credentials,
     ) -> Self {
-        let (spec, files) = (&cluster.spec, &credentials.files);
+        let spec = &cluster.spec;
+        let files = &credentials.files;
         let file = |name: &str| files.get(name).map(|_| format!("{directory}/{name}"));
         let server = format!("{}:{}", credentials.server_name, address.port());
         let url = spec.interface.profile().url(spec.tls.client, &server);

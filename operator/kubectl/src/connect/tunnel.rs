@@ -82,7 +82,8 @@ impl<'a> Tunnel<'a> {
     /// Serves clients until the cluster is deleted.
     pub async fn run(mut self) -> Error {
         loop {
-            let (mut clients, first) = (JoinSet::new(), self.first.take());
+            let mut clients = JoinSet::new();
+            let first = self.first.take();
             let changed = tokio::select! {
                 changed = self.next_primary() => changed,
                 never = self.accept(first, &mut clients) => match never {},
@@ -98,7 +99,8 @@ impl<'a> Tunnel<'a> {
     /// Waits until the primary changes. Connections are kept while the API server is unavailable.
     async fn next_primary(&self) -> Result<Option<Primary>> {
         let namespace = self.cluster.namespace().unwrap_or_default();
-        let (name, mut log) = (self.cluster.name_any(), ProgressLine::new(true));
+        let name = self.cluster.name_any();
+        let mut log = ProgressLine::new(true);
         loop {
             sleep(ms(CONNECT_POLL_MS)).await;
             match self.api.get(&namespace, &name).await {
@@ -169,7 +171,8 @@ impl<'a> Tunnel<'a> {
     }
 
     async fn forward(&self) -> Result<Forward> {
-        let (cluster, kubectl) = (self.cluster, &self.api.kubectl);
+        let cluster = self.cluster;
+        let kubectl = &self.api.kubectl;
         let primary = self.primary.as_ref().ok_or_else(|| no_primary(cluster))?;
         let namespace = cluster.namespace().unwrap_or_default();
         let port = cluster.spec.interface.profile().read_write_port;

@@ -91,7 +91,8 @@ impl<'a> Steps<'a> {
     }
 
     fn row(&self, request: &CutoverRequest) -> Option<&OrderStatus> {
-        let (order, value) = (short(ANNOTATION_CUTOVER), request.to_string());
+        let order = short(ANNOTATION_CUTOVER);
+        let value = request.to_string();
         let mut rows = self.cluster.status.as_ref()?.orders.iter();
         rows.find(|row| row.order == order && row.value == value)
     }

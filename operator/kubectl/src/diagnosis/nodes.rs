@@ -106,7 +106,8 @@ impl<'a> Nodes<'a> {
 }
 
 fn explain(node: &str, error: &client::Error) -> Error {
-    let (what, message) = (node.to_owned(), one_line(&error.to_string()));
+    let what = node.to_owned();
+    let message = one_line(&error.to_string());
     match error {
         client::Error::Denied(_) => Error::EtcdLogin(format!("{what}: {message}")),
         _ => Error::Api { what, message },

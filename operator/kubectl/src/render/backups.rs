@@ -16,7 +16,8 @@ pub(super) fn backups(document: &BackupsDocument, now: Timestamp) -> String {
         ("Store", document.url.clone()),
     ];
     rows.extend(document.condition.as_ref().map(|condition| {
-        let (status, reason) = (&condition.status, &condition.reason);
+        let status = &condition.status;
+        let reason = &condition.reason;
         (
             "BackedUp",
             format!("{status}, {reason}: {}", condition.message),
@@ -35,7 +36,8 @@ pub(super) fn backups(document: &BackupsDocument, now: Timestamp) -> String {
         return format!("{}\nThere is no base backup yet.\n", pairs(rows));
     }
     let ranges = backup.restorable.iter().map(|range| {
-        let (from, until) = (range.from.0, range.until.0);
+        let from = range.from.0;
+        let until = range.until.0;
         let history = range.history.to_string();
         vec![format!("{from:.3}"), format!("{until:.3}"), history]
     });

@@ -86,7 +86,8 @@ fn condition_status(status: &StandbyClusterStatus, kind: &str) -> String {
 }
 
 fn summary(document: &StatusDocument, now: Timestamp) -> String {
-    let (desired, status) = (&document.desired, &document.status);
+    let desired = &document.desired;
+    let status = &document.status;
     let instances = match desired.instances {
         1 => "1 instance".to_owned(),
         more => format!("{more} instances"),

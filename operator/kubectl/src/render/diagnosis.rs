@@ -20,14 +20,16 @@ pub(super) fn bytes(bytes: u64) -> String {
 
 /// `part` of `whole` in steps of `1 / scale`, rounded.
 fn scaled(part: u64, whole: u64, scale: u64) -> usize {
-    let (part, whole) = (u128::from(part.min(whole)), u128::from(whole.max(1)));
+    let part = u128::from(part.min(whole));
+    let whole = u128::from(whole.max(1));
     usize::try_from((part * u128::from(scale) + whole / 2) / whole).unwrap_or(0)
 }
 
 /// The share of `part`, with a bar that is solid for the amount `solid`.
 fn bar(solid: u64, part: u64, whole: u64) -> String {
     let [solid, cells] = [solid, part].map(|it| scaled(it, whole, BAR_CELLS));
-    let (percent, light) = (scaled(part, whole, 100), cells.saturating_sub(solid));
+    let percent = scaled(part, whole, 100);
+    let light = cells.saturating_sub(solid);
     format!("{percent:3}% {}{}", "█".repeat(solid), "░".repeat(light))
 }
 
@@ -62,8 +64,10 @@ impl UsageDocument {
             let percent = u128::from(used) * 100 / u128::from(quota.max(1));
             format!(", {percent}% of the quota of {}", bytes(quota))
         });
-        let (name, node) = (self.header.full_name(), &self.node);
-        let (live, history) = (bytes(total.live_bytes), bytes(total.history_bytes));
+        let name = self.header.full_name();
+        let node = &self.node;
+        let live = bytes(total.live_bytes);
+        let history = bytes(total.history_bytes);
         let versions = total.history_versions;
         pairs([
             ("Cluster", format!("{name}, read on {node} at {position}")),
@@ -123,7 +127,8 @@ fn loads(
     names: impl Fn(&Row) -> Vec<String>,
     columns: &[Column],
 ) -> String {
-    let (total, mut header) = (rows.total(), titles.to_vec());
+    let total = rows.total();
+    let mut header = titles.to_vec();
     header.extend(columns.iter().map(|column| column.0).chain(["SHARE"]));
     let mut rest = vec![NONE.to_owned(); titles.len()];
     REST.clone_into(&mut rest[0]);
@@ -143,8 +148,9 @@ fn loads(
 
 impl Render for TopDocument {
     fn render(&self, _: Timestamp) -> String {
-        let (report, cluster, nodes) =
-            (&self.report, self.header.full_name(), self.nodes.join(", "));
+        let report = &self.report;
+        let cluster = self.header.full_name();
+        let nodes = self.nodes.join(", ");
         let seconds = format!("{}.{}", report.millis / 1_000, report.millis % 1_000 / 100);
         let name = |row: &Row| vec![row.name.clone()];
         let client = |row: &Row| {

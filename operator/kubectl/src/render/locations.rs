@@ -67,7 +67,8 @@ pub(super) fn site_summary(site: &SiteStatus) -> Vec<(&'static str, String)> {
     let mut rows = vec![("Site", format!("{:?}", site.role))];
     if site.role != SiteRole::Home {
         let lag = site.lag_ms.map_or("unknown".to_owned(), |_| {
-            let (age, lacking) = (seconds(site.lag_ms), bytes(site.lag_bytes));
+            let age = seconds(site.lag_ms);
+            let lacking = bytes(site.lag_bytes);
             format!("{age}; {lacking} behind at the last contact")
         });
         rows.push(("Lag", lag));

@@ -37,7 +37,8 @@ pub(super) fn plan(document: &PlanDocument) -> String {
     };
     let mut parts = vec![pairs(rows), next.to_owned()];
     for (number, step) in document.next.iter().enumerate() {
-        let (action, why) = (one_line(&step.action), one_line(&step.why));
+        let action = one_line(&step.action);
+        let why = one_line(&step.why);
         parts.push(format!(
             "{:>3}. {action}\n     because: {why}\n",
             number + 1

@@ -33,7 +33,8 @@ fn rows(header: [&str; 2], rows: &[Row], all: u64) -> String {
 
 impl RewindDocument {
     fn summary(&self, is_zeo: bool) -> String {
-        let (report, counts) = (&self.report, self.report.counts);
+        let report = &self.report;
+        let counts = self.report.counts;
         let unit = if is_zeo { "transaction" } else { "revision" };
         let target = match (&report.target, &self.from) {
             (Some(target), Some(copy)) => format!("{copy} at {unit} {target}"),
@@ -84,7 +85,8 @@ impl RewindDocument {
 
 impl Render for RewindDocument {
     fn render(&self, _: Timestamp) -> String {
-        let (report, counts) = (&self.report, self.report.counts);
+        let report = &self.report;
+        let counts = self.report.counts;
         let is_zeo = self.interface == Interface::Zeo;
         let transactions = report.transactions.iter().map(|it| {
             let [user, description] = [&it.user, &it.description].map(|it| or_none(Some(it)));

@@ -208,7 +208,8 @@ pub fn change(cluster: &StandbyCluster, request: &Request) -> Result<Change> {
 }
 
 fn scrub(at: Timestamp) -> Change {
-    let (annotation, value) = (names::ANNOTATION_SCRUB, at.to_string());
+    let annotation = names::ANNOTATION_SCRUB;
+    let value = at.to_string();
     let goal = Goal::outcome(annotation, &value);
     Change::new("scrub", "verifying every copy".to_owned(), goal).annotate(annotation, Some(value))
 }

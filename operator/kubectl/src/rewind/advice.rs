@@ -60,7 +60,8 @@ impl<'a> Advice<'a> {
 
     /// How to reach the target through a backup.
     pub fn restore(&self) -> String {
-        let (args, name) = (self.args, self.cluster.name_any());
+        let args = self.args;
+        let name = self.cluster.name_any();
         let (flag, value) = match (args.revision, args.time, last_tid(args)) {
             (Some(revision), ..) => ("--revision", revision.to_string()),
             (_, Some(time), _) => ("--time", time.to_string()),

@@ -194,7 +194,8 @@ async fn a_connection_outlives_failures_of_the_api_server_and_of_other_forwards(
 
 #[tokio::test]
 async fn a_recreated_cluster_ends_the_command_and_the_key_is_removed() {
-    let (fixture, mut key) = (Fixture::new(json!({})).await, String::new());
+    let fixture = Fixture::new(json!({})).await;
+    let mut key = String::new();
     let check = async |document: Value| {
         key = text(&document["environment"]["ETCDCTL_KEY"]).to_owned();
         assert_eq!(

@@ -43,7 +43,8 @@ fn following(exceptions: &'static [Answer]) -> Server {
     });
     merge(&mut cluster, &patch);
     let operator = move |cluster: &mut Value| {
-        let (request, mut answers) = (request(cluster), exceptions.iter().chain(&SUCCESS));
+        let request = request(cluster);
+        let mut answers = exceptions.iter().chain(&SUCCESS);
         let (_, outcome, phase) = answers.find(|it| it.0 == request.step).expect("an answer");
         cluster["status"]["mirror"]["phase"] = json!(phase);
         cluster["status"]["orders"] = json!([{
@@ -85,7 +86,8 @@ async fn interact(server: &Server, answers: &[bool]) -> Result<CutoverDocument> 
         Some(answer) => *answer,
         None => pending().await,
     };
-    let (progress, interrupt) = (ProgressLine::new(false), sleep(Duration::from_mins(1)));
+    let progress = ProgressLine::new(false);
+    let interrupt = sleep(Duration::from_mins(1));
     Box::pin(perform(
         &server.client(),
         &args,
@@ -216,7 +218,8 @@ async fn forced_cutover_names_the_loss_and_needs_a_yes() {
         ..arguments()
     };
     for (answer, expected) in [(false, &[][..]), (true, &[Force])] {
-        let (server, progress) = (following(&[]), ProgressLine::new(false));
+        let server = following(&[]);
+        let progress = ProgressLine::new(false);
         let confirm = async |question: &str| {
             assert!(question.contains("has revision 7") && question.contains("at revision 9"));
             answer

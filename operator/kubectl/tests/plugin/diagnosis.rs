@@ -51,7 +51,8 @@ async fn run(server: &Server, line: &str, nodes: &[Node<'_>]) -> Result<(u8, Str
         echo "Forwarding from $to -> 2379" && exec sleep 60"#;
     let line = ["kubectl-standby"].into_iter().chain(line.split(' '));
     let arguments = Arguments::try_parse_from(line).expect("the command line is valid");
-    let (mut client, mut printed) = (server.client(), Vec::new());
+    let mut client = server.client();
+    let mut printed = Vec::new();
     client.kubectl.program = "sh".into();
     client.kubectl.flags = ["-c", &script, "kubectl"].map(Into::into).into();
     let mut output = Output::to(arguments.global.output, &mut printed);
@@ -101,10 +102,8 @@ async fn top_merges_the_nodes_and_names_those_that_are_left_out() {
             "sentBytes": sent_kib << 10, "micros": calls * 900})
     };
     let report = |lists: u64, puts: u64| {
-        let (list, put) = (
-            |name| load(name, lists, lists * 80),
-            |name| load(name, puts, 9),
-        );
+        let list = |name| load(name, lists, lists * 80);
+        let put = |name| load(name, puts, 9);
         let mut lister = list("10.1.0.7");
         lister["user"] = json!("jobs");
         json!({"result": {"millis": 10_000,
@@ -141,10 +140,8 @@ async fn a_failure_names_its_cause() {
         "usage --user ada --password-file {}",
         password.path().display()
     );
-    let (error, unfinished) = (
-        json!({"error": "no\x1b"}),
-        json!({"progress": {"done": 2, "total": 2}}),
-    );
+    let error = json!({"error": "no\x1b"});
+    let unfinished = json!({"progress": {"done": 2, "total": 2}});
     for (line, required, status, last, code, cause) in [
         (
             &*login,

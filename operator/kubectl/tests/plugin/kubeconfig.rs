@@ -41,7 +41,8 @@ impl Api {
         let shared = state.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (mut stream, mut head) = (BufReader::new(stream), String::new());
+                let mut stream = BufReader::new(stream);
+                let mut head = String::new();
                 while stream.read_line(&mut head).await.is_ok_and(|n| n > 2) {}
                 let (token, primary) = *shared.lock().expect("not poisoned");
                 let mut cluster = healthy();
@@ -135,7 +136,8 @@ fn kubeconfig(current: &str, [dev, production]: [&Api; 2], user: &Value) -> Valu
 async fn assert_follows_failover(user: impl Fn(&Workstation, &str) -> Value, file: &str) {
     let dev = Api::start("old", "db-2").await;
     let production = Api::start("new", "db-3").await;
-    let (servers, workstation) = ([&dev, &production], Workstation::new());
+    let servers = [&dev, &production];
+    let workstation = Workstation::new();
     let old = user(&workstation, "old");
     workstation.write("config", &kubeconfig("dev", servers, &old));
     let _plugin = workstation.connect();

@@ -96,7 +96,8 @@ impl Operator {
 
     /// Plans once and writes the status. The planned actions are not executed.
     pub fn reconcile(&mut self) {
-        let (observation, now) = (self.observe(), self.moment.now);
+        let observation = self.observe();
+        let now = self.moment.now;
         self.tracker.observe(&observation, now);
         let plan = plan(&observation, &mut self.tracker, now);
         let previous = self.cluster.status.as_ref();
@@ -194,7 +195,8 @@ impl Operator {
     }
 
     fn report(&self, name: &str) -> NodeReport {
-        let (view, index) = (&self.view, self.last_index(name));
+        let view = &self.view;
+        let index = self.last_index(name);
         let is_primary = view.primary.name == name;
         let peers = NODES.into_iter().filter(|peer| is_primary && *peer != name);
         let link = PrimaryLink {

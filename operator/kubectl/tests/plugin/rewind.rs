@@ -28,7 +28,9 @@ fn cluster(patch: &Value) -> Value {
 /// A node at revision 4790 that has compacted all before 4711. Keys and values are in base64.
 fn answer(request: &Value, is_full: bool) -> (u16, Value) {
     let kv = |key: &str, bytes: usize, lease: &str| json!({"key": key, "value": "AAAA".repeat(bytes / 3), "mod_revision": "9", "lease": lease});
-    let (cart, config, lock) = ("L3Nob3AvY2FydC//", "L3Nob3AvY29uZmln", "L3Nob3AvbG9jaw==");
+    let cart = "L3Nob3AvY2FydC//";
+    let config = "L3Nob3AvY29uZmln";
+    let lock = "L3Nob3AvbG9jaw==";
     let error = |message: &str| {
         (
             400,
@@ -57,7 +59,8 @@ fn answer(request: &Value, is_full: bool) -> (u16, Value) {
 
 /// Serves one connection, and returns the number of writes.
 async fn serve(listener: TcpListener, is_full: bool) -> std::io::Result<usize> {
-    let (mut stream, mut writes) = (BufReader::new(listener.accept().await?.0), 0);
+    let mut stream = BufReader::new(listener.accept().await?.0);
+    let mut writes = 0;
     loop {
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
@@ -96,7 +99,8 @@ async fn run(clusters: &[Value], line: &str, is_full: bool) -> Result<(String, u
     );
     let node = tokio::spawn(serve(listener, is_full));
     let arguments = parse(line).expect("the command line is valid");
-    let (mut client, mut printed) = (Server::with(clusters).client(), Vec::new());
+    let mut client = Server::with(clusters).client();
+    let mut printed = Vec::new();
     client.kubectl.program = "sh".into();
     client.kubectl.flags = ["-c", &script, "kubectl"].map(Into::into).into();
     execute(
@@ -111,7 +115,8 @@ async fn run(clusters: &[Value], line: &str, is_full: bool) -> Result<(String, u
 
 #[tokio::test]
 async fn only_apply_writes_and_it_names_the_undo() {
-    let (db, line) = ([cluster(&json!({}))], "db --prefix /shop/ --revision 4711");
+    let db = [cluster(&json!({}))];
+    let line = "db --prefix /shop/ --revision 4711";
     let (text, writes) = run(&db, line, false).await.unwrap();
     assert_snapshot("rewind.txt", &text);
     assert_eq!(writes, 0);
@@ -143,10 +148,8 @@ async fn each_refusal_names_its_cause_and_its_cure() {
         cluster(&json!({"metadata": {"name": "idle"}, "spec": {"hibernated": true}})),
     ];
     let restore = "`kubectl standby restore db-copy -n shop --from db";
-    let (revision, time) = (
-        format!("{restore} --revision 5 --apply"),
-        format!("{restore} --time 2026-12-01T09:30:00Z"),
-    );
+    let revision = format!("{restore} --revision 5 --apply");
+    let time = format!("{restore} --time 2026-12-01T09:30:00Z");
     for (line, code, part) in [
         ("db --all --revision 5", 4, &*revision),
         ("db --all --revision 4791", 4, "the last is 4790"),

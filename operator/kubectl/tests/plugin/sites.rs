@@ -80,7 +80,8 @@ async fn assert_refused(cluster: Value, line: &str, expected: &str) {
 fn status_shows_groups_and_sites() {
     let document = status(&home());
     let text = document.render(now());
-    let (from, until) = (text.find("GROUP "), text.find("\nFAILOVER "));
+    let from = text.find("GROUP ");
+    let until = text.find("\nFAILOVER ");
     let tables = &text[from.expect("groups")..until.expect("failovers")];
     assert_snapshot("status_groups_and_sites.txt", tables);
     let status = &json!(document)["status"];
@@ -123,7 +124,8 @@ async fn the_manifest_for_an_existing_cluster_changes_nothing_else() {
     let patch = printed("--existing --endpoint a:1").await;
     assert_eq!(patch, json!({"spec": {"replicaOf": replica_of}}));
     let list = printed("--secret-only -o json").await;
-    let (secret, more) = (&list["items"][0], &list["items"][1]);
+    let secret = &list["items"][0];
+    let more = &list["items"][1];
     assert_eq!(
         (&secret["metadata"]["name"], more),
         (&json!("db-upstream"), &Value::Null)

@@ -56,7 +56,9 @@ const CALLS_MAX: usize = 8;
 /// Answers up to [`CALLS_MAX`] requests of one client with `last`, and returns the calls.
 async fn serve_last_transaction(listener: &TcpListener, last: Tid) -> Vec<String> {
     let (mut stream, _) = listener.accept().await.expect("a client");
-    let (mut input, mut output, mut calls) = (BytesMut::new(), BytesMut::new(), Vec::new());
+    let mut input = BytesMut::new();
+    let mut output = BytesMut::new();
+    let mut calls = Vec::new();
     frame::write(&mut output, b"Z5");
     loop {
         stream
@@ -187,7 +189,8 @@ async fn a_replica_cluster_is_exported_from_its_longest_log() {
     ];
     let mut cluster = zeo("Disabled");
     cluster["status"] = json!({"site": {"role": "Superseded", "clusterId": "c", "nodes": nodes}});
-    let (server, directory) = (Server::with(&[cluster]), tempfile::tempdir().unwrap());
+    let server = Server::with(&[cluster]);
+    let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("Data.fs");
     for (verb, expected) in [
         ("export", "pod/db-2 :8101"),

@@ -46,7 +46,8 @@ fn store_view(state: &State, id: Id, source: Id, out: &mut Successors) {
 
 /// Persists the source's next entry. Entries do not wait for the view of their epoch.
 fn append(state: &State, id: Id, source: Id, out: &mut Successors) {
-    let (node, offered) = (state.node(id), offered(state, source, out));
+    let node = state.node(id);
+    let offered = offered(state, source, out);
     if !node.log.is_prefix_of(offered) {
         if out.has(Mutant::SubscriberTruncates) {
             let log = node.log.common_prefix(offered);

@@ -142,7 +142,8 @@ fn sent_to(state: &State, primary: Node, other: Id) -> Log {
 }
 
 fn replicate(state: &State, id: Id, other: Id, out: &mut Successors) {
-    let (primary, follower) = (*state.node(id), *state.node(other));
+    let primary = *state.node(id);
+    let follower = *state.node(other);
     let lower = follower.epoch > primary.epoch && out.has(Mutant::AppendFromLowerEpoch);
     if follower.epoch != primary.epoch && !lower {
         return;
@@ -199,7 +200,8 @@ fn truncate(state: &State, id: Id, other: Id, to: Log, out: &mut Successors) {
 
 /// [`Mutant::TailKept`]: the follower appends the primary's entry after its divergent tail.
 fn append_after_tail(state: &State, id: Id, other: Id, out: &mut Successors) {
-    let (primary, follower) = (state.node(id), state.node(other));
+    let primary = state.node(id);
+    let follower = state.node(other);
     let count = follower.log.count(primary.epoch) + 1;
     if count > primary.log.count(primary.epoch) {
         return;

@@ -165,7 +165,8 @@ pub(super) fn report(state: &mut State, out: &Successors) {
 
 /// The steps of mutant operators.
 fn mutant_steps(state: &State, view: PackedView, out: &mut Successors) {
-    let (epoch, primary) = (state.recorded + 1, view.primary());
+    let epoch = state.recorded + 1;
+    let primary = view.primary();
     for id in state.present() {
         let action = Action::Mutated(id, id);
         match out.model.mutant {

@@ -30,7 +30,8 @@ pub(super) fn steps(state: &State, out: &mut Successors) {
 /// The handshake between primary `id` and a follower with an unconfirmed log. Returns whether
 /// replication must first bring the follower into the epoch.
 pub(super) fn handshake(state: &State, id: Id, other: Id, out: &mut Successors) -> bool {
-    let (primary, follower) = (state.node(id), state.node(other));
+    let primary = state.node(id);
+    let follower = state.node(other);
     // Before its first commit, the primary may or may not know of earlier commits.
     let knows = primary.committed > 0 && !primary.committed_log().is_prefix_of(follower.log);
     if knows || !state.committed.is_prefix_of(follower.log) {

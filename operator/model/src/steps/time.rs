@@ -148,7 +148,8 @@ fn expire_leases(state: &State, out: &mut Successors) {
 
 /// A matched follower answers a heartbeat, which grants a lease and adds a note.
 fn grant(state: &State, id: Id, other: Id, out: &mut Successors) {
-    let (primary, follower) = (state.node(id), state.node(other));
+    let primary = state.node(id);
+    let follower = state.node(other);
     let epoch = primary.epoch;
     let lower = follower.epoch > epoch && out.has(Mutant::GrantOfLowerEpoch);
     let same = follower.epoch == epoch && follower.log.is_prefix_of(primary.log);

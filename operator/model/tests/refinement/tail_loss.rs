@@ -33,7 +33,8 @@ impl Driver {
             damaged: false,
             attempt: 1,
         };
-        let (now, session) = (self.world.now, SessionId(u64::MAX));
+        let now = self.world.now;
+        let session = SessionId(u64::MAX);
         let process = self.world.instances[primary].process.as_mut();
         let replica = &mut process.expect("the primary is running").replica;
         replica.step(now, Input::Accepted(session));

@@ -461,7 +461,8 @@ impl World {
         if process.replica.role_kind() != RoleKind::Primary {
             return;
         }
-        let (lease, epoch) = (Timing::default().lease, process.replica.epoch());
+        let lease = Timing::default().lease;
+        let epoch = process.replica.epoch();
         let early =
             |(granted, of): &&(Micros, Epoch)| *of < epoch && self.now < granted.plus(lease);
         if let Some((granted, of)) = instance.grants.iter().find(early) {

@@ -11,8 +11,10 @@ use crate::limits::{
 
 /// Refuses positions, names and lists that no node has. Capping them could make a wrong node look right.
 pub(super) fn check(report: &v1::Report) -> Result<(), ReportError> {
-    let (view, feed) = (report.view.as_ref(), report.feed.as_ref());
-    let (scrub, stall) = (report.scrub.as_ref(), report.write_stall.as_ref());
+    let view = report.view.as_ref();
+    let feed = report.feed.as_ref();
+    let scrub = report.scrub.as_ref();
+    let stall = report.write_stall.as_ref();
     let require = |field, holds: bool| holds.then_some(()).ok_or(ReportError::TooLarge(field));
 
     let superseding = feed.and_then(|feed| feed.superseded_by.as_ref());

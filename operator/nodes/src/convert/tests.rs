@@ -108,7 +108,8 @@ fn scrub_findings_are_significant_and_progress_is_not() {
         };
         report(wire, "pod", Micros(0)).expect("a valid report")
     };
-    let (clean, damaged) = (converted(1, 0), converted(1, 1));
+    let clean = converted(1, 0);
+    let damaged = converted(1, 1);
     assert!(!converted(2, 0).differs_significantly(&clean));
     assert!(damaged.differs_significantly(&clean) && damaged.is_damaged());
     let [clean, damaged] = [clean, damaged].map(|it| it.storage.scrub.expect("reported"));

@@ -47,10 +47,12 @@ impl<R: TaskReport> TaskStream<R> {
     /// Connects to `target`, and again whenever the session ends.
     #[must_use]
     pub fn start(target: Target, shared: StreamConfig) -> Self {
-        let (namespace, cluster) = (&shared.namespace, &shared.cluster);
+        let namespace = &shared.namespace;
+        let cluster = &shared.cluster;
         let span = info_span!("task", task = R::TASK, %namespace, %cluster);
         let (config, receiver) = watch::channel(None);
-        let (report, runtime) = (Arc::default(), shared.runtime.clone());
+        let report = Arc::default();
+        let runtime = shared.runtime.clone();
         let task = Task {
             target: target.clone(),
             shared,
@@ -134,7 +136,8 @@ impl<R: TaskReport> Task<R> {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         self.config.mark_changed();
         let mut pacing = Pacing::default();
-        let (mut sequence, mut reported_at) = (0, Instant::now());
+        let mut sequence = 0;
+        let mut reported_at = Instant::now();
         loop {
             let order = tokio::select! {
                 report = session.recv() => {

@@ -177,7 +177,8 @@ fn dial(authority: &Authority, pod: &str, address: SocketAddr) -> Operator {
         issued.ca_pem.into_bytes(),
     );
     let (send, tls) = watch::channel(Some(Arc::new(tls)));
-    let (wake, clock) = (Arc::new(Notify::new()), Clock::start());
+    let wake = Arc::new(Notify::new());
+    let clock = Clock::start();
     let config = StreamConfig {
         namespace: "default".into(),
         cluster: "db".into(),

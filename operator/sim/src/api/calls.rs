@@ -127,7 +127,8 @@ impl<W: Workload> World<W> {
     pub fn call(&mut self, which: usize, purpose: Purpose, request: ApiRequest, limit: Time) {
         self.api.next_call += 1;
         let id = self.api.next_call;
-        let (run, host) = (self.operators[which].run, self.operators[which].host);
+        let run = self.operators[which].run;
+        let host = self.operators[which].host;
         let pending = Pending {
             which,
             run,
@@ -169,7 +170,8 @@ impl<W: Workload> World<W> {
         } else {
             Response::Unavailable
         };
-        let (host, site) = (self.operators[call.which].host, self.api_site());
+        let host = self.operators[call.which].host;
+        let site = self.api_site();
         if self.net.is_blocked(site, host) || self.net.loses(site, host, &mut self.rng) {
             return;
         }

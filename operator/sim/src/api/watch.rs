@@ -111,7 +111,8 @@ impl Api {
 
     /// The current state of every kind.
     pub fn current_state(&self) -> [CacheUpdate; 6] {
-        let (now, watch_sequence) = (&self.objects, self.watch_sequence);
+        let now = &self.objects;
+        let watch_sequence = self.watch_sequence;
         [
             CacheUpdate::Pods(watch_sequence, now.pods.clone()),
             CacheUpdate::Pvcs(watch_sequence, now.pvcs.clone()),

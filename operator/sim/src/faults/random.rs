@@ -333,11 +333,9 @@ impl<W: Workload> World<W> {
         let Some(process) = self.proc(proc) else {
             return;
         };
-        let (at, name, uid) = (
-            process.volume,
-            process.node.name.clone(),
-            process.pod_uid.clone(),
-        );
+        let at = process.volume;
+        let name = process.node.name.clone();
+        let uid = process.pod_uid.clone();
         match self.rng.below(10) {
             0..4 => {
                 self.record_fault(FaultKind::PodDeleted);

@@ -62,8 +62,10 @@ fn obstacle(
 }
 
 fn group_obstacle(world: &World<impl Workload>, group: usize) -> Option<(Invariant, String)> {
-    let (profile, wanted) = (&world.profile.groups[group], world.wanted_in(group));
-    let (plan, running) = (world.group_plan(group), world.members(group).count());
+    let profile = &world.profile.groups[group];
+    let wanted = world.wanted_in(group);
+    let plan = world.group_plan(group);
+    let running = world.members(group).count();
     let is_settled = plan.map_or(wanted == 0, |plan| {
         // Candidates leave the read Services by role, which is not a matter of healing.
         let serves = !plan.never_promoted || plan.members.iter().all(|member| member.serving);

@@ -73,7 +73,8 @@ pub fn serves(world: &mut World<impl Workload>, proc: ProcRef) {
     let Some(process) = world.proc(proc).filter(|process| process.never_promoted) else {
         return;
     };
-    let (at, applied) = (process.volume, process.applied().index);
+    let at = process.volume;
+    let applied = process.applied().index;
     let served = world.volumes[at].served;
     if applied < served && world.volumes[at].is_intact() {
         let text = format!(

@@ -19,7 +19,8 @@ pub fn arm(world: &mut World<impl Workload>, group: usize) {
 }
 
 fn healthy_members(world: &World<impl Workload>, group: usize) -> Option<Vec<String>> {
-    let (plan, leader) = (world.group_plan(group)?, world.leading_operator()?);
+    let plan = world.group_plan(group)?;
+    let leader = world.leading_operator()?;
     let actor = world.operators[leader].actor.as_ref()?;
     let now = world.operator_now(leader);
     let in_status = |name: &String| {

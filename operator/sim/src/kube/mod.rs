@@ -389,7 +389,8 @@ impl<W: Workload> World<W> {
         let run = self.runs;
         let clock = self.hosts.all[host].clock;
         let cluster_id = self.profile.cluster_id.clone();
-        let (now, mutant) = (self.now, self.mutant.and_then(AnyMutant::for_nodes));
+        let now = self.now;
+        let mutant = self.mutant.and_then(AnyMutant::for_nodes);
         let pod = self.hosts.all[host]
             .pods
             .get_mut(uid)

@@ -80,7 +80,9 @@ pub(super) enum Done {
 impl Actor {
     /// A summary for failure reports.
     pub fn describe(&self) -> String {
-        let (phase, in_pass, batch) = (&self.phase, self.in_pass, &self.batch);
+        let phase = &self.phase;
+        let in_pass = self.in_pass;
+        let batch = &self.batch;
         format!("{phase:?}, in a pass: {in_pass}, background: {batch:?}")
     }
 
@@ -88,8 +90,10 @@ impl Actor {
     pub fn status(&self) -> Option<StandbyClusterStatus> {
         let (round, now) = self.round.as_ref()?;
         let Round { observation, plan } = &**round;
-        let (now, wall) = (*now, observation.wall);
-        let (tracker, moment) = (self.reconciler.tracker(), Moment { now, wall });
+        let now = *now;
+        let wall = observation.wall;
+        let tracker = self.reconciler.tracker();
+        let moment = Moment { now, wall };
         Some(status(observation, plan, tracker, None, None, moment))
     }
 
@@ -323,7 +327,8 @@ impl<W: Workload> World<W> {
             let message = format!("a planned view is invalid: {error}");
             self.violated(Invariant::ViewsAreValid, message);
         }
-        let (now, local) = (self.now, self.operator_now(which));
+        let now = self.now;
+        let local = self.operator_now(which);
         let Some(actor) = self.actor(which) else {
             return;
         };

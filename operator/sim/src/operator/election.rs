@@ -44,7 +44,8 @@ impl<W: Workload> World<W> {
         let operator = &mut self.operators[which];
         let silent_hosts = operator.silent_host.iter().cloned().collect();
         operator.election.set_silent_hosts(silent_hosts);
-        let (election, times) = (&operator.election, LeaseTimes::default());
+        let election = &operator.election;
+        let times = LeaseTimes::default();
         match evaluate(election, &operator.name, &times, now) {
             Verdict::Lost => self.leadership_lost(which),
             Verdict::Lead { wait } | Verdict::Follow { wait } => {

@@ -249,7 +249,8 @@ impl<W: Workload> World<W> {
 
     /// Populates the caches, or retries if the API server is unreachable.
     fn list(&mut self, which: usize) {
-        let (host, site) = (self.operators[which].host, self.api_site());
+        let host = self.operators[which].host;
+        let site = self.api_site();
         if !self.api.up || !self.net.reaches(host, site) {
             self.schedule_for_operator(which, SECOND, OperatorEvent::List);
             return;

@@ -45,7 +45,8 @@ impl<W: Workload> World<W> {
 
     /// Evaluates the cluster, or returns `None` if it is not to be monitored.
     fn evaluate_monitored(&mut self, which: usize) -> Option<Monitoring> {
-        let (moment, operator) = (self.operator_moment(which), &self.operators[which]);
+        let moment = self.operator_moment(which);
+        let operator = &self.operators[which];
         let leader_host = &operator.monitored_host.clone()?;
         let view = View::try_from(operator.cache.view.1.as_deref()?).ok()?;
         let resource = operator.cache.cluster.1.clone()?;

@@ -93,7 +93,8 @@ impl<W: Workload> World<W> {
 
     /// The host that has address `ip`, if the operator can reach it.
     fn reachable_host(&self, which: usize, ip: u32) -> Option<usize> {
-        let (from, host) = (self.operators[which].host, self.hosts.of_address(ip)?);
+        let from = self.operators[which].host;
+        let host = self.hosts.of_address(ip)?;
         self.net.reaches(from, host).then_some(host)
     }
 
@@ -103,7 +104,8 @@ impl<W: Workload> World<W> {
         let Some(stream) = self.stream(which, pod).filter(|it| it.conn.is_none()) else {
             return;
         };
-        let (ip, stamp) = (stream.ip, stream.stamp);
+        let ip = stream.ip;
+        let stamp = stream.stamp;
         let after = match self.reachable_host(which, ip) {
             // One round trip each for TCP and TLS.
             Some(host) => {
@@ -117,7 +119,8 @@ impl<W: Workload> World<W> {
 
     /// Completes a connection attempt.
     pub(super) fn on_dialed(&mut self, which: usize, pod: &str, stamp: u64) {
-        let (now, local) = (self.now, self.operator_now(which));
+        let now = self.now;
+        let local = self.operator_now(which);
         let stream = self.stream(which, pod);
         let Some(stream) = stream.filter(|it| it.stamp == stamp && it.conn.is_none()) else {
             return;

@@ -14,8 +14,10 @@ pub(super) fn run(world: &mut World<impl Workload>, roles: &Roles) {
     let Some(process) = world.proc(roles.primary) else {
         return;
     };
-    let (host, ip) = (process.host, process.ip);
-    let (old, uid) = (process.node.clone(), process.pod_uid.clone());
+    let host = process.host;
+    let ip = process.ip;
+    let old = process.node.clone();
+    let uid = process.pod_uid.clone();
     world.clients.deposed_primary = Some(ip);
     // Let the requests in flight finish.
     world.run_until(world.now + 300 * MS);

@@ -14,7 +14,8 @@ pub(super) fn run(world: &mut World<impl Workload>, group: usize) {
     let Some(primary) = world.primary().and_then(|proc| world.proc(proc)) else {
         return;
     };
-    let (primary_host, home) = (primary.host, world.operators[SURVIVOR].host);
+    let primary_host = primary.host;
+    let home = world.operators[SURVIVOR].host;
     move_operator(world, world.profile.groups[group].hosts.start);
     world.record_fault(FaultKind::HostFailure);
     world.power_off(primary_host);

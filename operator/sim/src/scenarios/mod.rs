@@ -120,7 +120,8 @@ impl Roles {
                 .pods
                 .values()
                 .all(|pod| pod.deleting.is_none());
-        let (primary, standby) = (world.primary()?, world.standby()?);
+        let primary = world.primary()?;
+        let standby = world.standby()?;
         let running = world.candidates().map(|(proc, _)| proc);
         let others: Vec<ProcRef> = running
             .filter(|proc| *proc != primary && *proc != standby)

@@ -11,7 +11,8 @@ pub(super) fn run(world: &mut World<impl Workload>, roles: &Roles) {
     let Some(process) = world.proc(roles.primary) else {
         return;
     };
-    let (volume, old) = (process.volume, process.node.clone());
+    let volume = process.volume;
+    let old = process.node.clone();
     let copy = world.volumes[volume].durable.clone();
     world.run_until(world.now + 3 * SECOND);
     // Only the standby's commit index reveals the rollback. With `Available` durability the primary

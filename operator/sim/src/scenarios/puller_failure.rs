@@ -22,7 +22,8 @@ pub(super) fn run(world: &mut World<impl Workload>, group: usize) {
         world.kill_operator(which, None);
     }
     let volume = world.proc(puller).expect("it is pulling").volume;
-    let (committed, sent) = (world.history.last(), world.groups[group].entries_from_home);
+    let committed = world.history.last();
+    let sent = world.groups[group].entries_from_home;
     world.record_fault(FaultKind::PullerCrash);
     let hangs = world.rng.permille(500);
     if hangs {

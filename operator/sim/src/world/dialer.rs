@@ -102,7 +102,8 @@ impl<W: Workload> World<W> {
             return;
         };
         process.dialing = false;
-        let (from, wanted) = (process.host, process.follow.clone());
+        let from = process.host;
+        let wanted = process.follow.clone();
         let known = wanted.as_ref().and_then(|target| {
             let known = process.peers.iter().find(|(name, _)| *name == target.name);
             known.map(|(_, ip)| *ip)
@@ -172,7 +173,8 @@ impl<W: Workload> World<W> {
         process.next_peer += 1;
         let at = process.next_peer % process.peers.len();
         let (name, ip) = process.peers[at].clone();
-        let (from, me) = (process.host, process.node.name.clone());
+        let from = process.host;
+        let me = process.node.name.clone();
         let own_view = process.replica.view().cloned();
         if name == me
             || own_view

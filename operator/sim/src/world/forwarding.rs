@@ -77,10 +77,8 @@ impl<W: Workload> World<W> {
         let Some(process) = self.proc(proc).filter(|it| it.replica.has_forwarded()) else {
             return;
         };
-        let (local, is_full) = (
-            process.clock.at(self.now),
-            self.volumes[process.volume].full,
-        );
+        let local = process.clock.at(self.now);
+        let is_full = self.volumes[process.volume].full;
         let process = self.proc_mut(proc).expect("checked above");
         if !process.may_start_batch() {
             return;

@@ -26,7 +26,8 @@ impl<W: Workload> World<W> {
         let Some(process) = self.proc(proc) else {
             return;
         };
-        let (at, served) = (process.volume, process.subscribers.keys().copied());
+        let at = process.volume;
+        let served = process.subscribers.keys().copied();
         if self.volumes[at].durable.feed.as_ref() == sources {
             return;
         }

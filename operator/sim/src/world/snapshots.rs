@@ -117,7 +117,8 @@ impl<W: Workload> World<W> {
         let Some(process) = self.proc_mut(proc) else {
             return;
         };
-        let (before, position) = (process.applied(), snapshot.position);
+        let before = process.applied();
+        let position = snapshot.position;
         if position.index < before.index {
             return;
         }

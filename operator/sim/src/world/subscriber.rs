@@ -78,7 +78,8 @@ impl<W: Workload> World<W> {
         match output {
             feed::Output::Dial(session, source) => {
                 let link = FeedLink { source, conn: None };
-                let (from, ip) = (process.host, link.ip());
+                let from = process.host;
+                let ip = link.ip();
                 process.feed_links.insert(session, link);
                 self.dial_source(proc, session, from, ip);
             }

@@ -17,7 +17,8 @@ const QUARTER_HOUR_MS: u64 = 900_000;
 #[track_caller]
 fn assert_recovers(limit_ms: u64, views: &[usize], fault: impl Fn(&mut Managed)) {
     let mut times = for_each_seed(THREE, |cluster| {
-        let (rate, start) = (cluster.write_for(1_000), cluster.now_ms());
+        let rate = cluster.write_for(1_000);
+        let start = cluster.now_ms();
         fault(cluster);
         while cluster.write_for(1_000) * 10 < rate * 8 || cluster.new_views().is_empty() {
             assert!(cluster.now_ms() - start < limit_ms, "no recovery");
@@ -75,7 +76,8 @@ fn a_stalled_or_silent_standby_stops_writes_for_half_a_second() {
 #[test]
 fn a_hung_replica_does_not_replace_a_stalled_standby() {
     for_each_seed(THREE, |cluster| {
-        let (standby, replica) = (cluster.standbys()[0], cluster.replicas()[0]);
+        let standby = cluster.standbys()[0];
+        let replica = cluster.replicas()[0];
         // The replica has synced everything when its disk hangs.
         cluster.think_ms = 100;
         cluster.write_for(500);
@@ -137,7 +139,8 @@ fn hiccups_of_every_node_move_no_role() {
 #[ignore = "long: run by cargo xtask test --full"]
 fn jitter_and_pauses_of_the_primary_cause_at_most_one_swap() {
     for_each_seed(THREE, |cluster| {
-        let (primary, end) = (cluster.primary(), cluster.now_ms() + QUARTER_HOUR_MS);
+        let primary = cluster.primary();
+        let end = cluster.now_ms() + QUARTER_HOUR_MS;
         cluster.degrade_links(primary, 0, 300);
         while cluster.now_ms() < end {
             cluster.pause(primary, 500);

@@ -50,7 +50,8 @@ fn a_swap_keeps_the_other_standby() {
     let slow_down = |cluster: &mut Managed, node| cluster.slow_down_disk(node, THROTTLED_MS);
     for fault in [Managed::hang_disk, Managed::evict, slow_down] {
         for_each_seed(FOUR, |cluster| {
-            let (standbys, replica) = (cluster.standbys(), cluster.replicas()[0]);
+            let standbys = cluster.standbys();
+            let replica = cluster.replicas()[0];
             fault(cluster, standbys[0]);
             settle(cluster, 10, 2);
             let now = cluster.standbys();

@@ -78,7 +78,8 @@ impl Actor {
         actions: Vec<PlannedAction>,
     ) -> Option<Micros> {
         let schedule = self.start_batches(round, actions);
-        let (metrics, status) = (&self.context.metrics, schedule.status);
+        let metrics = &self.context.metrics;
+        let status = schedule.status;
         metrics.backups.record(&self.key, status.backup.as_ref());
         metrics.mirrors.record(&self.key, status.mirror.as_deref());
         metrics.groups.record(&self.key, &status.replica_groups);
@@ -90,7 +91,8 @@ impl Actor {
                     info!(node, "{node} {progress}");
                 }
             }
-            let (context, key) = (self.context.clone(), self.key.clone());
+            let context = self.context.clone();
+            let key = self.key.clone();
             self.spawn(async move { Done::Work(Box::new(work::run(&context, &key, work).await)) });
         }
         let deferred = self.written.objects.wait(now);
@@ -159,7 +161,8 @@ impl Actor {
         status: StandbyClusterStatus,
     ) -> Work {
         let Round { observation, plan } = round;
-        let (cluster, now) = (self.cluster(), self.context.clock.now());
+        let cluster = self.cluster();
+        let now = self.context.clock.now();
         let interval = self.reapply_interval();
         let objects_due = self.objects_are_due(&cluster, interval, now);
 

@@ -35,7 +35,8 @@ impl Actor {
     /// Collects the facts about the backup pods, and keeps the sessions with them.
     pub(super) fn observe_backups(&mut self, resource: &StandbyCluster, facts: &mut ClusterFacts) {
         let pods = observe::task_pods(&self.context, &self.key, self.reconciler.uid());
-        let (archiver, mirror) = (self.backups.archiver.take(), self.backups.mirror.take());
+        let archiver = self.backups.archiver.take();
+        let mirror = self.backups.mirror.take();
         self.backups.archiver = self.session(archiver, pods.get(&Task::Archive), SAN_ARCHIVER);
         self.backups.mirror = self.session(mirror, pods.get(&Task::Mirror), SAN_MIRROR);
         let work = &mut self.backups;

@@ -21,10 +21,13 @@ impl Actor {
             main_objects_applied: self.written.are_objects_applied(),
         };
         let facts = mem::take(&mut self.backups.facts);
-        let (reconciler, moment) = (&mut self.reconciler, self.context.clock.moment());
+        let reconciler = &mut self.reconciler;
+        let moment = self.context.clock.moment();
         let mut schedule = reconciler.schedule_background(round, actions, &cached, facts, moment);
         for batch in schedule.batches.drain(..) {
-            let (context, key, cluster) = (self.context.clone(), self.key.clone(), self.cluster());
+            let context = self.context.clone();
+            let key = self.key.clone();
+            let cluster = self.cluster();
             self.spawn(async move {
                 Done::Batch(Box::new(match batch {
                     Batch::Route(batch) => BatchDone::Route(routes::run(&context, batch).await),

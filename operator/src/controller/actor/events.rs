@@ -144,7 +144,8 @@ impl Actor {
         };
         // Use a new recorder each time: a shared one merges Events with the same reason and keeps
         // only the first message.
-        let (client, reporter) = (self.context.client.clone(), self.context.reporter.clone());
+        let client = self.context.client.clone();
+        let reporter = self.context.reporter.clone();
         let recorder = Recorder::new(client, reporter);
         let send = async move {
             tokio::time::sleep(ms(EVENT_DELAY_MS)).await;

@@ -13,7 +13,8 @@ pub(super) async fn run(
     batch: GroupsBatch,
 ) -> GroupsDone {
     let checked = |result| write_result(context, "groups", result);
-    let (mut writes, mut removals) = (Vec::new(), Vec::new());
+    let mut writes = Vec::new();
+    let mut removals = Vec::new();
     for write in batch.writes {
         let Some(group) = cluster.find_group(&write.group) else {
             continue;

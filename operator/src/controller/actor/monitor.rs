@@ -21,7 +21,8 @@ type Cached = Result<StandbyCluster, Box<InvalidCluster>>;
 impl Actor {
     /// Returns `true` once this replica leads, and `false` if the cluster is deleted or `stop` is canceled first.
     pub(super) async fn monitor_until_leading(&mut self, stop: &CancellationToken) -> bool {
-        let (mut connected, mut identity_read_at) = (false, self.context.clock.now());
+        let mut connected = false;
+        let mut identity_read_at = self.context.clock.now();
         let leads = loop {
             let Role::Follower { monitored_host } = self.context.leadership.role() else {
                 break true;

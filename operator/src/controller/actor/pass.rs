@@ -67,7 +67,8 @@ impl Actor {
     /// Asks for a slot if the cluster is ready to take a new node image.
     fn request_slot(&mut self) {
         if self.reconciler.awaits_slot() {
-            let (context, settings) = (&self.context, &self.context.settings);
+            let context = &self.context;
+            let settings = &self.context.settings;
             let name = format!("{}/{}", self.key.namespace, self.key.name);
             let fleet = || context.caches.standings(&settings.node_image);
             let verdict = context.admissions.request(&name, fleet, settings);
@@ -107,7 +108,8 @@ impl Actor {
         &mut self,
         cached: Result<StandbyCluster, Box<InvalidCluster>>,
     ) -> StandbyCluster {
-        let (context, key) = (&self.context, &self.key);
+        let context = &self.context;
+        let key = &self.key;
         let (resource, decode_error) = match cached {
             Ok(resource) => (resource, None),
             Err(invalid) => {
@@ -129,7 +131,8 @@ impl Actor {
             highest_serial: &|| observe::highest_serial(context, key),
             name_conflict: &|prefix| observe::name_conflict(context, key, prefix),
         };
-        let (error, moment) = (decode_error.as_deref(), context.clock.moment());
+        let error = decode_error.as_deref();
+        let moment = context.clock.moment();
         self.reconciler
             .load_spec(&resource, error, &spec_context, moment);
         resource
@@ -160,7 +163,8 @@ impl Actor {
 
     /// Collects the facts from the caches and streams, and starts or stops streams to match the pods.
     fn observe(&mut self, resource: &StandbyCluster) -> Observation {
-        let (cluster, now) = (self.cluster(), self.context.clock.now());
+        let cluster = self.cluster();
+        let now = self.context.clock.now();
         let mut facts = cluster_facts(&cluster, resource);
         self.observe_backups(resource, &mut facts);
         self.volumes.mark_classes(&mut facts);
@@ -211,9 +215,11 @@ impl Actor {
     }
 
     fn publish_endpoint(&self, write: EndpointWrite) {
-        let (context, cluster) = (self.context.clone(), self.cluster());
+        let context = self.context.clone();
+        let cluster = self.cluster();
         self.spawn(async move {
-            let (endpoint, policy) = (&write.endpoint, policy(write.urgency));
+            let endpoint = &write.endpoint;
+            let policy = policy(write.urgency);
             let written =
                 endpoints::read_write(&context, &cluster, endpoint, write.version, policy);
             Done::Endpoint(endpoint.family, written.await)

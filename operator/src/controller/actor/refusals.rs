@@ -38,7 +38,8 @@ impl Outcomes {
 
 impl Actor {
     pub(super) fn record_outcomes(&mut self, outcomes: Outcomes) {
-        let (refusals, now) = (self.reconciler.refusals(), self.context.clock.now());
+        let refusals = self.reconciler.refusals();
+        let now = self.context.clock.now();
         for (writer, outcome) in outcomes.0 {
             match outcome {
                 Some((impact, message)) => refusals.refused(writer, impact, message, now),

@@ -24,7 +24,8 @@ pub(super) async fn run(context: &Context, batch: RouteBatch) -> RouteDone {
         .await;
         Some(write_result(context, "routes", written))
     };
-    let (mut objects, mut slices) = (None, None);
+    let mut objects = None;
+    let mut slices = None;
     if batch.slices_first {
         slices = write_slices().await;
     }

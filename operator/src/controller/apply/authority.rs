@@ -191,7 +191,9 @@ pub(super) async fn rotate(
         }
         return Ok(Revocation::Idle);
     }
-    let (name, namespace, now) = (&cluster.name, &cluster.namespace, Timestamp::now());
+    let name = &cluster.name;
+    let namespace = &cluster.namespace;
+    let now = Timestamp::now();
     if let Some(request) =
         request.filter(|request| ca_rotation::last_revocation(stored) != Some(request))
     {
@@ -251,7 +253,8 @@ async fn patch(
         field_manager: Some(MANAGER.into()),
         ..PatchParams::default()
     };
-    let (name, merge_patch) = (stored.name_any(), Patch::Merge(merge_patch));
+    let name = stored.name_any();
+    let merge_patch = Patch::Merge(merge_patch);
     let call = secrets.patch_metadata(&name, &params, &merge_patch);
     match call_api(BACKGROUND, format!("rotate {name}"), call).await {
         // Another writer performed the step. The next reconcile sees the result.

@@ -115,7 +115,8 @@ async fn default_class(context: &Context) -> Result<Option<StorageClass>, ApiErr
 async fn has_available_volume(context: &Context, class: &str, size: u64) -> Result<bool, ApiError> {
     let volumes: Api<PersistentVolume> = Api::all(context.client.clone());
     let fits = |volume: &PersistentVolume| {
-        let (spec, status) = (volume.spec.as_ref()?, volume.status.as_ref()?);
+        let spec = volume.spec.as_ref()?;
+        let status = volume.status.as_ref()?;
         Some(
             status.phase.as_deref()? == "Available"
                 && spec.storage_class_name.as_deref().unwrap_or_default() == class

@@ -77,7 +77,8 @@ async fn second_view_is_written_without_another_read() {
     let (context, mut server) = context();
     let first_next = healthy().promote(node(2));
     let second_next = first_next.with_synchronous([node(1)].into());
-    let (one, two) = (first_next.clone(), second_next.clone());
+    let one = first_next.clone();
+    let two = second_next.clone();
     let run = tokio::spawn(async move {
         let mut known = ViewRecord::default();
         record(&context, &mut known, &one, &Precondition::View(healthy())).await?;
@@ -125,7 +126,8 @@ async fn approved_loss_is_written_to_the_view_and_its_annotation() {
     let next = healthy()
         .promote_with_loss(node(3), standby_core::Index(100))
         .without_loss();
-    let (planned, record_of_loss) = (next.clone(), lost.clone());
+    let planned = next.clone();
+    let record_of_loss = lost.clone();
     let run = tokio::spawn(async move {
         let mut known = ViewRecord::default();
         let precondition = Precondition::DataLoss {
@@ -310,7 +312,8 @@ async fn pvc_deletion_is_conditional_on_its_uid() {
 async fn without_a_view_only_a_pvc_that_is_still_unbound_is_deleted() {
     for volume in [None, Some("pv-3")] {
         let (context, mut server) = context();
-        let (node, uid) = ("db-3".into(), "pvc-3".into());
+        let node = "db-3".into();
+        let uid = "pvc-3".into();
         let delete = Action::DeletePvc {
             node,
             uid,

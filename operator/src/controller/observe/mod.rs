@@ -302,7 +302,8 @@ fn host_facts(
     let Some(name) = name else {
         return HostFacts::Unknown;
     };
-    let (not_ready, gone) = (format!("away/{name}"), format!("gone/{name}"));
+    let not_ready = format!("away/{name}");
+    let gone = format!("gone/{name}");
     match host {
         None => {
             seen.over(&not_ready);

@@ -30,7 +30,8 @@ pub enum Orphan {
 pub fn orphans(context: &Context, key: &Key, cluster: &ValidatedCluster) -> Vec<Orphan> {
     let mut orphans = Vec::new();
     for pod in context.caches.pods(key) {
-        let (name, uid) = (pod.name_any(), pod.uid().unwrap_or_default());
+        let name = pod.name_any();
+        let uid = pod.uid().unwrap_or_default();
         if pod.owner_references().is_empty()
             && pod.metadata.deletion_timestamp.is_none()
             && is_node_name(&key.name, &name)

@@ -126,7 +126,8 @@ fn place(affinity: Option<&NodeSelector>, hosts: &[Arc<Node>]) -> Place {
 
 /// Whether the affinity names this specific host.
 fn names_host(affinity: &NodeSelector, host: &Node) -> bool {
-    let (name, hostname) = (host.name_any(), host.labels().get(LABEL_HOSTNAME));
+    let name = host.name_any();
+    let hostname = host.labels().get(LABEL_HOSTNAME);
     let of = |term: &NodeSelectorTerm| {
         let fields = term.match_fields.iter().flatten();
         fields

@@ -45,7 +45,9 @@ fn orphans() -> Vec<Value> {
 /// Syncs the caches with no clusters and many terminating views. Returns the responder for the
 /// cluster watch, and the other open watches.
 async fn sync_caches(server: &mut Server) -> (SendResponse<http::Response<Body>>, Vec<impl Sized>) {
-    let (mut clusters, mut open, mut listed) = (None, Vec::new(), 0);
+    let mut clusters = None;
+    let mut open = Vec::new();
+    let mut listed = 0;
     while clusters.is_none() || listed < 6 {
         let (request, send) = server.next_request().await.expect("a request");
         let uri = request.uri().clone();
@@ -249,9 +251,8 @@ async fn a_panic_stalls_its_cluster_and_says_so() {
         &stop,
     ));
     context.caches.ready(&context.readiness).await;
-    let (key, actor) = (crate::test_support::key(), async {
-        panic!("a broken invariant")
-    });
+    let key = crate::test_support::key();
+    let actor = async { panic!("a broken invariant") };
     let write = crate::test_support::serve(&mut api, 404, failure(404, "NotFound"));
     let ((), (_, written)) = tokio::join!(supervise(&context, &key, actor, &stop), write);
     let stalled = &written["status"]["conditions"][3];

@@ -96,7 +96,8 @@ impl Caches {
         let synced = SyncTracker::default();
         let labeled = watcher::Config::default().labels(names::LABEL_CLUSTER);
         // A user may label a pod or PVC as a node's. Other objects count only if the operator made them.
-        let (cluster_label, manager) = (names::LABEL_CLUSTER, names::MANAGED_BY);
+        let cluster_label = names::LABEL_CLUSTER;
+        let manager = names::MANAGED_BY;
         let own = format!("{cluster_label},{LABEL_MANAGED_BY}={manager}");
         let own = watcher::Config::default().labels(&own);
         let watch = Watch {
@@ -106,10 +107,13 @@ impl Caches {
             changes: &changes,
             synced: &synced,
         };
-        let (pods_of, pvcs_of) = (NameIndex::default(), NameIndex::default());
-        let (pods, pvcs) = (pods_of.clone(), pvcs_of.clone());
+        let pods_of = NameIndex::default();
+        let pvcs_of = NameIndex::default();
+        let pods = pods_of.clone();
+        let pvcs = pvcs_of.clone();
         let services_of = NameIndex::default();
-        let (cluster_watermarks, view_watermarks) = (watermarks.clone(), watermarks.clone());
+        let cluster_watermarks = watermarks.clone();
+        let view_watermarks = watermarks.clone();
         let hosts_version = Arc::new(AtomicU64::new(0));
         let clusters = watch.scoped(
             &watcher::Config::default(),
@@ -259,7 +263,8 @@ impl Caches {
     pub fn service_matches(&self, wanted: &Service) -> Option<bool> {
         let key = key_of(wanted);
         let found = self.services.get(&key.namespace, &key.name)?;
-        let (found, wanted) = (found.spec.as_ref()?, wanted.spec.as_ref()?);
+        let found = found.spec.as_ref()?;
+        let wanted = wanted.spec.as_ref()?;
         let ports = found.ports.as_deref().unwrap_or_default();
         // Users may have added ports of their own.
         let ours = wanted.ports.iter().flatten().cloned();

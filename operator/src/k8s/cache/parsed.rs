@@ -33,7 +33,8 @@ impl<'de, K: Prune> Deserialize<'de> for Parsed<K> {
             }
             Err(error) => {
                 let text = |field: &str| json["metadata"][field].as_str().map(str::to_owned);
-                let (namespace, name) = (text("namespace"), text("name"));
+                let namespace = text("namespace");
+                let name = text("name");
                 warn!(kind = %K::kind(&()), namespace, name, %error, "skipping an unreadable object");
                 Ok(Self::Unreadable(Box::new(ObjectMeta {
                     namespace,

@@ -51,7 +51,8 @@ fn start_caches(back: &Arc<AtomicBool>) -> Caches {
 #[tokio::test(start_paused = true)]
 async fn forbidden_namespace_does_not_block_the_others() {
     let back = Arc::new(AtomicBool::new(false));
-    let (caches, readiness) = (start_caches(&back), Readiness::default());
+    let caches = start_caches(&back);
+    let readiness = Readiness::default();
     let mut changes = caches.changes();
     let grace_period = ms(NAMESPACE_FORBIDDEN_MS);
     let ready = tokio::time::timeout(grace_period * 2, caches.ready(&readiness));
@@ -71,7 +72,8 @@ async fn forbidden_namespace_does_not_block_the_others() {
 #[tokio::test(start_paused = true)]
 async fn briefly_forbidden_namespace_is_awaited() {
     let back = Arc::new(AtomicBool::new(false));
-    let (caches, readiness) = (start_caches(&back), Readiness::default());
+    let caches = start_caches(&back);
+    let readiness = Readiness::default();
     let ready = caches.ready(&readiness);
     let repair = async {
         // Check before the failed list is retried.
@@ -111,7 +113,8 @@ async fn service_matches_unless_a_managed_field_changed() {
     cluster.services.read_write.type_ = standby_api::ServiceType::NodePort;
     cluster.services.read_write.node_port = Some(32_379);
     let [rw, ro, r] = Access::ALL.map(|access| service::service(&cluster, access));
-    let (mut used, mut altered) = (json!(rw), json!(ro));
+    let mut used = json!(rw);
+    let mut altered = json!(ro);
     used["spec"]["clusterIP"] = json!("10.96.0.7");
     used["metadata"]["annotations"] = json!({"example.com/team": "shop"});
     altered["spec"]["type"] = json!("LoadBalancer");

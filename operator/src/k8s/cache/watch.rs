@@ -164,7 +164,8 @@ impl Watch<'_> {
         Scoped(
             apis.into_iter()
                 .map(|api| {
-                    let (key, lists) = (key.clone(), lists.clone());
+                    let key = key.clone();
+                    let lists = lists.clone();
                     let change = move |object: &K, gone| key(object, gone).map(Change::Cluster);
                     let listed = move || {
                         lists.fetch_add(1, Ordering::Release);
@@ -178,7 +179,8 @@ impl Watch<'_> {
     /// Watches hosts. They update often, so only changes to readiness or scheduling are reported.
     pub fn hosts(&self, version: Arc<AtomicU64>) -> Store<Node> {
         let known = Arc::<Mutex<KnownHosts>>::default();
-        let (changed, listed) = (version.clone(), known.clone());
+        let changed = version.clone();
+        let listed = known.clone();
         self.run(
             (None, Api::<Parsed<Node>>::all(self.client.clone())),
             watcher::Config::default(),
@@ -208,7 +210,8 @@ impl Watch<'_> {
         K: Prune,
     {
         let (store, writer) = reflector::store();
-        let (changes, stop) = (self.changes.clone(), self.stop.clone());
+        let changes = self.changes.clone();
+        let stop = self.stop.clone();
         let sync = self.synced.expect(namespace, &K::plural(&()));
         let config = config
             .timeout(WATCH_SECONDS)

@@ -18,7 +18,8 @@ async fn unanswered_watch_times_out_later_than_an_idle_one() {
     let url = format!("http://{address}").parse().expect("valid address");
     let clients = Clients::new(Config::new(url)).expect("clients");
     let nodes: Api<Node> = Api::all(clients.watches);
-    let (params, started) = (WatchParams::default(), Instant::now());
+    let params = WatchParams::default();
+    let started = Instant::now();
     let watching = timeout(Duration::from_hours(1), nodes.watch(&params, "1"));
     let result = watching.await.expect("the watch times out");
     assert!(result.is_err(), "the server never responded");

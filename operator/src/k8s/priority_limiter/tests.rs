@@ -160,7 +160,8 @@ async fn lease_renewals_stay_fast_on_a_slow_api_server() {
 
 #[test]
 fn limit_shrinks_on_slow_calls_and_grows_on_fast_ones() {
-    let (slow, fast) = (ms(API_SLOW_CALL_MS), Duration::from_millis(20));
+    let slow = ms(API_SLOW_CALL_MS);
+    let fast = Duration::from_millis(20);
     let mut background = AdaptiveLimit {
         permits: API_BACKGROUND_CALLS_MAX,
         fast: 0,

@@ -37,7 +37,9 @@ struct Size {
 
 impl Size {
     fn of(json: &[u8]) -> Self {
-        let (mut scanner, mut values, mut depth) = (Scanner::default(), 1, 0);
+        let mut scanner = Scanner::default();
+        let mut values = 1;
+        let mut depth = 0;
         for &byte in json {
             values += usize::from(matches!(scanner.next(byte), Token::Open | Token::Comma));
             depth = depth.max(scanner.depth);
@@ -101,8 +103,11 @@ pub(super) fn sanitize(mut json: Vec<u8>) -> Vec<u8> {
 /// Replaces the times that Go can format and `jiff` cannot parse, such as the last day of 9999. Also
 /// returns the first of them, or `None` if there is none.
 fn replace_times(json: &[u8]) -> Option<(Vec<u8>, String)> {
-    let (mut scanner, mut string_start) = (Scanner::default(), 0);
-    let (mut replaced, mut copied_until, mut first) = (Vec::new(), 0, None);
+    let mut scanner = Scanner::default();
+    let mut string_start = 0;
+    let mut replaced = Vec::new();
+    let mut copied_until = 0;
+    let mut first = None;
     for (at, &byte) in json.iter().enumerate() {
         match scanner.next(byte) {
             Token::StringStart => string_start = at + 1,
@@ -171,7 +176,8 @@ fn omit_fields(json: &[u8]) -> serde_json::Result<(Vec<u8>, Option<String>)> {
         );
     }
     fields.sort_by_key(|(size, ..)| size.weight());
-    let (mut kept, mut omitted) = (Size::default(), None);
+    let mut kept = Size::default();
+    let mut omitted = None;
     for (size, section, name) in fields {
         let with_field = Size {
             bytes: kept.bytes + size.bytes,

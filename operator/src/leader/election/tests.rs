@@ -38,7 +38,8 @@ fn on_host(host: &str) -> Holder {
 /// primary on that host after `lost_after_ms`. Returns the time until the candidate writes.
 async fn takeover_ms(annotated_by: &str, lost_after_ms: u64) -> u64 {
     let (candidate, mut server) = candidate();
-    let (clock, leadership) = (candidate.clock, candidate.leadership.clone());
+    let clock = candidate.clock;
+    let leadership = candidate.leadership.clone();
     let mut lease = stored("b", "7");
     let annotation = on_host("h2").annotation(annotated_by);
     lease["metadata"]["annotations"] = json!({ANNOTATION_HOLDER: annotation});
@@ -92,7 +93,8 @@ async fn acquires_a_released_lease_with_compare_and_swap() {
 #[tokio::test(start_paused = true)]
 async fn leader_steps_down_at_the_renew_deadline_and_reports_why() {
     let (candidate, mut server) = candidate();
-    let (times, clock) = (candidate.times, candidate.clock);
+    let times = candidate.times;
+    let clock = candidate.clock;
     let readiness = candidate.readiness.clone();
     let run = tokio::spawn(candidate.run(CancellationToken::new()));
     serve(&mut server, 200, stored("", "7")).await;

@@ -31,7 +31,8 @@ fn shards_run_every_job_once() {
 
 #[test]
 fn an_unfinished_run_resumes_only_on_the_same_sources() -> Result<()> {
-    let (journals, root) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let journals = tempfile::tempdir()?;
+    let root = tempfile::tempdir()?;
     crate::cargo::run(
         Command::new("git")
             .args(["init", "--quiet"])

@@ -73,7 +73,8 @@ fn state_bytes(path: &Path) -> u64 {
 
 /// Runs all turns. Returns the bytes written and the CPU milliseconds after the first.
 async fn churn(server: &Server, keys: u32) -> Result<(u64, f64)> {
-    let (mut client, mut began) = (server.client().await?, (0, 0.0));
+    let mut client = server.client().await?;
+    let mut began = (0, 0.0);
     let per_round = u64::from(keys / ROUNDS_PER_TURN);
     for round in 0..TURNS * ROUNDS_PER_TURN {
         if round == ROUNDS_PER_TURN {

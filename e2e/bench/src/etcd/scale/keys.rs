@@ -52,7 +52,8 @@ pub(super) async fn restart(side: &Launcher<'_>, keys: u32) -> Result<Figures> {
 /// the whole process divided by the number of keys.
 pub(super) async fn memory(side: &Launcher<'_>, keys: u32) -> Result<Figures> {
     let mut server = side.start().await?;
-    let (empty, third) = (server.anonymous_bytes()?, keys / 3);
+    let empty = server.anonymous_bytes()?;
+    let third = keys / 3;
     fill(&server, 0..third).await?;
     let warm = server.anonymous_bytes()?;
     fill(&server, third..keys).await?;
@@ -86,7 +87,8 @@ pub(super) async fn paginate(side: &Launcher<'_>, keys: u32) -> Result<(f64, f64
 async fn list(client: &mut Client, revision: i64, keys: u32) -> Result<()> {
     let options = GetOptions::new().with_range(PREFIX_END);
     let options = options.with_limit(PAGE_KEYS).with_revision(revision);
-    let (mut from, mut left) = (PREFIX.as_bytes().to_vec(), i64::from(keys));
+    let mut from = PREFIX.as_bytes().to_vec();
+    let mut left = i64::from(keys);
     while left > 0 {
         let page = client.get(from, Some(options.clone())).await?;
         let count = page.count();

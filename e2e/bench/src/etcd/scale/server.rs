@@ -204,7 +204,8 @@ impl Server {
 
     /// The server's CPU time for one call of `work`, in milliseconds.
     pub async fn cpu_ms_of(&self, mut work: impl AsyncFnMut() -> Result<()>) -> Result<f64> {
-        let (before, mut calls) = (self.cpu_ms()?, 0.0);
+        let before = self.cpu_ms()?;
+        let mut calls = 0.0;
         loop {
             work().await?;
             calls += 1.0;

@@ -24,7 +24,8 @@ async fn names(store: &Store, dir: &str) -> Vec<String> {
 #[tokio::test]
 async fn odd_files_are_skipped() {
     let root = tempfile::tempdir().unwrap();
-    let (store, dir) = (open(root.path()), root.path().join("d"));
+    let store = open(root.path());
+    let dir = root.path().join("d");
     store.put("d/a", "12".into()).await.unwrap();
     store.put("d/sub/b", "".into()).await.unwrap();
     for name in [&b"Icon\r"[..], b"\xff", b"a#1"] {
@@ -99,7 +100,8 @@ async fn a_prefix_on_a_volume_need_not_exist_and_cannot_leave_it() {
 #[tokio::test(start_paused = true)]
 async fn a_call_that_the_volume_does_not_answer_fails() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, pipe) = (open(dir.path()), dir.path().join("object"));
+    let store = open(dir.path());
+    let pipe = dir.path().join("object");
     // Opening a FIFO blocks until its other end is opened.
     let made = std::process::Command::new("mkfifo").arg(&pipe).status();
     assert!(made.unwrap().success());

@@ -58,7 +58,8 @@ impl Script {
 }
 
 fn scripted(cloud: &str) -> (Script, Store) {
-    let (script, url) = (Script::default(), format!("{cloud}://bucket"));
+    let script = Script::default();
+    let url = format!("{cloud}://bucket");
     macro_rules! build {
         ($builder:expr) => {{
             let builder = $builder.with_url(&url).with_retry(retry());
@@ -214,7 +215,8 @@ async fn throttling_is_bounded_in_time_and_requests_whatever_the_store_asks_for(
         ("20", 4..=4),
         ("18446744073709551615", 2..=2),
     ] {
-        let (script, started) = (Script::default(), Instant::now());
+        let script = Script::default();
+        let started = Instant::now();
         (0..100).for_each(|_| script.push(with(response(503, ""), "retry-after", retry_after)));
         let request = HttpRequest::new(HttpRequestBody::empty());
         let last = Transport(script.clone()).call(request).await.unwrap();

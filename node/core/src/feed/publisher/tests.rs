@@ -95,7 +95,8 @@ fn no_snapshot_overwrites_a_log_from_before_a_forced_promotion() {
 #[test]
 fn a_subscriber_that_is_ahead_is_held_briefly() {
     let request = Request::Subscribe(subscribe(log(&[1, 1], 0)));
-    let (behind, level) = (offer(log(&[1], 0)), offer(log(&[1, 1], 0)));
+    let behind = offer(log(&[1], 0));
+    let level = offer(log(&[1, 1], 0));
     let held = || {
         let mut publisher = Publisher::default();
         assert_eq!(publisher.receive(Micros(0), request.clone(), &behind), []);
@@ -125,7 +126,8 @@ fn a_restoring_source_holds_a_subscriber_until_it_can_open_a_snapshot() {
 
 #[test]
 fn another_cluster_is_refused_and_learns_no_state() {
-    let (mut publisher, own) = (Publisher::default(), offer(log(&[1], 0)));
+    let mut publisher = Publisher::default();
+    let own = offer(log(&[1], 0));
     assert_eq!(publisher.receive(Micros(0), ping(), &own), []);
     let mut theirs = subscribe(LogOutline::EMPTY);
     theirs.cluster_id = ClusterId("other".into());
@@ -154,7 +156,8 @@ fn a_view_is_sent_once() {
 fn an_announcement_supersedes_only_a_lower_epoch() {
     let own = offer(log(&[5], 0));
     let announce = |epoch| {
-        let (cluster_id, epoch) = (own.cluster_id.clone(), Epoch(epoch));
+        let cluster_id = own.cluster_id.clone();
+        let epoch = Epoch(epoch);
         let request = Request::Announce { cluster_id, epoch };
         Publisher::default().receive(Micros(0), request, &own)
     };

@@ -18,7 +18,8 @@ fn other_payloads_have_no_origin() {
 
 #[test]
 fn runs_of_different_nodes_differ() {
-    let (a, b) = (NodeId::new("a", "1"), NodeId::new("b", "1"));
+    let a = NodeId::new("a", "1");
+    let b = NodeId::new("b", "1");
     assert_ne!(run_id(&a, "run"), run_id(&b, "run"));
     assert_ne!(run_id(&a, "run"), run_id(&a, "next"));
 }

@@ -64,7 +64,8 @@ impl Node {
     }
 
     fn accept(&mut self, session: SessionId, start: Position) -> Vec<Output> {
-        let (state, start) = (state(start.index.0, 0), Some(start));
+        let state = state(start.index.0, 0);
+        let start = Some(start);
         self.reply(session, Reply::Accepted { start, state })
     }
 
@@ -202,7 +203,8 @@ fn pushed_views_and_peers_are_ignored() {
 fn a_fed_view_is_stored_but_assigns_no_role() {
     let mut node = member().never_promoted();
     let session = node.connect(&["home"]);
-    let (start, view) = (Some(at(1, 1)), bare(2, "n", &["n"]));
+    let start = Some(at(1, 1));
+    let view = bare(2, "n", &["n"]);
     let state = SourceState {
         view: Some(view.clone()),
         ..state(1, 0)
@@ -289,7 +291,8 @@ fn a_damaged_volume_is_discarded_only_for_a_source_that_has_its_data() {
             .refusal(RefusalReason::DamagedLog { what });
         let mut node = damaged.never_promoted();
         let session = node.connect(&["home"]);
-        let (start, state) = (Some(at(1, 1)), state(commit, 0));
+        let start = Some(at(1, 1));
+        let state = state(commit, 0);
         let outputs = node.reply(session, Reply::Accepted { start, state });
         assert_eq!(outputs.contains(&Output::Discard), discarded);
     }
@@ -300,7 +303,8 @@ fn a_snapshot_is_followed_by_a_handshake_on_the_same_connection() {
     let mut node = member().never_promoted();
     let session = node.connect(&["home"]);
     assert!(!node.replica.begin_snapshot(session), "not announced");
-    let (start, state) = (None, state(9, 0));
+    let start = None;
+    let state = state(9, 0);
     node.reply(session, Reply::Accepted { start, state });
     assert!(node.replica.begin_snapshot(session));
     let outputs = node.step(Input::SnapshotInstalled(at(3, 9)));
@@ -327,7 +331,8 @@ fn a_silent_source_is_left() {
 
 #[test]
 fn the_next_source_takes_over_and_the_preferred_one_is_returned_to() {
-    let (mut node, sessions) = (listed(member(), &["member", "home"]), &mut Sessions::new());
+    let mut node = listed(member(), &["member", "home"]);
+    let sessions = &mut Sessions::new();
     let all_up: Silence = |_| Some(0);
     assert_eq!(node.run(seconds(2), sessions, all_up).unwrap(), "member");
     let member_down: Silence = |name| (name == "home").then_some(0);
@@ -341,7 +346,8 @@ fn the_next_source_takes_over_and_the_preferred_one_is_returned_to() {
 
 #[test]
 fn a_detached_member_is_left_only_after_it_had_time_to_reconnect() {
-    let (mut node, sessions) = (listed(member(), &["member", "home"]), &mut Sessions::new());
+    let mut node = listed(member(), &["member", "home"]);
+    let sessions = &mut Sessions::new();
     let partitioned: Silence = |name| (name == "member").then_some(60_000);
     let long = DETACHED_AFTER.plus(seconds(20));
     assert_eq!(node.run(long, sessions, partitioned).unwrap(), "member");

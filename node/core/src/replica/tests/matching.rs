@@ -92,7 +92,8 @@ fn handshake_succeeds_on_high_latency_links() {
             in_flight = rest;
             let arrived: Vec<(u64, u64)> = arrived;
             for (_, attempt) in arrived {
-                let (epoch, start) = (Epoch(2), at(2, 2));
+                let epoch = Epoch(2);
+                let start = at(2, 2);
                 let welcome = Message::Welcome {
                     epoch,
                     start,
@@ -225,7 +226,8 @@ fn follower_resends_hello_after_a_snapshot() {
     let mut node = recovered_node("c").settled();
     node.adopt(&paired(2, "a", &["b"]));
     let outputs = node.step(Input::Connected(SessionId(9)));
-    let (epoch, attempt) = (Epoch(2), attempt_of(&outputs));
+    let epoch = Epoch(2);
+    let attempt = attempt_of(&outputs);
     assert_eq!(
         node.receive(9, Message::SnapshotFollows { epoch, attempt }),
         []
@@ -241,7 +243,8 @@ fn no_lease_is_granted_during_a_snapshot() {
     let mut node = recovered_node("c").settled();
     node.adopt(&paired(2, "a", &["b"]));
     let outputs = node.step(Input::Connected(SessionId(9)));
-    let (epoch, attempt) = (Epoch(2), attempt_of(&outputs));
+    let epoch = Epoch(2);
+    let attempt = attempt_of(&outputs);
     node.receive(9, Message::SnapshotFollows { epoch, attempt });
     assert_eq!(node.heartbeat(9, 2, 1), []);
 }
@@ -253,7 +256,8 @@ fn v1_nothing_is_acknowledged_during_a_restore() {
     let mut node = recovered_node("c").log(&[(1, 1)]).settled();
     node.adopt(&paired(2, "a", &["b"]));
     let outputs = node.step(Input::Connected(SessionId(9)));
-    let (epoch, attempt) = (Epoch(2), attempt_of(&outputs));
+    let epoch = Epoch(2);
+    let attempt = attempt_of(&outputs);
     node.receive(9, Message::SnapshotFollows { epoch, attempt });
     assert!(node.replica.begin_snapshot(SessionId(9)));
     assert!(!node.replica.begin_snapshot(SessionId(9)), "one at a time");
@@ -270,7 +274,8 @@ fn suspended_restore_handshakes_again_with_the_old_log() {
     let mut node = recovered_node("c").log(&[(1, 1)]).settled();
     node.adopt(&paired(2, "a", &["b"]));
     let outputs = node.step(Input::Connected(SessionId(9)));
-    let (epoch, attempt) = (Epoch(2), attempt_of(&outputs));
+    let epoch = Epoch(2);
+    let attempt = attempt_of(&outputs);
     node.receive(9, Message::SnapshotFollows { epoch, attempt });
     assert!(node.replica.begin_snapshot(SessionId(9)));
     node.step(Input::Closed(SessionId(9)));
@@ -297,7 +302,8 @@ fn connection_does_not_time_out_during_a_restore() {
     let mut node = recovered_node("c").settled();
     node.adopt(&paired(2, "a", &["b"]));
     let outputs = node.step(Input::Connected(SessionId(9)));
-    let (epoch, attempt) = (Epoch(2), attempt_of(&outputs));
+    let epoch = Epoch(2);
+    let attempt = attempt_of(&outputs);
     node.receive(9, Message::SnapshotFollows { epoch, attempt });
     assert!(node.replica.begin_snapshot(SessionId(9)));
     assert_eq!(node.after(5_000), []);

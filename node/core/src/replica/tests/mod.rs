@@ -196,7 +196,8 @@ impl Node {
     }
 
     pub fn acked(&mut self, session: u64, epoch: u64, index: u64) -> Vec<Output> {
-        let (epoch, durable) = (Epoch(epoch), Index(index));
+        let epoch = Epoch(epoch);
+        let durable = Index(index);
         self.receive(session, Message::Ack { epoch, durable })
     }
 
@@ -306,7 +307,8 @@ pub fn limit(session: u64, upto: u64, commit: u64) -> Output {
 }
 
 pub fn ack(session: u64, epoch: u64, index: u64) -> Output {
-    let (epoch, durable) = (Epoch(epoch), Index(index));
+    let epoch = Epoch(epoch);
+    let durable = Index(index);
     send(session, Message::Ack { epoch, durable })
 }
 

@@ -49,9 +49,11 @@ fn jwt(method: &str, keys: &[(&str, &str)]) -> Result<TokenKind, String> {
 
 #[test]
 fn a_simple_token_is_valid_on_every_node_of_its_cluster_and_use_extends_it() {
-    let (store, kind) = (store(), TokenKind::Simple);
+    let store = store();
+    let kind = TokenKind::Simple;
     let token = node(&kind).issue(&store, "a", at(0)).unwrap();
-    let (other, token) = (node(&kind), token.as_bytes());
+    let other = node(&kind);
+    let token = token.as_bytes();
     for now in [9, 18, 27] {
         let caller = other.identify(&store, token, at(now));
         assert_eq!(caller, Ok(Caller::named("a")));
@@ -67,7 +69,8 @@ fn a_simple_token_ends_with_its_password_its_user_or_auth() {
     let restart = vec![Change::Disable(Disable {}), Change::Enable("other".into())];
     let delete = vec![Change::DeleteUser("a".to_owned())];
     for changes in [vec![new_password()], delete, restart] {
-        let (mut store, tokens) = (store(), node(&TokenKind::Simple));
+        let mut store = store();
+        let tokens = node(&TokenKind::Simple);
         let token = tokens.issue(&store, "a", at(0)).unwrap();
         change(&mut store, [add_user("unrelated")]);
         assert!(tokens.identify(&store, token.as_bytes(), at(0)).is_ok());
@@ -96,7 +99,8 @@ fn altered_tokens_are_invalid() {
 
 #[test]
 fn remembered_tokens_are_bounded() {
-    let (store, tokens) = (store(), node(&TokenKind::Simple));
+    let store = store();
+    let tokens = node(&TokenKind::Simple);
     for _ in 0..=TOKENS_REMEMBERED_MAX {
         let token = tokens.issue(&store, "a", at(0)).unwrap();
         tokens.identify(&store, token.as_bytes(), at(0)).unwrap();
@@ -133,7 +137,8 @@ fn a_jwt_is_verified_with_a_public_key_a_certificate_or_the_private_key() {
 
 #[test]
 fn a_jwt_is_old_after_any_change_and_invalid_after_a_new_password() {
-    let (mut store, tokens) = (store(), node(&jwt("HS512", &[("priv-key", "s")]).unwrap()));
+    let mut store = store();
+    let tokens = node(&jwt("HS512", &[("priv-key", "s")]).unwrap());
     let token = tokens.issue(&store, "a", at(0)).unwrap();
     change(&mut store, [add_user("unrelated")]);
     let caller = tokens.identify(&store, token.as_bytes(), at(0)).unwrap();
@@ -172,7 +177,8 @@ fn the_replicated_key_alone_signs_no_token_for_a_site() {
         tokens.site_secrets.set(secrets);
         tokens
     };
-    let (home, a) = (site("home"), Ok(Caller::named("a")));
+    let home = site("home");
+    let a = Ok(Caller::named("a"));
     let token_of = |issuer: &Tokens| issuer.issue(&store, "a", at(0)).unwrap().into_bytes();
     for outsider in [site("other"), site("")] {
         assert_eq!(home.identify(&store, &token_of(&outsider), at(1)), INVALID);

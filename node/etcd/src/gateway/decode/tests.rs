@@ -30,7 +30,8 @@ fn whole_numbers_are_exact_in_any_notation() {
 
 #[test]
 fn deep_transactions_are_refused_without_deep_recursion() {
-    let (open, close) = (r#"{"success":[{"request_txn":"#, "}]}");
+    let open = r#"{"success":[{"request_txn":"#;
+    let close = "}]}";
     let json = [open.repeat(3_000), "{}".to_owned(), close.repeat(3_000)].concat();
     let status = to_grpc(&txn_descriptor(), json.as_bytes()).unwrap_err();
     assert_eq!(status.message(), EtcdError::TxnTooDeep.to_string());

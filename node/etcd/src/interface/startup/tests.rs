@@ -14,7 +14,9 @@ fn unassigned() -> watch::Sender<RoleInfo> {
 
 #[tokio::test(start_paused = true)]
 async fn clients_are_accepted_once_the_node_is_primary_and_has_applied_its_log() {
-    let (role, started, delay) = (unassigned(), Instant::now(), Duration::from_millis(300));
+    let role = unassigned();
+    let started = Instant::now();
+    let delay = Duration::from_millis(300);
     let ready = tokio::spawn(await_ready(role.subscribe(), async move {
         sleep(delay).await;
     }));
@@ -27,7 +29,8 @@ async fn clients_are_accepted_once_the_node_is_primary_and_has_applied_its_log()
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_does_not_become_primary_accepts_clients_after_the_limit() {
-    let (role, started) = (unassigned(), Instant::now());
+    let role = unassigned();
+    let started = Instant::now();
     await_ready(role.subscribe(), async {}).await;
     assert_eq!(
         started.elapsed(),

@@ -111,7 +111,9 @@ fn every_method_of_the_served_services_is_listed_with_its_type() {
         include_str!("../../../proto/lock.proto"),
         include_str!("../../../proto/election.proto"),
     ];
-    let (mut package, mut service, mut declared) = ("", "", BTreeSet::new());
+    let mut package = "";
+    let mut service = "";
+    let mut declared = BTreeSet::new();
     for line in files.into_iter().flat_map(str::lines) {
         let words: Vec<&str> = line.trim().split([' ', '(', ';']).collect();
         match words[..] {

@@ -97,7 +97,8 @@ fn literal(bytes: &[u8], at: &mut usize) -> Option<Literal> {
 fn huffman(data: &[u8]) -> Option<Vec<u8>> {
     let mut text = Vec::new();
     // The bits read of the current code, and their value less that of the first code of this length.
-    let (mut bits, mut offset) = (0, 0);
+    let mut bits = 0;
+    let mut offset = 0;
     for bit in data
         .iter()
         .flat_map(|byte| (0..8).rev().map(move |at| byte >> at & 1))

@@ -46,7 +46,8 @@ impl PrimaryLink {
         let connection = Connection(self.connection(primary).await?);
         let mut grpc = Grpc::with_origin(connection, Uri::from_static("http://primary"))
             .max_decoding_message_size(usize::MAX);
-        let (path, codec) = (PathAndQuery::from_static(path), SmallBuffers::default());
+        let path = PathAndQuery::from_static(path);
+        let codec = SmallBuffers::default();
         let called = grpc.streaming(request.map(tokio_stream::iter), path, codec);
         let mut stream = called.await?.into_inner();
         let mut responses = Vec::new();

@@ -10,7 +10,8 @@ use crate::limits::NO_LEADER_TIMEOUT_MS;
 
 /// Copies `role` to `steady`, where a lost primary stays alive for [`NO_LEADER_TIMEOUT_MS`].
 pub(super) async fn follow(mut role: watch::Receiver<RoleInfo>, steady: watch::Sender<RoleInfo>) {
-    let (mut was_alive, mut until) = (false, Instant::now());
+    let mut was_alive = false;
+    let mut until = Instant::now();
     loop {
         let mut info = role.borrow_and_update().clone();
         if was_alive && !info.primary_alive {

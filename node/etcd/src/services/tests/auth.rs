@@ -41,7 +41,8 @@ impl Fixture {
     }
 
     async fn log_in(&self, password: &str) -> Result<String, Status> {
-        let (name, password) = (ROOT.to_owned(), password.to_owned());
+        let name = ROOT.to_owned();
+        let password = password.to_owned();
         let request = Request::new(AuthenticateRequest { name, password });
         Ok(self.auth().authenticate(request).await?.into_inner().token)
     }
@@ -143,7 +144,8 @@ async fn the_root_password_follows_its_file_and_only_then_changes() {
     let file = password_file("first");
     let f = Fixture::managed(machine(), file.path());
     f.node.maintain_auth(&mut None).await.unwrap();
-    let (token, applied) = (f.log_in("first").await.unwrap(), f.node.view().applied());
+    let token = f.log_in("first").await.unwrap();
+    let applied = f.node.view().applied();
     // As on a new primary, which has not verified the password yet.
     let mut verified = None;
     f.node.maintain_auth(&mut verified).await.unwrap();

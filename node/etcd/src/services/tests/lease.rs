@@ -275,7 +275,8 @@ async fn expiry_in_flight_is_reissued_in_the_next_epoch() {
     fixture.advance(60);
     let all = u32::try_from(PERMITS).unwrap();
     let permits = fixture.replication.permits.acquire_many(all).await.unwrap();
-    let (expiry, renewal) = (fixture.node.tick_leases(), fixture.keep_alive(7));
+    let expiry = fixture.node.tick_leases();
+    let renewal = fixture.keep_alive(7);
     tokio::pin!(expiry, renewal);
     assert!(futures::poll!(&mut expiry).is_pending());
     let roles = &fixture.replication.role;

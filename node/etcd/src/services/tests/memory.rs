@@ -50,7 +50,8 @@ async fn deleting_everything_and_compacting_at_that_revision_frees_the_memory() 
     let everything = Request::new(delete("\0", "\0"));
     fixture.kv().delete_range(everything).await.unwrap();
     assert!(fixture.node.is_out_of_space());
-    let (revision, physical) = (fixture.node.view().current_revision(), true);
+    let revision = fixture.node.view().current_revision();
+    let physical = true;
     let compaction = Request::new(CompactionRequest { revision, physical });
     fixture.kv().compact(compaction).await.unwrap();
     fixture.put(put("a", "1")).await.unwrap();

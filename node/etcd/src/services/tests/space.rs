@@ -48,7 +48,8 @@ async fn compact(fixture: &Fixture, physical: bool) {
 }
 
 async fn await_space(fixture: &Fixture) {
-    let (start, value) = (Instant::now(), "x".repeat(VALUE_BYTES));
+    let start = Instant::now();
+    let value = "x".repeat(VALUE_BYTES);
     while fixture.put(put("b", &value)).await.is_err() {
         assert!(start.elapsed() < LIMIT, "no space was reclaimed");
         tokio::time::sleep(Duration::from_millis(10)).await;

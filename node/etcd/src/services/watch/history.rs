@@ -33,8 +33,9 @@ impl CatchUp {
             && let Some(plan) = stream.plan()
         {
             self.bytes = (2 * self.bytes).clamp(WATCH_HISTORY_FIRST_BYTES, WATCH_HISTORY_BYTES);
-            let (parts, stream, client) =
-                (Arc::clone(parts), Arc::clone(stream), call.client().clone());
+            let parts = Arc::clone(parts);
+            let stream = Arc::clone(stream);
+            let client = call.client().clone();
             let bytes = self.bytes;
             let read = async move { read(&parts, &stream, &client, (plan, bytes)).await };
             self.read = Some(AbortOnDropHandle::new(tokio::spawn(read)));

@@ -130,7 +130,8 @@ impl Responses {
                 self.end = ready(AuthError::WatchRevoked.into()).boxed();
                 return Some(chunk.into());
             }
-            let (header, space) = ((self.parts.header)(), frame_bytes - chunk.len());
+            let header = (self.parts.header)();
+            let space = frame_bytes - chunk.len();
             if self.call.is_direct() && item.bytes() > space && !item.events().is_empty() {
                 let reload = history::reload(&self.parts, &self.stream, &item, header);
                 self.call

@@ -83,7 +83,9 @@ pub struct ImportSummary {
 
 impl fmt::Display for ImportSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (revision, versions, leases) = (self.revision, self.versions, self.leases);
+        let revision = self.revision;
+        let versions = self.versions;
+        let leases = self.leases;
         write!(
             f,
             "revision {revision}, {versions} versions of keys, {leases} leases"
@@ -150,7 +152,8 @@ impl Import {
     /// was before.
     pub fn run(&self, state: &mut EtcdState) -> Result<(), ImportError> {
         state.begin_restore()?;
-        let (mut pairs, mut bytes) = (Vec::new(), 0);
+        let mut pairs = Vec::new();
+        let mut bytes = 0;
         let converted = convert(&self.database, &mut |(key, value)| {
             bytes += key.len() + value.len();
             pairs.push(statepb::Pair { key, value });
@@ -266,7 +269,8 @@ fn convert_records(
     head: &mut Head,
     emit: Emit<'_>,
 ) -> Result<(u64, Option<i64>), ImportError> {
-    let (mut count, mut bump) = (0, None);
+    let mut count = 0;
+    let mut bump = None;
     let mut last = Rev {
         main: 0,
         sub: u32::MAX,

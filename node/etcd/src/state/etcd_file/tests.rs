@@ -66,7 +66,8 @@ fn file_of(buckets: &Buckets) -> Vec<u8> {
         }
         writer.finish().unwrap()
     }
-    let (mut file, layout) = (Vec::new(), fill(Writer::measuring(), buckets));
+    let mut file = Vec::new();
+    let layout = fill(Writer::measuring(), buckets);
     fill(Writer::new(&mut file, layout).unwrap(), buckets);
     file
 }
@@ -197,7 +198,8 @@ fn the_last_bump_is_hashed_and_exported_but_is_no_key() {
         meta.insert(SCHEDULED_COMPACTION_KEY.into(), key_at(1_009));
         import(file_of(&buckets), false).unwrap()
     };
-    let (machine, plain) = (bumped(&[509, 1_009]), bumped(&[]));
+    let machine = bumped(&[509, 1_009]);
+    let plain = bumped(&[]);
     assert_eq!(machine.revision(), 1_009);
     assert_eq!(machine.state.view().compacted_revision(), 1_009);
     assert_eq!(machine.range(&range("\0", "\0")).unwrap().count, 4);

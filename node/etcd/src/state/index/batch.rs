@@ -55,7 +55,8 @@ impl LoadBatch {
         for group in order.chunks(PREFETCH_KEYS) {
             // These reads are independent, so their cache misses overlap.
             for (_, at) in group {
-                let (key, change) = (self.key(*at), self.changes[*at].1);
+                let key = self.key(*at);
+                let change = self.changes[*at].1;
                 black_box((key.first().copied(), key.last().copied(), change));
             }
             for (_, at) in group {

@@ -237,7 +237,8 @@ impl Node {
 
     /// Removes and returns the upper half.
     fn split(&mut self) -> Self {
-        let (half, len) = (self.len() / 2, self.len());
+        let half = self.len() / 2;
+        let len = self.len();
         let whole = std::mem::take(self);
         match whole.items {
             Items::Leaf(mut entries) => {

@@ -2,7 +2,8 @@ use super::*;
 
 #[test]
 fn only_an_active_listing_below_the_compaction_delays_it() {
-    let (pins, start) = (Pins::default(), Instant::now());
+    let pins = Pins::default();
+    let start = Instant::now();
     let id = pins.add(5, start);
     assert!(!pins.delays_sweep(5, start));
     assert!(pins.delays_sweep(6, start));
@@ -13,7 +14,8 @@ fn only_an_active_listing_below_the_compaction_delays_it() {
 
 #[test]
 fn overlapping_listings_cannot_delay_a_sweep_for_ever() {
-    let (pins, start) = (Pins::default(), Instant::now());
+    let pins = Pins::default();
+    let start = Instant::now();
     pins.add(5, start);
     assert!(pins.delays_sweep(6, start));
     let later = start + SWEEP_DELAY_MAX;

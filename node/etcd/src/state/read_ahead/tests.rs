@@ -52,7 +52,8 @@ proptest! {
         steps in prop::collection::vec(prop_oneof![20 => 1..3_i32, 1 => -9..12_i32], 0..200),
     ) {
         let engine = engine((0..300).filter(|number| !compacted.contains(number)));
-        let (mut reader, mut number) = (ReadAhead::new(&engine), 0_u32);
+        let mut reader = ReadAhead::new(&engine);
+        let mut number = 0_u32;
         for step in steps {
             number = number.saturating_add_signed(step);
             prop_assert_eq!(reader.fetch(rev(number)), fetch(&engine, rev(number)));

@@ -8,7 +8,8 @@ fn scattered_removals_keep_the_total_exact_and_the_chunks_full() {
         sub: number % 3,
     };
     let size = |number: u32| number as usize * 31 % 70_000;
-    let (mut sizes, mut expected) = (Sizes::default(), 0);
+    let mut sizes = Sizes::default();
+    let mut expected = 0;
     for number in 0..COUNT {
         sizes.push(rev(number), size(number));
         expected += size(number) as u64 + QUOTA_RECORD_BYTES;

@@ -161,7 +161,8 @@ impl Restore {
         let mut digest = Digest::default();
         loop {
             let from = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-            let (mut batch, mut last) = (Batch::default(), None);
+            let mut batch = Batch::default();
+            let mut last = None;
             // Read in pages, because a compaction can leave any number of records to delete.
             for pair in engine
                 .resync_range(from, to)

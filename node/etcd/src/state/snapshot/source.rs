@@ -71,7 +71,8 @@ impl Source {
     /// Opens a snapshot of the applied state. A receiver whose `cursor` is empty or has an unknown
     /// format gets the format that every version reads.
     pub fn open(state: &EtcdState, cursor: &[u8]) -> Result<Self, MachineError> {
-        let (shared, position) = (&state.shared, state.applied);
+        let shared = &state.shared;
+        let position = state.applied;
         let cursor = SnapshotCursor::decode(cursor)
             .map_err(|error| undecodable(position, format!("a snapshot cursor: {error}")))?;
         if state.discarded {
@@ -127,8 +128,12 @@ impl SnapshotSource for Source {
     fn next_chunk(&mut self) -> Result<Option<SnapshotChunk>, MachineError> {
         let from = self.after.as_deref();
         let from = from.map_or(Bound::Unbounded, Bound::Excluded);
-        let (mut pairs, mut held, mut digest) = (Vec::new(), Vec::new(), Digest::default());
-        let (mut bytes, mut held_bytes, mut last) = (0, 0, None);
+        let mut pairs = Vec::new();
+        let mut held = Vec::new();
+        let mut digest = Digest::default();
+        let mut bytes = 0;
+        let mut held_bytes = 0;
+        let mut last = None;
         for pair in self.image.range(from, Bound::Unbounded) {
             let (key, value) = pair.map_err(storage)?;
             last = Some(key.clone());

@@ -93,7 +93,8 @@ fn a_rebase_jumps_past_the_source_and_forgets_its_data_losses() {
 }
 
 fn restored_offline(source: &Machine) -> Machine {
-    let (mut snapshot, mut machine) = (source.state.snapshot().unwrap(), Machine::new());
+    let mut snapshot = source.state.snapshot().unwrap();
+    let mut machine = Machine::new();
     machine.state.begin_restore().unwrap();
     while let Some(chunk) = snapshot.next_chunk().unwrap() {
         machine.state.restore_chunk(chunk).unwrap();
@@ -108,7 +109,8 @@ fn an_offline_restore_builds_the_index_when_it_is_needed() {
     let mut source = with_history();
     let [mut rebased, mut digested, mut continued] = [(); 3].map(|()| restored_offline(&source));
     assert_eq!(rebased.state.mark(), 5);
-    let (position, jump) = (Position::new(Epoch(0), Index(9)), None);
+    let position = Position::new(Epoch(0), Index(9));
+    let jump = None;
     rebased.state.rebase(Rebase { position, jump }).unwrap();
     assert!(rebased.range(&range("a", "")).is_err());
     rebased.reopen();

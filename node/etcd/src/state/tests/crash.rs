@@ -108,7 +108,8 @@ proptest! {
         let mut state = open(&engine);
         // The reference: the same log applied without crashes.
         let mut reference = Machine::new();
-        let (mut log, mut outcomes) = (Vec::new(), Vec::new());
+        let mut log = Vec::new();
+        let mut outcomes = Vec::new();
         for (commands, checkpoint, lost) in groups {
             let entries: Vec<Entry> =
                 (0..).zip(commands).map(|(n, c)| reference.entry(n, c)).collect();

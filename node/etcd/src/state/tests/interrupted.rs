@@ -156,7 +156,8 @@ fn history_read_detects_a_concurrent_restore() {
         let (m, engine) = written();
         let view = m.state.view();
         assert_eq!(read(&view).unwrap().revisions.len(), 2);
-        let (mut state, disk) = (m.state, Arc::clone(&engine));
+        let mut state = m.state;
+        let disk = Arc::clone(&engine);
         *engine.before_range.lock() = Some(Box::new(move || {
             discard(&mut state, &disk);
             if whole {
@@ -345,7 +346,8 @@ fn old_values_are_fetched_only_for_watchers_that_asked_for_them() {
 #[test]
 fn watcher_created_while_a_revision_is_applied_gets_its_events() {
     let (mut m, engine, hub) = watched();
-    let (first, late) = (hub.open(), Arc::new(hub.open()));
+    let first = hub.open();
+    let late = Arc::new(hub.open());
     watch(&first, "b", true);
     // The deletion of `a` has been skipped when the old value of `b` is fetched.
     let stream = Arc::clone(&late);
@@ -382,7 +384,8 @@ fn previous_values_of_a_large_state_are_fetched_before_the_index_is_locked() {
     m.reopen();
     let locked = Arc::new(Mutex::new(Vec::new()));
     for _ in 0..6 {
-        let (shared, locked) = (Arc::clone(&m.state.shared), Arc::clone(&locked));
+        let shared = Arc::clone(&m.state.shared);
+        let locked = Arc::clone(&locked);
         engine.before_gets.lock().push_back(Box::new(move || {
             std::thread::sleep(std::time::Duration::from_micros(
                 crate::limits::PREFETCH_SLOW_US,

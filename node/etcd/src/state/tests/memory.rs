@@ -11,7 +11,8 @@ use crate::watch::{History as _, ItemKind, WatchHub, WatchStream};
 
 /// The keys `a0`, `a1` and so on, with 1 MiB each. Responses may take 80 MiB, and count values twice.
 fn filled(keys: usize) -> Machine {
-    let (mut m, value) = (Machine::within(MEMORY_MIN_BYTES), "v".repeat(1 << 20));
+    let mut m = Machine::within(MEMORY_MIN_BYTES);
+    let value = "v".repeat(1 << 20);
     for n in 0..keys {
         m.put(put(&format!("a{n}"), &value)).unwrap();
     }
@@ -82,7 +83,8 @@ fn the_ranges_of_a_read_only_transaction_add_up() {
 
 /// Catches a stream up. Returns each watch's number of events, or the revision that ended it.
 fn received(m: &Machine, stream: &WatchStream) -> Vec<(i64, Result<usize, i64>)> {
-    let (view, mut found) = (m.state.view(), Vec::new());
+    let view = m.state.view();
+    let mut found = Vec::new();
     while let Some(mut plan) = stream.plan() {
         plan.limit_memory(Allowance::up_to(view.memory().half_response_max()));
         stream.complete_read(

@@ -96,7 +96,8 @@ fn a_revision_applies_only_whole_and_on_its_predecessor() {
 #[test]
 fn only_a_complete_cutover_that_was_not_aborted_finishes() {
     use Stage::{Finished, Following, Freezing, Frozen, Thawing};
-    let (mut machine, whole) = (following(), (2, 1));
+    let mut machine = following();
+    let whole = (2, 1);
     for (step, expected) in [
         (revision(2, &[("a", 2, 1, 7)]), APPLIED),
         (to(Finished, 1, whole, &[]), MISMATCH),
@@ -175,7 +176,8 @@ fn hex_lines(text: &str) -> impl Iterator<Item = Bytes> {
 #[test]
 fn the_first_format_stays_readable() {
     let mut lines = hex_lines(include_str!("../../../tests/fixtures/mirror-1.txt"));
-    let (mut machine, mut batch) = (Machine::new(), Batch::default());
+    let mut machine = Machine::new();
+    let mut batch = Batch::default();
     batch.put(bytes("mmirror"), lines.next().unwrap());
     machine.engine.write(batch).unwrap();
     machine.reopen();

@@ -48,7 +48,8 @@ pub fn put(key: &str, value: &str) -> PutRequest {
 }
 
 pub fn delete(key: &str, range_end: &str) -> DeleteRangeRequest {
-    let (key, range_end) = (bytes(key), bytes(range_end));
+    let key = bytes(key);
+    let range_end = bytes(range_end);
     DeleteRangeRequest {
         key,
         range_end,

@@ -50,7 +50,8 @@ fn contents(
 #[test]
 fn reopened_state_is_the_same() {
     let mut m = populated();
-    let (before, applied) = (contents(&m), m.state.applied());
+    let before = contents(&m);
+    let applied = m.state.applied();
     m.reopen();
     assert_eq!(m.state.applied(), applied);
     assert_eq!(contents(&m), before);
@@ -123,7 +124,8 @@ fn restart_during_a_restore_finds_the_old_state() {
     let (_, chunks) = chunks(&populated());
     let mut m = Machine::new();
     m.put(put("old", "content")).unwrap();
-    let (before, applied) = (contents(&m), m.state.applied());
+    let before = contents(&m);
+    let applied = m.state.applied();
     m.state.begin_restore().unwrap();
     for chunk in chunks {
         m.state.restore_chunk(chunk).unwrap();

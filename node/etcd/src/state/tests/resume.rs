@@ -76,7 +76,8 @@ fn compact_fully(m: &mut Machine) {
 
 #[test]
 fn resumed_snapshot_sends_only_the_rest_after_writes_and_a_compaction() {
-    let (mut from, mut to) = (source(), Machine::new());
+    let mut from = source();
+    let mut to = Machine::new();
     interrupt(&from, &mut to);
     from.put(put("k0", "new")).unwrap();
     from.delete(delete("k1", ""));
@@ -88,7 +89,9 @@ fn resumed_snapshot_sends_only_the_rest_after_writes_and_a_compaction() {
 
 #[test]
 fn source_that_has_compacted_less_adds_the_versions_that_the_first_had_deleted() {
-    let (mut first, second, mut to) = (source(), source(), Machine::new());
+    let mut first = source();
+    let second = source();
+    let mut to = Machine::new();
     compact_fully(&mut first);
     interrupt(&first, &mut to);
     let sent = resync(&second, &mut to);
@@ -104,7 +107,8 @@ fn restarted_receiver_resumes_and_keeps_its_old_state_until_then() {
         engine.use_segments();
         Machine::on(Arc::new(engine))
     };
-    let (from, mut to) = (source(), open());
+    let from = source();
+    let mut to = open();
     to.put(put("old", "content")).unwrap();
     interrupt(&from, &mut to);
     drop(to);
@@ -118,10 +122,12 @@ fn restarted_receiver_resumes_and_keeps_its_old_state_until_then() {
 
 #[test]
 fn snapshot_of_a_new_history_starts_over() {
-    let (mut from, mut to) = (source(), Machine::new());
+    let mut from = source();
+    let mut to = Machine::new();
     interrupt(&from, &mut to);
     let position = Position::new(Epoch(2), from.state.applied().index.next());
-    let (epoch, beyond) = (Epoch(2), 10);
+    let epoch = Epoch(2);
+    let beyond = 10;
     let opening = Entry::open_history(position, NewHistory { epoch, beyond });
     from.state.apply(&[opening]).unwrap();
     assert!(resync(&from, &mut to) > SOURCE_BYTES);
@@ -143,7 +149,8 @@ fn records_that_differ_from_the_senders_are_detected_and_discarded() {
 
 #[test]
 fn received_records_are_freed_once_the_log_has_passed_them() {
-    let (from, mut to) = (source(), Machine::new());
+    let from = source();
+    let mut to = Machine::new();
     interrupt(&from, &mut to);
     while to.state.applied() < from.state.applied() {
         assert!(received(&to) > 0);
@@ -182,7 +189,8 @@ fn receiver_without_a_known_cursor_gets_format_1() {
 
 #[test]
 fn format_1_replaces_what_was_received_and_can_be_interrupted() {
-    let (from, mut to) = (one_put(), Machine::new());
+    let from = one_put();
+    let mut to = Machine::new();
     interrupt(&source(), &mut to);
     deliver(&mut to, &[Bytes::from_static(FORMAT_1)]);
     assert!(to.state.suspend_restore().unwrap());
@@ -194,7 +202,8 @@ fn format_1_replaces_what_was_received_and_can_be_interrupted() {
 
 #[test]
 fn format_2_is_stable() {
-    let (from, mut to) = (one_put(), Machine::new());
+    let from = one_put();
+    let mut to = Machine::new();
     let first = chunks(&from, &to, 1).remove(0);
     deliver(&mut to, &[first]);
     assert!(to.state.suspend_restore().unwrap());
@@ -263,7 +272,8 @@ proptest! {
             }
         }
         let from = &mut sources[last];
-        let (position, mut unbroken) = (from.state.applied(), Machine::new());
+        let position = from.state.applied();
+        let mut unbroken = Machine::new();
         deliver(&mut unbroken, &read_all(Source::open(&from.state, &[]).unwrap()));
         unbroken.state.finish_restore(position).unwrap();
         // The source keeps applying while the snapshot is read.

@@ -52,7 +52,8 @@ fn listing_in_pages_takes_linear_work_also_at_a_past_revision() {
     let [small, large] = [2_000, 20_000].map(|keys| {
         let mut m = Machine::new();
         put_keys(&mut m, (0..keys).map(|number| 2 * number));
-        let (revision, current) = (m.revision(), list(&m, 0, keys));
+        let revision = m.revision();
+        let current = list(&m, 0, keys);
         // Every leaf gets a key that the past revision does not have.
         put_keys(&mut m, (1..2 * keys).step_by(16));
         m.delete(delete(&key(keys), &key(keys + 500)));

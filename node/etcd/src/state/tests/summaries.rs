@@ -37,7 +37,8 @@ proptest! {
         for command in commands {
             whole.run(command);
         }
-        let (engine, mut batch) = (MemoryEngine::default(), Batch::default());
+        let engine = MemoryEngine::default();
+        let mut batch = Batch::default();
         for (key, value) in whole.engine.range(Unbounded, Unbounded).map(Result::unwrap) {
             let summary = records::record_rev(&key).map(|_| summarize(&value).into());
             batch.put(key, summary.unwrap_or(value));

@@ -428,10 +428,8 @@ fn nearly_full_queue_reads_no_history() {
 fn responses(events: &[Event], options: EventOptions, fragment_bytes: usize) -> Vec<WatchResponse> {
     let events = events.iter().map(|it| SharedEvent::new(it.clone(), None));
     let item = Item::plain(3, 9, ItemKind::Events(options, events.collect()));
-    let (mut wire, mut found) = (
-        item.encode(ResponseHeader::default(), fragment_bytes),
-        Vec::new(),
-    );
+    let mut wire = item.encode(ResponseHeader::default(), fragment_bytes);
+    let mut found = Vec::new();
     while wire.has_remaining() {
         assert_eq!(wire.get_u8(), 0);
         let length = wire.get_u32() as usize;

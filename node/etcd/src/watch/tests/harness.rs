@@ -190,7 +190,8 @@ impl Harness {
 }
 
 fn line(item: &Item) -> String {
-    let (id, at) = (item.watch_id, item.revision);
+    let id = item.watch_id;
+    let at = item.revision;
     match &item.kind {
         ItemKind::Created => format!("{id} created @{at}"),
         ItemKind::Rejected(reason) => format!("{id} refused @{at}: {reason}"),

@@ -113,7 +113,8 @@ impl Run {
                 let start = request.start_revision;
                 let from = if start == 0 { item.revision + 1 } else { start };
                 self.names.insert(item.watch_id, self.watches.len());
-                let (seen, reported) = (Vec::new(), from - 1);
+                let seen = Vec::new();
+                let reported = from - 1;
                 self.watches.push(Expected {
                     request,
                     from,

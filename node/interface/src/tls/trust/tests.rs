@@ -20,7 +20,9 @@ fn connect(trust: &Trust, ca: &Ca) -> (Guarded<DuplexStream>, DuplexStream) {
 
 #[tokio::test]
 async fn only_the_connections_of_a_removed_ca_are_closed() {
-    let (old, new, trust) = (Ca::new("old"), Ca::new("new"), Trust::default());
+    let old = Ca::new("old");
+    let new = Ca::new("new");
+    let trust = Trust::default();
     let ((mut leaked, _open), (mut kept, _other)) = (connect(&trust, &old), connect(&trust, &new));
     trust.replace(&trusting(&[&old, &new]));
     leaked.write_all(b"a").await.unwrap();
@@ -35,7 +37,9 @@ async fn only_the_connections_of_a_removed_ca_are_closed() {
 
 #[tokio::test]
 async fn a_handshake_that_overlaps_the_change_is_closed_too() {
-    let (old, new, trust) = (Ca::new("old"), Ca::new("new"), Trust::default());
+    let old = Ca::new("old");
+    let new = Ca::new("new");
+    let trust = Trust::default();
     trust.replace(&trusting(&[&new]));
     let (mut late, _open) = connect(&trust, &old);
     assert!(late.write_all(b"a").await.is_err());

@@ -36,7 +36,8 @@ const REVOKED: Result<(), Error> = Err(Error::InvalidCertificate(CertificateErro
 
 #[test]
 fn only_listed_and_issued_certificates_are_accepted_while_they_are_valid() {
-    let (ca, other) = (Ca::new("a"), Ca::new("a"));
+    let ca = Ca::new("a");
+    let other = Ca::new("a");
     for verifier in verifiers(&[&ca.own], &[]) {
         assert_eq!(verify(&verifier, &ca.own), Ok(()));
         assert_eq!(verify(&verifier, &ca.issue(1, "client", &[])), Ok(()));
@@ -55,7 +56,8 @@ fn only_listed_and_issued_certificates_are_accepted_while_they_are_valid() {
 #[test]
 fn revoked_certificate_is_refused_even_if_it_is_listed() {
     let ca = Ca::new("ca");
-    let (valid, revoked) = (ca.issue(6, "valid", &[]), ca.issue(7, "revoked", &[]));
+    let valid = ca.issue(6, "valid", &[]);
+    let revoked = ca.issue(7, "revoked", &[]);
     for listed in [&[&ca.own][..], &[&ca.own, &revoked], &[&valid, &revoked]] {
         for verifier in verifiers(listed, &[(&ca, 7)]) {
             assert_eq!(verify(&verifier, &valid), Ok(()));
@@ -76,7 +78,8 @@ fn listed_client_that_is_revoked_cannot_issue_a_replacement() {
 
 #[test]
 fn only_etcd_revokes_the_serial_number_of_another_issuer() {
-    let (ca, other) = (Ca::new("a"), Ca::new("b"));
+    let ca = Ca::new("a");
+    let other = Ca::new("b");
     let client = ca.issue(7, "client", &[]);
     for listed in [&ca.own, &client] {
         let [etcd, zeo] = verifiers(&[listed], &[(&ca, 1), (&other, 7)]);
@@ -87,7 +90,8 @@ fn only_etcd_revokes_the_serial_number_of_another_issuer() {
 
 #[test]
 fn only_zeo_needs_a_revocation_list_of_every_ca() {
-    let (ca, other) = (Ca::new("a"), Ca::new("b"));
+    let ca = Ca::new("a");
+    let other = Ca::new("b");
     let [etcd, zeo] = verifiers(&[&ca.own, &other.own], &[(&other, 7)]);
     assert_eq!(verify(&etcd, &ca.issue(1, "client", &[])), Ok(()));
     assert!(verify(&zeo, &ca.issue(1, "client", &[])).is_err());
@@ -114,7 +118,8 @@ fn an_expired_ca_is_named() {
 
 #[test]
 fn the_operator_and_the_mirror_are_no_clients() {
-    let (cluster, user) = (Ca::new("cluster"), Ca::new("user"));
+    let cluster = Ca::new("cluster");
+    let user = Ca::new("user");
     let file = |ca: &Ca| PemFile::new("--flag", "ca.crt".into(), ca.own.0.clone().into_bytes());
     let verifier = ClientVerifier::like_etcd(Some(&file(&cluster)), Some(&file(&user)), None, None);
     let verifier = verifier.unwrap().unwrap();

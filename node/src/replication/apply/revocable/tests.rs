@@ -17,7 +17,8 @@ impl SnapshotSource for Endless {
 
 #[test]
 fn a_revoked_snapshot_releases_its_files_and_fails_instead_of_ending() {
-    let (files, mut outgoing) = (Arc::new(()), Outgoing::default());
+    let files = Arc::new(());
+    let mut outgoing = Outgoing::default();
     let mut snapshot = outgoing.track(
         Box::new(Endless {
             _files: Arc::clone(&files),

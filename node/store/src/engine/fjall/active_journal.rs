@@ -110,7 +110,9 @@ impl ActiveJournal {
             Some((number, path)) => (number, path.clone(), batches::scan(&path)?),
             None => (0, dir.to_owned(), batches::Intact::default()),
         };
-        let (file, bytes, end) = (path.display(), intact.bytes, intact.end);
+        let file = path.display();
+        let bytes = intact.bytes;
+        let end = intact.end;
         if let Some(mark) = Mark::read(dir)? {
             if !mark.is_reached(journal, end) {
                 let message =

@@ -187,7 +187,8 @@ fn read(run: &Run, bounds: &Bounds, before: SeqNo) -> BoxedIterator<'static> {
         Bound::Excluded(from) => table.metadata.key_range.max() <= from,
         Bound::Unbounded => false,
     });
-    let (run, bounds) = (Arc::clone(run), bounds.clone());
+    let run = Arc::clone(run);
+    let bounds = bounds.clone();
     let items = (first..run.len()).flat_map(move |at| run[at].range(bounds.clone()));
     Box::new(items.filter(move |item| {
         let written = item.as_ref().map(|item| item.key.seqno);

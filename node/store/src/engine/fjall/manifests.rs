@@ -22,7 +22,8 @@ const MATCHING_BYTES_MIN: usize = 12;
 /// Fails with [`ErrorKind::InvalidData`], and changes nothing, if one of these files is damaged. A
 /// partly created database is never opened (see [`super::resync`]), so none may be missing.
 pub(super) fn verify(dir: &Path) -> io::Result<()> {
-    let (parent, version) = (dir.join("keyspaces"), dir.join("version"));
+    let parent = dir.join("keyspaces");
+    let version = dir.join("version");
     let keyspaces = match fs::read_dir(&parent) {
         Err(error) if error.kind() == ErrorKind::NotFound && version.try_exists()? => {
             return Err(damaged(&parent, "is missing"));

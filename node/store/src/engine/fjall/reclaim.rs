@@ -101,7 +101,8 @@ impl Store {
 
     /// Estimates the size of all live pairs.
     fn live_bytes(&self) -> Result<u64, EngineError> {
-        let (mut bytes, mut after) = (0, None::<Bytes>);
+        let mut bytes = 0;
+        let mut after = None::<Bytes>;
         loop {
             let from = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
             let rest = (from, Bound::Unbounded);

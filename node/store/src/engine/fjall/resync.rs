@@ -26,7 +26,8 @@ fn marker_path(dir: &Path, number: u64) -> PathBuf {
 
 /// Returns the numbers of all databases in the engine's directory, and of those with a marker.
 fn numbers(dir: &Path) -> io::Result<(BTreeSet<u64>, BTreeSet<u64>)> {
-    let (mut all, mut marked) = (BTreeSet::new(), BTreeSet::new());
+    let mut all = BTreeSet::new();
+    let mut marked = BTreeSet::new();
     for entry in fs::read_dir(dir)? {
         let name = entry?.file_name();
         let name = name.to_string_lossy();

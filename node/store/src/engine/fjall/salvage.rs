@@ -140,7 +140,8 @@ impl Remains {
             }));
         }
 
-        let (mut journaled, mut undo) = (BTreeMap::new(), BTreeMap::new());
+        let mut journaled = BTreeMap::new();
+        let mut undo = BTreeMap::new();
         for (keyspace, item) in journals.items {
             let tables = if keyspace == MAIN { &main } else { &hot };
             let is_flushed = item.key.seqno < tables.end;
@@ -262,7 +263,8 @@ pub(in crate::engine) fn read_at(path: &Path, offset: u64, bytes: usize) -> io::
     if file.read_exact_at(&mut buffer, offset).is_ok() {
         return Ok(buffer);
     }
-    let (mut rest, mut offset) = (&mut buffer[..], offset);
+    let mut rest = &mut buffer[..];
+    let mut offset = offset;
     while !rest.is_empty() {
         let within = usize::try_from(offset % SECTOR_BYTES as u64).expect("below a sector");
         let (sector, later) = rest.split_at_mut(rest.len().min(SECTOR_BYTES - within));

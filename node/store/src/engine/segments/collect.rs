@@ -42,7 +42,8 @@ impl Collections {
     /// Records an image of the segments below `id`, until the result is dropped. Collecting those
     /// takes space and frees none, so only a few are collected meanwhile.
     pub fn pin_below(&self, id: u64) -> Arc<u64> {
-        let (pin, mut images) = (Arc::new(id), self.images.lock());
+        let pin = Arc::new(id);
+        let mut images = self.images.lock();
         images.retain(|it| it.strong_count() > 0);
         images.push(Arc::downgrade(&pin));
         pin
@@ -112,7 +113,8 @@ fn choose(list: &List, limits: &Limits) -> Result<Group, u64> {
         return Err(useful().map(|(_, it)| needs(it)).min().unwrap_or(0));
     };
     // Small neighbors join it, or the segments would get ever smaller and more.
-    let (mut bytes, mut count) = (needs(emptiest), emptiest.live_count());
+    let mut bytes = needs(emptiest);
+    let mut count = emptiest.live_count();
     let mut joins = |it: &&Arc<Segment>| {
         let fits = can_copy(it)
             && it.live_bytes() < limits.segment_bytes / COLLECT_SMALL_DIVISOR
@@ -234,7 +236,8 @@ impl Shared {
         let mut appender = Appender::create(&self.dir, self.options.summarize)?;
         let file = Arc::clone(appender.file());
         let mut records = Records::new(Arc::new(List::new(group.clone())), 0..Key::MAX, false);
-        let (mut index, mut synced_bytes) = (Index::default(), 0);
+        let mut index = Index::default();
+        let mut synced_bytes = 0;
         let copied = loop {
             let step = records.next_with(|key, value| {
                 index.push(key, value.len());

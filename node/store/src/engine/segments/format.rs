@@ -36,7 +36,8 @@ pub(super) fn take_varint(bytes: &mut &[u8]) -> Option<u128> {
 
 #[cold]
 fn take_long_varint(bytes: &mut &[u8]) -> Option<u128> {
-    let (mut number, mut shift) = (0, 0);
+    let mut number = 0;
+    let mut shift = 0;
     loop {
         let byte = *bytes.split_off_first()?;
         number |= u128::from(byte & 0x7f).checked_shl(shift)?;
@@ -165,7 +166,8 @@ impl Listed {
     /// Decodes a pair of the list, other than its header. Also returns the segment's number.
     pub fn decode(key: &[u8], mut value: &[u8]) -> Option<(u64, Self)> {
         let id = u64::from_be_bytes(key.strip_prefix(LIST_KEY)?.try_into().ok()?);
-        let (records_bytes, count) = (value.try_get_u64_le().ok()?, value.try_get_u32_le().ok()?);
+        let records_bytes = value.try_get_u64_le().ok()?;
+        let count = value.try_get_u32_le().ok()?;
         let footer = Footer {
             index_bytes: value.try_get_u32_le().ok()?,
             summaries_bytes: value.try_get_u32_le().ok()?,

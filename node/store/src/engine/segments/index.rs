@@ -14,7 +14,8 @@ const LOW_BITS: u32 = 32;
 const LOW_MASK: Key = (1 << LOW_BITS) - 1;
 
 fn padded(bytes: &[u8]) -> Key {
-    let (mut number, count) = ([0; size_of::<Key>()], bytes.len().min(KEY_BYTES));
+    let mut number = [0; size_of::<Key>()];
+    let count = bytes.len().min(KEY_BYTES);
     number[PADDING..][..count].copy_from_slice(&bytes[..count]);
     Key::from_be_bytes(number)
 }
@@ -80,7 +81,8 @@ impl Place {
     #[inline]
     fn advance(&mut self, encoded: &[u8]) -> Option<Entry> {
         let mut rest = encoded.get(self.at as usize..)?;
-        let (high, low) = (take_varint(&mut rest)?, take_varint(&mut rest)?);
+        let high = take_varint(&mut rest)?;
+        let low = take_varint(&mut rest)?;
         let base = match high {
             0 => self.previous,
             _ => (self.previous >> LOW_BITS).checked_add(high)? << LOW_BITS,

@@ -140,7 +140,8 @@ impl Cursor {
     }
 
     fn value(&mut self) -> Result<&[u8], EngineError> {
-        let (file, entry) = (&self.segment.file, self.entry);
+        let file = &self.segment.file;
+        let entry = self.entry;
         let bytes = self.window.at(file, entry.offset, entry.bytes())?;
         verified(file, entry, bytes)
     }

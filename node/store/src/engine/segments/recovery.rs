@@ -47,7 +47,8 @@ impl Segments {
             .max()
             .map_or(0, |it| it + 1);
         let dir = Directory::new(path, next_id, open_files_max());
-        let (mut segments, mut appender) = (Vec::new(), None);
+        let mut segments = Vec::new();
+        let mut appender = None;
         for (id, listed) in &listed {
             let file = dir.file(*id);
             let index = if let Some(footer) = listed.footer {
@@ -134,7 +135,8 @@ fn scan(
     listed: &Listed,
     mut visit: impl FnMut(Key, &[u8]),
 ) -> Result<Index, EngineError> {
-    let (mut index, mut window) = (Index::default(), Window::default());
+    let mut index = Index::default();
+    let mut window = Window::default();
     while index.bytes() < listed.records_bytes {
         let offset = index.bytes();
         let header = format::header(window.at(file, offset, HEADER_BYTES)?);

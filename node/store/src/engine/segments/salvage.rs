@@ -89,7 +89,8 @@ impl Salvaged {
         let blocks: Vec<_> = blocks.collect();
         self.is_damaged |= blocks.contains(&None);
 
-        let (mut start, mut end) = (0, listed.records_bytes);
+        let mut start = 0;
+        let mut end = listed.records_bytes;
         let follows = |it: &&Entry| std::mem::replace(&mut start, it.end()) == it.offset;
         let before = records.iter().take_while(follows).count();
         let precedes = |it: &&Entry| std::mem::replace(&mut end, it.offset) == it.end();
@@ -144,7 +145,8 @@ impl Salvaged {
 
 /// Finds the intact records in a segment's bytes. Their ordinals are not set.
 fn intact_records(id: u64, bytes: &[u8], mut neighbor: Option<Key>) -> Vec<Entry> {
-    let (mut records, mut at) = (Vec::<Entry>::new(), 0);
+    let mut records = Vec::<Entry>::new();
+    let mut at = 0;
     while let Some((key, value_bytes)) = format::header(&bytes[at..]) {
         let offset = at as u64;
         let is_plausible = records.last().map_or(0, |it| it.end()) == offset

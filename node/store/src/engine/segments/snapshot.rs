@@ -27,7 +27,8 @@ struct Packed {
 impl Packed {
     /// The `stored` pairs after the `changes`.
     fn merge(stored: PairIter<'_>, changes: Changes) -> Result<Self, EngineError> {
-        let (mut packed, mut changes) = (Self::default(), changes.into_iter().peekable());
+        let mut packed = Self::default();
+        let mut changes = changes.into_iter().peekable();
         for pair in stored {
             let (key, value) = pair?;
             while let Some(change) = changes.next_if(|it| it.0 < key) {

@@ -154,7 +154,8 @@ impl Salvage<'_> {
         let context = header.context();
         let step = u32::try_from(FRAME_ALIGN_BYTES).expect("the alignment fits in 32 bits");
         let mut scan = SegmentScanner::new(Arc::clone(&segment.file), segment.size);
-        let (mut offset, mut end) = (FRAMES_START, FRAMES_START);
+        let mut offset = FRAMES_START;
+        let mut end = FRAMES_START;
         // Whether a frame of this segment begins after `end`. Without a mark, it may be durable.
         let mut has_bad_frame = false;
         while offset < segment.size {

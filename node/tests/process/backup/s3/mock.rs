@@ -116,7 +116,8 @@ async fn serve(
     (method, headers): (Method, HeaderMap),
     body: Bytes,
 ) -> Response {
-    let (mut contents, host) = (contents.lock(), headers["host"].to_str().expect("text"));
+    let mut contents = contents.lock();
+    let host = headers["host"].to_str().expect("text");
     contents.hosts.insert(host.to_owned());
     let path = path.map(|path| path.0).unwrap_or_default();
     let (bucket, key) = match host.split_once(".localhost") {
@@ -168,7 +169,8 @@ impl Contents {
 
     fn list(&self, query: &Parameters) -> String {
         let parameter = |name| query.get(name).map_or("", String::as_str);
-        let (prefix, mut entries) = (parameter("prefix"), BTreeMap::new());
+        let prefix = parameter("prefix");
+        let mut entries = BTreeMap::new();
         let keys = self.objects.keys().chain(&self.deleted);
         for key in keys.filter(|key| key.starts_with(prefix)) {
             let slash = key[prefix.len()..].find('/');

@@ -150,9 +150,11 @@ async fn restore_trusting(trusted: &Certificate, served: &Certificate, key: &Key
         .expect("supported")
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(identity));
-    let (acceptor, mock) = (TlsAcceptor::from(Arc::new(config)), Mock::start().await);
+    let acceptor = TlsAcceptor::from(Arc::new(config));
+    let mock = Mock::start().await;
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
-    let (address, port) = (listener.local_addr().expect("bound"), mock.port);
+    let address = listener.local_addr().expect("bound");
+    let port = mock.port;
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let handshake = acceptor.accept(stream);

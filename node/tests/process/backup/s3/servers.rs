@@ -115,10 +115,8 @@ pub struct Server {
 impl Server {
     /// Starts a server without a bucket.
     pub async fn start(vendor: Vendor) -> Self {
-        let (port, dir) = (
-            free_port().expect("a port"),
-            TempDir::new().expect("create"),
-        );
+        let port = free_port().expect("a port");
+        let dir = TempDir::new().expect("create");
         let (mut command, endpoint, buckets) = match vendor {
             Vendor::Minio => (minio(port).await, format!("http://localhost:{port}"), ""),
             Vendor::Azurite => (

@@ -90,7 +90,8 @@ impl RecordHeader {
         }
         let bytes = &mut &file.array_at::<42>(offset)?[..];
         let [oid, tid, previous, transaction] = [(); 4].map(|()| bytes.get_u64());
-        let (version_len, data_len) = (bytes.get_u16(), bytes.get_u64());
+        let version_len = bytes.get_u16();
+        let data_len = bytes.get_u64();
         if version_len != 0 {
             return invalid(
                 offset,

@@ -142,7 +142,8 @@ impl<F: Read + Write + Seek> Writer<F> {
     /// Ends the open transaction, if any, and starts the next.
     pub fn begin(&mut self, transaction: &Transaction) -> Result<(), FileError> {
         self.end()?;
-        let (offset, tid) = (self.size(), transaction.tid);
+        let offset = self.size();
+        let tid = transaction.tid;
         if tid <= self.tid {
             return invalid(
                 offset,
@@ -184,7 +185,8 @@ impl<F: Read + Write + Seek> Writer<F> {
 
     /// Adds a record to the open transaction.
     pub fn record(&mut self, record: &Record) -> Result<(), FileError> {
-        let (offset, oid) = (self.size(), record.oid);
+        let offset = self.size();
+        let oid = record.oid;
         let Some(transaction) = self.transaction else {
             return invalid(offset, "a record needs a transaction");
         };

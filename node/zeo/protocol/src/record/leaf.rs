@@ -151,7 +151,8 @@ impl<'a> Leaf<'a> {
         let width = if class.is_set { 1 } else { 2 };
         let mut items: Vec<Item<'a>> = Vec::with_capacity(ids.len() / width);
         for ids in ids.chunks(width) {
-            let (key, value) = (Key::read(graph, ids[0], class.key)?, ids.get(1).copied());
+            let key = Key::read(graph, ids[0], class.key)?;
+            let value = ids.get(1).copied();
             let is_valid = ids.len() == width
                 && value.is_none_or(|value| is_storable(graph, value, class.value))
                 && items.last().is_none_or(|last| last.key < key);
@@ -233,7 +234,9 @@ pub fn resolve_leaf(
 
     let mut graph = Graph::with_capacity(operations);
     let [old, committed, ours] = [0, 1, 2].map(|at| Leaf::read(&mut graph, &records[at]));
-    let (old, committed, ours) = (old?, committed?, ours?);
+    let old = old?;
+    let committed = committed?;
+    let ours = ours?;
     let items = merge(&mut Comparer::new(&graph, bytes), &old, &committed, &ours)?;
     let items = graph.add(Kind::Tuple, items);
     let mut state = graph.add(Kind::Tuple, [items].into_iter().chain(ours.next).collect());

@@ -36,7 +36,8 @@ fn history() -> Vec<(Transaction, Vec<Record>)> {
         (None, None),
     ];
     let revisions = (1..).zip(revisions).map(|(tid, (data, data_txn))| {
-        let (data, data_txn) = (data.map(Bytes::from), data_txn.map(Tid));
+        let data = data.map(Bytes::from);
+        let data_txn = data_txn.map(Tid);
         transaction(
             tid,
             vec![Record {

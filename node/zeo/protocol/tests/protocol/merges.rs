@@ -43,7 +43,8 @@ fn outcome(oracle: &Oracle, records: &Value) -> String {
 fn every_merge_equals_that_of_btrees() {
     let cases = std::env::var("BTREES_CASES").map_or(4_000, |it| it.parse().unwrap());
     let oracle = Oracle::running(&Venv::zeo().unwrap(), "merges.py");
-    let (mut outcomes, mut covered) = (BTreeMap::new(), BTreeSet::new());
+    let mut outcomes = BTreeMap::new();
+    let mut covered = BTreeSet::new();
     for seed in 0..cases {
         let [records, features, may_decline] = oracle.call::<3>("conflict", (i64::from(seed),));
         let outcome = outcome(&oracle, &records);
@@ -74,7 +75,8 @@ fn the_merges_of_a_plone_site_equal_those_of_btrees() {
     let run = run.unwrap();
     assert!(run.status.success(), "{SCRIPT} failed: {}", run.status);
     let oracle = Oracle::running(&venv, "merges.py");
-    let (mut outcomes, mut totals) = (BTreeMap::new(), BTreeMap::new());
+    let mut outcomes = BTreeMap::new();
+    let mut totals = BTreeMap::new();
     for records in unpickle(&run.stdout).unwrap().as_slice().unwrap() {
         let class = record::class_name(bytes(&records.as_slice().unwrap()[2])).unwrap();
         let outcome = outcome(&oracle, records);
@@ -91,7 +93,8 @@ fn the_merges_of_a_plone_site_equal_those_of_btrees() {
 #[test]
 fn strings_of_python_2_stay_as_they_are_and_are_not_mixed_with_text() {
     let set = |keys: &[u8]| [b"cBTrees.OOBTree\nOOSet\n.((", keys, b"tt."].concat();
-    let (old, committed) = (set(b"U\x01a"), set(b"U\x01aU\x01\xff"));
+    let old = set(b"U\x01a");
+    let committed = set(b"U\x01aU\x01\xff");
     assert_eq!(
         resolve(&old, &committed, &set(b"U\x01aU\x01b")),
         Some(set(b"U\x01aU\x01bU\x01\xff"))

@@ -17,7 +17,8 @@ fn packs(step: f64, during: &Range<u32>) -> Vec<(u32, f64)> {
     };
     let mut schedule = Schedule::new("*/10 * * * *".parse().ok(), reading(0));
     let pack = |second| {
-        let (now, right) = (reading(second), START + f64::from(second) - DAY_SECONDS);
+        let now = reading(second);
+        let right = START + f64::from(second) - DAY_SECONDS;
         schedule
             .poll(now)
             .then(|| (second, schedule.pack_time(now, 1) - right))

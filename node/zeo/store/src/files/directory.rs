@@ -195,7 +195,8 @@ impl FileSystem for Directory {
 
     fn link(&self, from: FileName, to: FileName) -> io::Result<()> {
         self.remove_flat(to)?;
-        let (from, to) = (self.path(from), self.path(to));
+        let from = self.path(from);
+        let to = self.path(to);
         self.with_space(|| {
             match self.link_once(&from, &to) {
                 // A pack removed the object's empty directory in between.

@@ -134,7 +134,8 @@ fn index(offset: u64) -> io::Result<usize> {
 
 impl File for MemoryFile {
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        let (start, current) = (index(offset)?, &mut self.0.lock().current);
+        let start = index(offset)?;
+        let current = &mut self.0.lock().current;
         let end = start + bytes.len();
         current.resize(current.len().max(end), 0);
         current[start..end].copy_from_slice(bytes);
@@ -142,7 +143,8 @@ impl File for MemoryFile {
     }
 
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
-        let (start, current) = (index(offset)?, &self.0.lock().current);
+        let start = index(offset)?;
+        let current = &self.0.lock().current;
         let found = current.get(start..start + bytes.len());
         bytes.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())

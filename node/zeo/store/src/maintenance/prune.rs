@@ -66,7 +66,8 @@ impl Prune {
 
 fn remove(store: &Store, dead: &[(Oid, Revision)]) -> Result<()> {
     let shared = &store.shared;
-    let (mut changes, mut dead_bytes) = (Changes::default(), BTreeMap::new());
+    let mut changes = Changes::default();
+    let mut dead_bytes = BTreeMap::new();
     for (oid, revision) in dead {
         // Before the index entry, without which nothing would remove the file after a crash.
         if revision.blob {

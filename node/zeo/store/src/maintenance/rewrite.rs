@@ -93,7 +93,8 @@ pub(super) fn rewrite(
     stopping: &AtomicBool,
 ) -> Result<()> {
     let shared = &store.shared;
-    let (needed, free) = (group.live_bytes(), shared.index.0.free_bytes());
+    let needed = group.live_bytes();
+    let free = shared.index.0.free_bytes();
     if needed > free.saturating_sub(REWRITE_HEADROOM_BYTES) {
         tracing::warn!(
             needed,
@@ -152,7 +153,8 @@ fn copy(
 ) -> Result<RecordFile> {
     let name = FileName::Records(id);
     let handle = shared.files.create(name)?;
-    let (mut buffer, mut len) = (FILE_HEADER.to_vec(), 0);
+    let mut buffer = FILE_HEADER.to_vec();
+    let mut len = 0;
     let mut write = |buffer: &mut Vec<u8>, min_bytes: u64| -> io::Result<()> {
         if stopping.load(Ordering::Relaxed) {
             return Err(io::ErrorKind::Interrupted.into());
@@ -202,7 +204,8 @@ fn copy(
 fn index_file(shared: &Shared, id: u32, file: &RecordFile) -> Result<()> {
     let range = FILE_HEADER.len() as u64..file.info.len;
     let mut scanner = Scanner::new(Arc::clone(&file.handle), range);
-    let (mut changes, mut tid) = (Changes::default(), Tid::ZERO);
+    let mut changes = Changes::default();
+    let mut tid = Tid::ZERO;
     let mut open: Option<Extent> = None;
     loop {
         let offset = scanner.offset();

@@ -34,7 +34,9 @@ impl Blob {
 
     /// Checks the file's size, and stops reporting damage to the node.
     pub(super) fn inspected(mut self) -> Result<Self> {
-        let (name, size, expected) = (self.name, self.file.size()?, self.expected.size);
+        let name = self.name;
+        let size = self.file.size()?;
+        let expected = self.expected.size;
         if size < expected {
             let problem = format!("the blob has {size} of its {expected} bytes");
             return Err(named(StoreError::damaged(problem), name));

@@ -75,7 +75,8 @@ impl RecordFiles {
         scan: &mut dyn Scan,
     ) -> io::Result<bool> {
         let verify = |input: &mut ScrubReader<'_>| {
-            let (mut header, mut tid) = (Vec::new(), Tid::ZERO);
+            let mut header = Vec::new();
+            let mut tid = Tid::ZERO;
             input.fill(&mut header, FILE_HEADER.len())?;
             if header != FILE_HEADER {
                 return Err(damage("the file has a wrong header"));

@@ -94,7 +94,8 @@ impl Reader {
 
     /// The least transaction from `tid` on.
     pub fn transaction_from(&self, mut tid: Tid) -> Result<Option<Transaction>> {
-        let (shared, last) = (self.shared(), self.last_tid());
+        let shared = self.shared();
+        let last = self.last_tid();
         while let Some((found, _)) = shared.transactions(tid..=last, 1)?.pop_first() {
             // A rewrite may drop an empty transaction in between.
             if let Some(transaction) = self.transaction(found)? {
@@ -154,10 +155,8 @@ impl Reader {
         {
             return Ok(None);
         }
-        let (mut walk, mut oids) = (
-            Walk::new(self.shared(), tid.next()..=as_of),
-            BTreeSet::new(),
-        );
+        let mut walk = Walk::new(self.shared(), tid.next()..=as_of);
+        let mut oids = BTreeSet::new();
         while walk.next_transaction()?.is_some() {
             while let Some(record) = walk.next_record()? {
                 oids.insert(record.value.oid);

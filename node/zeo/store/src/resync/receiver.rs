@@ -25,7 +25,8 @@ pub(crate) fn cursor(store: &Store) -> Bytes {
     let mut progress = progress_of(meta);
     // The source does not need them, and they are unbounded.
     progress.holes = crate::meta::Holes::default();
-    let (fast, summary) = (store.shared.options.fast_recovery, meta.summary);
+    let fast = store.shared.options.fast_recovery;
+    let summary = meta.summary;
     Cursor {
         fast,
         summary,
@@ -151,10 +152,8 @@ impl Receiver {
             self.store.checkpoint()?;
         }
         let index = &self.store.shared.index;
-        let (mut scan, mut changes) = (
-            RevisionScan::new(self.live_from..=through),
-            Changes::default(),
-        );
+        let mut scan = RevisionScan::new(self.live_from..=through);
+        let mut changes = Changes::default();
         while !scan.is_done() {
             let batch = scan.next_batch(index)?;
             let _checkpoints = self.store.checkpoints.lock();

@@ -63,7 +63,8 @@ impl Source {
             .then(|| Cursor::decode(cursor))
             .transpose()?;
         let writer = store.writer.lock();
-        let (mut meta, pin) = (writer.meta.clone(), writer.stage_file_bound());
+        let mut meta = writer.meta.clone();
+        let pin = writer.stage_file_bound();
         store.snapshots.lock().push(pin);
         drop(writer);
         Ok(Self {
@@ -118,7 +119,8 @@ impl Source {
                 ..Cursor::default()
             };
         }
-        let (summary, after) = (self.meta.summary, self.cursor.progress.received);
+        let summary = self.meta.summary;
+        let after = self.cursor.progress.received;
         self.walk = Walk::new(&self.store.shared, after.next()..=summary.last);
         // No compaction starts while this snapshot is open.
         if self.cursor.fast && self.meta.compacted == summary.pack {
@@ -157,7 +159,8 @@ impl Source {
     }
 
     fn shares_history(&self) -> Result<bool> {
-        let (own, progress) = (&self.meta.summary, &self.cursor.progress);
+        let own = &self.meta.summary;
+        let progress = &self.cursor.progress;
         if progress.history < own.history {
             return Ok(false);
         }
@@ -223,7 +226,8 @@ impl Source {
             return Ok(current);
         }
         let record = &framed.value;
-        let (index, summary) = (&self.store.shared.index, &self.meta.summary);
+        let index = &self.store.shared.index;
+        let summary = &self.meta.summary;
         let is_newest = |through| -> Result<bool> {
             let newest = index.newest(record.oid, through)?;
             Ok(newest.is_some_and(|newest| newest.tid == record.tid))
@@ -327,13 +331,15 @@ impl Source {
     }
 
     fn send_live(&mut self, mut scan: RevisionScan, mut held: Option<(Oid, Tid)>) -> Result<Phase> {
-        let (index, pack) = (&self.store.shared.index, self.meta.summary.pack);
+        let index = &self.store.shared.index;
+        let pack = self.meta.summary.pack;
         let batch = scan.next_batch(index)?.into_iter();
         let packed = batch.filter(|(_, revision)| revision.tid <= pack.tid);
         // A deleted object is not live, whether or not this node has removed the deletion yet.
         let packed =
             packed.map(|(oid, it)| Some((oid, if it.deleted { Tid::ZERO } else { it.tid })));
-        let (mut oids, mut through) = (Vec::new(), None);
+        let mut oids = Vec::new();
+        let mut through = None;
         for next in packed.chain(scan.is_done().then_some(None)) {
             if let Some((oid, tid)) = std::mem::replace(&mut held, next)
                 && next.is_none_or(|(next, _)| next != oid)

@@ -36,7 +36,8 @@ struct Frames {
 
 impl Frames {
     fn open(files: &dyn FileSystem, id: u32, len: u64) -> Result<Self> {
-        let (file, start) = (files.open(FileName::Records(id))?, FILE_HEADER.len() as u64);
+        let file = files.open(FileName::Records(id))?;
+        let start = FILE_HEADER.len() as u64;
         let end = file.size()?.min(len).max(start);
         Ok(Self {
             scanner: Scanner::new(file, start..end),
@@ -81,7 +82,8 @@ impl Records {
         let mut records = Self::default();
         for id in ids {
             let mut frames = Frames::open(files, id, u64::MAX)?;
-            let (mut info, mut is_copy) = (None::<FileInfo>, true);
+            let mut info = None::<FileInfo>;
+            let mut is_copy = true;
             loop {
                 // What follows was never synced, so it may be torn.
                 let last = info.map_or(records.last, |it| it.last);
@@ -101,7 +103,8 @@ impl Records {
                         return Err(StoreError::damaged(what));
                     }
                 };
-                let (tid, len) = (frames.tid, found.offset + found.len as u64);
+                let tid = frames.tid;
+                let len = found.offset + found.len as u64;
                 match found.frame {
                     Frame::Header(_) => is_copy &= records.covers(tid),
                     Frame::Record(it) => records.next_oid = records.next_oid.max(it.oid.next()),
@@ -131,9 +134,11 @@ impl Records {
     pub fn index(&self, files: &dyn FileSystem, packed: Tid, index: &Index) -> Result<()> {
         let mut changes = Changes::default();
         for &(id, mut info) in &self.files {
-            let (mut frames, mut extent) = (Frames::open(files, id, info.len)?, None);
+            let mut frames = Frames::open(files, id, info.len)?;
+            let mut extent = None;
             while let Some(found) = frames.next()? {
-                let (tid, offset) = (frames.tid, found.offset);
+                let tid = frames.tid;
+                let offset = found.offset;
                 let mut part = Part::metadata(tid);
                 if let Frame::Record(record) = &found.frame {
                     part = Part::revision(record.oid, tid);

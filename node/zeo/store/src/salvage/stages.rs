@@ -28,10 +28,8 @@ fn command(entry: Entry) -> Option<Command> {
 
 fn is_intact(files: &dyn FileSystem, stage: Stage) -> Result<bool> {
     let read = || -> io::Result<BlobInfo> {
-        let (file, mut found) = (
-            files.open(FileName::Stage(stage.file))?,
-            BlobInfo::default(),
-        );
+        let file = files.open(FileName::Stage(stage.file))?;
+        let mut found = BlobInfo::default();
         let mut buffer = vec![0; IO_BYTES];
         while found.size < stage.contents.size {
             let left = usize::try_from(stage.contents.size - found.size).unwrap_or(usize::MAX);
@@ -117,7 +115,8 @@ impl Stages {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => files.create(name)?,
                 opened => opened?,
             };
-            let (mut offset, mut written) = (0, Ok(()));
+            let mut offset = 0;
+            let mut written = Ok(());
             log(base, &mut |entry| {
                 if written.is_ok()
                     && pieces.binary_search(&entry.position.index).is_ok()

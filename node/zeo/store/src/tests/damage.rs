@@ -59,7 +59,9 @@ fn flip_text(node: &Node, text: &str) {
 
 /// The parts that an iteration cannot read. It must return all others as the model has them.
 fn unreadable(reader: &Reader, model: &Model) -> Vec<Part> {
-    let (mut parts, mut seen, mut from) = (Vec::new(), BTreeSet::new(), Tid::ZERO);
+    let mut parts = Vec::new();
+    let mut seen = BTreeSet::new();
+    let mut from = Tid::ZERO;
     while let Some(transaction) = reader.transaction_from(from).unwrap() {
         let tid = transaction.tid;
         match transaction.damage {
@@ -107,7 +109,8 @@ fn any_bad_byte_costs_one_part_and_stops_neither_a_resync_nor_a_pack() {
     let mut packed = intact.clone();
     packed.pack(intact.last, &[]);
     for at in 0..contents(&only_copy(&intact), RECORDS).len() {
-        let (mut source, mut copy) = (only_copy(&intact), Node::new(tiny()));
+        let mut source = only_copy(&intact);
+        let mut copy = Node::new(tiny());
         flip(&source, RECORDS, at);
         source.crash(true);
         let lost = unreadable(&source.reader(), &intact);
@@ -193,7 +196,8 @@ fn only_the_only_copy_opens_with_a_short_or_missing_file() {
 fn a_lost_blob_is_passed_on_wherever_the_resync_breaks_and_is_reported_once() {
     let model = model();
     for chunks in 1..20 {
-        let (source, reports) = (only_copy(&model), Arc::new(AtomicUsize::new(0)));
+        let source = only_copy(&model);
+        let reports = Arc::new(AtomicUsize::new(0));
         let counter = Arc::clone(&reports);
         let mut copy = Node::new(StoreOptions {
             on_damage: Some(Arc::new(move |_| _ = counter.fetch_add(1, Relaxed))),

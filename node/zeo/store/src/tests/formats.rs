@@ -44,7 +44,8 @@ fn lines_of(fixture: &'static str, kind: &str) -> impl Iterator<Item = Vec<Bytes
 }
 
 fn check(state: &ZeoState) {
-    let (model, reader) = (model(), state.reader());
+    let model = model();
+    let reader = state.reader();
     while state.maintenance().compact_step().unwrap() {}
     model.check_loads(&reader);
     assert_eq!(iterated(&reader), model.live());
@@ -129,10 +130,8 @@ fn newer_formats_are_not_damage() {
         Err(MachineError::Newer { found: 2, known: 1 })
     ));
 
-    let (engine, mut batch) = (
-        MemoryEngine::default(),
-        standby_store::engine::Batch::default(),
-    );
+    let engine = MemoryEngine::default();
+    let mut batch = standby_store::engine::Batch::default();
     batch.put(vec![5], vec![2]);
     engine.write(batch).unwrap();
     let files = Arc::new(MemoryFiles::default());

@@ -25,7 +25,8 @@ fn the_mark_is_written_as_version_1_stage_commands() {
 
 #[test]
 fn a_resync_sets_and_clears_the_mark() {
-    let (mut model, mut receiver) = (importing(), Node::new(tiny()));
+    let mut model = importing();
+    let mut receiver = Node::new(tiny());
     for expected in [true, false] {
         receiver.resync(&Node::with(&model), usize::MAX).unwrap();
         receiver.crash(false);

@@ -84,10 +84,13 @@ impl Model {
 
     /// Commits with up to `staged_bytes` of the changes in a stage.
     pub fn commit_staged(&mut self, writes: &[Write], staged_bytes: usize) -> Tid {
-        let (tid, mut changes, mut new_objects) = (Tid(self.last.0 + 10), BytesMut::new(), 0);
+        let tid = Tid(self.last.0 + 10);
+        let mut changes = BytesMut::new();
+        let mut new_objects = 0;
         for write in writes {
             let blob = write.blob.as_ref().map(|contents| self.stage(contents));
-            let (oid, data) = (write.oid, write.data.clone());
+            let oid = write.oid;
+            let data = write.data.clone();
             Change {
                 oid,
                 data,
@@ -198,7 +201,8 @@ pub fn read_blob(reader: &Reader, oid: Oid, tid: Tid) -> Option<Bytes> {
 
 /// All revisions, as iterators return them.
 pub fn iterated(reader: &Reader) -> BTreeSet<(Oid, Tid)> {
-    let (mut found, mut from) = (BTreeSet::new(), Tid::ZERO);
+    let mut found = BTreeSet::new();
+    let mut from = Tid::ZERO;
     while let Some(transaction) = reader.transaction_from(from).unwrap() {
         assert_eq!(
             transaction.metadata.user,

@@ -40,7 +40,8 @@ fn wait_until(condition: impl Fn() -> bool) {
 
 #[test]
 fn loads_stay_current_during_packs_and_after_a_restart() {
-    let (root, mut model) = (tempfile::tempdir().unwrap(), Model::default());
+    let root = tempfile::tempdir().unwrap();
+    let mut model = Model::default();
     let mut state = open(&root.path().join("source"));
     // More revisions than one batch of an index scan holds.
     let writes: Vec<_> = (0..5_000).map(|oid| put(oid, "first")).collect();
@@ -48,7 +49,8 @@ fn loads_stay_current_during_packs_and_after_a_restart() {
     replay(&mut state, &model).unwrap();
     let mut replica = open(&root.path().join("replica"));
     replay(&mut replica, &model).unwrap();
-    let (reader, done) = (state.reader(), AtomicBool::new(false));
+    let reader = state.reader();
+    let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
             for oid in (0..60).cycle().take_while(|_| !done.load(Relaxed)) {
@@ -90,8 +92,10 @@ fn loads_stay_current_during_packs_and_after_a_restart() {
 
 #[test]
 fn an_index_that_is_rebuilt_after_a_pack_has_the_same_revisions() {
-    let (root, mut model) = (tempfile::tempdir().unwrap(), Model::default());
-    let (dir, new) = (root.path().join("store"), root.path().join("new"));
+    let root = tempfile::tempdir().unwrap();
+    let mut model = Model::default();
+    let dir = root.path().join("store");
+    let new = root.path().join("new");
     let mut state = open(&dir);
     for round in 0..8 {
         let writes: Vec<_> = (1..60).map(|oid| put(oid, vec![round; 500])).collect();
@@ -119,7 +123,8 @@ fn an_index_that_is_rebuilt_after_a_pack_has_the_same_revisions() {
 
 #[test]
 fn no_index_is_rebuilt_without_a_file_that_is_later_than_the_pack() {
-    let (root, mut model) = (tempfile::tempdir().unwrap(), Model::default());
+    let root = tempfile::tempdir().unwrap();
+    let mut model = Model::default();
     let mut state = open(root.path());
     for round in 0..8 {
         let tid = model.commit(&[put(round, vec![7; 110_000])]);

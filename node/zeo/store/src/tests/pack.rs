@@ -40,7 +40,8 @@ fn check_packed(model: &Model, node: &Node) {
 #[test]
 fn the_digest_depends_on_the_data_and_not_on_compaction_or_resyncs() {
     let mut model = packed();
-    let (mut replayed, mut resynced) = (Node::with(&model), Node::new(tiny()));
+    let mut replayed = Node::with(&model);
+    let mut resynced = Node::new(tiny());
     let digest = replayed.state.digest().unwrap();
     resynced.resync(&replayed, usize::MAX).unwrap();
     assert_eq!(resynced.state.digest().unwrap(), digest);
@@ -50,7 +51,8 @@ fn the_digest_depends_on_the_data_and_not_on_compaction_or_resyncs() {
     let mut other = packed();
     let tid = model.commit(&[put(0, "a")]);
     other.commit(&[put(0, "b")]);
-    let (mut one, mut other) = (Node::with(&model), Node::with(&other));
+    let mut one = Node::with(&model);
+    let mut other = Node::with(&other);
     assert_eq!((one.state.mark(), other.state.mark()), (tid.0, tid.0));
     assert_ne!(one.state.digest().unwrap(), other.state.digest().unwrap());
 }

@@ -119,7 +119,8 @@ proptest! {
 
     #[test]
     fn nodes_match_the_model(steps in prop::collection::vec(step(), 1..50), by_log: bool) {
-        let (mut model, mut nodes) = (Model::default(), [Node::new(tiny()), Node::new(tiny())]);
+        let mut model = Model::default();
+        let mut nodes = [Node::new(tiny()), Node::new(tiny())];
         for (number, step) in steps.iter().enumerate() {
             if !run(step, &mut model, &mut nodes) {
                 let failed = nodes.iter_mut().filter(|it| it.disk.operations_left.load(Relaxed) == 0);

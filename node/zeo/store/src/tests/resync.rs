@@ -22,7 +22,8 @@ fn resync_converges_over_short_connections_and_sends_data_once() {
     model.commit(&writes);
     source.replay(&model).unwrap();
 
-    let (mut total, mut connections) = (0, 0);
+    let mut total = 0;
+    let mut connections = 0;
     loop {
         let (bytes, done) = receiver.resync(&source, 8).unwrap();
         (total, connections) = (total + bytes, connections + 1);
@@ -93,7 +94,8 @@ fn data_of_a_lost_history_is_removed() {
     lost.commit(&[blob(5, "lost")]);
     kept.force_promotion(7);
     kept.commit(&[put(0, "new")]);
-    let (source, mut receiver) = (Node::with(&kept), Node::with(&lost));
+    let source = Node::with(&kept);
+    let mut receiver = Node::with(&lost);
 
     assert!(!receiver.resync(&source, 2).unwrap().1);
     assert_eq!(receiver.state.applied().index.0, 0);

@@ -84,9 +84,11 @@ fn a_flipped_bit_in_any_byte_of_an_old_transaction_is_found() {
     let mut fixture = Fixture::new(1);
     assert!(fixture.scrub(Tid::ZERO, |_| ()).is_empty());
     let path = fixture.directory.locate(FileName::Records(0));
-    let (intact, first) = (fs::read(&path).unwrap(), fixture.tids[0].0);
+    let intact = fs::read(&path).unwrap();
+    let first = fixture.tids[0].0;
     for at in 0..intact.len() {
-        let (mut bytes, mut found) = (intact.clone(), Vec::new());
+        let mut bytes = intact.clone();
+        let mut found = Vec::new();
         bytes[at] ^= 1 << (at % 8);
         fs::write(&path, bytes).unwrap();
         fixture.files().scrub(first..=first, &mut found).unwrap();
@@ -109,7 +111,8 @@ fn changed_short_and_missing_blobs_are_found_from_the_cursor_on() {
 fn a_concurrent_pack_causes_no_finding_and_hides_none() {
     for steps_per_read in [1, 100] {
         let mut fixture = Fixture::new(300);
-        let (damaged, dead) = (fixture.blob(14, 4), fixture.blob(13, 3));
+        let damaged = fixture.blob(14, 4);
+        let dead = fixture.blob(13, 3);
         fs::write(&damaged, "kepu").unwrap();
         fixture.model.pack(fixture.tids[5], &[13]);
         let found = fixture.scrub(Tid::ZERO, |it| {

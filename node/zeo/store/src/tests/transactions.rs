@@ -69,7 +69,8 @@ fn commit_without_its_predecessor_or_stage_is_skipped() {
         (last, last, None),
         (last, Tid(99), Some(StageId(7))),
     ] {
-        let (metadata, changes) = (Metadata::default(), "".into());
+        let metadata = Metadata::default();
+        let changes = "".into();
         model.push(&Command::Commit(Commit {
             previous,
             tid,

@@ -15,7 +15,8 @@ impl Writer {
         let (mut stage, handle) = if let Some(stage) = stage {
             (stage, files.open(FileName::Stage(stage.file))?)
         } else {
-            let (file, contents) = (self.next_stage_file, BlobInfo::default());
+            let file = self.next_stage_file;
+            let contents = BlobInfo::default();
             self.next_stage_file += 1;
             self.unsynced.bytes += FILE_COST_BYTES;
             (

@@ -43,7 +43,8 @@ pub(super) struct Contents {
 
 impl Contents {
     fn read(file: &File, blobs: &Blobs, quiet: bool) -> Result<Self, FileError> {
-        let (mut reader, mut contents) = (Reader::new(file)?, Self::default());
+        let mut reader = Reader::new(file)?;
+        let mut contents = Self::default();
         let mut progress = Progress::start("reading", reader.size(), quiet);
         while let Some(transaction) = reader.next_transaction()? {
             contents.transactions += 1;
@@ -80,7 +81,8 @@ fn refuse<T>(path: &Path, reason: impl Into<String>) -> Result<T, TransferError>
 impl ExistingFile {
     /// Locks and reads the file, without changing it.
     pub fn open(options: &ExportOptions, blobs: &Blobs) -> Result<Self, TransferError> {
-        let (path, lock_path) = (&options.file, options.file.with_added_extension("lock"));
+        let path = &options.file;
+        let lock_path = options.file.with_added_extension("lock");
         if !path.is_file() {
             return refuse(
                 path,
@@ -129,7 +131,9 @@ impl ExistingFile {
 
     /// Checks that the server's history continues the file's.
     pub async fn writer(&mut self, client: &mut Client) -> Result<Writer<File>, TransferError> {
-        let (path, last, size) = (&self.path, self.contents.last, self.contents.size);
+        let path = &self.path;
+        let last = self.contents.last;
+        let size = self.contents.size;
         if last != Tid::ZERO {
             if is_packed_beyond(client, last).await? {
                 let reason = format!(

@@ -13,11 +13,13 @@ use crate::{Client, TransferError};
 impl Import {
     /// Imports new transactions in rounds. The last round begins after the signal to finish.
     pub(super) async fn follow(&mut self, client: &mut Client) -> Result<(), TransferError> {
-        let (mut caught_up, mut reported) = (false, (Instant::now(), self.summary.last));
+        let mut caught_up = false;
+        let mut reported = (Instant::now(), self.summary.last);
         while !self.poll_finish().await {
             let started = Instant::now();
             self.round(client).await?;
-            let (lag, last) = (started.elapsed(), self.summary.last);
+            let lag = started.elapsed();
+            let last = self.summary.last;
             if !caught_up && lag <= CAUGHT_UP {
                 (caught_up, self.disconnects) = (true, 0);
                 for warning in self.warnings() {

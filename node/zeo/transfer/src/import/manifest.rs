@@ -87,7 +87,8 @@ impl Manifest {
             walk.advance(last, self.current.keys().copied());
         }
         let walk = self.walk.get_or_insert_with(|| Walk::new(last));
-        let (mut collected, mut bytes) = (RoaringTreemap::new(), 0);
+        let mut collected = RoaringTreemap::new();
+        let mut bytes = 0;
         // The second round covers garbage, and objects behind records that hide their references.
         for reachable in [true, false] {
             if !reachable {

@@ -41,7 +41,8 @@ impl Import {
 async fn reconnect<E: Display>(
     connect: &mut impl AsyncFnMut() -> Result<Client, E>,
 ) -> Result<Client, TransferError> {
-    let (deadline, mut reported) = (Instant::now() + RECONNECT_TIMEOUT, String::new());
+    let deadline = Instant::now() + RECONNECT_TIMEOUT;
+    let mut reported = String::new();
     loop {
         sleep(RECONNECT_INTERVAL).await;
         let cause = match Box::pin(connect()).await {

@@ -30,7 +30,8 @@ pub(super) async fn skip_present(
         return Ok(present);
     }
     while let Some(transaction) = source.next_transaction()?.filter(|next| next.tid <= last) {
-        let (tid, mut uncounted) = (transaction.tid, Summary::default());
+        let tid = transaction.tid;
+        let mut uncounted = Summary::default();
         let counts = if tid > copied_after {
             &mut present.summary
         } else {

@@ -246,7 +246,8 @@ impl Source {
 
     /// The format has no checksums, so parsing is the only check of the data.
     fn check_record(&mut self, record: &Record) -> Result<(), TransferError> {
-        let (offset, oid) = (self.offset, record.oid);
+        let offset = self.offset;
+        let oid = record.oid;
         self.within(oid.0, OID_MAX, "an object ID")?;
         let Some(data) = &record.data else {
             return Ok(());

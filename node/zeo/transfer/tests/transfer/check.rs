@@ -8,7 +8,8 @@ use standby_zeo_transfer::{Export, ExportOptions, Import, ImportOptions, Transfe
 use crate::Database;
 
 fn options(database: &Database) -> ImportOptions {
-    let (file, blob_dir) = (database.file(), Some(database.blobs()));
+    let file = database.file();
+    let blob_dir = Some(database.blobs());
     ImportOptions {
         file,
         blob_dir,
@@ -95,7 +96,8 @@ fn a_vote_that_is_aborted_or_replaced_during_a_read_is_not_damage() {
         std::iter::from_fn(|| reader.next_transaction().unwrap()).count()
     };
     let open = || Reader::new(fs::File::open(database.file()).unwrap()).unwrap();
-    let (committed, wanted) = (fs::read(database.file()).unwrap(), count(&mut open()));
+    let committed = fs::read(database.file()).unwrap();
+    let wanted = count(&mut open());
     let vote = |length: u8| {
         [
             &[0x7f; 8][..],

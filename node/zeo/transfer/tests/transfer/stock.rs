@@ -65,7 +65,8 @@ impl Drop for Runzeo {
 }
 
 async fn export(client: &mut Client, target: &Database) -> Result<Summary, TransferError> {
-    let (file, blob_dir) = (target.file(), Some(target.blobs()));
+    let file = target.file();
+    let blob_dir = Some(target.blobs());
     let options = ExportOptions {
         file,
         blob_dir,
@@ -128,7 +129,8 @@ async fn an_export_ignores_later_commits_but_fails_if_they_are_packed() {
         .await
         .unwrap();
     for pack in [false, true] {
-        let (target, exported) = (Database::empty(), last);
+        let target = Database::empty();
+        let exported = last;
         let (stream, mut near) = tokio::io::duplex(1 << 16);
         let mut far = UnixStream::connect(server.database.0.path().join("socket"))
             .await
@@ -199,7 +201,8 @@ async fn clients_commit_conflict_and_invalidate() {
             .is("ConflictError")
     );
 
-    let (id, content) = (reader.begin(), vec![7; 1 << 20]);
+    let id = reader.begin();
+    let content = vec![7; 1 << 20];
     reader
         .store_blob(id, (oid, tid, RECORD), &content[..])
         .await

@@ -156,7 +156,8 @@ impl Planner<'_> {
         pod: &PodFacts,
         pvc: &PvcFacts,
     ) {
-        let (observation, now) = (self.ctx.observation, self.ctx.now);
+        let observation = self.ctx.observation;
+        let now = self.ctx.now;
         if facts.host_downtime(now) == Micros(0) || facts.live().is_some() {
             return;
         }

@@ -97,7 +97,8 @@ fn host_of<'a>(observation: &'a Observation, name: &str) -> Option<&'a str> {
 /// Promoting a node that may lack acknowledged writes.
 pub(super) fn data_loss_options(ctx: Context<'_>, view: &View) -> Vec<ManualOption> {
     let observation = ctx.observation;
-    let (cluster, epoch) = (data_loss::qualified_name(observation), view.epoch);
+    let cluster = data_loss::qualified_name(observation);
+    let epoch = view.epoch;
     let at_risk = data_loss::highest_at_risk(ctx, view);
     let has_reported = |node: &NodeId| {
         observation
@@ -110,7 +111,8 @@ pub(super) fn data_loss_options(ctx: Context<'_>, view: &View) -> Vec<ManualOpti
         "; PERHAPS MORE: no node that was in sync is reachable"
     };
     let option = |report: &NodeReport| {
-        let (name, last) = (&report.node.name, report.last.index);
+        let name = &report.node.name;
+        let last = report.last.index;
         let entries = at_risk.0.saturating_sub(last.0);
         let cost = format!(
             "LOSES up to {entries} acknowledged entries, as far as is known: {name} ends at \
@@ -200,7 +202,8 @@ pub(super) fn refused_primary_options(
     if refusing.is_empty() || !observation.live(&view.primary).is_some_and(has_no_target) {
         return Vec::new();
     }
-    let (cluster, namespace) = (&observation.cluster.name, &observation.cluster.namespace);
+    let cluster = &observation.cluster.name;
+    let namespace = &observation.cluster.namespace;
     let mut options = Vec::new();
     // One more than the existing nodes, so that at least one is new.
     let count = observation.nodes.len() + 1;
@@ -251,7 +254,8 @@ pub(super) fn diverged_replica_options(
         return Vec::new();
     };
     let option = |report: &NodeReport| {
-        let (name, primary) = (&report.node.name, &view.primary.name);
+        let name = &report.node.name;
+        let primary = &view.primary.name;
         let warning = deleted_pvc_warning(observation, name)
             .map_or_else(String::new, |warning| warning + "; ");
         let cost = format!(

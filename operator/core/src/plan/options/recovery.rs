@@ -51,7 +51,8 @@ fn approve_recovery(
     highest: &View,
     recovery: &Recovery,
 ) -> ManualOption {
-    let (cluster, epoch) = (data_loss::qualified_name(observation), highest.epoch);
+    let cluster = data_loss::qualified_name(observation);
+    let epoch = highest.epoch;
     let loses_up_to = recovery
         .loses_up_to
         .map_or_else(String::new, |index| format!(r#""losesUpTo":{index},"#));

@@ -34,7 +34,8 @@ impl BackupLane {
 
     pub fn finish(&mut self, results: Vec<(TaskAction, WriteResult)>, now: Micros) -> Vec<Event> {
         let succeeded = results.iter().all(|(_, result)| result.is_ok());
-        let (mut executed, mut events) = (Vec::new(), Vec::new());
+        let mut executed = Vec::new();
+        let mut events = Vec::new();
         self.rejections.clear();
         for result in results {
             match result {

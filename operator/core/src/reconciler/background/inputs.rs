@@ -60,7 +60,8 @@ pub(super) fn record<'a>(
     results: impl IntoIterator<Item = &'a WriteResult>,
     now: Micros,
 ) -> Vec<Event> {
-    let (mut events, mut succeeded) = (Vec::new(), true);
+    let mut events = Vec::new();
+    let mut succeeded = true;
     for result in results {
         succeeded &= result.is_ok();
         if let Err(WriteError::Refused(event)) = result {

@@ -119,7 +119,8 @@ impl RouteLane {
     }
 
     pub fn finish(&mut self, done: RouteDone, refusals: &mut Refusals, now: Micros) -> Vec<Event> {
-        let (batch, mut events) = (done.batch, Vec::new());
+        let batch = done.batch;
+        let mut events = Vec::new();
         // Objects have a backoff of their own, so that a refused edit does not delay the slices.
         let slices_failed = matches!(done.slices, Some(Err(_)));
         self.batches.finish(!slices_failed, Vec::new(), now);
@@ -144,14 +145,16 @@ impl RouteLane {
 
 /// Whether `-rw`, `-ro` and `-r` exist. Until then, no other Service may use up their quota.
 fn has_main_services(inputs: &Inputs<'_>) -> bool {
-    let (name, cached) = (&inputs.cluster.name, inputs.cached);
+    let name = &inputs.cluster.name;
+    let cached = inputs.cached;
     let found = Access::ALL.map(|access| cached.has_service(&service::name(name, access)));
     !found.contains(&false) || (!found.contains(&true) && cached.are_main_objects_applied())
 }
 
 /// `None` if the cluster has no such route, and nothing of it is left to remove.
 fn desired(route: Route, inputs: &Inputs<'_>, tracker: &Tracker) -> Option<Desired> {
-    let (cluster, observation) = (&**inputs.cluster, &inputs.round.observation);
+    let cluster = &**inputs.cluster;
+    let observation = &inputs.round.observation;
     let targets = |nodes: &[&str]| -> Vec<Target> {
         let of_node = |name: &&str| endpoint_targets(observation, name);
         nodes.iter().flat_map(of_node).collect()
@@ -183,7 +186,8 @@ fn desired(route: Route, inputs: &Inputs<'_>, tracker: &Tracker) -> Option<Desir
 }
 
 fn desired_relay(inputs: &Inputs<'_>) -> Option<Desired> {
-    let (cluster, cached) = (inputs.cluster, inputs.cached);
+    let cluster = inputs.cluster;
+    let cached = inputs.cached;
     let is_running = cached.has_relay();
     let matches = if let Some(service) = relay::service(cluster) {
         let should_run = !cluster.hibernated;

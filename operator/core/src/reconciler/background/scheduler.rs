@@ -72,7 +72,8 @@ impl Reconciler {
         mut backup_facts: BackupFacts,
         moment: Moment,
     ) -> Schedule {
-        let (slices, now) = (cached.slices(), moment.now);
+        let slices = cached.slices();
+        let now = moment.now;
         let inputs = Inputs {
             cluster: self.spec.cluster().expect("a pass starts only with a spec"),
             round,
@@ -86,7 +87,9 @@ impl Reconciler {
         let (for_groups, actions): (_, Vec<_>) = actions
             .into_iter()
             .partition(|planned| planned.action.node().is_some_and(is_replica));
-        let (lanes, tracker, mut batches) = (&mut self.lanes, &mut self.tracker, Vec::new());
+        let lanes = &mut self.lanes;
+        let tracker = &mut self.tracker;
+        let mut batches = Vec::new();
         if actions.is_empty() {
             tracker.refusals.clear(Writer::Actions);
         }
@@ -119,7 +122,8 @@ impl Reconciler {
 
     /// Completes a batch, and returns the Events to emit.
     pub fn finish_batch(&mut self, done: BatchDone, now: Micros) -> Vec<Event> {
-        let (lanes, refusals) = (&mut self.lanes, &mut self.tracker.refusals);
+        let lanes = &mut self.lanes;
+        let refusals = &mut self.tracker.refusals;
         let (mut events, warnings) = match done {
             BatchDone::Route(done) => {
                 let lane = lanes.route(done.batch.route);

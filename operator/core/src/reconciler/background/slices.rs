@@ -31,7 +31,8 @@ impl Slices {
     /// Selects the slices that differ from `written`, or all of them if `written` is `None`.
     #[must_use]
     pub fn to_write(desired: Vec<EndpointSlice>, written: Option<&[Digest]>) -> Self {
-        let (all, written) = (digests(&desired), written.unwrap_or_default());
+        let all = digests(&desired);
+        let written = written.unwrap_or_default();
         let differing = (desired.into_iter().zip(&all)).filter(|(_, it)| !written.contains(it));
         Self {
             changed: differing.map(|(slice, _)| slice).collect(),

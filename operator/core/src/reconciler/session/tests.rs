@@ -58,7 +58,8 @@ fn reconnect_backoff_is_reset_by_a_report_and_not_by_connecting() {
 
 #[test]
 fn refused_connection_is_an_immediate_loss_that_wakes_once() {
-    let (mut link, thresholds) = (NodeLink::new(HEARTBEAT, Micros(0)), Thresholds::default());
+    let mut link = NodeLink::new(HEARTBEAT, Micros(0));
+    let thresholds = Thresholds::default();
     assert!(link.lost_at(Micros(0), &thresholds).is_some());
     assert!(link.on_refused());
     assert!(!link.on_refused());

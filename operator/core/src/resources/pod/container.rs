@@ -139,7 +139,8 @@ fn arguments(cluster: &ValidatedCluster, name: &str) -> Vec<String> {
     }
     // A flag and not a variable: an older image must fail, not serve without auth.
     if cluster.interface_options.root_password.is_some() {
-        let (directory, file) = (limits::AUTH_DIR, limits::ROOT_PASSWORD_FILE);
+        let directory = limits::AUTH_DIR;
+        let file = limits::ROOT_PASSWORD_FILE;
         arguments.push(format!("--root-password-file={directory}/{file}"));
     }
     arguments.extend_from_slice(&cluster.interface_options.optional_flags);

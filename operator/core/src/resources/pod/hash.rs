@@ -74,7 +74,8 @@ pub fn built_from(cluster: &ValidatedCluster) -> String {
     set("priorityClass", json!(cluster.priority_class_name));
     set("labels", json!(cluster.pod_labels));
     set("annotations", json!(cluster.pod_annotations));
-    let (scheduling, certificates) = (&cluster.scheduling, &cluster.certificates);
+    let scheduling = &cluster.scheduling;
+    let certificates = &cluster.certificates;
     set("affinity", json!(scheduling.affinity));
     set("spreadConstraints", json!(scheduling.spread_constraints));
     set("podTemplate", cluster.pod_template.hashed());

@@ -24,10 +24,8 @@ pub(crate) fn in_other_class(observation: &Observation) -> Vec<&str> {
     let all = cluster.wanted.iter().rev().chain(members);
     let mut names: Vec<&str> = all.map(String::as_str).filter(lacks_class).collect();
     names.sort_by_key(|name| {
-        let (facts, role) = (
-            observation.any_node(name),
-            role_in(observation.view(), name),
-        );
+        let facts = observation.any_node(name);
+        let role = role_in(observation.view(), name);
         (
             !observation.wanted(name),
             Reverse(facts.is_some_and(NodeFacts::is_losing_volume)),

@@ -38,7 +38,8 @@ pub(super) fn validate(
         options.optional_flags.push(flag);
     }
     let request_bytes = etcd.max_request_size.as_ref().and_then(|given| {
-        let (field, expected) = ("spec.etcd.maxRequestSize", "a quantity from 1Ki to 16Mi");
+        let field = "spec.etcd.maxRequestSize";
+        let expected = "a quantity from 1Ki to 16Mi";
         let bytes = size(given).filter(|bytes| REQUEST_BYTES.contains(bytes));
         or_error(bytes, field, expected, given, errors)
     });

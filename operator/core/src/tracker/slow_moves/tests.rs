@@ -22,7 +22,8 @@ fn moved(mut moves: SlowMoves, role: Role, at: i64) -> SlowMoves {
 
 #[test]
 fn the_wait_doubles_up_to_a_limit_and_starts_over_after_a_quiet_time() {
-    let (mut moves, mut times) = (SlowMoves::default(), Vec::new());
+    let mut moves = SlowMoves::default();
+    let mut times = Vec::new();
     for at in (0..200).chain(2_000..2_004) {
         if moves.pending_wait(Role::Standby, minute(at)).is_none() {
             moves = moved(moves, Role::Standby, at);

@@ -102,7 +102,8 @@ fn no_request_promotes_a_member_even_if_only_the_group_is_left() {
 
 #[test]
 fn unreachable_group_does_not_affect_ready() {
-    let (mut operator, mut observation) = (Operator::default(), observed_with_group());
+    let mut operator = Operator::default();
+    let mut observation = observed_with_group();
     operator.pass(&mut observation, 1);
     assert_eq!(operator.condition("GroupsInSync"), "True InSync");
     (1..=3).for_each(|n| observation.cut_off(n));

@@ -108,7 +108,8 @@ fn only_member_is_not_replaced_while_it_may_be_partitioned() {
 
 #[test]
 fn member_on_a_dead_host_is_moved_only_after_the_others_were_heard_for_a_while() {
-    let (mut operator, mut observation) = (Operator::default(), observed_with_group());
+    let mut operator = Operator::default();
+    let mut observation = observed_with_group();
     (1..=3).for_each(|n| observation.cut_off(n));
     operator.pass(&mut observation, 0);
     observation.member(1).stream = Stream::Alive;

@@ -13,7 +13,8 @@ use crate::support::{GroupExt, ObservationExt, SILENT, observed_with_group};
 
 /// An operator that saw the healthy group at second 10.
 fn running() -> (Operator, Observation) {
-    let (mut operator, mut observation) = (Operator::default(), observed_with_group());
+    let mut operator = Operator::default();
+    let mut observation = observed_with_group();
     assert_eq!(serving(&operator.pass(&mut observation, 10)), [1, 2, 3]);
     (operator, observation)
 }
@@ -122,7 +123,8 @@ fn member_that_is_dead_empty_or_unfit_leaves_at_once() {
 
 #[test]
 fn new_member_joins_once_it_has_caught_up() {
-    let (mut operator, mut observation) = (Operator::default(), observed_with_group());
+    let mut operator = Operator::default();
+    let mut observation = observed_with_group();
     observation.member_feed(3).lag_unknown = true;
     assert_eq!(serving(&operator.pass(&mut observation, 1)), [1, 2]);
     assert_eq!(operator.condition("GroupsInSync"), "False Lagging");
@@ -149,10 +151,8 @@ fn group_that_reports_but_reaches_no_source_keeps_serving_and_its_lag_survives_r
 #[test]
 fn growing_lag_neither_wakes_the_operator_nor_forces_a_status_write() {
     let (mut operator, mut observation) = running();
-    let (status, report) = (
-        operator.status.clone(),
-        observation.member_report(1).clone(),
-    );
+    let status = operator.status.clone();
+    let report = observation.member_report(1).clone();
     observation.member_feed(1).lag = Micros::from_millis(900);
     observation.member_feed(1).lag_bytes = 1_000;
     observation.member_report(1).feed.committed_bytes = 1;

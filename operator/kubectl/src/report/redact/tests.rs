@@ -101,7 +101,8 @@ fn ordinary_log_lines_are_unchanged() {
 #[test]
 fn keys_are_removed_from_the_request_log() {
     let line = |key, target| json!({"key": key, "range_end": key, "count": 2, "target": target});
-    let (hidden, other) = (line(REDACTED, REQUEST_LOG), line("kept", "other"));
+    let hidden = line(REDACTED, REQUEST_LOG);
+    let other = line("kept", "other");
     for key in ["/users/ada", r#"a","b\\"#, "key=\"token=1"] {
         let log = format!("{}\n{other}\n", line(key, REQUEST_LOG));
         assert_eq!(text(&log), format!("{hidden}\n{other}\n"));

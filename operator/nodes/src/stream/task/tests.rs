@@ -38,7 +38,8 @@ async fn every_session_starts_with_the_configuration_and_ends_when_the_archiver_
     for _ in 0..2 {
         let (ours, theirs) = tokio::io::duplex(1 << 16);
         let archiver = async {
-            let (mut session, mut configs) = (NodeSession::new(theirs), Vec::new());
+            let mut session = NodeSession::new(theirs);
+            let mut configs = Vec::new();
             let archive = Some(v1::ArchiveReport {
                 failure_reason: "AccessDenied".into(),
                 ..v1::ArchiveReport::default()

@@ -182,7 +182,8 @@ impl World<Etcd> {
         }
         let value = self.workload.next_op + 1;
         let client = &self.workload.clients[which];
-        let (lease, known) = (client.lease, client.known[at]);
+        let lease = client.lease;
+        let known = client.known[at];
         match self.rng.below(100) {
             0..34 => Operation::Put {
                 key: key(at),

@@ -94,7 +94,8 @@ impl World<Etcd> {
         let watcher = &mut self.workload.watchers[which];
         watcher.stream_number += 1;
         watcher.at = Some(to);
-        let (stream_number, next) = (watcher.stream_number, watcher.next);
+        let stream_number = watcher.stream_number;
+        let next = watcher.next;
         let request = WatchCreateRequest {
             key: watcher.key.clone(),
             range_end: watcher.end.clone(),
@@ -163,7 +164,8 @@ impl World<Etcd> {
                 }
             }
         }
-        let (host, site) = (process.host, self.client_site());
+        let host = process.host;
+        let site = self.client_site();
         for (which, stream_number, item) in items {
             let latency = self.net.latency(host, site, &mut self.rng);
             let watcher = &mut self.workload.watchers[which];

@@ -82,7 +82,8 @@ fn draw_document(rng: &mut Rng) -> Object {
             1 + rng.index(2_000)
         }
     };
-    let (padding, blob_bytes) = (size(30), size(30));
+    let padding = size(30);
+    let blob_bytes = size(30);
     Object {
         value: i32::try_from(rng.below(1 << 30)).expect("the value fits"),
         padding,
@@ -156,7 +157,8 @@ impl Job {
                 None => Action::Nothing,
             },
             Self::Move(folder) => {
-                let (mut from, to) = (child(*folder)?, child(1 - folder)?);
+                let mut from = child(*folder)?;
+                let to = child(1 - folder)?;
                 if from.object.references.is_empty() {
                     return Ok(Action::Nothing);
                 }

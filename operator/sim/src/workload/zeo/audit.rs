@@ -29,11 +29,13 @@ impl World<Zeo> {
 
     /// Loads the revision of an object that was current at `at`, and reachable then.
     pub(super) fn checked_load(&self, proc: ProcRef, oid: Oid, at: Tid) -> Option<Loaded> {
-        let (reader, model) = (self.reader(proc), &self.workload.model);
+        let reader = self.reader(proc);
+        let model = &self.workload.model;
         let info = reader.info();
         let cached = reader.try_load_before(oid, at.next(), info.last);
         let load = cached.map_or_else(|| reader.load_before(oid, at.next(), info.last), Ok);
-        let (load, expected) = (self.succeed(proc, load), model.revision(oid, at));
+        let load = self.succeed(proc, load);
+        let expected = model.revision(oid, at);
         let Load::Found { data, start, end } = load else {
             let skipped = self.workload.store.fast_recovery && info.holes > 0 && at < info.last;
             let in_hole = skipped && matches!(load, Load::NoRevision);
@@ -89,7 +91,8 @@ impl World<Zeo> {
     pub(super) fn audit(&self, proc: ProcRef) {
         self.check_last_tid(proc);
         let last = self.reader(proc).last_tid();
-        let (mut seen, mut next) = (BTreeSet::new(), vec![Oid::ROOT]);
+        let mut seen = BTreeSet::new();
+        let mut next = vec![Oid::ROOT];
         while let Some(oid) = next.pop() {
             if seen.insert(oid)
                 && let Some(loaded) = self.checked_load(proc, oid, last)
@@ -149,7 +152,8 @@ fn read_blob(reader: &Reader, oid: Oid, tid: Tid) -> Result<Option<Bytes>, Store
 }
 
 fn stored_objects(reader: &Reader) -> Result<Vec<Oid>, StoreError> {
-    let (mut oids, mut from) = (Vec::new(), Oid::ROOT);
+    let mut oids = Vec::new();
+    let mut from = Oid::ROOT;
     while let Some((oid, _)) = reader.next_object(from, Tid::MAX)? {
         oids.push(oid);
         from = oid.next();

@@ -324,7 +324,8 @@ impl World<Zeo> {
             if object.class == Class::Length {
                 client.cache.remove(&oid);
             } else {
-                let (start, end) = (tid, None);
+                let start = tid;
+                let end = None;
                 client.cache.insert(oid, Loaded { object, start, end });
             }
         }

@@ -244,7 +244,8 @@ impl Workload for Zeo {
 impl World<Zeo> {
     /// Takes the steps of the store's background threads, at random times.
     fn maintain(&mut self, proc: ProcRef) {
-        let (checkpoints, compacts) = (self.rng.permille(100), self.rng.permille(600));
+        let checkpoints = self.rng.permille(100);
+        let compacts = self.rng.permille(600);
         let maintenance = &self.proc(proc).expect("it has ticked").server.maintenance;
         if checkpoints {
             self.succeed(proc, maintenance.checkpoint());

@@ -39,12 +39,15 @@ impl World<Zeo> {
     }
 
     pub(super) fn call_node(&mut self, client: usize, request: Request) {
-        let (site, deadline) = (self.client_site(), self.now + CALL_TIMEOUT);
+        let site = self.client_site();
+        let deadline = self.now + CALL_TIMEOUT;
         let Some(link) = &mut self.workload.clients[client].link else {
             return;
         };
         link.deadline = Some(deadline);
-        let (id, node, host) = (link.id, link.node, link.host);
+        let id = link.id;
+        let node = link.node;
+        let host = link.host;
         self.report.requests += 1;
         self.schedule_at(
             deadline,
@@ -74,7 +77,8 @@ impl World<Zeo> {
     }
 
     pub(super) fn send_to_client(&mut self, id: ConnectionId, response: Response) {
-        let (site, client) = (self.client_site(), self.client_of(id));
+        let site = self.client_site();
+        let client = self.client_of(id);
         let Some(link) = client.and_then(|at| self.workload.clients[at].link.as_mut()) else {
             return;
         };

@@ -24,7 +24,8 @@ impl World<Zeo> {
         if self.proc(proc).is_none() {
             return;
         }
-        let (now, deadline) = (self.clocks(proc), self.now + QUIESCE_LIMIT);
+        let now = self.clocks(proc);
+        let deadline = self.now + QUIESCE_LIMIT;
         let process = self.node(proc);
         if let Some(quiesce) = process.server.quiescing.get_mut(&conn) {
             return quiesce.later.push(command);

@@ -176,7 +176,8 @@ impl World<Zeo> {
             return Response::Closed;
         }
         server.connections.insert(id, read_only);
-        let (reader, last) = (&server.reader, server.reader.last_tid());
+        let reader = &server.reader;
+        let last = server.reader.last_tid();
         // A client that is up to date does not ask.
         let changed = if cached == last {
             Ok(Some(Vec::new()))
@@ -194,7 +195,8 @@ impl World<Zeo> {
     }
 
     fn serve_write(&mut self, proc: ProcRef, id: ConnectionId, request: Request) {
-        let (now, volume) = (self.clocks(proc), self.node(proc).volume);
+        let now = self.clocks(proc);
+        let volume = self.node(proc).volume;
         let disk_full = self.volumes[volume].full;
         let term = self.node(proc).server.term();
         let term = term.expect("read-write connections end with their term");
@@ -236,7 +238,8 @@ impl World<Zeo> {
 
     /// A command that was submitted in term `number` was applied, or has failed.
     pub(super) fn on_command_done(&mut self, proc: ProcRef, number: u64, applied: bool) {
-        let (now, mutant) = (self.clocks(proc), self.workload.mutant);
+        let now = self.clocks(proc);
+        let mutant = self.workload.mutant;
         let server = &mut self.node(proc).server;
         match &mut server.writer {
             _ if number != server.terms => {}
@@ -294,7 +297,8 @@ impl World<Zeo> {
         }
         let number = server.terms;
         let Some(term) = server.term() else { return };
-        let (polled, effects) = (term.poll(now), std::mem::take(&mut term.effects));
+        let polled = term.poll(now);
+        let effects = std::mem::take(&mut term.effects);
         for (command, intent) in effects.commands {
             let payload = command.encode();
             if let Some(intent) = intent {

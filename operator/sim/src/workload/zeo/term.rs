@@ -184,7 +184,9 @@ impl Term {
             }
         });
         for write in writes {
-            let (oid, serial, data) = (write.oid, write.serial, write.object.encode());
+            let oid = write.oid;
+            let serial = write.serial;
+            let data = write.object.encode();
             let stored = match write.object.blob() {
                 Some(content) => {
                     let stage = self.stage_blob(&content);
@@ -224,7 +226,8 @@ impl Term {
         let Some(commit) = commit else {
             return self.abort(id, now);
         };
-        let (tid, writes) = (commit.tid, std::mem::take(&mut draft.writes));
+        let tid = commit.tid;
+        let writes = std::mem::take(&mut draft.writes);
         let counted = &mut self.effects.counted;
         counted.extend(commit.stage.map(|_| "stagedCommits"));
         counted.extend((!self.finishing.is_empty()).then_some("pipelinedCommits"));

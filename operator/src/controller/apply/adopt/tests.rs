@@ -11,7 +11,8 @@ fn secret_named(name: &str, labels: &Value) -> Value {
 #[tokio::test]
 async fn adopted_pod_is_marked() {
     let (context, mut server) = context();
-    let (name, uid) = ("db-1".to_owned(), "restored".to_owned());
+    let name = "db-1".to_owned();
+    let uid = "restored".to_owned();
     let pod = Orphan::Pod { name, uid };
     let run = tokio::spawn(async move { orphan(&context, &cluster(), &pod).await });
     let (method, body) = serve(&mut server, 200, json!({"metadata": {}})).await;

@@ -160,7 +160,8 @@ async fn a_working_pod_is_deleted_only_if_its_replacement_passes_a_dry_run() {
                 dry_run: true,
             }),
         };
-        let (context, why) = (context_of(client, context().0.caches), String::new());
+        let context = context_of(client, context().0.caches);
+        let why = String::new();
         let result = actions(&context, &cluster(), &[PlannedAction { action, why }]).await;
         let error = result.err().map(|it| it.to_string()).unwrap_or_default();
         assert!(error.contains(expected), "{error}");
@@ -184,7 +185,8 @@ async fn a_refused_pod_is_created_from_the_other_spec() {
             }
         };
         let (context, writes) = api(ZONE, admit).await;
-        let (mut current, mut old) = (cluster(), cluster());
+        let mut current = cluster();
+        let mut old = cluster();
         (current.image, old.image) = (desired.into(), healthy.into());
         current.history.last_healthy = Some(Box::new(old));
         create(&context, &current, "db-1", revision).await.unwrap();

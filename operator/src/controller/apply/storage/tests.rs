@@ -35,7 +35,8 @@ async fn rebuild(named: bool, class: Option<Value>, volumes: Value) -> String {
         uid: "pvc-3".into(),
         replacement_bytes: Some(2 << 30),
     };
-    let (context, why) = (context_of(client, context().0.caches), String::new());
+    let context = context_of(client, context().0.caches);
+    let why = String::new();
     let result = actions(&context, &cluster, &[PlannedAction { action, why }]).await;
     result.unwrap_err().to_string()
 }

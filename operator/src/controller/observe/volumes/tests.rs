@@ -16,7 +16,8 @@ fn bound(terms: &[(&str, &[&str])]) -> Option<NodeSelector> {
 
 /// The only host of a volume that was provisioned for `h1`.
 fn only(affinity: Option<NodeSelector>, hosts: &[Arc<Node>]) -> Option<String> {
-    let (mut volumes, volume) = (Volumes::default(), "pv".to_owned());
+    let mut volumes = Volumes::default();
+    let volume = "pv".to_owned();
     volumes.set_affinity(volume.clone(), affinity);
     volumes.place(1, || hosts.to_vec());
     volumes.only_host(Some(&volume), Some(&"h1".to_owned()))
@@ -81,7 +82,8 @@ fn zonal_volume_is_not_bound_to_a_host() {
 
 #[test]
 fn volumes_are_placed_again_only_when_a_host_or_a_volume_changed() {
-    let (mut volumes, volume) = (Volumes::default(), "pv".to_owned());
+    let mut volumes = Volumes::default();
+    let volume = "pv".to_owned();
     let none = || -> Vec<Arc<Node>> { unreachable!("nothing changed") };
     volumes.place(1, none);
     assert_eq!(

@@ -13,7 +13,8 @@ fn key(number: u32, len: usize) -> Vec<u8> {
 
 #[track_caller]
 fn assert_covered(index: &KeyIndex, case: &str) {
-    let (allocated, charged) = (index.root.allocated() as u64, index.footprint().total());
+    let allocated = index.root.allocated() as u64;
+    let charged = index.footprint().total();
     assert!(allocated <= charged, "{case}: {allocated} > {charged}");
 }
 

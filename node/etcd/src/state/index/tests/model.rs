@@ -8,7 +8,8 @@ use super::*;
 
 /// Keys with and without common prefixes, with trailing zeros, and too long to be packed.
 fn key(number: u16) -> Vec<u8> {
-    let (group, rest) = (number % 5, number / 5);
+    let group = number % 5;
+    let rest = number / 5;
     match group {
         0 => rest.to_be_bytes().to_vec(),
         1 => format!("/registry/pods/{}/default/{rest}", rest % 7).into_bytes(),

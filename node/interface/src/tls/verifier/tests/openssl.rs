@@ -77,7 +77,8 @@ fn version_1_client_connects_only_with_its_own_key() {
 
 #[test]
 fn version_1_client_needs_a_valid_unrevoked_certificate_of_an_unconstrained_ca() {
-    let (client, same_name) = (fixture("version-1"), Ca::new("ca"));
+    let client = fixture("version-1");
+    let same_name = Ca::new("ca");
     for verifier in verifiers(&[&fixture("ca")], &[]) {
         assert_eq!(verify(&verifier, &client), Ok(()));
         let late = UnixTime::since_unix_epoch(Duration::from_secs(1 << 40));

@@ -81,7 +81,8 @@ fn persist(engine: &FjallEngine) {
 }
 
 fn flush(engine: &FjallEngine) {
-    let (store, started) = (engine.store(), Instant::now());
+    let store = engine.store();
+    let started = Instant::now();
     store.rotate_now().unwrap();
     while store.keyspaces.main.sealed_memtable_count() > 0 {
         assert!(started.elapsed() < Duration::from_mins(1), "no flush");

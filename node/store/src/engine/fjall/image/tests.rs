@@ -31,7 +31,8 @@ fn write(engine: &FjallEngine, round: u8) {
 
 fn all(image: &dyn EngineSnapshot) -> Vec<Pair> {
     // Read in chunks, as a resync does.
-    let (mut all, mut after) = (Vec::<Pair>::new(), None::<Bytes>);
+    let mut all = Vec::<Pair>::new();
+    let mut after = None::<Bytes>;
     loop {
         let from = after
             .as_ref()
@@ -86,7 +87,9 @@ fn image_is_unaffected_by_concurrent_writes() {
     for seed in 0..12_u64 {
         let dir = tempfile::tempdir().expect("create temp dir");
         let engine = open(dir.path(), 32 << 10);
-        let (mut state, mut transfer, mut finished) = (BTreeMap::new(), None::<Transfer>, 0);
+        let mut state = BTreeMap::new();
+        let mut transfer = None::<Transfer>;
+        let mut finished = 0;
         let mut random = seed;
         let mut below = |end: u64| {
             random = (random ^ 0x9e37_79b9)
@@ -110,7 +113,8 @@ fn image_is_unaffected_by_concurrent_writes() {
             }
             engine.write(batch).expect("engine I/O");
             if transfer.is_none() && below(50) == 0 {
-                let (image, expected) = (engine.image(), state.clone());
+                let image = engine.image();
+                let expected = state.clone();
                 let read = Vec::new();
                 transfer = Some(Transfer {
                     image,
@@ -139,7 +143,8 @@ fn image_does_not_pin_later_writes_in_memory() {
     let engine = open(dir.path(), 1 << 20);
     write(&engine, 1);
     write(&engine, 2);
-    let (image, another) = (engine.image(), engine.image());
+    let image = engine.image();
+    let another = engine.image();
     let before_writes = all(&*image);
     assert_eq!(before_writes.len(), KEYS as usize + 1);
     assert!(before_writes.iter().all(|(_, value)| value[0] == 2));

@@ -105,8 +105,10 @@ impl Journals {
 /// Parses the batch at the start of `bytes` (fjall 3.1, `journal/entry.rs`), and returns the rest.
 fn batch(bytes: &[u8]) -> Option<(SeqNo, Vec<Item>, &[u8])> {
     let mut rest = bytes.strip_prefix(&[TAG_START])?;
-    let (count, seqno) = (rest.try_get_u32_le().ok()?, rest.try_get_u64_le().ok()?);
-    let (covered, mut items) = (rest, Vec::new());
+    let count = rest.try_get_u32_le().ok()?;
+    let seqno = rest.try_get_u64_le().ok()?;
+    let covered = rest;
+    let mut items = Vec::new();
     for _ in 0..count {
         rest = rest.strip_prefix(&[TAG_ITEM])?;
         let kind = ValueType::try_from(rest.try_get_u8().ok()?).ok()?;

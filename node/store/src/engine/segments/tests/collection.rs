@@ -114,7 +114,8 @@ fn an_image_keeps_its_records_and_pins_a_bounded_number_of_replaced_files() {
     let dir = tempfile::tempdir().unwrap();
     let segments = open(dir.path()).unwrap();
     fill(&segments, 420);
-    let (image, expected) = (segments.image(), all(&segments));
+    let image = segments.image();
+    let expected = all(&segments);
     let before = files_bytes(dir.path());
     (420..840).for_each(|number| segments.write(puts([number])).unwrap());
     segments
@@ -162,7 +163,8 @@ fn a_nearly_full_disk_is_reclaimed_one_segment_at_a_time() {
     }
     segments.write(removals((0..end).step_by(4))).unwrap();
     let expected = all(&segments);
-    let (image, before) = (segments.image(), files(dir.path()));
+    let image = segments.image();
+    let before = files(dir.path());
     collect_all_due(&segments);
     assert_eq!(files(dir.path()), before, "a copy would free nothing");
     drop(image);

@@ -114,7 +114,8 @@ fn a_start_needs_no_footer_but_refuses_missing_records_and_changes_nothing() {
 fn a_collection_reports_damage_once_and_keeps_the_segment_while_the_record_is_live() {
     let dir = tempfile::tempdir().unwrap();
     create(dir.path());
-    let (segments, before) = (open(dir.path()).unwrap(), files(dir.path()));
+    let segments = open(dir.path()).unwrap();
+    let before = files(dir.path());
     segments.write(removals((5..19).chain(21..29))).unwrap();
     flip(&before[0], 100);
     assert!(segments.collect_if_due().unwrap_err().is_corruption());

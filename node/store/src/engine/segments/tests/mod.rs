@@ -126,7 +126,8 @@ fn a_segment_and_its_listing_have_the_bytes_of_version_1() {
 #[test]
 fn a_newer_version_is_refused_and_not_taken_for_damage() {
     let dir = tempfile::tempdir().unwrap();
-    let (segments, mut batch) = (open(dir.path()).unwrap(), Batch::default());
+    let segments = open(dir.path()).unwrap();
+    let mut batch = Batch::default();
     batch.put(LIST_KEY, &[2, 0, 0, 0][..]);
     segments.store.write(&batch).unwrap();
     drop(segments);
@@ -202,7 +203,8 @@ fn only_a_read_of_hot_keys_copies_them_as_they_were() {
     let segments = open(dir.path()).unwrap();
     fill(&segments, 2);
     segments.checkpoint().unwrap();
-    let (expected, image) = (all(&segments), segments.image());
+    let expected = all(&segments);
+    let image = segments.image();
     segments.write(puts([2])).unwrap();
     segments.checkpoint().unwrap();
     let owners = Arc::strong_count(&segments.store);

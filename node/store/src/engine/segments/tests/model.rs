@@ -128,8 +128,10 @@ fn crash(dir: &Path, segments: Segments) -> Segments {
 
 fn run(steps: &[Step]) {
     let dir = tempfile::tempdir().unwrap();
-    let (mut segments, mut model) = (open(dir.path()).unwrap(), MemoryEngine::default());
-    let (mut writer, mut image) = (Writer::default(), None::<(Snapshot, Vec<Pair>)>);
+    let mut segments = open(dir.path()).unwrap();
+    let mut model = MemoryEngine::default();
+    let mut writer = Writer::default();
+    let mut image = None::<(Snapshot, Vec<Pair>)>;
     let mut durable = model.content();
     let whole = (Unbounded, Unbounded);
     for step in steps {
@@ -144,7 +146,8 @@ fn run(steps: &[Step]) {
             }
             Step::Range(from, to) => {
                 let bytes = |(main, length)| [&key(main, 0)[..], &[0]].concat()[..length].to_vec();
-                let (from, to) = (from.map(bytes), to.map(bytes));
+                let from = from.map(bytes);
+                let to = to.map(bytes);
                 let bounds = (
                     from.as_ref().map(Vec::as_slice),
                     to.as_ref().map(Vec::as_slice),
@@ -193,7 +196,8 @@ fn tables(dir: &Path) -> (FjallEngine, MemoryEngine, Writer) {
         ..options()
     };
     let engine = FjallEngine::open(dir, &options).unwrap();
-    let (model, mut writer) = (MemoryEngine::default(), Writer::default());
+    let model = MemoryEngine::default();
+    let mut writer = Writer::default();
     let mut batch = writer.batch(&[]);
     (0..300).for_each(|number| batch.put(key(number, 0), vec![7; 50_000]));
     writer.newest = 300;
@@ -212,7 +216,8 @@ fn assert_equal(engine: &FjallEngine, model: &MemoryEngine) {
 fn a_conversion_keeps_every_concurrent_change() {
     let dir = tempfile::tempdir().unwrap();
     let (engine, model, mut writer) = tables(dir.path());
-    let (image, before) = (engine.image(), model.snapshot());
+    let image = engine.image();
+    let before = model.snapshot();
     thread::scope(|scope| {
         let conversion = scope.spawn(|| engine.convert().unwrap());
         let mut round = 0_u64;

@@ -61,7 +61,8 @@ pub(super) struct Graph<'a> {
 
 /// The number of operations in a record.
 pub(super) fn operations(record: &[u8]) -> Option<usize> {
-    let (mut ops, mut count) = (Ops::new(record), 0);
+    let mut ops = Ops::new(record);
+    let mut count = 0;
     while ops.offset() < record.len() {
         ops.read().ok()?;
         count += 1;
@@ -191,7 +192,8 @@ struct Parser<'g, 'a> {
 impl<'a> Parser<'_, 'a> {
     /// Reads one pickle, and returns its protocol and its value.
     fn pickle(&mut self) -> Option<(Option<u8>, Id)> {
-        let (begin, mut protocol) = (self.ops.offset(), None);
+        let begin = self.ops.offset();
+        let mut protocol = None;
         loop {
             let start = self.ops.offset();
             // The opcodes of later protocols are higher.

@@ -40,7 +40,8 @@ fn flatten_below(blobs: &Path, directory: &Path, oid: u64, removed: &mut u64) ->
         .flatten()
     {
         let entry = entry?;
-        let (name, from) = (entry.file_name(), entry.path());
+        let name = entry.file_name();
+        let from = entry.path();
         let name = name.to_string_lossy();
         if let Some(tid) = name.strip_suffix(SUFFIX).and_then(number) {
             ignore_missing(fs::rename(from, path(blobs, Oid(oid), Tid(tid))))?;
@@ -58,13 +59,15 @@ fn flatten_below(blobs: &Path, directory: &Path, oid: u64, removed: &mut u64) ->
 /// Moves blobs back as far as inodes allow, because earlier builds know only the bushy layout.
 /// Returns whether any remain.
 pub(super) fn restore(blobs: &Path) -> io::Result<bool> {
-    let (mut moved, mut remain) = (false, false);
+    let mut moved = false;
+    let mut remain = false;
     for entry in fs::read_dir(blobs).map_err(at(blobs))? {
         let entry = entry?;
         let Some((oid, tid)) = entry.file_name().to_str().and_then(parse) else {
             continue;
         };
-        let (space, to) = (disk_space(blobs)?, blobs.join(blob_path(oid, tid)));
+        let space = disk_space(blobs)?;
+        let to = blobs.join(blob_path(oid, tid));
         remain = space.inodes.are_low() || space.free_bytes < REWRITE_HEADROOM_BYTES;
         if remain {
             break;

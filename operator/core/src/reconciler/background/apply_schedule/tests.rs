@@ -22,7 +22,8 @@ fn at(millis: u64) -> Micros {
 }
 
 fn schedule(rejected: bool) -> (ApplySchedule, Arc<ValidatedCluster>) {
-    let (mut schedule, cluster) = (ApplySchedule::default(), Arc::new(cluster()));
+    let mut schedule = ApplySchedule::default();
+    let cluster = Arc::new(cluster());
     assert!(schedule.is_due(&cluster, &[None; 3], EVERY, at(0)));
     schedule.record_apply(cluster.clone(), rejected, at(0));
     (schedule, cluster)
