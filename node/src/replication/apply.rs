@@ -341,7 +341,7 @@ impl<M: StateMachine> ApplyThread<M> {
         entries: &[Entry],
         outcomes: Vec<M::Outcome>,
     ) {
-        let mut answers = Vec::new();
+        let mut answers = Vec::with_capacity(outcomes.len());
         for (entry, outcome) in entries.iter().zip(outcomes) {
             let index = entry.position.index;
             while waiters.next_if(|(at, _)| *at < index).is_some() {}

@@ -26,6 +26,9 @@ use crate::pb::etcdserverpb::{
     TxnRequest, TxnResponse,
 };
 
+/// The changes that end a usual batch: the revision and the applied position.
+const META_CHANGES: usize = 2;
+
 /// A command and its caller.
 type Decoded = (Command, Option<Caller>);
 
@@ -49,6 +52,7 @@ impl EtcdState {
             base_revision: before.revision,
             ..Group::default()
         };
+        group.batch.changes.reserve(entries.len() + META_CHANGES);
         self.sweep(&mut group);
         let mut outcomes = Vec::with_capacity(entries.len());
         let mut responses_bytes = 0;

@@ -116,7 +116,7 @@ impl Shared {
 
 /// Reads the record of `rev` from the engine. Returns `None` if a compaction deleted it.
 pub(crate) fn fetch(engine: &dyn Engine, rev: Rev) -> Result<Option<KeyValue>, EtcdError> {
-    match engine.get(&records::record_key(rev))? {
+    match engine.get(&records::lookup_key(rev))? {
         Some(record) => decode(rev, record).map(Some),
         None => Ok(None),
     }

@@ -289,7 +289,7 @@ impl Listing {
                 .record(request, key, version, &mut ReadAhead::new(engine))?
                 .len());
         }
-        let bytes = engine.value_bytes(&records::record_key(version.located.modified))?;
+        let bytes = engine.value_bytes(&records::lookup_key(version.located.modified))?;
         bytes.ok_or_else(|| self.explain_missing(version.located))
     }
 

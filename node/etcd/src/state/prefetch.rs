@@ -101,7 +101,7 @@ impl Reads<'_> {
 /// Reads one record after the other while they come from memory, which is cheaper than a thread.
 fn load(engine: &dyn Engine, mut revs: &[Rev]) {
     // Applying repeats a failed read, and reports it.
-    let read = |rev: &Rev| drop(engine.get(&records::record_key(*rev)));
+    let read = |rev: &Rev| drop(engine.get(&records::lookup_key(*rev)));
     while let Some(rev) = revs.split_off_first() {
         let began = Instant::now();
         read(rev);

@@ -57,7 +57,7 @@ impl<'a> ReadAhead<'a> {
             self.streak = 0;
         }
         self.scan = None;
-        Ok(self.engine.get(&records::record_key(rev))?)
+        Ok(self.engine.get(&records::lookup_key(rev))?)
     }
 
     /// Returns `None` if the record is not among the next few.

@@ -77,11 +77,15 @@ pub(crate) const ALARM: u8 = b'n';
 
 /// The engine key of the record of `rev`.
 pub(crate) fn record_key(rev: Rev) -> Bytes {
-    let mut key = BytesMut::with_capacity(13);
-    key.put_u8(RECORD);
-    key.put_i64(rev.main);
-    key.put_u32(rev.sub);
-    key.freeze()
+    Bytes::copy_from_slice(&lookup_key(rev))
+}
+
+/// Like [`record_key`], without an allocation.
+pub(crate) fn lookup_key(rev: Rev) -> [u8; 13] {
+    let mut key = [RECORD; 13];
+    key[1..9].copy_from_slice(&rev.main.to_be_bytes());
+    key[9..].copy_from_slice(&rev.sub.to_be_bytes());
+    key
 }
 
 /// Parses a record's engine key.

@@ -63,15 +63,13 @@ impl Cache {
         if skip >= self.entries.len() {
             return None;
         }
-        let mut taken = Vec::new();
         let mut bytes = 0;
-        for entry in self.entries.range(skip..) {
+        let fitting = self.entries.range(skip..).take_while(|entry| {
             bytes += entry.payload.len();
-            if bytes > max_bytes && !taken.is_empty() {
-                break;
-            }
-            taken.push(entry.clone());
-        }
-        Some(taken)
+            bytes <= max_bytes
+        });
+        // Counting first lets the result be allocated once.
+        let end = skip + fitting.count().max(1);
+        Some(self.entries.range(skip..end).cloned().collect())
     }
 }

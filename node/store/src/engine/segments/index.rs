@@ -78,7 +78,11 @@ pub(super) struct Place {
 
 impl Place {
     /// Decodes the next entry. Returns `None` at the end, and if the encoding is malformed.
-    #[inline]
+    #[expect(
+        clippy::inline_always,
+        reason = "a lookup calls it in a loop, and only inlining keeps the place in registers"
+    )]
+    #[inline(always)]
     fn advance(&mut self, encoded: &[u8]) -> Option<Entry> {
         let mut rest = encoded.get(self.at as usize..)?;
         let high = take_varint(&mut rest)?;
@@ -200,7 +204,7 @@ impl Index {
         let after = self.restarts.partition_point(|it| it.previous < key);
         let mut place = *self.restarts.get(after.saturating_sub(1))?;
         loop {
-            let entry = self.next(&mut place)?;
+            let entry = place.advance(&self.encoded)?;
             if entry.key >= key {
                 return Some((entry, place));
             }
