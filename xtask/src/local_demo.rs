@@ -24,7 +24,7 @@ pub fn run(arguments: &[String]) -> Result<()> {
     )?;
     // Replaces this process, so that a signal reaches the demo and it can clean up.
     let error = Command::new(&binary)
-        .args(arguments.iter().filter(|it| *it != FLAG))
+        .args(arguments.iter().filter(|argument| *argument != FLAG))
         .exec();
     Err(error).with_context(|| format!("cannot start {}", binary.display()))
 }

@@ -117,7 +117,10 @@ pub fn prepare_full_tier() -> Result<()> {
 
 /// Checks for the programs that `cargo xtask install` runs.
 pub fn prepare_install() -> Result<()> {
-    if let Some(program) = ["kubectl", "helm"].into_iter().find(|it| !exists(it)) {
+    if let Some(program) = ["kubectl", "helm"]
+        .into_iter()
+        .find(|program| !exists(program))
+    {
         bail!("this command needs {program} in PATH");
     }
     install_missing(&[("skopeo", "skopeo")])

@@ -114,7 +114,12 @@ fn run(task: Task) -> Result<()> {
     match task {
         Task::Up(rest) => forward(HARNESS, "up", &rest.arguments, Cluster),
         Task::Down(rest) => forward(HARNESS, "down", &rest.arguments, Cluster),
-        Task::Demo(rest) if rest.arguments.iter().any(|it| it == local_demo::FLAG) => {
+        Task::Demo(rest)
+            if rest
+                .arguments
+                .iter()
+                .any(|argument| argument == local_demo::FLAG) =>
+        {
             local_demo::run(&rest.arguments)
         }
         Task::Demo(rest) => forward(BENCH, "demo", &rest.arguments, Cluster),
@@ -169,7 +174,9 @@ fn forward(package: &str, task: &str, arguments: &[String], needs: machine::Need
 }
 
 fn asks_for_help(arguments: &[String]) -> bool {
-    arguments.iter().any(|it| it == "--help" || it == "-h")
+    arguments
+        .iter()
+        .any(|argument| argument == "--help" || argument == "-h")
 }
 
 fn run_package(package: &str, profile: &str, arguments: &[String]) -> Result<()> {

@@ -118,7 +118,9 @@ pub fn run(options: &Options) -> Result<()> {
     prometheus::prepare()?;
     lints(&mut jobs)?;
     let mut binaries = binaries::build(&[])?;
-    let scenarios = binaries.extract_if(.., |it| it.name == SCENARIOS).next();
+    let scenarios = binaries
+        .extract_if(.., |binary| binary.name == SCENARIOS)
+        .next();
     let scenarios = scenarios.context("the e2e tests were not built")?;
     // Many tests mostly wait, which leaves CPU time for the images of the e2e tests.
     let images =
@@ -218,7 +220,10 @@ fn e2e_tests(jobs: &mut Jobs, scenarios: &TestBinary, options: &Options) -> Resu
         batch
             .args(["--exact", &tests.join(",")])
             .envs(is_pinned.then_some((PROGRAMS, "source")))
-            .envs(jobs.journal().map(|it| ("STANDBY_E2E_JOURNAL", it.path())));
+            .envs(
+                jobs.journal()
+                    .map(|journal| ("STANDBY_E2E_JOURNAL", journal.path())),
+            );
         jobs.attempt("e2e tests", || cargo::run(&mut batch))?;
     }
     if options.full && is_pinned && options.only.is_none() {

@@ -30,6 +30,7 @@ runs:
       with:
         path: |
           ~/.cache/standby/bin
+          ~/.cache/standby/released
           ~/.cache/standby/target
         key: programs-${{ inputs.cache }}-${{ hashFiles('e2e/go/**', 'e2e/dist/src/programs/**', 'Cargo.lock') }}
         restore-keys: programs-${{ inputs.cache }}-

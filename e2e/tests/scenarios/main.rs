@@ -49,6 +49,8 @@ scenarios! {
     failover::primary_stopped: Core,
     storage::frozen_volume: Core,
     storage::slow_standby: Core.zeo_in(Tier::AllFailures),
+    storage::scrub_repairs: Core.zeo_in(Tier::AllFailures),
+    lifecycle::bad_pod_specs: Core,
     failover::operator_partitioned_from_primary: Core,
     failover::standby_partitioned_from_primary: Core,
     failover::one_way_partition: AllFailures,
@@ -58,6 +60,8 @@ scenarios! {
     failover::leader_and_primary_gone: Core,
     lifecycle::delete: Core,
     zeo::zeo_failover: Core,
+    // The released operator would not understand the previous test's clusters.
+    lifecycle::upgrade_with_conversion: Core.etcd_only().after_previous_cleanup().timeout(lifecycle::upgrade_from_release::TIMEOUT),
     lifecycle::all_features: Core.both_interfaces().timeout(support::backups::TIMEOUT),
 
     clients::connect: AllFailures.both_interfaces(),
@@ -121,7 +125,6 @@ scenarios! {
     failover::throttled_primary: AllFailures.both_interfaces(),
     failover::all_hosts_lossy: AllFailures,
     failover::all_nodes_throttled: AllFailures,
-    storage::scrub_repairs: AllFailures.both_interfaces(),
     failover::two_standbys: AllFailures.both_interfaces(),
     storage::volumes_grown: AllFailures.timeout(storage::volumes_grown::TIMEOUT),
     storage::storage_class_changed: AllFailures,
@@ -158,7 +161,6 @@ scenarios! {
     lifecycle::owner_permissions: AllFailures.etcd_only(),
     lifecycle::admission_policy: AllFailures.etcd_only(),
     lifecycle::aks_safeguards: AllFailures.etcd_only().timeout(support::backups::TIMEOUT),
-    lifecycle::bad_pod_specs: AllFailures,
     lifecycle::pod_options: AllFailures.etcd_only(),
     clients::ha_service: AllFailures.etcd_only(),
     clients::watchers_resume: AllFailures.etcd_only(),
@@ -212,7 +214,6 @@ scenarios! {
     clients::vault_failover: Full.etcd_only().timeout(clients::vault_failover::TIMEOUT),
 
     lifecycle::upgrade_with_backups: Full.both_interfaces().timeout(lifecycle::upgrade_from_release::TIMEOUT),
-    lifecycle::upgrade_with_conversion: Full.etcd_only().timeout(lifecycle::upgrade_from_release::TIMEOUT),
     lifecycle::upgrade_skipping_release: Full.both_interfaces().timeout(lifecycle::upgrade_from_release::TIMEOUT),
     lifecycle::upgrade_from_release: Full.etcd_only().timeout(lifecycle::upgrade_from_release::TIMEOUT),
 }

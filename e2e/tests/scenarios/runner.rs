@@ -30,6 +30,7 @@ use standby_e2e::limits::TEST_TIMEOUT;
 use standby_e2e::load::zeo::{BankLoad, ServerSync};
 use standby_e2e::operator::{self, OPERATOR_NAMESPACE};
 use standby_e2e::progress::Progress;
+use standby_e2e::released;
 use tokio::runtime::Runtime;
 
 const TIER_VARIABLE: &str = "STANDBY_E2E_TIER";
@@ -238,7 +239,7 @@ struct Options {
     /// The number of the local Kubernetes. The default differs from the demo's.
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u8).range(0..=99))]
     number: u8,
-    /// Only build the images that the tests need.
+    /// Only build the images that the core tests need.
     #[arg(long)]
     build_images: bool,
     #[command(flatten)]
@@ -260,7 +261,9 @@ fn run(options: &Options, scenarios: &'static [Scenario]) -> anyhow::Result<Exit
     let has_filter = options.libtest.filter.is_some();
     let runtime = Runtime::new().context("cannot start the Tokio runtime")?;
     if options.build_images {
-        runtime.block_on(images::build(Profile::Fast, &Progress::new()))?;
+        let progress = Progress::new();
+        runtime.block_on(images::build(Profile::Fast, &progress))?;
+        runtime.block_on(released::build(released::THIRD, &progress))?;
         return Ok(ExitCode::SUCCESS);
     }
     let suite = Arc::new(Mutex::new(Suite::new(options)));
@@ -306,7 +309,10 @@ fn libtest_arguments(given: &Arguments, trials: &[Trial]) -> anyhow::Result<Argu
         unmatched.retain(|trial| !matches(trial));
     }
     arguments.exact = true;
-    arguments.skip = unmatched.iter().map(|it| it.name().to_owned()).collect();
+    arguments.skip = unmatched
+        .iter()
+        .map(|trial| trial.name().to_owned())
+        .collect();
     Ok(arguments)
 }
 

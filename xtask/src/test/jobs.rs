@@ -59,7 +59,10 @@ impl Jobs {
     pub fn is_due(&mut self, name: &str) -> bool {
         let is_ours = self.seen % self.shard.count + 1 == self.shard.number;
         self.seen += 1;
-        is_ours && !self.journal().is_some_and(|it| it.has_passed(name))
+        is_ours
+            && !self
+                .journal()
+                .is_some_and(|journal| journal.has_passed(name))
     }
 
     /// Runs a job if it is due.

@@ -71,7 +71,7 @@ impl Journal {
     }
 
     pub fn has_passed(&self, name: &str) -> bool {
-        self.passed.iter().any(|it| it == name)
+        self.passed.iter().any(|passed| passed == name)
     }
 
     pub fn record_pass(&self, name: &str) -> Result<()> {

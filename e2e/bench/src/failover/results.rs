@@ -126,6 +126,8 @@ impl Results {
             (lost > 0).then(|| format!("{} lost {lost} writes", run.measurement.fault))
         });
         let unclean = self.verdict.iter().filter(|verdict| !verdict.is_clean());
-        losses.chain(unclean.map(|it| format!("{it:?}"))).collect()
+        losses
+            .chain(unclean.map(|verdict| format!("{verdict:?}")))
+            .collect()
     }
 }

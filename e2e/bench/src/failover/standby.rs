@@ -125,9 +125,14 @@ async fn fail_etcd(
         Some(workload) => workload,
         None => &clients[0],
     };
-    try_join_all(clients.iter().map(|it| it.wait_for_acks(WRITES_AROUND))).await?;
+    try_join_all(
+        clients
+            .iter()
+            .map(|client| client.wait_for_acks(WRITES_AROUND)),
+    )
+    .await?;
     let (measurement, _) = failover::measure(db, first, fault).await?;
-    try_join_all(clients.iter().map(|it| it.wait_for_acks(1))).await?;
+    try_join_all(clients.iter().map(|client| client.wait_for_acks(1))).await?;
     try_join_all(clients.iter_mut().map(DefaultClient::stop)).await?;
     if tuned.is_some() {
         results.add(measurement.clone(), None);

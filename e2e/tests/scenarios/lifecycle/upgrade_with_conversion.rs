@@ -55,7 +55,11 @@ async fn count(db: &Database<'_>, layout: Layout) -> Result<usize> {
     for node in db.status().await?.nodes {
         let pod = db.pod(&node.name).await?;
         let files = faults::volume_files(db.cluster, &pod, &db.pvc(&pod).await?)?;
-        let has = |part| files.iter().any(|it| it.to_string_lossy().contains(part));
+        let has = |part| {
+            files
+                .iter()
+                .any(|file| file.to_string_lossy().contains(part))
+        };
         let found = match (has("/segments/"), has(".filling")) {
             (false, _) => Layout::Tables,
             (true, true) => Layout::Converting,
