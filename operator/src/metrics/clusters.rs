@@ -30,7 +30,7 @@ struct Cluster {
     /// The type, status and reason of each condition.
     conditions: Vec<[String; 3]>,
     nodes: Vec<Node>,
-    /// The Unix time of the last damage on each node. A repair can be over between two scrapes.
+    /// The Unix time of the last damage on each node. A rebuild can be over between two scrapes.
     damaged: Vec<(String, i64)>,
     /// The epoch up to which changes of the primary are counted. `None` before the first status.
     counted_epoch: Option<i64>,

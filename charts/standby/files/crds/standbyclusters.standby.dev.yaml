@@ -1457,7 +1457,7 @@ spec:
                       rule: isQuantity(self) && quantity(self).compareTo(quantity('64Ki')) >= 0
                   enabled:
                     default: true
-                    description: Whether nodes verify their data regularly. Requested scrubs and repairs run either way.
+                    description: Whether nodes verify their data regularly. Requested scrubs and rebuilds run either way.
                     type: boolean
                   interval:
                     default: 168h
@@ -2627,7 +2627,7 @@ spec:
                       description: Whether the current volume has damaged files.
                       type: boolean
                     findings:
-                      description: The first files of that damage, each with its problem. They are kept after the repair.
+                      description: The first files of that damage, each with its problem. They are kept after the rebuild.
                       items:
                         maxLength: 1024
                         type: string
@@ -2638,7 +2638,7 @@ spec:
                       format: date-time
                       type: string
                     lastDamageTime:
-                      description: When the operator last learned of damage on this node. It is kept after the repair.
+                      description: When the operator last learned of damage on this node. It is kept after the rebuild.
                       format: date-time
                       type: string
                     name:

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Scrub {
-    /// Whether nodes verify their data regularly. Requested scrubs and repairs run either way.
+    /// Whether nodes verify their data regularly. Requested scrubs and rebuilds run either way.
     #[serde(default = "enabled_default")]
     pub enabled: bool,
     /// How often each node verifies its data. Between 1m and 8760h.
@@ -73,10 +73,10 @@ pub struct ScrubStatus {
     /// Whether the current volume has damaged files.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub damaged: bool,
-    /// When the operator last learned of damage on this node. It is kept after the repair.
+    /// When the operator last learned of damage on this node. It is kept after the rebuild.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_damage_time: Option<Time>,
-    /// The first files of that damage, each with its problem. They are kept after the repair.
+    /// The first files of that damage, each with its problem. They are kept after the rebuild.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 4), inner(length(max = 1024)))]
     pub findings: Vec<String>,

@@ -12,7 +12,7 @@ use super::requests::RequestVerdict;
 use crate::limits;
 use crate::model::{Action, Deferred, Event, GroupName, PlannedAction, Precondition, SlowNode};
 use crate::rules::candidates::CandidateVerdict;
-use crate::rules::repair::Delay;
+use crate::rules::damage::Delay;
 use crate::rules::rollout::RolloutStep;
 
 /// What to do about one cluster, and why.
@@ -51,7 +51,7 @@ pub struct Plan {
     pub healthy_nodes: Vec<String>,
     /// The nodes that tried the current spec, and go back to the last healthy one.
     pub failed_trials: Vec<String>,
-    /// Repairs, and the growth and replacement of volumes.
+    /// The rebuilds of damaged nodes, and the growth and replacement of volumes.
     pub storage: StoragePlan,
     /// The number of pods that a drain must leave ready. `None` means no limit.
     pub min_available: Option<usize>,
@@ -64,8 +64,8 @@ pub struct Plan {
 /// What the status reports about the volumes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoragePlan {
-    /// For each damaged node, its damage and what its repair waits for.
-    pub repairs: Vec<Delay>,
+    /// For each damaged node, its damage and what its rebuild waits for.
+    pub rebuilds: Vec<Delay>,
     /// The progress of a change of the storage class, while it advances.
     pub class_change: Option<String>,
     /// Why volumes cannot be expanded or replaced.

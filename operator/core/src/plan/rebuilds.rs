@@ -7,7 +7,7 @@ use standby_core::Micros;
 use super::planner::Planner;
 use crate::limits;
 use crate::model::{Action, NodeFacts, PodFacts, Precondition};
-use crate::rules::repair::{self, Delay};
+use crate::rules::damage::{self, Delay};
 use crate::rules::rollout;
 use crate::spec::policy::MayMove;
 use crate::tracker::Writer;
@@ -19,7 +19,7 @@ impl Planner<'_> {
         if observation.cluster.deleting || observation.cluster.hibernated {
             return;
         }
-        if let Some(mismatch) = repair::hash_mismatch(observation) {
+        if let Some(mismatch) = damage::hash_mismatch(observation) {
             self.plan.emit(EventReason::HashMismatch, mismatch);
         }
         let mut scrubs = observation.all_nodes().filter_map(|(_, it)| it.scrub());
@@ -29,30 +29,32 @@ impl Planner<'_> {
             self.plan
                 .requeue_within(Micros::from_millis(limits::SCRUB_POLL_MS));
         }
-        self.repair_damaged_nodes();
+        self.rebuild_damaged_nodes();
         self.change_storage_class();
     }
 
-    fn repair_damaged_nodes(&mut self) {
+    fn rebuild_damaged_nodes(&mut self) {
         let observation = self.ctx.observation;
-        for (name, scrub) in repair::damaged(observation) {
-            let damage = format!("{name} is damaged ({})", repair::summary(scrub));
+        for (name, scrub) in damage::damaged(observation) {
+            let damage = format!("{name} is damaged ({})", damage::summary(scrub));
             self.plan.emit(EventReason::DataDamaged, &damage);
             let result = match observation.any_node(name) {
                 Some(facts) if facts.is_losing_volume() => Ok(()),
                 // It may have restarted and resynced since its last report.
-                Some(facts) if facts.live().is_some() => repair::check(observation, name, scrub)
-                    .and_then(|()| rollout::check_data_fits(observation, name))
-                    .and_then(|()| {
-                        self.discard(name, &format!("{damage}, and its source is verified"))
-                    }),
+                Some(facts) if facts.live().is_some() => {
+                    damage::check_may_discard(observation, name, scrub)
+                        .and_then(|()| rollout::check_data_fits(observation, name))
+                        .and_then(|()| {
+                            self.discard(name, &format!("{damage}, and its source is verified"))
+                        })
+                }
                 _ => Err(Delay::Waiting("it does not report".into())),
             };
             if let Err(delay) = &result {
                 self.plan
                     .defer(format!("rebuild {name}"), delay.why().to_owned());
             }
-            self.plan.storage.repairs.push(match result {
+            self.plan.storage.rebuilds.push(match result {
                 Ok(()) => Delay::Waiting(format!("{damage} and is being rebuilt")),
                 Err(Delay::Waiting(why)) => {
                     Delay::Waiting(format!("{damage} and waits to be rebuilt: {why}"))

@@ -14,7 +14,7 @@ impl Planner<'_> {
     pub(super) fn plan_rollout(&mut self) {
         let observation = self.ctx.observation;
         let mut step = rollout::next_step(observation);
-        // Repairs and drains go on between two dry runs.
+        // While a refused dry run waits for its retry, dead pods are still replaced and drains go on.
         if let RolloutStep::Replace {
             dead: false, left, ..
         } = step

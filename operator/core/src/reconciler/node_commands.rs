@@ -9,7 +9,7 @@ use super::round::Round;
 use crate::limits::LEVEL_FIRST;
 use crate::model::{Action, Observation};
 use crate::resources::view::loss_summary;
-use crate::rules::repair;
+use crate::rules::damage;
 use crate::rules::site::own_nodes;
 
 /// The commands that a plan has for the cluster's nodes.
@@ -72,8 +72,8 @@ impl NodeCommands {
             .filter(|(_, facts)| has_feed && facts.report.is_none());
         Some(Self {
             feed: feed::configs(round),
-            scrub_requests: repair::scrub_requests(observation),
-            hash_revision: repair::hash_revision(observation),
+            scrub_requests: damage::scrub_requests(observation),
+            hash_revision: damage::hash_revision(observation),
             unreported: unreported.map(|(name, _)| name.clone()).collect(),
             view,
             await_nodes,

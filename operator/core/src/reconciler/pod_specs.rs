@@ -41,7 +41,7 @@ impl PodSpecs {
     }
 
     /// Adds the history to a validated spec. A cluster without a slot keeps its image, so that every
-    /// other change, and every repair, goes on as if there were no upgrade.
+    /// other change, and every replacement of a broken pod, goes on as if there were no upgrade.
     pub(super) fn apply(&self, cluster: &mut ValidatedCluster) {
         let kept = self.behind(cluster).filter(|_| !self.admitted);
         let apply = |spec: &mut ValidatedCluster| {

@@ -1,15 +1,15 @@
 //! Side-effect-free queries about a cluster, shared by the assessment and the planner.
 //!
-//! The modules depend on each other in this order: `context`; `groups`; `repair`; `longest_log`,
+//! The modules depend on each other in this order: `context`; `groups`; `damage`; `longest_log`,
 //! `rollout`, `takeover_grace`; `candidates`, `sync_standby`; `slow_nodes`; `switchover`;
 //! `data_loss`; `site`, `volume_discard`; `routes`.
 
 pub(crate) mod candidates;
 mod context;
+pub(crate) mod damage;
 pub(crate) mod data_loss;
 pub(crate) mod groups;
 pub(crate) mod longest_log;
-pub(crate) mod repair;
 pub(crate) mod restore;
 pub(crate) mod rollout;
 pub(crate) mod routes;

@@ -397,7 +397,7 @@ fn reason_to_postpone(
         if let Some(why) = target.lacks_space_unlike(primary) {
             return Some(why);
         }
-        // A rolling update cannot wait, because a cluster of two never repairs the damage.
+        // A rolling update cannot wait, because a cluster of two never rebuilds a damaged node.
         if target.is_damaged() && !primary.is_damaged() && switchover.trigger != Trigger::Rollout {
             return Some(format!("{name} has damaged files"));
         }

@@ -457,7 +457,7 @@ fn ready_with_refusals(inputs: Inputs<'_>, ready: State) -> State {
     }
 }
 
-/// Pausing keeps the status of `Ready` but replaces its reason, since the operator repairs nothing
+/// Pausing keeps the status of `Ready` but replaces its reason, since the operator fixes nothing
 /// meanwhile.
 fn with_pause(ready: State, plan: &Plan) -> State {
     if plan.withheld.is_none() {

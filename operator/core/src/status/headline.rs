@@ -9,7 +9,7 @@ use super::{refusals, site, storage};
 use crate::health::compatibility::mismatches;
 use crate::model::PhaseExt;
 use crate::plan::RolloutStep;
-use crate::rules::repair;
+use crate::rules::damage;
 
 /// The length limit of the summary, in characters.
 const HEADLINE_LENGTH_MAX: usize = 250;
@@ -103,10 +103,10 @@ fn settled(inputs: Inputs<'_>) -> String {
 }
 
 fn damage(inputs: Inputs<'_>) -> Option<String> {
-    let damaged = repair::damaged(inputs.observation);
+    let damaged = damage::damaged(inputs.observation);
     let names: Vec<&str> = damaged.map(|(name, _)| name.as_str()).collect();
     if names.is_empty() {
-        return repair::hash_mismatch(inputs.observation).map(|_| "The nodes' data differs".into());
+        return damage::hash_mismatch(inputs.observation).map(|_| "The nodes' data differs".into());
     }
     Some(format!("Damaged data on {}", names.join(", ")))
 }

@@ -12,7 +12,7 @@ use crate::health::compatibility::Mismatch;
 use crate::health::connectivity::is_resyncing;
 use crate::health::disk;
 use crate::model::{LinkState, NodeFacts, NodeRole, Stream, role_in};
-use crate::rules::repair;
+use crate::rules::damage;
 
 pub(super) fn rows(inputs: Inputs<'_>) -> Vec<NodeStatus> {
     inputs
@@ -120,7 +120,7 @@ fn check_health(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> Result<&'s
         return Err(format!("it refused a command: {why}"));
     }
     if let Some(scrub) = facts.scrub().filter(|_| report.is_damaged()) {
-        return Err(format!("it is damaged ({})", repair::summary(scrub)));
+        return Err(format!("it is damaged ({})", damage::summary(scrub)));
     }
     if report.disk_full && report.storage.inodes_low {
         return Err("its disk is out of inodes".to_owned());

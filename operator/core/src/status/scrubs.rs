@@ -12,7 +12,7 @@ use super::fields::{saturating_i64, truncate_text};
 use super::inputs::Inputs;
 use crate::model::{NodeFacts, Observation, ScrubReport};
 use crate::plan::{Delay, Outcome, RequestVerdict};
-use crate::rules::repair;
+use crate::rules::damage;
 
 /// Every node in the spec, whether or not it exists now.
 fn wanted(observation: &Observation) -> impl Iterator<Item = &String> {
@@ -34,7 +34,7 @@ pub(super) fn rows(inputs: Inputs<'_>) -> Vec<ScrubStatus> {
     rows.take(names::SCRUB_ROWS_MAX).collect()
 }
 
-/// A node that does not report keeps its row, and findings outlive their repair.
+/// A node that does not report keeps its row, and findings are kept after the rebuild.
 fn row(inputs: Inputs<'_>, name: &str) -> Option<ScrubStatus> {
     let mut previous = inputs.previous.into_iter().flat_map(|it| &it.scrubs);
     let mut row = previous
@@ -52,7 +52,7 @@ fn row(inputs: Inputs<'_>, name: &str) -> Option<ScrubStatus> {
             .map(Time);
         let was_damaged = std::mem::replace(&mut row.damaged, !scrub.findings.is_empty());
         if row.damaged {
-            let findings = repair::findings(scrub).take(names::FINDINGS_MAX);
+            let findings = damage::findings(scrub).take(names::FINDINGS_MAX);
             row.findings = findings.map(|it| truncate_text(&it)).collect();
         }
         if row.damaged && !was_damaged {
@@ -69,13 +69,13 @@ fn row(inputs: Inputs<'_>, name: &str) -> Option<ScrubStatus> {
 
 /// `DataDamaged`, while a copy is damaged or two differ.
 pub(super) fn condition(inputs: Inputs<'_>) -> Option<Condition> {
-    let repairs = &inputs.plan.storage.repairs;
-    let mismatch = repair::hash_mismatch(inputs.observation);
+    let rebuilds = &inputs.plan.storage.rebuilds;
+    let mismatch = damage::hash_mismatch(inputs.observation);
     let reason = if mismatch.is_some() {
         HealthReason::HashMismatch
-    } else if repairs.iter().any(|it| matches!(it, Delay::Blocked(_))) {
+    } else if rebuilds.iter().any(|it| matches!(it, Delay::Blocked(_))) {
         HealthReason::RepairBlocked
-    } else if repairs.is_empty() {
+    } else if rebuilds.is_empty() {
         return None;
     } else {
         HealthReason::Repairing
@@ -83,7 +83,7 @@ pub(super) fn condition(inputs: Inputs<'_>) -> Option<Condition> {
     let parts = mismatch
         .as_deref()
         .into_iter()
-        .chain(repairs.iter().map(Delay::why));
+        .chain(rebuilds.iter().map(Delay::why));
     let kind = names::CONDITION_DATA_DAMAGED;
     let message = parts.collect::<Vec<_>>().join("; ");
     Some(build_condition(
@@ -96,7 +96,7 @@ pub(super) fn condition(inputs: Inputs<'_>) -> Option<Condition> {
 }
 
 /// The state of the requested scrub, until it has an outcome. It fails if it found damage, even if
-/// that is repaired by then, or if a node could not be verified.
+/// the node has been rebuilt by then, or if a node could not be verified.
 pub(super) fn verdict(inputs: Inputs<'_>, rows: &[ScrubStatus]) -> Option<RequestVerdict> {
     let observation = inputs.observation;
     let name = short(names::ANNOTATION_SCRUB);

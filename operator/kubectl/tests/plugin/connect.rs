@@ -185,8 +185,8 @@ async fn a_connection_outlives_failures_of_the_api_server_and_of_other_forwards(
         shell(&format!("{kill} || true"));
         fixture.kubectl(3).await;
         // This client arrives while no forward works.
-        let repair = async { fixture.route("db-2", &fixture.primary) };
-        tokio::join!(dial(&document, &fixture.primary), repair);
+        let reroute = async { fixture.route("db-2", &fixture.primary) };
+        tokio::join!(dial(&document, &fixture.primary), reroute);
         assert_carries(&mut first).await;
     };
     fixture.json(check).await.unwrap();

@@ -77,7 +77,7 @@ impl WorkDone {
     }
 
     /// Records how the check of a replacement ended. The planner repeats a refused one at its own pace,
-    /// so the batch does not fail, which would delay repairs.
+    /// so the batch does not fail, which would delay the replacement of failed pods.
     fn record_checks(
         &mut self,
         context: &Context,

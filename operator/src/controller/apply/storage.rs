@@ -61,7 +61,7 @@ pub(super) async fn check_replacement(
             node: node.to_owned(),
             why,
         }),
-        // A hand-written role for an earlier version allows no listing, and must not stop repairs.
+        // A hand-written role for an earlier version allows no listing, and must not stop rebuilds.
         Err(error) if error.is_forbidden() => Ok(()),
         Err(error) => Err(error.into()),
     }

@@ -75,7 +75,7 @@ async fn briefly_forbidden_namespace_is_awaited() {
     let caches = start_caches(&back);
     let readiness = Readiness::default();
     let ready = caches.ready(&readiness);
-    let repair = async {
+    let recover = async {
         // Check before the failed list is retried.
         tokio::time::sleep(ms(500)).await;
         let missing = readiness.missing().join("\n");
@@ -85,7 +85,7 @@ async fn briefly_forbidden_namespace_is_awaited() {
         );
         back.store(true, Ordering::Release);
     };
-    tokio::join!(ready, repair);
+    tokio::join!(ready, recover);
     assert_eq!(caches.keys().len(), 2);
 }
 

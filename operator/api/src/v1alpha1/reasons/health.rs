@@ -9,7 +9,7 @@ string_enum! {
         ReplicaSlow = "ReplicaSlow",
         /// `DataDamaged`: the operator will rebuild the damaged nodes.
         Repairing = "Repairing",
-        /// `DataDamaged`: a repair needs manual intervention.
+        /// `DataDamaged`: a damaged node cannot be rebuilt without manual intervention.
         RepairBlocked = "RepairBlocked",
         /// `DataDamaged`: two etcd nodes hold different data at the same revision.
         HashMismatch = "HashMismatch",

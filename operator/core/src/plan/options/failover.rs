@@ -40,7 +40,7 @@ pub(super) fn lossless_options(
         let has_failed = *node == view.primary && situation.failure.is_some();
         options.push(match observation.live(node) {
             _ if observation.is_fenced(name) => ManualOption::unfence(observation, name),
-            Some(report) if report.refuses_own_volume() => repair_volume(name),
+            Some(report) if report.refuses_own_volume() => salvage_volume(name),
             Some(report) if !has_failed || report.role != NodeRole::Primary => continue,
             _ => restore_node(observation, situation, view, name),
         });
@@ -49,7 +49,7 @@ pub(super) fn lossless_options(
 }
 
 /// For a complete node that refuses its own volume.
-fn repair_volume(name: &str) -> ManualOption {
+fn salvage_volume(name: &str) -> ManualOption {
     let cost = format!(
         "keep the volume of {name}, which it refuses; if no other copy is left, see \"The only \
          copy is damaged\" in {TROUBLESHOOTING_PAGE}: MAY LOSE its last writes"

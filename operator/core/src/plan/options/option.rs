@@ -14,7 +14,7 @@ pub(super) const TROUBLESHOOTING_PAGE: &str = "docs/troubleshooting.md";
 pub enum ManualAction {
     /// Restart a node.
     Restart,
-    /// Wait for a node, or repair it.
+    /// Wait for a node, or fix what keeps it from running.
     Wait,
     /// Promote an in-sync node.
     Promote,

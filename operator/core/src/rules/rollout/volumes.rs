@@ -8,7 +8,7 @@ use standby_api::{Interface, NodeRole};
 use super::availability::check_others_stable;
 use crate::limits::VOLUME_HEADROOM_BYTES;
 use crate::model::{NodeFacts, Observation, role_in};
-use crate::rules::repair::{self, Delay};
+use crate::rules::damage::{self, Delay};
 use crate::spec::policy::MayMove;
 
 /// The nodes in the spec whose PVC has another class than it names, in the order of replacement.
@@ -63,10 +63,10 @@ pub(crate) fn check_class_change(observation: &Observation, name: &str) -> Resul
              until it is done"
         )));
     }
-    if let Some((damaged, _)) = repair::damaged(observation).next() {
-        return Err(Delay::Waiting(format!("{damaged} must be repaired first")));
+    if let Some((damaged, _)) = damage::damaged(observation).next() {
+        return Err(Delay::Waiting(format!("{damaged} must be rebuilt first")));
     }
-    repair::check_redundant(observation, name)?;
+    damage::check_redundant(observation, name)?;
     check_data_fits(observation, name)?;
     check_moved_volumes(observation)?;
     check_others_stable(observation, name).map_err(Delay::Waiting)?;

@@ -47,7 +47,9 @@ pub(crate) fn summary(scrub: &ScrubReport) -> String {
     }
 }
 
-fn repair_token(damaged: &ScrubReport) -> String {
+/// Names the scrub that verifies the sources of a rebuild. Nodes report the tokens that they have
+/// answered across upgrades of the operator, so the prefix must not change.
+fn rebuild_token(damaged: &ScrubReport) -> String {
     format!("repair-{}", damaged.damage_id)
 }
 
@@ -56,8 +58,8 @@ fn repair_token(damaged: &ScrubReport) -> String {
 #[must_use]
 pub fn scrub_requests(observation: &Observation) -> Vec<String> {
     let requested = observation.cluster.requests.scrub.iter().cloned();
-    let repairs = damaged(observation).map(|(_, scrub)| repair_token(scrub));
-    let all = requested.chain(repairs);
+    let for_rebuilds = damaged(observation).map(|(_, scrub)| rebuild_token(scrub));
+    let all = requested.chain(for_rebuilds);
     all.take(limits::SCRUB_REQUESTS_MAX).collect()
 }
 
@@ -119,7 +121,7 @@ pub(crate) fn check_redundant(observation: &Observation, name: &str) -> Result<(
 }
 
 /// Checks that the damaged node `name` has no role, and that its sources are verified.
-pub(crate) fn check(
+pub(crate) fn check_may_discard(
     observation: &Observation,
     name: &str,
     damage: &ScrubReport,
@@ -139,7 +141,7 @@ pub(crate) fn check(
         return blocked("no node has an intact copy to rebuild it from");
     }
     if copies < 3 {
-        return blocked("a repair needs 3 nodes: raise spec.instances");
+        return blocked("a rebuild needs 3 nodes: raise spec.instances");
     }
     check_redundant(observation, name)?;
     let Some((source, facts)) = reference_copy(observation) else {
@@ -153,7 +155,7 @@ pub(crate) fn check(
             "an intact node must take its role first".into(),
         ));
     }
-    let token = repair_token(damage);
+    let token = rebuild_token(damage);
     check_verified(source, facts, &token)?;
     let feed = observation.any_node(name).and_then(NodeFacts::subscription);
     match feed.and_then(|feed| Some((&feed.source, observation.any_node(&feed.source)?))) {
