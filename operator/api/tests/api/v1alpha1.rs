@@ -42,7 +42,7 @@ fn constructors_give_the_defaults_of_a_minimal_manifest() {
 #[test]
 fn the_frozen_resource_has_the_current_definition_and_converts_without_loss() {
     assert_eq!(standby_api::StandbyCluster::crd(), StandbyCluster::crd());
-    let sample = include_str!("../../../docs/samples/full.yaml");
+    let sample = include_str!("../../../../docs/samples/full.yaml");
     let frozen: standby_api::StandbyCluster = serde_yaml::from_str(sample).unwrap();
     assert_eq!(
         frozen,

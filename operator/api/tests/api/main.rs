@@ -1,0 +1,6 @@
+//! The integration tests of `standby-api`. They share one binary, so that they are linked once.
+
+mod cluster_rules;
+mod crds;
+mod v1alpha1;
+mod view_rules;
