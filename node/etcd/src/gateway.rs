@@ -225,7 +225,7 @@ impl Responses {
             // Only a forwarded call can break.
             Err(error) => Some(Status::unavailable(error.message())),
         };
-        let invalid = self.invalid_request.as_ref().and_then(|it| it.get());
+        let invalid = self.invalid_request.as_ref().and_then(|cell| cell.get());
         match invalid.cloned().or(status) {
             Some(status) if status.code() == tonic::Code::Ok => Ok(None),
             Some(status) => Err(status),
@@ -237,7 +237,8 @@ impl Responses {
     /// itself.
     async fn next_line(&mut self, route: &Route) -> Result<Option<Bytes>, Status> {
         let message = self.next().await?;
-        let line = |it: Bytes| encode::to_json(&route.response, &it, (r#"{"result":"#, "}\n"));
+        let line =
+            |message: Bytes| encode::to_json(&route.response, &message, (r#"{"result":"#, "}\n"));
         message.map(line).transpose()
     }
 }

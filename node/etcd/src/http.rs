@@ -217,7 +217,7 @@ fn root_of(path: &str) -> Option<&'static str> {
 /// Of Go's `expvar` variables, the one that has a meaning here. The flags name files, but hold no
 /// secrets.
 fn variables() -> Response<Body> {
-    let arguments = std::env::args_os().map(|it| it.to_string_lossy().into_owned());
+    let arguments = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
     let text = serde_json::json!({ "cmdline": arguments.collect::<Vec<_>>() }).to_string();
     build_response(
         StatusCode::OK,

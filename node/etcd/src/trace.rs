@@ -91,7 +91,8 @@ impl Trace {
         if matches!(code, Code::PermissionDenied | Code::Unauthenticated) {
             self.log_refusal(method);
         }
-        let duration = duration.filter(|it| *it >= SLOW_REQUEST || self.source.is_counted());
+        let duration =
+            duration.filter(|duration| *duration >= SLOW_REQUEST || self.source.is_counted());
         let duration = duration.filter(|_| !WAITING_METHODS.contains(&method));
         if self.source.is_counted() {
             // Clients end their streams by canceling them.
@@ -103,7 +104,7 @@ impl Trace {
             };
             self.count(method, load);
         }
-        if let Some(duration) = duration.filter(|it| *it >= SLOW_REQUEST) {
+        if let Some(duration) = duration.filter(|duration| *duration >= SLOW_REQUEST) {
             request_log::write(Kind::Slow, || self.slow_line(method, code, duration));
         }
     }

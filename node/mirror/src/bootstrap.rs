@@ -149,7 +149,7 @@ impl Bootstrap<'_> {
         let spooled =
             (copied > imported).then(|| format!("; its snapshot had revision {imported}"));
         let backlog = backlog_warning(source.revision().await? - copied);
-        let backlog = backlog.map(|it| format!("; warning: {it}"));
+        let backlog = backlog.map(|warning| format!("; warning: {warning}"));
         Ok(spooled.into_iter().chain(backlog).collect())
     }
 

@@ -42,13 +42,13 @@ impl Connection {
     pub async fn open(endpoint: &Endpoint, credentials: &Credentials) -> Result<Self> {
         let stream = dial(endpoint, credentials)
             .await
-            .map_err(|it| io_error(&it))?;
+            .map_err(|error| io_error(&error))?;
         let mut builder = Builder::new(TokioExecutor::new());
         builder
             .timer(TokioTimer::new())
             .keep_alive_interval(PING_INTERVAL);
         let opened = builder.handshake(TokioIo::new(stream)).await;
-        let (requests, driver) = opened.map_err(|it| io_error(&io::Error::other(it)))?;
+        let (requests, driver) = opened.map_err(|error| io_error(&io::Error::other(error)))?;
         tokio::spawn(driver);
         Ok(Self {
             requests,
@@ -89,12 +89,12 @@ pub(crate) async fn is_certified(endpoint: &Endpoint, tls: Arc<ClientConfig>, na
 pub(crate) async fn rejection(endpoint: &Endpoint, credentials: &Credentials) -> Option<Error> {
     let reading = async { dial(endpoint, credentials).await?.read_u8().await };
     let error = timeout(ALERT_TIMEOUT, reading).await.ok()?.err()?;
-    Some(io_error(&error)).filter(|it| it.reason == SOURCE_ACCESS_DENIED)
+    Some(io_error(&error)).filter(|error| error.reason == SOURCE_ACCESS_DENIED)
 }
 
 fn io_error(error: &io::Error) -> Error {
     use rustls::Error::{AlertReceived, InvalidCertificate};
-    let (reason, what) = match error.get_ref().and_then(|it| it.downcast_ref()) {
+    let (reason, what) = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(InvalidCertificate(_)) => {
             (SOURCE_ACCESS_DENIED, "cannot verify the source with ca.crt")
         }

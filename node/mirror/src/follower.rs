@@ -52,12 +52,14 @@ impl<'a> Follower<'a> {
 
     /// The member that is in use, if any.
     pub fn member(&self) -> Option<Source> {
-        self.source.as_ref().map(|it| it.source().clone())
+        self.source
+            .as_ref()
+            .map(|revisions| revisions.source().clone())
     }
 
     pub fn adopt(&mut self, source: Source) {
         self.mirror
-            .update(|it| it.source_version.clone_from(&source.version));
+            .update(|report| report.source_version.clone_from(&source.version));
         self.source = Some(Revisions::new(source));
     }
 
@@ -79,7 +81,7 @@ impl<'a> Follower<'a> {
     pub async fn call(&mut self, steps: Vec<Step>, hash_revision: i64) -> Result<()> {
         let commands = steps
             .into_iter()
-            .map(|it| mirrorpb::Mirror { step: Some(it) })
+            .map(|step| mirrorpb::Mirror { step: Some(step) })
             .collect();
         self.state = self
             .target
@@ -145,7 +147,8 @@ impl<'a> Follower<'a> {
             self.divergence = Some(Error::new(SOURCE_CHANGED, message));
         }
         self.divergence.clone().map_or(Ok(()), Err)?;
-        self.mirror.update(|it| it.source_revision = revision);
+        self.mirror
+            .update(|report| report.source_revision = revision);
         Ok(revision)
     }
 
@@ -185,7 +188,9 @@ impl<'a> Follower<'a> {
     }
 
     async fn compact(&mut self, revision: Option<i64>) -> Result<()> {
-        match revision.filter(|it| (self.state.compacted + 1..=self.state.revision).contains(it)) {
+        match revision
+            .filter(|revision| (self.state.compacted + 1..=self.state.revision).contains(revision))
+        {
             Some(revision) => self.call(vec![Step::Compact(revision)], 0).await,
             None => Ok(()),
         }

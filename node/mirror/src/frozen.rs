@@ -44,13 +44,13 @@ pub(crate) fn is_freeze_lost(error: &Error) -> bool {
 fn is_silence(error: &Error) -> bool {
     let is_from_server = ["etcdserver:", "standby:"]
         .iter()
-        .any(|it| error.message.contains(it));
+        .any(|prefix| error.message.contains(prefix));
     error.reason == SOURCE_UNREACHABLE && !is_from_server
 }
 
 /// Passes if the source is stopped, given the errors of all endpoints that do not lead to the cluster.
 fn check_stopped(errors: Vec<Error>) -> Result<()> {
-    let answers = errors.into_iter().filter(|it| !is_silence(it));
+    let answers = errors.into_iter().filter(|error| !is_silence(error));
     match answers.max_by_key(is_freeze_lost) {
         None => Ok(()),
         Some(error) if is_freeze_lost(&error) => Err(error),
@@ -95,7 +95,7 @@ impl Poll<'_> {
         let endpoints = options.endpoints()?;
         let mut replies: FuturesUnordered<_> = endpoints
             .iter()
-            .map(|it| self.ask(it, &credentials))
+            .map(|endpoint| self.ask(endpoint, &credentials))
             .collect();
         let mut errors = Vec::new();
         while let Some(reply) = replies.next().await {
@@ -119,7 +119,7 @@ impl Poll<'_> {
         let reply = timeout(self.limit, Box::pin(asking)).await.ok()?;
         let is_cluster = reply
             .as_ref()
-            .is_err_and(|it| !is_silence(it) && !is_freeze_lost(it))
+            .is_err_and(|error| !is_silence(error) && !is_freeze_lost(error))
             && (is_mirroring(endpoint, credentials).await
                 || self.has_node_certificate(endpoint).await);
         (!is_cluster).then_some(reply)
@@ -137,7 +137,7 @@ impl Poll<'_> {
         let handshakes = names.map(|name| is_certified(endpoint, Arc::clone(&tls), name));
         handshakes
             .collect::<FuturesUnordered<_>>()
-            .any(async |it| it)
+            .any(async |is_certified| is_certified)
             .await
     }
 }
@@ -154,7 +154,7 @@ async fn is_mirroring(endpoint: &Endpoint, credentials: &Credentials) -> bool {
     );
     reply
         .await
-        .is_err_and(|it| it.message.contains(&EtcdError::Mirroring.to_string()))
+        .is_err_and(|error| error.message.contains(&EtcdError::Mirroring.to_string()))
 }
 
 #[cfg(test)]

@@ -138,7 +138,7 @@ async fn list(
         let listed = seen.len();
         if page.more && listed == before {
             return Err(unreliable("repeats a page of its keys"));
-        } else if !page.more && usize::try_from(counted).is_ok_and(|it| it > listed) {
+        } else if !page.more && usize::try_from(counted).is_ok_and(|counted| counted > listed) {
             let what = format!("counts {counted} keys, but lists only {listed}");
             return Err(unreliable(&what));
         } else if !page.more {
@@ -196,13 +196,13 @@ impl Listing {
     /// Lists the keys again, in pages of half a response. Those end at other keys than the first
     /// listing's, and a small database needs no paging at all.
     async fn compare(&self, kine: &impl Kine, ranges: &[Range]) -> Result<()> {
-        let bytes: usize = self.keys.values().map(|it| it.size).sum();
+        let bytes: usize = self.keys.values().map(|spooled| spooled.size).sum();
         let average = bytes.div_ceil(self.keys.len().max(1)).max(1);
         let limit = i64::try_from(RESPONSE_BYTES_MAX / 2 / average).expect("it is small") | 1;
         let mut seen = HashSet::new();
         for range in ranges {
             list(kine, request(*range, limit, self.revision), |kv| {
-                let first = self.keys.get(&kv.mod_revision).map(|it| it.hash);
+                let first = self.keys.get(&kv.mod_revision).map(|spooled| spooled.hash);
                 if first != Some(xxh3_64(&kv.encode_to_vec())) {
                     let key = kv.key.escape_ascii();
                     let what = format!("gives two listings that differ at \"{key}\"");

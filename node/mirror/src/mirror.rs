@@ -124,9 +124,10 @@ impl Driver<'_> {
     }
 
     fn report_failure(&self, failure: Option<&Error>) {
-        let failure = failure.map(|it| (it.reason.to_owned(), it.message.clone()));
-        self.mirror
-            .update(|it| (it.failure_reason, it.failure_message) = failure.unwrap_or_default());
+        let failure = failure.map(|error| (error.reason.to_owned(), error.message.clone()));
+        self.mirror.update(|report| {
+            (report.failure_reason, report.failure_message) = failure.unwrap_or_default()
+        });
     }
 
     fn fail_request(&mut self, error: Error) {
@@ -134,7 +135,7 @@ impl Driver<'_> {
             self.finding = Some(error.clone());
         }
         let stage = self.follower.state.mirroring.as_ref().map(Mirroring::stage);
-        let may_be_frozen = stage.is_none_or(|it| it == Stage::Frozen);
+        let may_be_frozen = stage.is_none_or(|stage| stage == Stage::Frozen);
         match (self.config.goal(), &self.request.failure) {
             (MirrorGoal::Check, _) if !self.is_answered() => self.answer(Err(error)),
             _ if !wants_cutover(&self.config) => {}
@@ -172,7 +173,7 @@ impl Driver<'_> {
             pause_ms: since.map_or(0, elapsed_ms),
         };
         let standing = self.mirror.report().answer;
-        if standing.is_none_or(|it| it.failure_reason != answer.failure_reason) {
+        if standing.is_none_or(|standing| standing.failure_reason != answer.failure_reason) {
             self.mirror.update(|report| report.answer = Some(answer));
         }
     }

@@ -50,7 +50,7 @@ impl Endpoint {
         let uri: Uri = text.trim().parse().ok()?;
         let scheme = uri
             .scheme_str()
-            .filter(|it| ["http", "https"].contains(it))?;
+            .filter(|scheme| ["http", "https"].contains(scheme))?;
         let is_plain = uri.path() == "/" && !text.contains(['@', '?', '#']);
         Some(Self {
             has_tls: scheme == "https",
@@ -58,7 +58,7 @@ impl Endpoint {
             port: uri.port_u16()?,
             uri,
         })
-        .filter(|it| is_plain && !it.host.is_empty())
+        .filter(|endpoint| is_plain && !endpoint.host.is_empty())
     }
 }
 
@@ -160,7 +160,7 @@ impl SourceOptions {
         let files = self.files().unwrap_or_default();
         let user = files
             .get("username")
-            .map_or("root".into(), |it| String::from_utf8_lossy(it));
+            .map_or("root".into(), |name| String::from_utf8_lossy(name));
         let flags = [
             ("ca.crt", " --cacert=ca.crt".to_owned()),
             ("tls.crt", " --cert=tls.crt --key=tls.key".to_owned()),
@@ -169,8 +169,8 @@ impl SourceOptions {
                 format!(" --user={}", quoted(user.trim_start_matches('\u{feff}'))),
             ),
         ];
-        let flags = flags.into_iter().filter(|it| files.contains_key(it.0));
-        let flags: String = flags.map(|it| it.1).collect();
+        let flags = flags.into_iter().filter(|flag| files.contains_key(flag.0));
+        let flags: String = flags.map(|flag| flag.1).collect();
         format!(
             "etcdctl --endpoints={}{flags} alarm disarm",
             quoted(&self.etcd_endpoints.join(","))

@@ -86,9 +86,9 @@ impl Revisions {
         {
             received?;
         }
-        let revisions = self.assembler.batch().map(|it| Revision {
-            revision: it.revision,
-            changes: it.changes.clone(),
+        let revisions = self.assembler.batch().map(|measured| Revision {
+            revision: measured.revision,
+            changes: measured.changes.clone(),
         });
         Ok(revisions.collect())
     }
@@ -118,7 +118,7 @@ impl Revisions {
 impl Assembler {
     /// Drops the revisions up to `applied`. Returns false if the watch must start again after it.
     fn continue_after(&mut self, applied: i64) -> bool {
-        self.whole.retain(|it| it.revision > applied);
+        self.whole.retain(|measured| measured.revision > applied);
         let continues = self.whole.front().unwrap_or(&self.next).revision == applied + 1;
         if !continues {
             self.whole.clear();

@@ -54,7 +54,9 @@ pub(crate) struct Hashed {
 
 /// Before 3.6, the `CORRUPT` alarm replaces the code that checks who may change users and roles.
 pub(crate) fn skips_auth_when_frozen(version: &str) -> bool {
-    ["3.4.", "3.5."].iter().any(|it| version.starts_with(it))
+    ["3.4.", "3.5."]
+        .iter()
+        .any(|prefix| version.starts_with(prefix))
 }
 
 impl Source {
@@ -73,9 +75,11 @@ impl Source {
                 Err(error) => errors.push(error),
             }
         }
-        errors.sort_by_key(|it| (it.reason == SOURCE_UNREACHABLE, it.message.clone()));
-        let reason = errors.first().map_or(SOURCE_UNREACHABLE, |it| it.reason);
-        let messages: Vec<_> = errors.into_iter().map(|it| it.message).collect();
+        errors.sort_by_key(|error| (error.reason == SOURCE_UNREACHABLE, error.message.clone()));
+        let reason = errors
+            .first()
+            .map_or(SOURCE_UNREACHABLE, |error| error.reason);
+        let messages: Vec<_> = errors.into_iter().map(|error| error.message).collect();
         Err(Error::new(reason, messages.join("; ")))
     }
 
@@ -110,7 +114,7 @@ impl Source {
         if let Some(login) = credentials.login.clone() {
             let reply = call("log in", source.auth().authenticate(login)).await;
             let reply = unless(SOURCE_UNSUPPORTED, reply)?;
-            source.connection.token = reply.and_then(|it| it.token.parse().ok());
+            source.connection.token = reply.and_then(|reply| reply.token.parse().ok());
         }
         source.cluster_id = source.header(0).await?.cluster_id;
         if let Some(copied) = cluster_id.filter(|id| *id != source.cluster_id) {
@@ -378,7 +382,12 @@ impl Source {
             keys_only: true,
             ..Default::default()
         };
-        let summary = |it: pb::RangeResponse| (it.count, it.kvs.first().map(|kv| kv.key.clone()));
+        let summary = |response: pb::RangeResponse| {
+            (
+                response.count,
+                response.kvs.first().map(|kv| kv.key.clone()),
+            )
+        };
         let copied = copy.range(&request).map(summary).ok();
         let listed = within(
             SCAN_TIMEOUT,
@@ -408,8 +417,8 @@ impl Source {
         let corrupt = reply
             .alarms
             .iter()
-            .filter(|it| it.alarm() == AlarmType::Corrupt);
-        Ok(corrupt.map(|it| it.member_id).collect())
+            .filter(|alarm| alarm.alarm() == AlarmType::Corrupt);
+        Ok(corrupt.map(|alarm| alarm.member_id).collect())
     }
 
     /// Fails if a `CORRUPT` alarm other than `own` is active.

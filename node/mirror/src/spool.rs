@@ -86,7 +86,7 @@ impl Stored {
         while self.last < *until.borrow_and_update() {
             tokio::select! {
                 batch = revisions.after(self.last) => {
-                    batch?.iter().try_for_each(|it| self.append(it, bytes_max))?;
+                    batch?.iter().try_for_each(|revision| self.append(revision, bytes_max))?;
                 }
                 changed = until.changed() => if changed.is_err() {
                     break;

@@ -51,7 +51,8 @@ impl Mirror {
         {
             return Err("the request's token is empty or too long");
         }
-        self.config.send_if_modified(|it| it.replace(config) != *it);
+        self.config
+            .send_if_modified(|current| current.replace(config) != *current);
         Ok(())
     }
 
@@ -63,7 +64,7 @@ impl Mirror {
         let config = self.config.borrow().clone().unwrap_or_default();
         report
             .answer
-            .take_if(|it| (it.goal, &it.request) != (config.goal, &config.request));
+            .take_if(|answer| (answer.goal, &answer.request) != (config.goal, &config.request));
         if !matches!(report.phase(), Frozen | Finished) {
             report.lag_ms = elapsed_ms(*self.current_at.lock());
         }
@@ -80,14 +81,20 @@ impl Mirror {
     }
 
     pub(crate) fn update(&self, change: impl FnOnce(&mut MirrorReport)) {
-        let essence = |it: &MirrorReport| (it.phase, it.answer.clone(), it.failure_reason.clone());
+        let essence = |report: &MirrorReport| {
+            (
+                report.phase,
+                report.answer.clone(),
+                report.failure_reason.clone(),
+            )
+        };
         self.report.send_if_modified(|report| {
             let before = essence(report);
             change(report);
             let is_news = essence(report) != before;
             if is_news {
-                let answer = report.answer.as_ref().map(|it| it.message.as_str());
-                let failure = Some(report.failure_message.as_str()).filter(|it| !it.is_empty());
+                let answer = report.answer.as_ref().map(|answer| answer.message.as_str());
+                let failure = Some(report.failure_message.as_str()).filter(|message| !message.is_empty());
                 tracing::info!(phase = ?report.phase(), answer, failure, "the mirror's state changed");
             }
             is_news

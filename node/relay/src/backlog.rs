@@ -24,7 +24,8 @@ pub struct Backlog<'a> {
 impl Backlogs {
     /// Allows as many as fit in three quarters of `memory_limit`.
     pub fn within(memory_limit: Option<u64>) -> Self {
-        let max = memory_limit.and_then(|it| usize::try_from(it / 4 * 3 / BACKLOG_BYTES).ok());
+        let max =
+            memory_limit.and_then(|limit| usize::try_from(limit / 4 * 3 / BACKLOG_BYTES).ok());
         Self {
             max: max.unwrap_or(usize::MAX).max(1),
             blocked: Mutex::default(),

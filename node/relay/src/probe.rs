@@ -44,7 +44,11 @@ async fn answer(
     let mut lines = BufReader::new((&mut stream).take(MESSAGE_BYTES_MAX as u64)).lines();
     let request = lines.next_line().await?.unwrap_or_default();
     // Closing with unread headers would reset the connection.
-    while lines.next_line().await?.is_some_and(|it| !it.is_empty()) {}
+    while lines
+        .next_line()
+        .await?
+        .is_some_and(|line| !line.is_empty())
+    {}
     let (status, body) = respond(&request, state, terminating.is_cancelled());
     let response = format!(
         "HTTP/1.1 {status}\r\nContent-Type: text/plain; version=0.0.4\r\n\

@@ -67,7 +67,11 @@ impl Link {
         let before = self.pinged.load(Ordering::Relaxed);
         self.ping_wanted.notify_one();
         // The sender lives as long as `self`.
-        let _ = self.answered.subscribe().wait_for(|it| *it > before).await;
+        let _ = self
+            .answered
+            .subscribe()
+            .wait_for(|answered| *answered > before)
+            .await;
     }
 
     /// Returns `true` once after [`State::announce_stop`].
@@ -260,7 +264,10 @@ impl Inner {
 
     fn sync_links(&mut self) {
         self.links.retain(|address, link| {
-            let is_followed = self.cluster.addresses().any(|it| it == *address);
+            let is_followed = self
+                .cluster
+                .addresses()
+                .any(|followed| followed == *address);
             if !is_followed {
                 link.removed.cancel();
             }

@@ -71,7 +71,9 @@ impl<'a> Access<'a> {
 
     /// Requires the root role, or the role `name`.
     pub fn get_role(self, name: &str) -> Checked {
-        let user = self.caller.and_then(|it| self.store.users.get(&it.user));
+        let user = self
+            .caller
+            .and_then(|caller| self.store.users.get(&caller.user));
         if user.is_some_and(|user| user.has_role(name)) {
             return Ok(());
         }
@@ -86,7 +88,7 @@ impl<'a> Access<'a> {
         let caller = self.caller()?;
         if caller
             .token_revision
-            .is_some_and(|it| it < self.store.revision)
+            .is_some_and(|revision| revision < self.store.revision)
         {
             return Err(AuthError::OldRevision);
         }

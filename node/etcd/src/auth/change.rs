@@ -179,10 +179,13 @@ impl AuthStore {
         let mut role = self.role(name)?;
         let granted = &mut role.key_permission;
         // etcd replaces only the first permission with this key, and so can keep a wider one.
-        let same = |it: &Permission| it.key == new.key && it.range_end == new.range_end;
+        let same = |permission: &Permission| {
+            permission.key == new.key && permission.range_end == new.range_end
+        };
         let at = granted.iter().position(same);
-        let at = at.unwrap_or_else(|| granted.partition_point(|it| it.key <= new.key));
-        granted.retain(|it| !same(it));
+        let at =
+            at.unwrap_or_else(|| granted.partition_point(|permission| permission.key <= new.key));
+        granted.retain(|permission| !same(permission));
         granted.insert(at, new.clone());
         Ok(vec![role_pair(name, &role)])
     }
@@ -190,8 +193,9 @@ impl AuthStore {
     fn revoke(&self, revoke: &AuthRoleRevokePermissionRequest) -> Planned {
         let mut role = self.role(&revoke.role)?;
         let before = role.key_permission.len();
-        role.key_permission
-            .retain(|it| it.key != revoke.key || it.range_end != revoke.range_end);
+        role.key_permission.retain(|permission| {
+            permission.key != revoke.key || permission.range_end != revoke.range_end
+        });
         if role.key_permission.len() == before {
             return Err(AuthError::PermissionNotGranted);
         }

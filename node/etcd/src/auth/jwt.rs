@@ -77,7 +77,8 @@ impl Jwt {
     /// Returns a token with these `claims`; `None` without a private key.
     pub fn sign(&self, claims: &Value) -> Option<String> {
         let header = json!({"alg": self.algorithm, "typ": "JWT"});
-        let [header, claims] = [&header, claims].map(|it| URL_SAFE_NO_PAD.encode(it.to_string()));
+        let [header, claims] =
+            [&header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string()));
         let message = format!("{header}.{claims}");
         let signature = match self.signing.as_ref()? {
             SigningKey::Secret(key) => {

@@ -48,7 +48,9 @@ impl User {
 
     /// Whether the user can only be identified by a certificate or an external token.
     pub fn has_no_password(&self) -> bool {
-        self.record.options.is_some_and(|it| it.no_password)
+        self.record
+            .options
+            .is_some_and(|options| options.no_password)
     }
 }
 
@@ -112,8 +114,10 @@ impl AuthStore {
             let roles = record.roles.iter().filter_map(|role| self.roles.get(role));
             let granted = roles
                 .flat_map(|role| &role.key_permission)
-                .filter(|it| [kind as i32, Type::Readwrite as i32].contains(&it.perm_type));
-            KeySet::of(granted.map(|it| (&it.key, &it.range_end)))
+                .filter(|permission| {
+                    [kind as i32, Type::Readwrite as i32].contains(&permission.perm_type)
+                });
+            KeySet::of(granted.map(|permission| (&permission.key, &permission.range_end)))
         };
         let readable = keys(Type::Read);
         let writable = keys(Type::Write);

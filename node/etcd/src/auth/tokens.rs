@@ -126,7 +126,8 @@ impl Tokens {
                 };
                 let body = [&issued[..], &nonce, name.as_bytes()].concat();
                 let tag = hmac::sign(&signing_key(store), &self.message(hash, &body));
-                let [body, tag] = [&body[..], tag.as_ref()].map(|it| URL_SAFE_NO_PAD.encode(it));
+                let [body, tag] =
+                    [&body[..], tag.as_ref()].map(|part| URL_SAFE_NO_PAD.encode(part));
                 Ok(format!("{body}.{tag}"))
             }
             TokenKind::Jwt(jwt) => {
@@ -158,11 +159,13 @@ impl Tokens {
             return Ok(self.touch(session, now));
         }
         drop(sessions);
-        let session = str::from_utf8(token).ok().and_then(|it| match &self.kind {
-            TokenKind::Simple => self.verify_simple(store, it),
-            TokenKind::Jwt(jwt) => verify_jwt(jwt, store, it, now),
-            TokenKind::Off => None,
-        });
+        let session = str::from_utf8(token)
+            .ok()
+            .and_then(|text| match &self.kind {
+                TokenKind::Simple => self.verify_simple(store, text),
+                TokenKind::Jwt(jwt) => verify_jwt(jwt, store, text, now),
+                TokenKind::Off => None,
+            });
         let session =
             session.filter(|session| session.is_valid(store, now) && self.is_of_this_site(session));
         let mut session = session.ok_or(AuthError::InvalidToken)?;
@@ -202,7 +205,7 @@ impl Tokens {
             return None;
         }
         let (body, tag) = token.split_once('.')?;
-        let [body, tag] = [body, tag].map(|it| URL_SAFE_NO_PAD.decode(it).ok());
+        let [body, tag] = [body, tag].map(|part| URL_SAFE_NO_PAD.decode(part).ok());
         let body = body?;
         let tag = tag?;
         let (&issued, rest) = body.split_first_chunk()?;
@@ -270,7 +273,7 @@ fn verify_jwt(jwt: &Jwt, store: &AuthStore, token: &str, now: Duration) -> Optio
 
 /// Forgets the quarter of the sessions that expire first. A forgotten token is verified again.
 fn evict(sessions: &mut HashMap<[u8; 32], Session>) {
-    let mut expiries: Vec<_> = sessions.values().map(|it| it.expires).collect();
+    let mut expiries: Vec<_> = sessions.values().map(|session| session.expires).collect();
     let cutoff = *expiries.select_nth_unstable(sessions.len() / 4).1;
     sessions.retain(|_, session| session.expires > cutoff);
 }

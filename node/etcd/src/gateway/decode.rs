@@ -99,7 +99,10 @@ impl<'a> Tokens<'a> {
     /// The content of the current token, if it is a string.
     fn text(&self) -> Result<Option<Cow<'a, str>>, Status> {
         let token = self.current();
-        let Some(content) = token.strip_prefix('"').and_then(|it| it.strip_suffix('"')) else {
+        let Some(content) = token
+            .strip_prefix('"')
+            .and_then(|rest| rest.strip_suffix('"'))
+        else {
             return Ok(None);
         };
         if !content.contains('\\') {
@@ -183,18 +186,18 @@ impl<'a> Tokens<'a> {
                 put_bytes(number, text.as_bytes(), out);
                 Some(())
             }
-            (Kind::Bytes, Some(text)) => base64(text).map(|it| put_bytes(number, &it, out)),
+            (Kind::Bytes, Some(text)) => base64(text).map(|bytes| put_bytes(number, &bytes, out)),
             (Kind::Bool, None) => {
                 let value = self.current().parse::<bool>().ok();
-                value.map(|it| put_integer(number, it.into(), out))
+                value.map(|flag| put_integer(number, flag.into(), out))
             }
             (Kind::Int64, _) => {
-                let value = whole().and_then(|it| i64::try_from(it).ok());
-                value.map(|it| put_integer(number, it, out))
+                let value = whole().and_then(|integer| i64::try_from(integer).ok());
+                value.map(|integer| put_integer(number, integer, out))
             }
             (Kind::Uint64, _) => {
-                let value = whole().and_then(|it| u64::try_from(it).ok());
-                value.map(|it| put_integer(number, it.cast_signed(), out))
+                let value = whole().and_then(|integer| u64::try_from(integer).ok());
+                value.map(|integer| put_integer(number, integer.cast_signed(), out))
             }
             (Kind::Enum(values), Some(name)) => {
                 // An unknown name is ignored, like an unknown field.
@@ -204,8 +207,8 @@ impl<'a> Tokens<'a> {
                 Some(())
             }
             (Kind::Enum(_), None) => {
-                let value = whole().and_then(|it| i32::try_from(it).ok());
-                value.map(|it| put_integer(number, it.into(), out))
+                let value = whole().and_then(|integer| i32::try_from(integer).ok());
+                value.map(|integer| put_integer(number, integer.into(), out))
             }
             _ => None,
         };
@@ -243,7 +246,12 @@ impl<'a> Tokens<'a> {
 
 fn place_after(text: &str) -> String {
     let line = text.matches('\n').count() + 1;
-    let column = text.chars().rev().take_while(|it| *it != '\n').count() + 1;
+    let column = text
+        .chars()
+        .rev()
+        .take_while(|character| *character != '\n')
+        .count()
+        + 1;
     format!("(line {line}:{column})")
 }
 

@@ -38,7 +38,10 @@ impl Documents {
         let mut memory = self.limits.memory().request();
         loop {
             if joined.is_empty() {
-                let spaces = self.rest.iter().take_while(|it| Scanner::is_space(**it));
+                let spaces = self
+                    .rest
+                    .iter()
+                    .take_while(|byte| Scanner::is_space(**byte));
                 self.rest.advance(spaces.count());
             }
             let end = scanner.feed(&self.rest).map_err(Status::invalid_argument)?;
@@ -48,10 +51,13 @@ impl Documents {
             }
             let size = joined.len() + part.len();
             if size > self.limits.message_bytes() * GATEWAY_JSON_FACTOR {
-                let unread = self.body.as_ref().map_or(0, |it| it.size_hint().lower());
+                let unread = self
+                    .body
+                    .as_ref()
+                    .map_or(0, |body| body.size_hint().lower());
                 return Err(self.limits.exceeded_by(size as u64 + unread));
             }
-            if (memory.as_mut()).is_some_and(|it| !it.grow(part.len() as u64)) {
+            if (memory.as_mut()).is_some_and(|memory| !memory.grow(part.len() as u64)) {
                 return Err(EtcdError::TooManyRequests.into());
             }
             joined.extend_from_slice(&part);

@@ -95,12 +95,14 @@ fn listen_url(url: &str) -> Option<(bool, ListenAddress)> {
     let (scheme, rest) = url.split_once(':')?;
     let address = match scheme {
         "http" | "https" => {
-            let address = rest.strip_prefix("//").filter(|it| !it.contains('/'))?;
+            let address = rest
+                .strip_prefix("//")
+                .filter(|address| !address.contains('/'))?;
             address.parse().ok()?
         }
         "unix" | "unixs" => {
             let path = rest.strip_prefix("//").unwrap_or(rest);
-            ListenAddress::Unix(Some(path).filter(|it| !it.is_empty())?.into())
+            ListenAddress::Unix(Some(path).filter(|path| !path.is_empty())?.into())
         }
         _ => return None,
     };
@@ -132,7 +134,10 @@ impl ListenOptions {
     /// The comma-separated URLs for the member list, if a flag gives them.
     #[must_use]
     pub fn advertised(&self) -> Option<&str> {
-        let listening = self.listen_client_urls.as_ref().map(|it| it.text.as_str());
+        let listening = self
+            .listen_client_urls
+            .as_ref()
+            .map(|urls| urls.text.as_str());
         self.advertise_client_urls.as_deref().or(listening)
     }
 
@@ -199,15 +204,17 @@ impl ListenOptions {
             .iter()
             .map(|socket| ("--client-listen", socket, self.client_traffic()));
         let listed = self.lists().flat_map(|(flag, urls, traffic)| {
-            urls.sockets.iter().map(move |it| (flag, it, traffic))
+            urls.sockets
+                .iter()
+                .map(move |socket| (flag, socket, traffic))
         });
         let mut reserved = Some(client_port);
         let mut opened = Vec::new();
         for (flag, socket, traffic) in default.chain(listed) {
             let port = reserved.take();
             let port = port.map_or_else(|| Port::reserve(&socket.address), Ok);
-            let port =
-                port.map_err(|it| format!("cannot listen on {flag} {}: {it}", socket.address))?;
+            let port = port
+                .map_err(|error| format!("cannot listen on {flag} {}: {error}", socket.address))?;
             let listener = port.listen().map_err(|error| format!("{flag}: {error}"))?;
             let Socket { plaintext, .. } = *socket;
             if standalone {

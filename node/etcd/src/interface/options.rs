@@ -141,7 +141,9 @@ fn quota(text: &str) -> Result<Quota, String> {
 }
 
 fn within(given: u64, range: RangeInclusive<usize>) -> Result<usize, String> {
-    let given = usize::try_from(given).ok().filter(|it| range.contains(it));
+    let given = usize::try_from(given)
+        .ok()
+        .filter(|number| range.contains(number));
     given.ok_or_else(|| format!("must be from {} to {}", range.start(), range.end()))
 }
 

@@ -206,7 +206,7 @@ impl Drop for Call {
             method.all_handled.with_label_values(&labels).inc();
         }
         let duration = method.is_unary().then(|| self.started.elapsed());
-        if let Some(seconds) = duration.map(|it| it.as_secs_f64()) {
+        if let Some(seconds) = duration.map(|duration| duration.as_secs_f64()) {
             let create = || method.all_durations.with_label_values(&method.labels);
             method.duration.get_or_init(create).observe(seconds);
         }

@@ -128,7 +128,9 @@ impl<IO: AsyncRead + Unpin> AsyncRead for LenientAuthority<IO> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        let is_done = |it: &mut Rewriter| it.phase == Phase::PassingThrough && it.output.is_empty();
+        let is_done = |rewriter: &mut Rewriter| {
+            rewriter.phase == Phase::PassingThrough && rewriter.output.is_empty()
+        };
         this.rewriter.take_if(is_done);
         let Some(rewriter) = &mut this.rewriter else {
             return Pin::new(&mut this.io).poll_read(context, buffer);

@@ -38,7 +38,11 @@ pub(super) async fn call(
     headers.remove(ENCODING);
     headers.remove(header::CONTENT_LENGTH);
     let accepted = headers.remove(ACCEPT_ENCODING);
-    let accepts_gzip = accepted.is_some_and(|it| it.to_str().is_ok_and(|it| it.contains(GZIP)));
+    let accepts_gzip = accepted.is_some_and(|value| {
+        value
+            .to_str()
+            .is_ok_and(|encodings| encodings.contains(GZIP))
+    });
     let request = request.map(|body| decompressed(body, limits));
     let Ok(mut response) = services.call(request).await;
     let headers = response.headers_mut();

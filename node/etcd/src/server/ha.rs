@@ -103,7 +103,12 @@ pub(super) async fn must_move(
     authority: &OnceLock<Authority>,
 ) {
     while rebalance.changed().await.is_ok() {
-        let is_shared = |authority| !rebalance.borrow().iter().any(|it| names(authority, it));
+        let is_shared = |authority| {
+            !rebalance
+                .borrow()
+                .iter()
+                .any(|member| names(authority, member))
+        };
         if authority.get().is_some_and(is_shared) {
             return;
         }

@@ -144,7 +144,7 @@ impl ClientServer {
 
     /// Warns of errors of TLS itself, at a limited rate. Probes that just disconnect are not such.
     fn log_failed_handshake(&self, peer: Option<SocketAddr>, error: &io::Error) {
-        let cause: Option<&rustls::Error> = error.get_ref().and_then(|it| it.downcast_ref());
+        let cause: Option<&rustls::Error> = error.get_ref().and_then(|inner| inner.downcast_ref());
         let mut warned = self.warned.lock();
         let interval = Duration::from_millis(HANDSHAKE_WARNING_EVERY_MS);
         match cause {
@@ -224,7 +224,9 @@ impl<S: Handler> Connection<S> {
         let first_authority = Arc::clone(&authority);
         let shared = call::Connection::new(&self.server.memory);
         let calls = Arc::clone(&shared);
-        let address = self.address.map_or("unix".to_owned(), |it| it.to_string());
+        let address = self
+            .address
+            .map_or("unix".to_owned(), |address| address.to_string());
         let source = || self.server.top.source(address);
         let io = shared.source.get_or_init(source).meter(io);
         let handler = hyper::service::service_fn(move |request: Request<Incoming>| {

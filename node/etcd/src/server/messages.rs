@@ -74,7 +74,10 @@ impl Messages {
             return Ok(true);
         }
         let mut joined = std::mem::take(&mut self.buffered).to_vec();
-        let mut memory = self.limits.as_ref().and_then(|it| it.memory().request());
+        let mut memory = self
+            .limits
+            .as_ref()
+            .and_then(|limits| limits.memory().request());
         while joined.len() < needed {
             let Some(data) = self.receive().await? else {
                 return if joined.is_empty() {
@@ -87,7 +90,7 @@ impl Messages {
                 self.buffered = data;
                 return Ok(true);
             }
-            if (memory.as_mut()).is_some_and(|it| !it.grow(data.len() as u64)) {
+            if (memory.as_mut()).is_some_and(|memory| !memory.grow(data.len() as u64)) {
                 return Err(EtcdError::TooManyRequests.into());
             }
             joined.extend_from_slice(&data);

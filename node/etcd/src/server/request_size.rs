@@ -31,7 +31,7 @@ impl MessageLimits {
         let flat = 3 * limits.txn_ops as u64;
         Self {
             message_bytes: limits.bytes + GRPC_OVERHEAD_BYTES,
-            operations: (memory.limit()).map(|it| flat.max(it / MEMORY_PER_OPERATION_BYTES)),
+            operations: (memory.limit()).map(|limit| flat.max(limit / MEMORY_PER_OPERATION_BYTES)),
             memory,
         }
     }

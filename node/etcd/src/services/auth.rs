@@ -235,7 +235,7 @@ impl<R: Replication<Outcome>> Auth for AuthService<R> {
         &self,
         request: Request<pb::AuthUserDeleteRequest>,
     ) -> Answer<pb::AuthUserDeleteResponse> {
-        let changed = self.change(request, |it| Change::DeleteUser(it.name));
+        let changed = self.change(request, |message| Change::DeleteUser(message.name));
         let header = changed.await?;
         Ok(Response::new(pb::AuthUserDeleteResponse { header }))
     }
@@ -279,7 +279,9 @@ impl<R: Replication<Outcome>> Auth for AuthService<R> {
         &self,
         request: Request<pb::AuthRoleAddRequest>,
     ) -> Answer<pb::AuthRoleAddResponse> {
-        let header = self.change(request, |it| Change::AddRole(it.name)).await?;
+        let header = self
+            .change(request, |message| Change::AddRole(message.name))
+            .await?;
         Ok(Response::new(pb::AuthRoleAddResponse { header }))
     }
 
@@ -320,7 +322,7 @@ impl<R: Replication<Outcome>> Auth for AuthService<R> {
         &self,
         request: Request<pb::AuthRoleDeleteRequest>,
     ) -> Answer<pb::AuthRoleDeleteResponse> {
-        let changed = self.change(request, |it| Change::DeleteRole(it.role));
+        let changed = self.change(request, |message| Change::DeleteRole(message.role));
         let header = changed.await?;
         Ok(Response::new(pb::AuthRoleDeleteResponse { header }))
     }

@@ -96,7 +96,10 @@ impl<R: Replication<Outcome>> DiagnosisService<R> {
         let query = Query::parse(request.uri().query().unwrap_or_default());
         let query = query.map_err(|error| (StatusCode::BAD_REQUEST, error))?;
         let call = Call::of(request.extensions(), self.node.view().memory());
-        let caller = self.authorize(request).await.map_err(|it| refusal(&it))?;
+        let caller = self
+            .authorize(request)
+            .await
+            .map_err(|error| refusal(&error))?;
         let busy = |text: String| (StatusCode::TOO_MANY_REQUESTS, text);
         if is_top {
             let run = self.top.start(query.grouping);
@@ -136,7 +139,10 @@ impl<R: Replication<Outcome>> DiagnosisService<R> {
         let Some(store) = guard.await_enforced().await? else {
             return Ok(None);
         };
-        let user = store.users.get(&name).filter(|it| !it.has_no_password());
+        let user = store
+            .users
+            .get(&name)
+            .filter(|user| !user.has_no_password());
         let hash = user.ok_or(AuthError::Failed)?.record.password.clone();
         let verified = guard.passwords().verify_then(&password, hash, || ());
         verified.await?.ok_or(AuthError::Failed)?;

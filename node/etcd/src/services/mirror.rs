@@ -54,7 +54,7 @@ impl<R: Replication<Outcome>> Node<R> {
         let view = self.view();
         // Any other cluster must stay at its format level.
         if view.is_mirroring() {
-            let forces = |it: &Mirror| matches!(it.step, Some(Step::Force(_)));
+            let forces = |command: &Mirror| matches!(command.step, Some(Step::Force(_)));
             let level = if call.commands.iter().any(forces) {
                 LEVEL_4
             } else {
@@ -63,7 +63,12 @@ impl<R: Replication<Outcome>> Node<R> {
             let raised = self.replication().require_level(level).await;
             raised.map_err(EtcdError::from)?;
             self.admit_mirrored(&call.commands)?;
-            try_join_all(call.commands.into_iter().map(|it| self.log_mirrored(it))).await?;
+            try_join_all(
+                call.commands
+                    .into_iter()
+                    .map(|command| self.log_mirrored(command)),
+            )
+            .await?;
         }
         let mut reply = Reply {
             mirroring: view.mirroring()?,

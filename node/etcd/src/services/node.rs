@@ -371,7 +371,10 @@ impl<R: Replication<Outcome>> Node<R> {
         self.space_probe().record(cost_bytes, checked.is_err());
         checked?;
         let mut memory = self.view().memory().request();
-        if memory.as_mut().is_some_and(|it| !it.grow(cost_bytes)) {
+        if memory
+            .as_mut()
+            .is_some_and(|memory| !memory.grow(cost_bytes))
+        {
             return Err(EtcdError::TooManyRequests);
         }
         Ok(memory)

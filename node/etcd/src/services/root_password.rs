@@ -37,7 +37,10 @@ impl<R: Replication<Outcome>> Node<R> {
         loop {
             if role.borrow_and_update().role == Role::Primary {
                 let error = self.maintain_auth(&mut verified).await.err();
-                if let Some(error) = error.as_ref().filter(|it| Some(*it) != last_error.as_ref()) {
+                if let Some(error) = error
+                    .as_ref()
+                    .filter(|error| Some(*error) != last_error.as_ref())
+                {
                     tracing::warn!(error, "cannot update the auth state; will retry");
                 }
                 last_error = error;
@@ -51,7 +54,9 @@ impl<R: Replication<Outcome>> Node<R> {
     }
 
     pub(super) async fn maintain_auth(&self, verified: &mut Verified) -> Result<(), String> {
-        self.ensure_token_key().await.map_err(|it| it.to_string())?;
+        self.ensure_token_key()
+            .await
+            .map_err(|error| error.to_string())?;
         let Some(file) = self.guard().root_password_file() else {
             return Ok(());
         };
@@ -75,7 +80,10 @@ impl<R: Replication<Outcome>> Node<R> {
     async fn manage_root(&self, password: Bytes, verified: &mut Verified) -> Result<(), EtcdError> {
         let passwords = self.guard().passwords();
         let store = self.view().auth().get();
-        let stored = store.users.get(ROOT).map(|it| it.record.password.clone());
+        let stored = store
+            .users
+            .get(ROOT)
+            .map(|root| root.record.password.clone());
         let mut hash = stored.unwrap_or_default();
         // A new hash of the same password would invalidate root's tokens at every failover.
         if *verified != Some((password.clone(), hash.clone())) {

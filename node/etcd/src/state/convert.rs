@@ -114,7 +114,8 @@ mod tests {
     fn an_attempt_that_is_likely_to_fail_is_repeated_hourly() {
         let at = Instant::now();
         let waits = |attempt: Attempt, lacks_space| {
-            [4, 6, 61].map(|it| attempt.is_recent(at + Duration::from_mins(it), || lacks_space))
+            [4, 6, 61]
+                .map(|minutes| attempt.is_recent(at + Duration::from_mins(minutes), || lacks_space))
         };
         assert_eq!(waits(Attempt::Ended(at), false), [true, false, false]);
         assert_eq!(waits(Attempt::Ended(at), true), [true, true, false]);

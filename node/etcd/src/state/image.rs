@@ -132,8 +132,9 @@ impl Image {
         let mut stored = self.records(revision).peekable();
         let mut bump = self.bump.filter(|main| *main <= revision);
         std::iter::from_fn(move || {
-            let next = stored.peek().and_then(|it| it.as_ref().ok());
-            let Some(main) = bump.take_if(|main| next.is_none_or(|it| it.rev.main > *main)) else {
+            let next = stored.peek().and_then(|record| record.as_ref().ok());
+            let Some(main) = bump.take_if(|main| next.is_none_or(|record| record.rev.main > *main))
+            else {
                 return stored.next();
             };
             Some(Ok(Record {

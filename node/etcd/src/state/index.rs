@@ -148,7 +148,9 @@ impl KeyIndex {
             return self.root.walk(span, skip, visit);
         }
         let versions = self.root.get(range.key);
-        versions.map_or(ControlFlow::Continue(()), |it| visit(range.key, it))
+        versions.map_or(ControlFlow::Continue(()), |versions| {
+            visit(range.key, versions)
+        })
     }
 
     /// The number of the range's keys that exist at `revision`, which must not be compacted.

@@ -75,7 +75,7 @@ pub(super) fn load(engine: &dyn Engine) -> Result<Option<Mirroring>, MachineErro
 }
 
 pub(super) fn store(mirroring: Option<&Mirroring>, batch: &mut Batch) {
-    let value = mirroring.map(|it| it.encode_to_vec().into());
+    let value = mirroring.map(|mirroring| mirroring.encode_to_vec().into());
     batch.changes.push((records::META_MIRROR.into(), value));
 }
 
@@ -137,10 +137,10 @@ fn check_versions(txn: &WriteTxn<'_>, next: &Revision) -> Checked {
         let after = (!records::is_tombstone(kv)).then_some((kv.create_revision, kv.version));
         let before = changed.insert(&kv.key[..], after).unwrap_or_else(|| {
             let located = txn.core.index.get(&kv.key, txn.base());
-            located.map(|it| (it.created, it.version))
+            located.map(|located| (located.created, located.version))
         });
         let (created, version) = before.unwrap_or((next.revision, 0));
-        let follows = after.map_or(before.is_some(), |it| it == (created, version + 1));
+        let follows = after.map_or(before.is_some(), |found| found == (created, version + 1));
         if kv.key.is_empty() || !follows {
             return Err(format!(
                 "revision {} gives a key version {}, which does not follow its version {version} in \
@@ -175,7 +175,7 @@ fn has_keys(txn: &WriteTxn<'_>, lease: i64) -> bool {
     txn.core
         .leases
         .get(lease)
-        .is_some_and(|it| !it.keys.is_empty())
+        .is_some_and(|lease| !lease.keys.is_empty())
 }
 
 fn transition(
@@ -193,7 +193,7 @@ fn transition(
     }
     next.leases = Vec::new();
     mirroring.last = Some(next);
-    txn.core.mirroring = Some(mirroring).filter(|it| it.stage() != Finished);
+    txn.core.mirroring = Some(mirroring).filter(|mirroring| mirroring.stage() != Finished);
     store(txn.core.mirroring.as_ref(), &mut txn.group.batch);
     Ok(())
 }

@@ -47,7 +47,7 @@ impl EtcdState {
             .iter()
             .filter_map(|key| core.index.get(key, self.head.revision));
         let uncached = found
-            .map(|it| it.modified)
+            .map(|located| located.modified)
             .filter(|rev| core.cache.get(*rev).is_none());
         let uncached: Vec<Rev> = uncached.collect();
         drop(core);
@@ -81,8 +81,12 @@ impl Reads<'_> {
 
     fn txn(&mut self, txn: &TxnRequest) {
         let compares = txn.compare.iter();
-        let reading = compares
-            .filter(|it| matches!(it.target(), CompareTarget::Value | CompareTarget::Lease));
+        let reading = compares.filter(|compare| {
+            matches!(
+                compare.target(),
+                CompareTarget::Value | CompareTarget::Lease
+            )
+        });
         self.keys.extend(reading.map(|compare| compare.key.clone()));
         for request in txn.success.iter().filter_map(|op| op.request.as_ref()) {
             match request {

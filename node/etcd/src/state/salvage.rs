@@ -59,12 +59,12 @@ impl Salvage {
                 hot.insert(key, value);
             }
         }
-        let number = |key: &[u8]| hot.get(key).and_then(|it| records::decode_number(it));
-        if number(records::META_FORMAT).is_some_and(|it| it != records::FORMAT) {
+        let number = |key: &[u8]| hot.get(key).and_then(|value| records::decode_number(value));
+        if number(records::META_FORMAT).is_some_and(|format| format != records::FORMAT) {
             return Err(io::Error::other("the state has a newer format"));
         }
         let applied = hot.get(records::META_APPLIED);
-        let applied = applied.and_then(|it| records::decode_position(it));
+        let applied = applied.and_then(|value| records::decode_position(value));
         let applied = applied.filter(|_| !remains.is_doubtful(records::META_APPLIED));
         let head = Head {
             revision: number(records::META_REVISION).unwrap_or(Head::EMPTY.revision),
@@ -103,7 +103,8 @@ impl Salvage {
         let mut last = head.compacted.max(Head::EMPTY.revision);
         for pair in self.remains.pairs() {
             let (key, record) = pair?;
-            let Some(rev) = records::record_rev(&key).filter(|it| it.main <= self.revision) else {
+            let Some(rev) = records::record_rev(&key).filter(|rev| rev.main <= self.revision)
+            else {
                 break;
             };
             missing.extend((rev.main > last + 1).then(|| last + 1..=rev.main - 1));
@@ -119,7 +120,7 @@ impl Salvage {
                 created: kv.create_revision,
                 version: kv.version,
                 lease: kv.lease,
-                whole_from: before.map_or(rev, |it| it.whole_from),
+                whole_from: before.map_or(rev, |before| before.whole_from),
             };
             self.keys.insert(kv.key, newest);
         }
@@ -133,7 +134,7 @@ impl Salvage {
     }
 
     fn describe_records(&mut self, missing: &[RangeInclusive<i64>]) {
-        let main = |key: &[u8]| records::record_rev(key).map(|it| it.main);
+        let main = |key: &[u8]| records::record_rev(key).map(|rev| rev.main);
         let bounds = |gap: &Gap| {
             let through = gap.through.as_deref().and_then(main);
             (
@@ -152,7 +153,7 @@ impl Salvage {
             texts.collect::<Vec<_>>().join(", ")
         };
         if !missing.is_empty() {
-            let missing = join(&mut missing.iter().map(|it| (*it.start(), *it.end())));
+            let missing = join(&mut missing.iter().map(|range| (*range.start(), *range.end())));
             self.losses.push(format!("revisions {missing} are missing"));
         }
         self.losses.push(format!(
@@ -164,7 +165,11 @@ impl Salvage {
 
     /// Without its lease, a key would never expire.
     fn mend_leases(&mut self) {
-        let attached = self.keys.values().map(|it| it.lease).filter(|id| *id != 0);
+        let attached = self
+            .keys
+            .values()
+            .map(|newest| newest.lease)
+            .filter(|id| *id != 0);
         let lost = attached.filter(|id| !self.hot.contains_key(&records::lease_key(*id)));
         for id in lost.collect::<BTreeSet<_>>() {
             let lease = statepb::Lease {
@@ -190,7 +195,10 @@ impl Salvage {
         }
         // The auth revision may have gone back, so no earlier token may stay valid.
         self.hot.remove(TOKEN_KEY);
-        let has_root = store.users.get(ROOT).is_some_and(|it| it.has_role(ROOT));
+        let has_root = store
+            .users
+            .get(ROOT)
+            .is_some_and(|root| root.has_role(ROOT));
         self.may_disable_auth = !(store.enabled && has_root);
         let outcome = if self.may_disable_auth {
             self.hot.remove(ENABLED_KEY);
@@ -247,11 +255,12 @@ impl Salvage {
         let mut bytes = 0;
         for pair in self.remains.pairs() {
             let (key, record) = pair?;
-            let Some(rev) = records::record_rev(&key).filter(|it| it.main <= self.revision) else {
+            let Some(rev) = records::record_rev(&key).filter(|rev| rev.main <= self.revision)
+            else {
                 break;
             };
             let newest = self.keys.get(&Metadata::decode(&record[..])?.key);
-            if self.losses.is_empty() || newest.is_some_and(|it| rev >= it.whole_from) {
+            if self.losses.is_empty() || newest.is_some_and(|newest| rev >= newest.whole_from) {
                 bytes += key.len() + record.len();
                 batch.put(key, record);
             }

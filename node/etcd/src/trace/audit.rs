@@ -52,8 +52,8 @@ impl<'a> Deletions<'a> {
         if self.pending.len() < PENDING_MAX
             && let Some(range_end) = if_any(&request.range_end)
         {
-            let steps = std::iter::successors(path, |it| it.parent);
-            let mut path: Vec<_> = steps.map(|it| it.step).collect();
+            let steps = std::iter::successors(path, |place| place.parent);
+            let mut path: Vec<_> = steps.map(|place| place.step).collect();
             path.reverse();
             self.pending.push(Deletion {
                 path,

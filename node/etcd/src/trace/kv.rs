@@ -37,7 +37,7 @@ trait Unary: Message {
 }
 
 fn answer(header: Option<ResponseHeader>, count: Option<i64>) -> Answer {
-    let revision = header.map(|it| it.revision);
+    let revision = header.map(|header| header.revision);
     Answer { count, revision }
 }
 
@@ -93,7 +93,11 @@ impl Unary for TxnRequest {
             request_op::Request::RequestDeleteRange(it) => it.range(),
             request_op::Request::RequestTxn(it) => it.range(),
         });
-        first.or_else(|| self.compare.first().map(|it| (&it.key, &it.range_end[..])))
+        first.or_else(|| {
+            self.compare
+                .first()
+                .map(|compare| (&compare.key, &compare.range_end[..]))
+        })
     }
 
     fn answer(response: &TxnResponse) -> Answer {
@@ -158,7 +162,7 @@ impl<K: Kv> Kv for Traced<K> {
     type RangeStreamStream = K::RangeStreamStream;
 
     async fn range(&self, request: Request<RangeRequest>) -> Reply<RangeResponse> {
-        traced(request, |it| self.0.range(it)).await
+        traced(request, |request| self.0.range(request)).await
     }
 
     async fn range_stream(&self, request: Request<RangeRequest>) -> Reply<K::RangeStreamStream> {
@@ -170,18 +174,18 @@ impl<K: Kv> Kv for Traced<K> {
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Reply<PutResponse> {
-        traced(request, |it| self.0.put(it)).await
+        traced(request, |request| self.0.put(request)).await
     }
 
     async fn delete_range(
         &self,
         request: Request<DeleteRangeRequest>,
     ) -> Reply<DeleteRangeResponse> {
-        traced(request, |it| self.0.delete_range(it)).await
+        traced(request, |request| self.0.delete_range(request)).await
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Reply<TxnResponse> {
-        traced(request, |it| self.0.txn(it)).await
+        traced(request, |request| self.0.txn(request)).await
     }
 
     async fn compact(&self, request: Request<CompactionRequest>) -> Reply<CompactionResponse> {

@@ -315,7 +315,7 @@ impl WatchCore {
     fn reserve(&self, applied: &RevisionEvents) -> (bool, Option<Reservation>) {
         let mut memory = self.budget.as_ref().map(Budget::reservation);
         let bytes = applied.events.iter().map(delivery_bytes).sum();
-        let fits = (memory.as_mut()).is_none_or(|it| it.try_grow_to(bytes, Priority::High));
+        let fits = (memory.as_mut()).is_none_or(|memory| memory.try_grow_to(bytes, Priority::High));
         (fits, memory)
     }
 
@@ -326,7 +326,7 @@ impl WatchCore {
                 continue;
             };
             let watcher = stream.watchers.get_mut(&watch_id);
-            if let Some(watcher) = watcher.filter(|it| it.state == WatcherState::Synced) {
+            if let Some(watcher) = watcher.filter(|watcher| watcher.state == WatcherState::Synced) {
                 self.index.remove(&watcher.range, (id, watch_id));
                 watcher.state = WatcherState::Unsynced(watcher.start.max(self.revision + 1));
                 stream.unsynced.insert(watcher.serial, watch_id);
@@ -422,7 +422,9 @@ impl WatchCore {
     #[must_use]
     pub fn plan_again(&self, id: StreamId, item: &Item) -> Option<ReadPlan> {
         let watcher = self.streams.get(&id)?.watchers.get(&item.watch_id);
-        let mut watcher = watcher.filter(|it| it.serial == item.serial)?.clone();
+        let mut watcher = watcher
+            .filter(|watcher| watcher.serial == item.serial)?
+            .clone();
         let revision = item.events().first()?.revision();
         watcher.state = WatcherState::Unsynced(revision);
         Some(ReadPlan::new(
@@ -489,7 +491,7 @@ impl WatchCore {
             // A revision cannot be delivered in part. Clients recover from a compaction by listing.
             Err(HistoryError::TooLarge { revision }) => {
                 let largest = plan.largest_readers();
-                self.watchers -= stream.end_below(revision + 1, |it| largest.contains(&it));
+                self.watchers -= stream.end_below(revision + 1, |serial| largest.contains(&serial));
             }
             Err(HistoryError::Replaced) => stream.replaced = Some(plan.restores),
             Err(HistoryError::Storage(_)) => {}

@@ -125,7 +125,7 @@ impl ReadPlan {
         let readers = self.readers.iter().zip(&budget.by_reader);
         readers
             .filter(|(_, bytes)| **bytes > most / 2)
-            .map(|(it, _)| it.serial)
+            .map(|(reader, _)| reader.serial)
             .collect()
     }
 
@@ -142,7 +142,10 @@ impl ReadPlan {
     }
 
     fn interest_of(&self, positions: impl Iterator<Item = usize>) -> Interest {
-        match positions.map(|it| self.readers[it].options.prev_kv).max() {
+        match positions
+            .map(|position| self.readers[position].options.prev_kv)
+            .max()
+        {
             Some(true) => Interest::WithPrevious,
             Some(false) => Interest::Events,
             None => Interest::Skip,
@@ -150,7 +153,9 @@ impl ReadPlan {
     }
 
     pub(super) fn covers(&self, serial: Serial) -> bool {
-        let found = self.readers.binary_search_by_key(&serial, |it| it.serial);
+        let found = self
+            .readers
+            .binary_search_by_key(&serial, |reader| reader.serial);
         found.is_ok()
     }
 
@@ -172,7 +177,7 @@ impl ReadPlan {
         let memory = self
             .budget
             .as_ref()
-            .and_then(|it| it.lock().memory.take_reservation());
+            .and_then(|budget| budget.lock().memory.take_reservation());
         let memory = memory.map(Arc::new);
         for past in &chunk.revisions {
             let mut shared = SharedEvents::new(memory.clone());
@@ -186,7 +191,7 @@ impl ReadPlan {
                 }
             }
         }
-        let events = self.readers.iter().map(|it| it.serial).zip(found);
+        let events = self.readers.iter().map(|reader| reader.serial).zip(found);
         Deliveries {
             covered: chunk.covered,
             events: events.filter(|(_, events)| !events.is_empty()).collect(),
@@ -212,7 +217,7 @@ impl KeyFilter for ReadPlan {
         let previous = event
             .prev_kv
             .as_ref()
-            .map_or(0, |it| 2 * it.value.len() as u64);
+            .map_or(0, |previous| 2 * previous.value.len() as u64);
         let mut bytes = whole;
         for position in self.receivers(kv) {
             let unwanted = if self.readers[position].options.prev_kv {

@@ -195,7 +195,8 @@ impl Queue {
         let bytes = size_of_events(events);
         let own_bytes = self.own_bytes(events.len(), bytes);
         self.has_capacity(bytes)
-            && (self.memory.as_mut()).is_none_or(|it| it.try_grow_to(own_bytes, Priority::High))
+            && (self.memory.as_mut())
+                .is_none_or(|memory| memory.try_grow_to(own_bytes, Priority::High))
     }
 
     /// Appends one watcher's events up to and including `revision`. They are merged into the last
@@ -258,9 +259,15 @@ impl Queue {
         if self.events == 0 {
             return Vec::new();
         }
-        let first = |it: &Item| Some((it.watch_id, it.serial, it.events().first()?.revision()));
+        let first = |item: &Item| {
+            Some((
+                item.watch_id,
+                item.serial,
+                item.events().first()?.revision(),
+            ))
+        };
         let dropped = self.items.iter().filter_map(first).collect();
-        (self.items).retain(|it| !matches!(it.kind, ItemKind::Events(..) | ItemKind::Progress));
+        (self.items).retain(|item| !matches!(item.kind, ItemKind::Events(..) | ItemKind::Progress));
         self.items.shrink_to_fit();
         self.replies = self.items.len();
         (self.bytes, self.events) = (self.replies * ITEM_BYTES, 0);

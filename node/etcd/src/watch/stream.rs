@@ -124,7 +124,7 @@ impl Stream {
         for (watch_id, serial, revision) in self.queue.drop_events() {
             self.rewinds += 1;
             let watcher = self.watchers.get_mut(&watch_id);
-            let Some(watcher) = watcher.filter(|it| it.serial == serial) else {
+            let Some(watcher) = watcher.filter(|watcher| watcher.serial == serial) else {
                 continue;
             };
             let next = match watcher.state {

@@ -81,7 +81,7 @@ fn render(response: Result<impl Debug, Status>) -> String {
     for field in ["cluster_id: ", "member_id: ", "raft_term: "] {
         let parts = text.split(field);
         text = parts
-            .map(|it| it.trim_start_matches(char::is_numeric))
+            .map(|part| part.trim_start_matches(char::is_numeric))
             .collect();
     }
     text

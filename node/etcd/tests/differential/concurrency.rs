@@ -87,13 +87,17 @@ impl Scenario {
 
     async fn see_lock(&mut self, call: JoinHandle<Reply<LockResponse>>) {
         let reply = finished(call).await;
-        self.see(reply, |lock| (lock.key, lock.header.map(|it| it.revision)));
+        self.see(reply, |lock| {
+            (lock.key, lock.header.map(|header| header.revision))
+        });
     }
 
     async fn unlock(&mut self, key: &'static str) {
         let mut locks = LockClient::new(self.channel.clone());
         let reply = locks.unlock(UnlockRequest { key: key.into() }).await;
-        self.see(reply, |unlocked| unlocked.header.map(|it| it.revision));
+        self.see(reply, |unlocked| {
+            unlocked.header.map(|header| header.revision)
+        });
     }
 
     async fn revoke(&self, id: i64) {
@@ -168,7 +172,9 @@ async fn elections(url: &str) -> Vec<String> {
     assert!(!second.is_finished(), "the election has two leaders");
     for leader in [first.clone(), first.clone(), None] {
         let reply = client.resign(ResignRequest { leader }).await;
-        scenario.see(reply, |resigned| resigned.header.map(|it| it.revision));
+        scenario.see(reply, |resigned| {
+            resigned.header.map(|header| header.revision)
+        });
     }
     scenario.see(finished(second).await, |won| won.leader);
     for leader in [first, None] {

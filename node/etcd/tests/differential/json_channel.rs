@@ -93,7 +93,9 @@ async fn call(url: &str, path: &str, request: Request<Body>) -> Response<Body> {
     let frames = values.map(move |value| match value {
         Ok(value) => Frame::data(from_json(&output, value)),
         Err(error) => {
-            let code = error["code"].as_i64().and_then(|it| i32::try_from(it).ok());
+            let code = error["code"]
+                .as_i64()
+                .and_then(|code| i32::try_from(code).ok());
             let text = error["message"].as_str().expect("an error has a message");
             trailers(&Status::new(
                 Code::from(code.expect("an error has a code")),

@@ -41,7 +41,7 @@ impl Model {
         let from = &request.key;
         let to = &request.range_end;
         let previous = from.strip_suffix(b"\0");
-        let previous = self.rows.iter().position(|it| previous == Some(&it.key));
+        let previous = self.rows.iter().position(|row| previous == Some(&row.key));
         let matches = |kv: &&KeyValue| match (self.minor, &to[..]) {
             (10 | 13, b"0") => kv.key.starts_with(b"/"),
             (10 | 13, b"%0") => kv.key.contains(&b'/'),

@@ -65,7 +65,7 @@ fn a_failed_request_is_undone_and_an_answered_one_is_not_repeated() {
 fn only_a_force_or_the_finish_of_an_intact_freeze_opens_the_cluster() {
     for (goal, stage) in GOALS
         .into_iter()
-        .flat_map(|goal| STAGES.map(|it| (goal, it)))
+        .flat_map(|goal| STAGES.map(|stage| (goal, stage)))
     {
         for (recorded, has_failed) in [("new", false), ("new", true), ("old", false), ("old", true)]
         {
@@ -97,8 +97,8 @@ fn only_the_alarms_of_this_clusters_ended_cutovers_are_abandoned() {
             ..Mirroring::default()
         };
         let has_ended = matches!(stage, Following | Thawing);
-        let abandoned =
-            [id(7, 1), id(7, 2), id(7, 3), id(6, 1)].map(|it| is_abandoned(&record, it));
+        let abandoned = [id(7, 1), id(7, 2), id(7, 3), id(6, 1)]
+            .map(|alarm_id| is_abandoned(&record, alarm_id));
         assert_eq!(abandoned, [has_ended, has_ended, false, false]);
     }
 }

@@ -31,7 +31,7 @@ fn response(revisions: &[i64], fragment: bool, value_bytes: usize) -> WatchRespo
 fn batch(assembler: &Assembler) -> Vec<(i64, usize)> {
     assembler
         .batch()
-        .map(|it| (it.revision, it.changes.len()))
+        .map(|measured| (measured.revision, measured.changes.len()))
         .collect()
 }
 

@@ -95,7 +95,9 @@ impl Fixture {
     }
 
     fn follows(&self, node: u8) -> bool {
-        self.cluster.addresses().any(|it| it == address(node))
+        self.cluster
+            .addresses()
+            .any(|followed| followed == address(node))
     }
 }
 

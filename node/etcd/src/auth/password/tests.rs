@@ -28,7 +28,11 @@ async fn logins_beyond_the_queue_are_refused_and_queued_ones_time_out() {
     let _busy = pool.workers.try_acquire_many(workers).unwrap();
     let login = || Box::pin(tokio::task::unconstrained(pool.run(|| ())));
     let mut queued: Vec<_> = (0..PASSWORD_QUEUE_MAX).map(|_| login()).collect();
-    assert!(queued.iter_mut().all(|it| it.now_or_never().is_none()));
+    assert!(
+        queued
+            .iter_mut()
+            .all(|login| login.now_or_never().is_none())
+    );
     assert_eq!(login().await, Err(EtcdError::TooManyRequests));
     assert_eq!(queued.remove(0).await, Err(EtcdError::Timeout));
 }

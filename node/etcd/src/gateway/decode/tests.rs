@@ -50,8 +50,9 @@ fn any_json() -> impl Strategy<Value = String> {
     leaf.prop_recursive(5, 24, 3, move |inner| {
         let member = (key, inner.clone()).prop_map(|(key, value)| format!(r#""{key}" :{value}"#));
         prop_oneof![
-            prop::collection::vec(inner, 0..3).prop_map(|it| format!("[{}]", it.join(", "))),
-            prop::collection::vec(member, 0..3).prop_map(|it| format!("{{{}}}", it.join(","))),
+            prop::collection::vec(inner, 0..3).prop_map(|items| format!("[{}]", items.join(", "))),
+            prop::collection::vec(member, 0..3)
+                .prop_map(|members| format!("{{{}}}", members.join(","))),
         ]
     })
 }

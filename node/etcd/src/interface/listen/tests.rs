@@ -5,7 +5,7 @@ fn urls_with_one_address_share_a_socket() {
     let text =
         "http://localhost:2379, https://127.0.0.1:2379,https://[::1]:1,unix:///run/a,unixs:b";
     let sockets = text.parse::<Urls>().unwrap().sockets;
-    let describe = |it: &Socket| (it.address.to_string(), it.tls, it.plaintext);
+    let describe = |socket: &Socket| (socket.address.to_string(), socket.tls, socket.plaintext);
     let expected = [
         ("127.0.0.1:2379", true, true),
         ("[::1]:1", true, false),

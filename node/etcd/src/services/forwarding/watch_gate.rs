@@ -33,7 +33,8 @@ impl<R: Replication<Outcome>> WatchGate<R> {
         let _ = self.node.authorize(&who, |_| Ok(())).await;
         if wants_leader(&metadata) {
             let mut role = self.node.replication().role();
-            let known = role.wait_for(|it| it.primary_alive || it.role == Role::PrimaryWaiting);
+            let known =
+                role.wait_for(|info| info.primary_alive || info.role == Role::PrimaryWaiting);
             tokio::select! {
                 _ = known => {}
                 () = forwarding.leader_lost() => {}

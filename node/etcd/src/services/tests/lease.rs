@@ -231,7 +231,7 @@ async fn queued_keep_alives_share_one_proof_of_primacy_up_to_an_expired_lease() 
         .keep_alive_batch(&[1, 9, 2, 3, 1])
         .await
         .unwrap();
-    let answers: Vec<_> = batch.iter().map(|it| (it.id, it.ttl)).collect();
+    let answers: Vec<_> = batch.iter().map(|answer| (answer.id, answer.ttl)).collect();
     assert_eq!(answers, [(1, 60), (9, 0), (2, 60)]);
     assert_eq!(barriers(), before + 1);
 }

@@ -50,7 +50,9 @@ impl Responses {
         let call = Call::of(who.extensions(), parts.view.memory());
         let stream = Arc::new(parts.hub.open_with(!call.is_direct()));
         let backlog = Arc::downgrade(&stream);
-        call.release_backlog_with(move || backlog.upgrade().iter().for_each(|it| it.rewind()));
+        call.release_backlog_with(move || {
+            backlog.upgrade().iter().for_each(|stream| stream.rewind())
+        });
         // Add jitter, so that streams opened together do not tick together.
         let jitter = rand::rng().random_range(Duration::ZERO..=parts.progress_interval / 10);
         let mut ticker = tokio::time::interval(parts.progress_interval + jitter);

@@ -115,7 +115,7 @@ fn a_round_trip_keeps_history_compaction_and_leases() {
         let mut all = range("\0", "\0");
         all.revision = revision;
         assert_eq!(copy.range(&all), source.range(&all));
-        let [copy, source] = [&copy, &source].map(|it| it.state.view().hash_kv(revision));
+        let [copy, source] = [&copy, &source].map(|machine| machine.state.view().hash_kv(revision));
         assert_eq!(copy, source);
     }
     assert!(copy.state.applied() > Position::START);
@@ -193,7 +193,7 @@ fn the_last_bump_is_hashed_and_exported_but_is_no_key() {
     let bumped = |empty_records: &[i64]| {
         let mut buckets = buckets_of(export(&sample()));
         let keys = buckets.get_mut(KEY_BUCKET).unwrap();
-        keys.extend(empty_records.iter().map(|it| (key_at(*it), Bytes::new())));
+        keys.extend(empty_records.iter().map(|rev| (key_at(*rev), Bytes::new())));
         let meta = buckets.get_mut(META_BUCKET).unwrap();
         meta.insert(SCHEDULED_COMPACTION_KEY.into(), key_at(1_009));
         import(file_of(&buckets), false).unwrap()
@@ -287,7 +287,9 @@ fn a_file_that_breaks_during_the_import_leaves_the_state_empty() {
     let checked = Import::check(file.reopen().unwrap(), false).unwrap();
     // The leases follow the records, of which a chunk is written by then.
     let lease = EtcdLease { id: 7, ttl_s: 10 }.encode_to_vec();
-    let at = bytes.windows(lease.len()).rposition(|it| it == lease);
+    let at = bytes
+        .windows(lease.len())
+        .rposition(|window| window == lease);
     std::os::unix::fs::FileExt::write_all_at(file.as_file(), &[0xff], at.unwrap() as u64).unwrap();
     let mut machine = Machine::new();
     assert!(checked.run(&mut machine.state).is_err());

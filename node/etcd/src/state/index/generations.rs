@@ -202,7 +202,11 @@ impl Generations {
     pub(super) fn allocated(&self) -> usize {
         use super::capacity::{allocated, size_class};
         let spilled = usize::from(self.0.spilled()) * self.0.capacity() * size_of::<Generation>();
-        let revs: usize = self.0.iter().map(|it| allocated(&it.revs)).sum();
+        let revs: usize = self
+            .0
+            .iter()
+            .map(|generation| allocated(&generation.revs))
+            .sum();
         size_class(size_of::<Self>()) + size_class(spilled) + revs
     }
 

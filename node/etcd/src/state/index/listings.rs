@@ -61,10 +61,14 @@ impl Listings {
     /// Removes the listing with this end and revision that is closest before `from`.
     fn take(&self, from: &[u8], to: Option<&[u8]>, revision: i64) -> Option<Listing> {
         let mut listings = self.0.lock();
-        let precedes =
-            |it: &Listing| it.revision == revision && it.to.as_deref() == to && *it.from <= *from;
-        let earlier = listings.iter().enumerate().filter(|(_, it)| precedes(it));
-        let (at, _) = earlier.max_by_key(|(_, it)| &it.from)?;
+        let precedes = |listing: &Listing| {
+            listing.revision == revision && listing.to.as_deref() == to && *listing.from <= *from
+        };
+        let earlier = listings
+            .iter()
+            .enumerate()
+            .filter(|(_, listing)| precedes(listing));
+        let (at, _) = earlier.max_by_key(|(_, listing)| &listing.from)?;
         listings.remove(at)
     }
 }

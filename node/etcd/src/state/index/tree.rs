@@ -164,7 +164,7 @@ impl Node {
         fit(&mut entries);
         Self {
             keys,
-            existing: entries.iter().map(|it| u64::from(it.exists())).sum(),
+            existing: entries.iter().map(|entry| u64::from(entry.exists())).sum(),
             items: Items::Leaf(entries),
             stable_from,
         }
@@ -172,11 +172,15 @@ impl Node {
 
     fn branch(mut children: Vec<Self>) -> Self {
         fit(&mut children);
-        let firsts = children.iter().skip(1).map(|it| (it.first_leaf(), 0));
+        let firsts = children.iter().skip(1).map(|child| (child.first_leaf(), 0));
         Self {
             keys: Keys::collect(firsts),
-            existing: children.iter().map(|it| it.existing).sum(),
-            stable_from: children.iter().map(|it| it.stable_from).max().unwrap_or(0),
+            existing: children.iter().map(|child| child.existing).sum(),
+            stable_from: children
+                .iter()
+                .map(|child| child.stable_from)
+                .max()
+                .unwrap_or(0),
             items: Items::Branch(children),
         }
     }

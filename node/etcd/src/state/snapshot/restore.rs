@@ -232,7 +232,10 @@ fn decode(chunk: Bytes) -> Result<(SnapshotChunk, Vec<Rev>), MachineError> {
              {FORMAT_RESUMABLE}"
         )));
     }
-    let format = chunk.pairs.iter().find(|it| it.key == records::META_FORMAT);
+    let format = chunk
+        .pairs
+        .iter()
+        .find(|pair| pair.key == records::META_FORMAT);
     if format.is_some_and(|pair| pair.value != records::encode_number(records::FORMAT)) {
         return Err(damaged(
             "the snapshot's state has an unsupported format version",

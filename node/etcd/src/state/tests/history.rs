@@ -195,7 +195,7 @@ fn history_read_counts_what_its_events_take_on_the_wire() {
         .unwrap();
     }
     let revisions = history(&m, 2, 1_000).unwrap();
-    let events = revisions.iter().flat_map(|it| &it.events);
+    let events = revisions.iter().flat_map(|revision| &revision.events);
     let wire_bytes: usize = events.map(|event| event.encoded_len() + 2).sum();
     assert!((1..=1_000).contains(&wire_bytes), "{wire_bytes}");
 }

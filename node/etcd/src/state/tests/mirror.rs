@@ -168,7 +168,7 @@ fn hex_lines(text: &str) -> impl Iterator<Item = Bytes> {
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     lines.map(|line| {
         line.split(' ')
-            .map(|it| u8::from_str_radix(it, 16).unwrap())
+            .map(|hex| u8::from_str_radix(hex, 16).unwrap())
             .collect()
     })
 }

@@ -256,7 +256,7 @@ proptest! {
         (last, overtaken) in (0_usize..3, prop::collection::vec(1_usize..8, 0..4)),
     ) {
         // As in the model test, transactions must not keep the value of a key that they delete.
-        let is_valid = |it: &Command| !matches!(it, Command::Txn(txn) if super::property::keeps(txn));
+        let is_valid = |command: &Command| !matches!(command, Command::Txn(txn) if super::property::keeps(txn));
         let log: Vec<Command> = log.into_iter().filter(is_valid).collect();
         let mut sources = [Machine::new(), Machine::new(), Machine::new()];
         let mut to = Machine::new();

@@ -74,7 +74,7 @@ fn replaying_a_recreated_key_takes_nearly_linear_work() {
         let all = |_: &Bytes| Interest::WithPrevious;
         steps_of(|| {
             let read = m.state.view().read(2, i64::MAX, &all, usize::MAX).unwrap();
-            let events = read.revisions.iter().flat_map(|it| &it.events);
+            let events = read.revisions.iter().flat_map(|revision| &revision.events);
             let with_previous = events.filter(|event| event.prev_kv.is_some());
             assert_eq!(with_previous.count(), generations);
         })

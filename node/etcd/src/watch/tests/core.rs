@@ -426,7 +426,9 @@ fn nearly_full_queue_reads_no_history() {
 
 /// Encodes and decodes the events.
 fn responses(events: &[Event], options: EventOptions, fragment_bytes: usize) -> Vec<WatchResponse> {
-    let events = events.iter().map(|it| SharedEvent::new(it.clone(), None));
+    let events = events
+        .iter()
+        .map(|event| SharedEvent::new(event.clone(), None));
     let item = Item::plain(3, 9, ItemKind::Events(options, events.collect()));
     let mut wire = item.encode(ResponseHeader::default(), fragment_bytes);
     let mut found = Vec::new();

@@ -61,8 +61,10 @@ struct Run {
 }
 
 fn version_at(changes: &[Located], revision: i64) -> Option<Located> {
-    let last = changes.iter().rfind(|it| it.modified.main <= revision);
-    last.copied().filter(|it| it.version > 0)
+    let last = changes
+        .iter()
+        .rfind(|change| change.modified.main <= revision);
+    last.copied().filter(|change| change.version > 0)
 }
 
 impl Run {
@@ -128,8 +130,10 @@ impl Run {
         for (key, changes) in &self.model {
             let kept = changes
                 .iter()
-                .filter(|it| !self.dropped.contains(&it.modified));
-            records.extend(kept.map(|it| (&key[..], it.modified, it.created, it.version)));
+                .filter(|change| !self.dropped.contains(&change.modified));
+            records.extend(
+                kept.map(|change| (&key[..], change.modified, change.created, change.version)),
+            );
         }
         records.sort_by_key(|record| record.1);
         loaded(records)
@@ -142,8 +146,10 @@ impl Run {
             let version = version_at(changes, revision);
             assert_eq!(index.get(key, revision), version, "{key:?} at {revision}");
             expected.extend(version.map(|version| (&key[..], version)));
-            let later = changes.iter().find(|it| it.modified.main > revision);
-            next_change = later.map_or(next_change, |it| next_change.min(it.modified.main));
+            let later = changes
+                .iter()
+                .find(|change| change.modified.main > revision);
+            next_change = later.map_or(next_change, |change| next_change.min(change.modified.main));
         }
         let first = index.first_change([every_key()].into_iter(), revision + 1, usize::MAX);
         assert_eq!(first, Some(next_change));

@@ -15,7 +15,7 @@ impl Node {
             Items::Leaf(entries) => {
                 assert_eq!(entries.len(), self.keys.len());
                 assert!(!entries.iter().any(Versions::is_empty));
-                let existing = entries.iter().filter(|it| it.exists()).count();
+                let existing = entries.iter().filter(|entry| entry.exists()).count();
                 assert_eq!(self.existing, existing as u64);
                 return 1;
             }
