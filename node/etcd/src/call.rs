@@ -105,6 +105,11 @@ impl Call {
         self.0.trace.as_ref()
     }
 
+    /// The trace of the request with `extensions`. The node's own requests have none.
+    pub(crate) fn trace_of(extensions: &http::Extensions) -> Option<&Trace> {
+        extensions.get::<Self>()?.trace()
+    }
+
     fn memory(&self) -> &Memory {
         &self.0.connection.memory
     }

@@ -10,6 +10,9 @@ use prost::Message;
 use tonic::codec::{BufferSettings, Codec};
 use tonic_prost::ProstCodec;
 
+/// Size of the compression flag and the length that precede each gRPC message.
+pub(crate) const PREFIX_BYTES: usize = 5;
+
 /// Initial buffer size. It fits a typical put with its headers, and most responses.
 const MESSAGE_BUFFER_BYTES: usize = 1 << 10;
 /// A stream's messages are flushed once they total this size. This is tonic's default.

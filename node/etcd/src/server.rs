@@ -5,6 +5,7 @@
 
 mod auth;
 mod authority;
+mod boxed;
 mod concurrency;
 mod connections;
 mod diagnosis;
@@ -22,6 +23,7 @@ mod operations;
 mod peer;
 mod ping_acks;
 mod preface;
+mod rebalance;
 mod request_size;
 mod switchover;
 mod watch;

@@ -3,12 +3,10 @@
 
 mod access;
 mod audit;
-mod kv;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use standby_diagnosis::text::{escape, shorten};
@@ -17,10 +15,7 @@ use standby_interface::limits::SLOW_REQUEST;
 use standby_interface::request_log::{self, Kind, TARGET};
 use tonic::Code;
 
-pub(crate) use audit::AuthChange;
-pub(crate) use kv::Traced;
-
-use crate::call::Call;
+pub(crate) use audit::{AuthChange, Deletions, TxnStep, deleted_at};
 
 /// The methods that wait for other clients by design.
 const WAITING_METHODS: [&str; 2] = ["Lock", "Campaign"];
@@ -45,10 +40,10 @@ struct Notes {
 
 /// What a response says.
 #[derive(Clone, Copy, Default)]
-struct Answer {
-    /// The keys that were returned or deleted.
-    count: Option<i64>,
-    revision: Option<i64>,
+pub(crate) struct Answer {
+    /// The number of keys that were returned or deleted.
+    pub count: Option<i64>,
+    pub revision: Option<i64>,
 }
 
 /// Who made a request, as the log prints it. Both are absent for the node's own.
@@ -64,19 +59,30 @@ impl Trace {
         Self { source, notes }
     }
 
-    /// The trace of a request with `extensions`. The node's own requests have none.
-    pub(crate) fn of(extensions: &http::Extensions) -> Option<&Self> {
-        extensions.get::<Call>()?.trace()
-    }
-
     pub(crate) fn note_user(&self, name: &str) {
         self.notes.lock().user = Some(self.source.set_user(name));
     }
 
-    fn note_range(&self, (key, range_end): (&Bytes, &[u8])) {
+    pub(crate) fn note_range(&self, key: &[u8], range_end: &[u8]) {
         let mut notes = self.notes.lock();
         notes.key = Some(SmallVec::from_slice(shorten(key)));
         notes.range_end = shorten(range_end).to_vec();
+    }
+
+    /// Notes the size of the request. `bytes` is called only while `top` runs.
+    pub(crate) fn note_request_size(&self, bytes: impl FnOnce() -> usize) {
+        if self.source.is_counted() {
+            self.notes.lock().received_bytes = bytes() as u64;
+        }
+    }
+
+    /// Notes the response and its size. `bytes` is called only while `top` runs.
+    pub(crate) fn note_response(&self, answer: Answer, bytes: impl FnOnce() -> usize) {
+        let mut notes = self.notes.lock();
+        notes.answer = answer;
+        if self.source.is_counted() {
+            notes.sent_bytes = bytes() as u64;
+        }
     }
 
     fn author(&self) -> Author {

@@ -2,11 +2,11 @@
 //! process leaves none.
 
 use std::fs::File;
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::path::Path;
 
 use standby_archive::{Error, Result};
-use standby_control::archive::{INVALID_SNAPSHOT, VOLUME_ERROR};
+use standby_control::archive::INVALID_SNAPSHOT;
 use standby_control::mirror::{
     SOURCE_ALARM, SOURCE_COMPACTED, SOURCE_EXCEEDS_MEMORY, SOURCE_EXCEEDS_QUOTA,
     SOURCE_EXCEEDS_VOLUME, SOURCE_UNSUPPORTED,
@@ -24,6 +24,7 @@ use crate::options::SourceOptions;
 use crate::revisions::{backlog_warning, compacted};
 use crate::source::Source;
 use crate::spool::Spool;
+use crate::volume::volume_error;
 
 /// How to copy a running etcd.
 pub struct Bootstrap<'a> {
@@ -45,20 +46,6 @@ pub struct Copied {
     pub description: String,
     /// Each starts with a semicolon.
     pub warnings: String,
-}
-
-pub(crate) fn volume_error(error: impl std::error::Error + 'static) -> Error {
-    let error: &(dyn std::error::Error + 'static) = &error;
-    let mut causes = std::iter::successors(Some(error), |error| error.source());
-    let is_full = |error: &io::Error| error.kind() == io::ErrorKind::StorageFull;
-    if causes.any(|cause| cause.downcast_ref().is_some_and(is_full)) {
-        return Error::caused_by(
-            SOURCE_EXCEEDS_VOLUME,
-            "the source needs a larger volume",
-            error,
-        );
-    }
-    Error::caused_by(VOLUME_ERROR, "cannot store the copy", error)
 }
 
 fn import_error(error: ImportError) -> Error {

@@ -26,10 +26,10 @@ use standby_etcd::state::write_snapshot;
 use tonic::{Code, Status};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::bootstrap::volume_error;
 use crate::connection::{is_oversized, within};
 use crate::limits::{PAGE_KEYS, RESPONSE_BYTES_MAX, SCAN_TIMEOUT};
 use crate::source::Source;
+use crate::volume::volume_error;
 
 type Range = (&'static str, &'static str);
 

@@ -17,6 +17,7 @@ mod source;
 mod spool;
 mod status;
 mod target;
+mod volume;
 
 pub use bootstrap::{Bootstrap, Copied};
 pub use options::SourceOptions;

@@ -16,10 +16,10 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::bootstrap::volume_error;
 use crate::limits::{BATCH_BYTES, BATCH_REVISIONS, CALL_TIMEOUT};
 use crate::revisions::Revisions;
 use crate::source::Source;
+use crate::volume::volume_error;
 
 /// A task that watches the source. It stops when this is dropped.
 pub(crate) struct Spool {

@@ -3,8 +3,7 @@
 use bytes::{Buf, BufMut as _, Bytes};
 use prost::Message;
 
-/// Size of a message's compression flag and length.
-const PREFIX_BYTES: usize = 5;
+use crate::codec::PREFIX_BYTES;
 
 /// A sequence of bytes whose parts are produced as they are read.
 #[derive(Default)]

@@ -13,9 +13,10 @@ use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use tonic::Status;
 
 use super::scanner::Scanner;
+use crate::codec::PREFIX_BYTES;
 use crate::error::EtcdError;
 use crate::limits::{GATEWAY_MESSAGE_DEPTH_MAX, GATEWAY_QUOTED_BYTES};
-use crate::server::messages::{self, PREFIX_BYTES};
+use crate::server::messages;
 
 const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
     .with_decode_padding_mode(DecodePaddingMode::Indifferent)

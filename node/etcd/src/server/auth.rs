@@ -5,7 +5,7 @@ use std::sync::Arc;
 use standby_interface::Replication;
 use tower::Service as _;
 
-use super::concurrency::Handler;
+use super::boxed::BoxedHandler;
 use crate::limits::AUTH_REQUEST_BYTES_MAX;
 use crate::pb::etcdserverpb::auth_server::AuthServer;
 use crate::services::auth::AuthService;
@@ -14,7 +14,7 @@ use crate::state::Outcome;
 
 /// etcdserverpb.Auth
 #[derive(Clone)]
-pub struct AuthHandler(pub(super) Handler);
+pub struct AuthHandler(pub(super) BoxedHandler);
 
 impl AuthHandler {
     /// Creates the service for `node`.

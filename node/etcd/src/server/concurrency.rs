@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
-use http::Request;
 use standby_interface::Replication;
-use tonic::body::Body;
 use tower::Service as _;
 
-use super::dispatch::ResponseFuture;
+use super::boxed::BoxedHandler;
 use crate::pb::v3electionpb::election_server::ElectionServer;
 use crate::pb::v3lockpb::lock_server::LockServer;
 use crate::services::election::ElectionService;
@@ -16,13 +14,11 @@ use crate::services::node::Node;
 use crate::state::Outcome;
 use crate::watch::WatchHub;
 
-pub(super) type Handler = Arc<dyn Fn(Request<Body>) -> ResponseFuture + Send + Sync>;
-
 /// v3lockpb.Lock and v3electionpb.Election
 #[derive(Clone)]
 pub struct ConcurrencyServices {
-    pub(super) lock: Handler,
-    pub(super) election: Handler,
+    pub(super) lock: BoxedHandler,
+    pub(super) election: BoxedHandler,
 }
 
 impl ConcurrencyServices {

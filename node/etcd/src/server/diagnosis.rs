@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use standby_interface::Replication;
 
-use super::concurrency::Handler;
+use super::boxed::BoxedHandler;
 use crate::services::diagnosis::DiagnosisService;
 use crate::state::Outcome;
 
 /// The paths under `/standby/`.
 #[derive(Clone)]
-pub struct DiagnosisHandler(pub(super) Handler);
+pub struct DiagnosisHandler(pub(super) BoxedHandler);
 
 impl DiagnosisHandler {
     pub(super) fn new<R: Replication<Outcome>>(service: DiagnosisService<R>) -> Self {

@@ -1,8 +1,6 @@
 //! Routes requests to services by path, without a general router on the hot path.
 
 use std::convert::Infallible;
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -13,6 +11,7 @@ use tonic_health::pb::health_server::{Health, HealthServer};
 use tower::Service;
 
 use super::auth::AuthHandler;
+use super::boxed::ResponseFuture;
 use super::concurrency::ConcurrencyServices;
 use super::diagnosis::DiagnosisHandler;
 use super::request_size::MessageLimits;
@@ -117,9 +116,6 @@ impl<K, L, M, C, H> Clone for Dispatch<K, L, M, C, H> {
         }
     }
 }
-
-pub(super) type ResponseFuture =
-    Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
 
 impl<K: Kv, L: Lease, M: Maintenance, C: Cluster, H: Health> Service<Request<Body>>
     for Dispatch<K, L, M, C, H>

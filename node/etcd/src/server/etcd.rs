@@ -25,14 +25,14 @@ use crate::http::HttpApi;
 use crate::metrics::{self, Measured};
 use crate::services::cluster::ClusterService;
 use crate::services::diagnosis::DiagnosisService;
-use crate::services::forwarding::{Forwarding, WatchGate};
-use crate::services::kv::KvService;
+use crate::services::forwarding::Forwarding;
+use crate::services::kv::{KvService, Traced};
 use crate::services::lease::LeaseService;
 use crate::services::maintenance::MaintenanceService;
 use crate::services::node::Node;
 use crate::services::watch::{HeaderSource, WatchService};
+use crate::services::watch_gate::WatchGate;
 use crate::state::Outcome;
-use crate::trace::Traced;
 use crate::watch::WatchHub;
 
 /// Server settings.

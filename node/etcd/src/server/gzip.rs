@@ -14,8 +14,9 @@ use hyper::body::Frame;
 use tonic::Status;
 use tonic::body::Body;
 
-use super::messages::{self, Item, Messages, PREFIX_BYTES};
+use super::messages::{self, Item, Messages};
 use super::{Handler, MessageLimits};
+use crate::codec::PREFIX_BYTES;
 use crate::limits::{GZIP_INLINE_BYTES, GZIP_MIN_BYTES};
 
 const ENCODING: &str = "grpc-encoding";

@@ -1,15 +1,14 @@
-//! The HA port: when it opens, and when a primary asks its clients to move to a follower.
+//! The HA port, which opens once the node has caught up with a primary.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
-use http::uri::Authority;
-use standby_interface::{Host, MemberInfo, Port, Replication, Role, RoleInfo, ServeError};
-use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use standby_interface::{Host, Port, Replication, ServeError};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::rebalance::rebalance_when_stable;
 use super::{ClientServer, CloseSignals, Endpoint, EndpointTls, Handler, Traffic};
 use crate::limits::{HA_OPEN_RETRY_MS, HA_REBALANCE_AFTER_MS};
 use crate::services::node::Node;
@@ -70,58 +69,3 @@ async fn caught_up<R: Replication<Outcome>>(node: &Node<R>) {
         sleep(Duration::from_millis(HA_OPEN_RETRY_MS)).await;
     }
 }
-
-/// Sends the members to `rebalance` once in each view in which this node has served with a standby
-/// for `stable_for`. Clients that stayed would fail with this node.
-async fn rebalance_when_stable(
-    mut role: watch::Receiver<RoleInfo>,
-    stable_for: Duration,
-    members: impl Fn() -> Vec<MemberInfo>,
-    rebalance: watch::Sender<Vec<MemberInfo>>,
-) {
-    loop {
-        let serves = role.borrow_and_update().role == Role::Primary;
-        let changed = if let Ok(changed) = timeout(stable_for, role.changed()).await {
-            changed
-        } else {
-            let members = members();
-            if serves && members.iter().any(|member| member.synchronous) {
-                rebalance.send_replace(members);
-            }
-            role.changed().await
-        };
-        if changed.is_err() {
-            return;
-        }
-    }
-}
-
-/// Resolves when a connection should get a GOAWAY, by the `authority` of its first request. A client
-/// that names a node would only come back. HTTP/1.1 has no authority here, and no graceful close.
-pub(super) async fn must_move(
-    mut rebalance: watch::Receiver<Vec<MemberInfo>>,
-    authority: &OnceLock<Authority>,
-) {
-    while rebalance.changed().await.is_ok() {
-        let is_shared = |authority| {
-            !rebalance
-                .borrow()
-                .iter()
-                .any(|member| names(authority, member))
-        };
-        if authority.get().is_some_and(is_shared) {
-            return;
-        }
-    }
-    std::future::pending::<()>().await;
-}
-
-/// Whether `authority` is the member's URL, or a DNS name that starts with the member's name.
-fn names(authority: &Authority, member: &MemberInfo) -> bool {
-    let advertised = member.ha_url.split_once("://").map(|(_, rest)| rest);
-    advertised == Some(authority.as_str())
-        || authority.host().split('.').next() == Some(member.name.as_str())
-}
-
-#[cfg(test)]
-mod tests;

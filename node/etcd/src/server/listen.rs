@@ -32,7 +32,7 @@ use super::connections::{CloseSignals, Generation};
 use super::dispatch::is_grpc;
 use super::ping_acks::DelayedPingAcks;
 use super::preface::PrefaceTimeout;
-use super::{Endpoint, EndpointTls, Handler, Peer, ha, not_primary};
+use super::{Endpoint, EndpointTls, Handler, Peer, not_primary, rebalance};
 use crate::call::{self, Call, CallKind, Outbound};
 use crate::error::EtcdError;
 use crate::gateway::Gateway;
@@ -262,7 +262,7 @@ impl<S: Handler> Connection<S> {
                 () = generation.closing.cancelled() => Close::Gracefully,
                 () = relay_stops => Close::Gracefully,
                 () = not_primary::reconnect_delay(&rejected) => Close::Gracefully,
-                () = ha::must_move(self.server.rebalance.subscribe(), &authority) => Close::Gracefully,
+                () = rebalance::must_move(self.server.rebalance.subscribe(), &authority) => Close::Gracefully,
             }
         };
         // Each of those signals takes a lock when it is polled. The set polls them only after one has

@@ -7,10 +7,8 @@ use tonic::Status;
 use tonic::body::Body;
 
 use super::MessageLimits;
+use crate::codec::PREFIX_BYTES;
 use crate::error::EtcdError;
-
-/// Size of the compression flag and the length.
-pub(crate) const PREFIX_BYTES: usize = 5;
 
 /// Fills in the prefix of a message that follows [`PREFIX_BYTES`] placeholders.
 pub(crate) fn finish(mut framed: Vec<u8>, is_compressed: bool) -> Result<Bytes, Status> {

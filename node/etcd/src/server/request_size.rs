@@ -8,8 +8,8 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame};
 use tonic::Status;
 
-use super::messages::PREFIX_BYTES;
 use super::operations::OperationCounter;
+use crate::codec::PREFIX_BYTES;
 use crate::error::EtcdError;
 use crate::limits::{GRPC_OVERHEAD_BYTES, MEMORY_PER_OPERATION_BYTES};
 use crate::memory::{Memory, RequestMemory};

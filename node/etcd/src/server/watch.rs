@@ -8,15 +8,15 @@ use tonic::body::Body;
 use tonic::codec::Codec as _;
 use tonic::{Status, Streaming};
 
-use super::concurrency::Handler;
+use super::boxed::BoxedHandler;
 use crate::codec::SmallBuffers;
 use crate::pb::etcdserverpb::WatchRequest;
-use crate::services::forwarding::WatchGate;
+use crate::services::watch_gate::WatchGate;
 use crate::state::Outcome;
 
 /// etcdserverpb.Watch
 #[derive(Clone)]
-pub struct WatchHandler(pub(super) Handler);
+pub struct WatchHandler(pub(super) BoxedHandler);
 
 impl WatchHandler {
     pub(super) fn new<R: Replication<Outcome>>(gate: WatchGate<R>) -> Self {

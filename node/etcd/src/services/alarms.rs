@@ -1,63 +1,36 @@
 //! A node's alarms: those that clients activated for the cluster, and its own automatic NOSPACE.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-
 use standby_interface::{LEVEL_2, Replication};
 use tonic::Status;
 
 use super::node::{Node, outcome_mismatch};
+use super::space_probe::SMALLEST_WRITE_BYTES;
 use crate::command::{Caller, Command};
 use crate::error::EtcdError;
 use crate::pb::etcdserverpb::alarm_request::AlarmAction;
 use crate::pb::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType};
 use crate::state::Outcome;
 
-/// The size of the write that decides the automatic NOSPACE alarm, which is active while that write
-/// would be refused. As in etcd, a refusal raises the alarm, and a disarm clears it until the next.
-#[derive(Debug)]
-pub(super) struct SpaceProbe(AtomicU64);
-
-/// No write of this size is refused.
-const DISARMED: u64 = 0;
-const SMALLEST: u64 = 1;
-
-impl Default for SpaceProbe {
-    fn default() -> Self {
-        Self(AtomicU64::new(SMALLEST))
-    }
-}
-
-impl SpaceProbe {
-    /// Records the result of a write's quota check.
-    pub fn record(&self, cost_bytes: u64, is_refused: bool) {
-        let probe = if is_refused { cost_bytes } else { SMALLEST };
-        // Every write comes here, so avoid the store.
-        if cost_bytes > 0 && self.0.load(Ordering::Relaxed) != probe {
-            self.0.store(probe, Ordering::Relaxed);
-        }
-    }
-}
-
 impl<R: Replication<Outcome>> Node<R> {
     /// Whether all writes that need space are rejected.
     pub fn is_out_of_space(&self) -> bool {
-        self.replication().status().disk_full || self.check_quota(SMALLEST).is_err()
+        self.replication().status().disk_full || self.check_quota(SMALLEST_WRITE_BYTES).is_err()
     }
 
     /// Whether the quota on disk refuses every write, or still refuses the last refused one. The
     /// state stops growing just below the quota, so its size alone does not tell.
     pub fn is_quota_reached(&self) -> bool {
-        let refused = self.space_probe().0.load(Ordering::Relaxed);
-        self.exceeds_quota(refused.max(SMALLEST))
+        let refused = self.space_probe().bytes();
+        self.exceeds_quota(refused.max(SMALLEST_WRITE_BYTES))
     }
 
     fn automatic_alarm(&self) -> Option<AlarmMember> {
-        let probe = &self.space_probe().0;
+        let probe = self.space_probe();
         // A follower admits no write that would end a disarm.
-        if probe.load(Ordering::Relaxed) == DISARMED && !self.is_out_of_space() {
-            probe.store(SMALLEST, Ordering::Relaxed);
+        if probe.is_disarmed() && !self.is_out_of_space() {
+            probe.rearm();
         }
-        let is_refused = self.check_quota(probe.load(Ordering::Relaxed)).is_err();
+        let is_refused = self.check_quota(probe.bytes()).is_err();
         (is_refused || self.replication().status().disk_full).then(|| AlarmMember {
             member_id: self.member_id(),
             alarm: AlarmType::Nospace.into(),
@@ -102,7 +75,7 @@ impl<R: Replication<Outcome>> Node<R> {
             AlarmAction::Deactivate => {
                 let automatic = self.automatic_alarm().filter(|alarm| *alarm == named);
                 if automatic.is_some() {
-                    self.space_probe().0.store(DISARMED, Ordering::Relaxed);
+                    self.space_probe().disarm();
                 }
                 // etcd's recovery from NOSPACE disarms, and that must not raise the format level.
                 if self.view().alarms().contains(&named) {

@@ -20,7 +20,7 @@ use crate::pb::commandpb::{AddUser, Disable, SetPassword};
 use crate::pb::etcdserverpb::auth_server::Auth;
 use crate::pb::etcdserverpb::{self as pb, ResponseHeader};
 use crate::state::Outcome;
-use crate::trace::{AuthChange, Trace};
+use crate::trace::AuthChange;
 
 type Answer<T> = Result<Response<T>, Status>;
 type Header = Option<ResponseHeader>;
@@ -58,7 +58,7 @@ impl<R: Replication<Outcome>> Node<R> {
             return Ok(false);
         }
         self.replication().require_level(LEVEL_2).await?;
-        let line = AuthChange::new(&change, call.as_ref());
+        let line = AuthChange::new(&change, call.as_ref().and_then(Call::trace));
         let written = self.write_as(command::auth(change), caller).await;
         let revision = written.as_ref().map(|_| self.view().auth().get().revision);
         line.finish(revision.map_err(EtcdError::code));
@@ -181,7 +181,7 @@ impl<R: Replication<Outcome>> Auth for AuthService<R> {
         let store = guard.enforced()?.ok_or(AuthError::NotEnabled)?;
         let (who, pb::AuthenticateRequest { name, password }) = Credentials::split(request);
         let logged_in = guard.log_in(store, name.clone(), &password).await;
-        if let (Err(error), Some(trace)) = (&logged_in, Trace::of(who.extensions())) {
+        if let (Err(error), Some(trace)) = (&logged_in, Call::trace_of(who.extensions())) {
             trace.log_failed_login(&name, error);
         }
         let token = logged_in?;

@@ -6,19 +6,17 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use standby_interface::Replication;
 use tokio::time::{Instant, sleep};
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::{Extensions, Request};
 
-use super::node::Node;
 use crate::auth::{Access, AuthOptions, AuthStore, Passwords, Permission, Tokens};
+use crate::call::Call;
 use crate::command::Caller;
 use crate::error::{AuthError, EtcdError};
 use crate::limits::{AUTH_READY_POLL_MS, AUTH_READY_WAIT_MS};
 use crate::server::Peer;
-use crate::state::{Outcome, ReadView};
-use crate::trace::Trace;
+use crate::state::ReadView;
 
 /// A request extension that marks the node's own health checks. A client cannot set extensions.
 #[derive(Clone, Copy, Debug)]
@@ -65,7 +63,8 @@ impl Credentials {
         request
     }
 
-    fn token(&self) -> Option<&[u8]> {
+    /// The request's token, without a `Bearer` prefix.
+    pub fn token(&self) -> Option<&[u8]> {
         let metadata = &self.metadata;
         let token = metadata.get("token");
         let token = token.or_else(|| metadata.get("authorization"))?.as_bytes();
@@ -185,7 +184,7 @@ impl Guard {
             Err(error) => return Err(error),
         };
         let caller = self.identify(&store, who)?;
-        if let Some((trace, caller)) = Trace::of(&who.extensions).zip(caller.as_ref()) {
+        if let Some((trace, caller)) = Call::trace_of(&who.extensions).zip(caller.as_ref()) {
             trace.note_user(&caller.user);
         }
         rule(Access {
@@ -208,7 +207,7 @@ impl Guard {
             access.range(Permission::Read, key, range_end)
         });
         // The stream goes on, so its end would not show this refusal.
-        if let (Err(_), Some(trace)) = (&checked, Trace::of(&who.extensions)) {
+        if let (Err(_), Some(trace)) = (&checked, Call::trace_of(&who.extensions)) {
             trace.log_refusal("Watch");
         }
         checked.map(|_| watcher)
@@ -268,68 +267,5 @@ impl Guard {
         let issue = move || tokens.issue(&store, &name, unix_time());
         let token = self.passwords.verify_then(password.as_bytes(), hash, issue);
         Ok(token.await?.ok_or(AuthError::Failed)??)
-    }
-}
-
-impl<R: Replication<Outcome>> Node<R> {
-    /// On the primary and on the HA port, waits until every acknowledged change is applied.
-    pub(super) async fn catch_up(&self) -> Result<(), EtcdError> {
-        if self.check_primary().is_err() {
-            return Ok(());
-        }
-        self.barrier().await
-    }
-
-    /// Like [`Guard::check`], but refuses only on current state: a new primary may not have applied
-    /// the last grant yet.
-    pub(super) async fn authorize(
-        &self,
-        who: &Credentials,
-        rule: impl Fn(Access<'_>) -> Result<(), AuthError>,
-    ) -> Result<Option<Caller>, EtcdError> {
-        if let Ok(caller) = self.guard().check(who, &rule) {
-            return Ok(caller);
-        }
-        // Boxed, so that the futures of permitted requests stay small.
-        Box::pin(async {
-            self.guard().await_enforced().await?;
-            self.catch_up().await
-        })
-        .await?;
-        Ok(self.guard().check(who, &rule)?)
-    }
-
-    /// Like [`Self::authorize`], for a write. Its log entry names only the user, so a follower must
-    /// not forward it on the strength of a password that the primary has already replaced.
-    pub(super) async fn authorize_write(
-        &self,
-        who: &Credentials,
-        rule: impl Fn(Access<'_>) -> Result<(), AuthError>,
-    ) -> Result<Option<Caller>, EtcdError> {
-        let caller = self.authorize(who, &rule).await?;
-        if caller.is_none() || who.token().is_none() || self.role().role.is_primary() {
-            return Ok(caller);
-        }
-        Box::pin(self.catch_up()).await?;
-        Ok(self.guard().check(who, &rule)?)
-    }
-
-    /// Returns the request's message if auth is off or its user has the root role.
-    pub(super) async fn require_admin<T>(&self, request: Request<T>) -> Result<T, EtcdError> {
-        let (who, message) = Credentials::split(request);
-        self.authorize(&who, root_role).await?;
-        Ok(message)
-    }
-
-    /// Returns the request's message if auth is off or the request has any identity. As in etcd, that
-    /// need not be a user, so that health checks work with any trusted certificate.
-    pub(super) async fn require_user<T>(&self, request: Request<T>) -> Result<T, EtcdError> {
-        let (who, message) = Credentials::split(request);
-        #[expect(
-            clippy::redundant_closure_for_method_calls,
-            reason = "the method's path fixes a lifetime"
-        )]
-        self.authorize(&who, |access| access.identified()).await?;
-        Ok(message)
     }
 }

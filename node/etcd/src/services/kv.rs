@@ -2,6 +2,7 @@
 
 mod chunks;
 mod reads;
+mod traced;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +32,7 @@ use crate::state::{
 };
 
 use chunks::Chunks;
+pub(crate) use traced::Traced;
 
 /// etcdserverpb.KV
 pub struct KvService<R> {

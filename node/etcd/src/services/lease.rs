@@ -9,9 +9,9 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::forwarding::Client;
 use super::guard::{Credentials, any_user};
 use super::node::{Node, outcome_mismatch};
+use super::primary_calls::Client;
 use crate::auth::{Access, Permission};
 use crate::command;
 use crate::error::{AuthError, EtcdError};

@@ -16,6 +16,7 @@ use super::guard::{Credentials, root_role};
 use super::kv::KvService;
 use super::node::{Node, unsupported};
 use crate::auth::Access;
+use crate::call::Call;
 use crate::error::EtcdError;
 use crate::http::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 use crate::limits::{FULL_READ_WAIT_MS, FULL_READS_MAX, LEASE_TICK_MS};
@@ -28,7 +29,6 @@ use crate::pb::etcdserverpb::{
     MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest, StatusRequest, StatusResponse,
 };
 use crate::state::{Export, Outcome, ReadView};
-use crate::trace::Trace;
 
 /// etcdserverpb.Maintenance
 pub struct MaintenanceService<R> {
@@ -210,7 +210,7 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
         let (export, permit) = self.read_all(|view| Export::measure(view.image()?)).await?;
         // A new replica may have received the users, and the data, in between.
         self.node.guard().check(&who, root_role)?;
-        if let Some(trace) = Trace::of(who.extensions()) {
+        if let Some(trace) = Call::trace_of(who.extensions()) {
             trace.log_snapshot();
         }
         Ok(Response::new(snapshot::stream(export, permit)))

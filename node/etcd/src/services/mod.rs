@@ -3,6 +3,7 @@
 
 mod alarms;
 pub mod auth;
+mod authorize;
 pub mod cluster;
 pub(crate) mod diagnosis;
 pub mod election;
@@ -15,10 +16,13 @@ pub mod lock;
 pub mod maintenance;
 mod mirror;
 pub mod node;
+mod primary_calls;
 mod queue;
 mod root_password;
+mod space_probe;
 mod validate;
 pub mod watch;
+pub(crate) mod watch_gate;
 
 #[cfg(test)]
 mod tests;

@@ -10,9 +10,9 @@ use tokio::sync::watch;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
-use super::alarms::SpaceProbe;
 use super::forwarding::Forwarding;
 use super::guard::Guard;
+use super::space_probe::SpaceProbe;
 use super::validate;
 use crate::auth::AuthOptions;
 use crate::command::{self, Caller, Command};

@@ -6,7 +6,6 @@ use standby_interface::request_log::{self, Kind, TARGET};
 use tonic::{Code, Status};
 
 use super::{Author, Trace, if_any};
-use crate::call::Call;
 use crate::error::EtcdError;
 use crate::pb::commandpb::auth_change::Change;
 use crate::pb::etcdserverpb::request_op::Request;
@@ -29,26 +28,33 @@ const fn is_in_doubt(code: Code) -> bool {
     )
 }
 
+/// The position of an operation in one transaction.
+#[derive(Clone, Copy)]
+pub(crate) struct TxnStep {
+    in_success_branch: bool,
+    index: usize,
+}
+
 struct Deletion {
-    /// In each transaction on the way to it: whether it is in the success branch, and where.
-    path: Vec<(bool, usize)>,
+    /// Its position in each enclosing transaction, from the outermost one inward.
+    path: Vec<TxnStep>,
     key: String,
     range_end: String,
 }
 
 /// The range deletions of a request in progress.
-pub(super) struct Deletions<'a> {
+pub(crate) struct Deletions<'a> {
     trace: &'a Trace,
     pending: Vec<Deletion>,
 }
 
 impl<'a> Deletions<'a> {
-    pub(super) const fn new(trace: &'a Trace) -> Self {
+    pub(crate) const fn new(trace: &'a Trace) -> Self {
         let pending = Vec::new();
         Self { trace, pending }
     }
 
-    pub(super) fn add(&mut self, request: &DeleteRangeRequest, path: Option<&Path<'_>>) {
+    pub(crate) fn add(&mut self, request: &DeleteRangeRequest, path: Option<&Path<'_>>) {
         if self.pending.len() < PENDING_MAX
             && let Some(range_end) = if_any(&request.range_end)
         {
@@ -63,10 +69,13 @@ impl<'a> Deletions<'a> {
         }
     }
 
-    pub(super) fn add_txn(&mut self, txn: &TxnRequest, parent: Option<&Path<'_>>) {
-        for (is_success, branch) in [(true, &txn.success), (false, &txn.failure)] {
-            for (at, RequestOp { request }) in branch.iter().enumerate() {
-                let step = (is_success, at);
+    pub(crate) fn add_txn(&mut self, txn: &TxnRequest, parent: Option<&Path<'_>>) {
+        for (in_success_branch, branch) in [(true, &txn.success), (false, &txn.failure)] {
+            for (index, RequestOp { request }) in branch.iter().enumerate() {
+                let step = TxnStep {
+                    in_success_branch,
+                    index,
+                };
                 let path = Some(&Path { parent, step });
                 match request {
                     Some(Request::RequestDeleteRange(delete)) => self.add(delete, path),
@@ -78,10 +87,10 @@ impl<'a> Deletions<'a> {
     }
 
     /// Logs those that deleted keys. `count` finds their number by a deletion's path.
-    pub(super) fn applied(
+    pub(crate) fn applied(
         &mut self,
         revision: Option<i64>,
-        count: impl Fn(&[(bool, usize)]) -> Option<i64>,
+        count: impl Fn(&[TxnStep]) -> Option<i64>,
     ) {
         for deletion in std::mem::take(&mut self.pending) {
             if let count @ Some(1..) = count(&deletion.path) {
@@ -90,7 +99,7 @@ impl<'a> Deletions<'a> {
         }
     }
 
-    pub(super) fn failed(&mut self, status: &Status) {
+    pub(crate) fn failed(&mut self, status: &Status) {
         if !is_in_doubt(status.code()) || status.message() == EtcdError::Mirroring.to_string() {
             self.pending.clear();
         }
@@ -117,16 +126,18 @@ impl Drop for Deletions<'_> {
 }
 
 /// A place in nested transactions, which needs no allocation.
-pub(super) struct Path<'a> {
+pub(crate) struct Path<'a> {
     parent: Option<&'a Path<'a>>,
-    step: (bool, usize),
+    step: TxnStep,
 }
 
 /// The keys that the deletion at `path` removed; `None` if its branch did not run.
-pub(super) fn deleted_at(txn: &TxnResponse, path: &[(bool, usize)]) -> Option<i64> {
-    let ((is_success, at), rest) = path.split_first()?;
-    let op = (txn.responses.get(*at)).filter(|_| txn.succeeded == *is_success)?;
-    match op.response.as_ref()? {
+pub(crate) fn deleted_at(txn: &TxnResponse, path: &[TxnStep]) -> Option<i64> {
+    let (step, rest) = path.split_first()?;
+    if txn.succeeded != step.in_success_branch {
+        return None;
+    }
+    match txn.responses.get(step.index)?.response.as_ref()? {
         Response::ResponseDeleteRange(response) => Some(response.deleted),
         Response::ResponseTxn(nested) => deleted_at(nested, rest),
         _ => None,
@@ -148,8 +159,8 @@ struct AuthLine {
 }
 
 impl AuthChange {
-    /// `call` is `None` for the node's own changes.
-    pub(crate) fn new(change: &Change, call: Option<&Call>) -> Self {
+    /// `trace` is `None` for the node's own changes.
+    pub(crate) fn new(change: &Change, trace: Option<&Trace>) -> Self {
         let (name, user, role) = match change {
             Change::Enable(_) => ("AuthEnable", "", ""),
             Change::Disable(_) => ("AuthDisable", "", ""),
@@ -165,7 +176,7 @@ impl AuthChange {
             Change::ManageRoot(_) => ("ManageRoot", crate::auth::ROOT, ""),
             Change::SetTokenKey(_) => ("SetTokenKey", "", ""),
         };
-        let author = call.and_then(Call::trace).map(Trace::author);
+        let author = trace.map(Trace::author);
         let mut line = AuthLine {
             author: author.unwrap_or_default(),
             change: name,

@@ -4,7 +4,8 @@ use bytes::Bytes;
 
 use super::history::Interest;
 use super::range::RangeIndex;
-use super::stream::{Serial, StreamId, Watcher};
+use super::stream::StreamId;
+use super::watcher::{Serial, Watcher};
 
 /// The key ranges of all watchers. Unsynced ones count too, because they may sync at any moment.
 #[derive(Debug, Default)]

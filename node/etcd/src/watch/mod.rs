@@ -12,6 +12,7 @@ mod plan;
 mod queue;
 mod range;
 mod stream;
+mod watcher;
 
 #[cfg(test)]
 mod tests;
@@ -22,6 +23,7 @@ pub use history::{History, HistoryChunk, HistoryError, Interest, KeyFilter, Revi
 pub use hub::{WatchHub, WatchStream};
 pub use metrics::register_metrics;
 pub use plan::{Deliveries, ReadPlan};
-pub use queue::{EventOptions, Item, ItemKind, NO_WATCH, delivery_bytes, size_of_event};
+pub use queue::{Item, ItemKind, NO_WATCH, delivery_bytes, size_of_event};
 pub use range::{EmptyRange, KeyRange, RangeIndex};
 pub use stream::StreamId;
+pub use watcher::EventOptions;

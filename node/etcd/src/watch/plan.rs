@@ -11,7 +11,8 @@ use super::event::{SharedEvent, SharedEvents};
 use super::history::{HistoryChunk, Interest, KeyFilter};
 use super::queue::delivery_bytes;
 use super::range::{KeyRange, RangeIndex};
-use super::stream::{Serial, StreamId, Watcher, WatcherState};
+use super::stream::StreamId;
+use super::watcher::{Serial, Watcher, WatcherState};
 use crate::limits::{
     MEMORY_EVENT_WATCHER_BYTES, WATCH_HISTORY_BYTES, WATCH_HISTORY_EVENTS_EACH,
     WATCH_HISTORY_WATCHERS_MIN,

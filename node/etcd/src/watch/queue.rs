@@ -9,7 +9,7 @@ use std::sync::Arc;
 use standby_interface::budget::{Priority, Reservation};
 
 use super::event::SharedEvent;
-use super::stream::{Serial, Watcher};
+use super::watcher::{EventOptions, Serial, Watcher};
 use crate::limits::{
     MEMORY_EVENT_BYTES, WATCH_QUEUE_BYTES, WATCH_REPLIES_MAX, WATCH_RESPONSE_BYTES,
 };
@@ -17,15 +17,6 @@ use crate::pb::mvccpb::Event;
 
 /// The watch ID of a response that belongs to no watch: a rejected create, or stream-wide progress.
 pub const NO_WATCH: i64 = -1;
-
-/// A watcher's options for event delivery.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct EventOptions {
-    /// Include each key's previous version.
-    pub prev_kv: bool,
-    /// Split large responses into fragments.
-    pub fragment: bool,
-}
 
 /// The content of a queued item.
 #[derive(Clone, Debug, PartialEq)]

@@ -4,17 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::event::SharedEvent;
-use super::queue::{EventOptions, Item, ItemKind, Queue};
-use super::range::KeyRange;
-use crate::pb::mvccpb::Event;
-use crate::pb::mvccpb::event::EventType;
+use super::queue::{Item, ItemKind, Queue};
+use super::watcher::{Serial, Watcher, WatcherState};
 
 /// Identifies an open watch stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId(pub(super) u64);
-
-/// Identifies a watcher. Unlike a watch ID, it is never reused after a cancel.
-pub(super) type Serial = u64;
 
 /// Reasons for rejecting a create request, in etcd's wording because clients compare them.
 pub(super) mod reason {
@@ -22,32 +17,6 @@ pub(super) mod reason {
     pub const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
     pub const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
     pub const TOO_MANY: &str = "standby: too many watchers on this node";
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum WatcherState {
-    /// In the index, receiving live events.
-    Synced,
-    /// Must read history from this revision on. Everything before it was queued.
-    Unsynced(i64),
-    /// Ended by a compaction. Its ID stays in use until the client cancels it, which gets a
-    /// response.
-    Ended,
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct Watcher {
-    pub serial: Serial,
-    pub range: KeyRange,
-    pub options: EventOptions,
-    pub no_put: bool,
-    pub no_delete: bool,
-    /// The first revision it receives.
-    pub start: i64,
-    pub state: WatcherState,
-    /// `Some` if it wants progress notifications; `true` if it has had no event since the last
-    /// tick.
-    pub progress: Option<bool>,
 }
 
 #[derive(Debug, Default)]
@@ -64,28 +33,6 @@ pub(super) struct Stream {
     pub replaced: Option<u64>,
     /// How often its queued events were dropped. A read that was planned before is of no use.
     pub rewinds: u64,
-}
-
-impl Watcher {
-    /// Whether the event passes the watcher's filters.
-    pub fn wants(&self, event: &Event) -> bool {
-        self.wants_kind(event.r#type == EventType::Put as i32)
-    }
-
-    /// Whether puts, or else deletions, pass the watcher's filters.
-    pub const fn wants_kind(&self, is_put: bool) -> bool {
-        !(is_put && self.no_put || !is_put && self.no_delete)
-    }
-
-    /// Whether the watcher is synced and `revision` has reached its start revision.
-    pub fn is_current(&self, revision: i64) -> bool {
-        self.state == WatcherState::Synced && revision >= self.start
-    }
-
-    /// Suppresses the next periodic progress notification.
-    pub fn suppress_progress(&mut self) {
-        self.progress = self.progress.map(|_| false);
-    }
 }
 
 impl Stream {

@@ -20,7 +20,7 @@ use tower::Service;
 use crate::codec::SmallBuffers;
 use crate::server::{Peer, connect_to_node};
 
-pub(super) struct PrimaryLink {
+pub(crate) struct PrimaryLink {
     host: Arc<dyn Host>,
     current: Mutex<Option<(NodeId, SendRequest<Body>)>>,
 }

@@ -1,11 +1,8 @@
 //! Notes the keys and the results of KV calls in their traces.
 
-use bytes::Bytes;
 use prost::Message;
 use tonic::{Request, Response, Status};
 
-use super::audit::{Deletions, deleted_at};
-use super::{Answer, Trace};
 use crate::call::Call;
 use crate::listing::ListingBody;
 use crate::pb::etcdserverpb::kv_server::Kv;
@@ -13,9 +10,11 @@ use crate::pb::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
     PutResponse, RangeRequest, RangeResponse, ResponseHeader, TxnRequest, TxnResponse, request_op,
 };
+use crate::trace::{Answer, Deletions, TxnStep, deleted_at};
 
 type Reply<T> = Result<Response<T>, Status>;
-type Range<'a> = (&'a Bytes, &'a [u8]);
+/// A request's `key` and `range_end`.
+type Range<'a> = (&'a [u8], &'a [u8]);
 
 /// A KV service whose calls are traced.
 pub(crate) struct Traced<K>(pub K);
@@ -31,7 +30,7 @@ trait Unary: Message {
     fn find_deletions(&self, _found: &mut Deletions<'_>) {}
 
     /// The keys that the deletion at `path` removed.
-    fn deleted(response: &Self::Response, _path: &[(bool, usize)]) -> Option<i64> {
+    fn deleted(response: &Self::Response, _path: &[TxnStep]) -> Option<i64> {
         Self::answer(response).count
     }
 }
@@ -88,15 +87,14 @@ impl Unary for TxnRequest {
     fn range(&self) -> Option<Range<'_>> {
         let mut ops = self.success.iter().chain(&self.failure);
         let first = ops.find_map(|op| match op.request.as_ref()? {
-            request_op::Request::RequestRange(it) => it.range(),
-            request_op::Request::RequestPut(it) => it.range(),
-            request_op::Request::RequestDeleteRange(it) => it.range(),
-            request_op::Request::RequestTxn(it) => it.range(),
+            request_op::Request::RequestRange(range) => range.range(),
+            request_op::Request::RequestPut(put) => put.range(),
+            request_op::Request::RequestDeleteRange(delete) => delete.range(),
+            request_op::Request::RequestTxn(nested) => nested.range(),
         });
         first.or_else(|| {
-            self.compare
-                .first()
-                .map(|compare| (&compare.key, &compare.range_end[..]))
+            let compare = self.compare.first()?;
+            Some((&compare.key[..], &compare.range_end[..]))
         })
     }
 
@@ -108,7 +106,7 @@ impl Unary for TxnRequest {
         found.add_txn(self, None);
     }
 
-    fn deleted(response: &TxnResponse, path: &[(bool, usize)]) -> Option<i64> {
+    fn deleted(response: &TxnResponse, path: &[TxnStep]) -> Option<i64> {
         deleted_at(response, path)
     }
 }
@@ -126,12 +124,10 @@ where
     };
     let message = request.get_ref();
     let mut deletions = Deletions::new(trace);
-    if let Some(range) = message.range() {
-        trace.note_range(range);
+    if let Some((key, range_end)) = message.range() {
+        trace.note_range(key, range_end);
     }
-    if trace.source.is_counted() {
-        trace.notes.lock().received_bytes = message.encoded_len() as u64;
-    }
+    trace.note_request_size(|| message.encoded_len());
     message.find_deletions(&mut deletions);
     let reply = serve(request).await;
     match &reply {
@@ -145,12 +141,10 @@ where
             if let (Some(count), [section]) = (&mut answer.count, sections) {
                 *count = section.keys.try_into().unwrap_or(i64::MAX);
             }
-            let mut notes = trace.notes.lock();
-            notes.answer = answer;
-            if trace.source.is_counted() {
+            trace.note_response(answer, || {
                 let kvs_bytes: usize = sections.iter().map(|section| section.kvs_bytes).sum();
-                notes.sent_bytes = (message.encoded_len() + kvs_bytes) as u64;
-            }
+                message.encoded_len() + kvs_bytes
+            });
         }
         Err(status) => deletions.failed(status),
     }
@@ -166,9 +160,9 @@ impl<K: Kv> Kv for Traced<K> {
     }
 
     async fn range_stream(&self, request: Request<RangeRequest>) -> Reply<K::RangeStreamStream> {
-        if let Some((trace, range)) = Trace::of(request.extensions()).zip(request.get_ref().range())
-        {
-            trace.note_range(range);
+        if let Some(trace) = Call::trace_of(request.extensions()) {
+            let range = request.get_ref();
+            trace.note_range(&range.key, &range.range_end);
         }
         self.0.range_stream(request).await
     }

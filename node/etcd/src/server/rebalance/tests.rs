@@ -2,6 +2,7 @@ use futures::FutureExt as _;
 use standby_core::Epoch;
 
 use super::*;
+use crate::limits::HA_REBALANCE_AFTER_MS;
 
 fn standby(synchronous: bool) -> Vec<MemberInfo> {
     vec![MemberInfo {
