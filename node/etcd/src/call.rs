@@ -1,9 +1,16 @@
-//! One client call's use of the node's memory, from its first read until its response is written.
+//! Accounts for the memory of one client call, from its first read until its response is written.
 //!
-//! A service reads through [`Call::read`], which reserves memory and queues large reads. [`Outbound`]
-//! then gives the response to the connection in frames, at most two at a time, and keeps the rest
-//! where the budget can evict it. If the evicted part has a [`Reload`], as a listing's window and a
-//! watch's events do, it is read again when its client continues. Otherwise its connection is closed.
+//! All responses share one [budget](standby_interface::budget). A response passes three stages:
+//!
+//! - A service builds it through [`Call::read`], which reserves its memory. A large read first
+//!   waits for a *turn*, which is one of the few permits to do such work.
+//! - The call holds the encoded response, and [`Outbound`] hands it to the connection in frames, at
+//!   most two at a time.
+//! - The connection writes the frames as fast as the client reads them.
+//!
+//! If the client is slow and other reads need memory, the budget evicts the part that the call
+//! still holds. A message with a [`Reload`], such as a listing's window or a watch's events, is
+//! built again when the client continues. Evicting any other message closes the connection.
 
 mod connection;
 mod inbound;
@@ -15,7 +22,7 @@ mod sending;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use standby_interface::budget::{Client, Registration, Reservation};
 
 use crate::memory::{Counted, Memory};
@@ -29,25 +36,29 @@ pub use pieces::Pieces;
 pub(crate) use reading::Effort;
 use sending::Sending;
 
-/// Builds a part of a response again, byte for byte.
+/// The means to build an evicted message again, byte for byte.
 #[derive(Clone)]
 pub(crate) struct Reload {
-    /// The memory that this takes.
+    /// The memory that `read` needs.
     pub bytes: u64,
-    /// Returns `None` if the data was compacted. It blocks.
+    /// Builds the message, or returns `None` if its data was compacted. It blocks the thread.
     pub read: Arc<dyn Fn() -> Option<Pieces> + Send + Sync>,
 }
 
 /// A call in progress. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Call(Arc<Shared>);
+pub(crate) struct Call {
+    shared: Arc<Shared>,
+}
 
 struct Shared {
     connection: Arc<Connection>,
     /// Whether the service's messages reach the client unchanged.
     is_direct: AtomicBool,
     sending: Mutex<Sending>,
+    /// Drops a watch stream's queued events. Other calls have no backlog.
     release_backlog: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    /// Set once the call holds memory that the budget can evict.
     registration: OnceLock<Registration>,
     trace: Option<Trace>,
     open: OpenCall,
@@ -56,7 +67,7 @@ struct Shared {
 impl Call {
     /// Starts a call, whose body the client receives through an [`Outbound`].
     pub(crate) fn new(connection: &Arc<Connection>, kind: CallKind) -> Self {
-        Self(Arc::new(Shared {
+        let shared = Arc::new(Shared {
             connection: Arc::clone(connection),
             is_direct: AtomicBool::new(true),
             sending: Mutex::default(),
@@ -64,10 +75,12 @@ impl Call {
             registration: OnceLock::new(),
             trace: connection.source.get().cloned().map(Trace::new),
             open: connection.count_call(kind),
-        }))
+        });
+        Self { shared }
     }
 
-    /// The call of a request with `extensions`. A request that the node makes itself gets a new one.
+    /// Returns the call of the request with `extensions`. A request that the node makes itself has
+    /// none, and gets a new one.
     pub(crate) fn of(extensions: &http::Extensions, memory: &Memory) -> Self {
         extensions.get::<Self>().cloned().unwrap_or_else(|| {
             let call = Self::new(&Connection::new(memory), CallKind::Other);
@@ -76,33 +89,34 @@ impl Call {
         })
     }
 
-    /// Whether it came from a client's connection, and not from the node itself.
+    /// Whether the call came from a client's connection, and not from the node itself.
     pub(crate) fn is_from_client(&self) -> bool {
-        self.0.connection.source.get().is_some()
+        self.shared.connection.source.get().is_some()
     }
 
-    /// Counts a refusal if the node has too many calls for this one.
+    /// Returns `Some` if the call must be refused because the node has too many. The caller keeps
+    /// the result until it has answered the call.
     pub(crate) fn refusal(&self) -> Option<Counted> {
-        self.0.connection.refusal(&self.0.open)
+        self.shared.connection.refusal(&self.shared.open)
     }
 
     /// Notes that the service's messages are converted, as to JSON, before the client gets them.
     pub(crate) fn set_converted(&self) {
-        self.0.is_direct.store(false, Ordering::Relaxed);
+        self.shared.is_direct.store(false, Ordering::Relaxed);
     }
 
     /// Whether a service may pass its gRPC messages to [`Call::send`].
     pub(crate) fn is_direct(&self) -> bool {
-        self.0.is_direct.load(Ordering::Relaxed)
+        self.shared.is_direct.load(Ordering::Relaxed)
     }
 
-    /// The connection's share of the turns.
+    /// The connection's place in the queue for turns.
     pub(crate) fn client(&self) -> &Client {
-        &self.0.connection.client
+        &self.shared.connection.client
     }
 
     pub(crate) fn trace(&self) -> Option<&Trace> {
-        self.0.trace.as_ref()
+        self.shared.trace.as_ref()
     }
 
     /// The trace of the request with `extensions`. The node's own requests have none.
@@ -111,37 +125,50 @@ impl Call {
     }
 
     fn memory(&self) -> &Memory {
-        &self.0.connection.memory
+        &self.shared.connection.memory
     }
 
-    /// Sends `bytes` unchanged after what the body has yielded. They keep the memory of the last
-    /// [`Call::read`], if any. The caller must return from the body's poll before it sends more.
+    fn sending(&self) -> MutexGuard<'_, Sending> {
+        self.shared.sending.lock()
+    }
+
+    /// Closes the connection at once, with all its calls.
+    fn close_connection(&self) {
+        self.shared.connection.aborted.cancel();
+    }
+
+    /// Queues `bytes`, which the client receives unchanged after what the body has yielded so far.
+    /// They take over the memory that the last [`Call::read`] reserved, if any.
+    ///
+    /// Only one message can be queued, so the body must return from its poll before the next call.
     pub(crate) fn send(&self, bytes: Pieces, reload: Option<Reload>) {
-        self.0.sending.lock().enqueue(bytes, reload);
+        self.sending().enqueue(bytes, reload);
         self.register();
     }
 
     /// Like [`Call::send`], for bytes that were built in `memory`.
     pub(crate) fn send_reserved(&self, bytes: Pieces, memory: Reservation, reload: Reload) {
-        let mut sending = self.0.sending.lock();
-        sending.prepare(None, Some(memory));
+        let mut sending = self.sending();
+        sending.prepare(memory, None);
         sending.enqueue(bytes, Some(reload));
         drop(sending);
         self.register();
     }
 
-    /// Has `release` called when the client is behind and memory is needed.
+    /// Sets the function that drops the call's backlog when its client is behind and memory is
+    /// needed.
     pub(crate) fn release_backlog_with(&self, release: impl Fn() + Send + Sync + 'static) {
-        self.0.release_backlog.get_or_init(|| Box::new(release));
+        self.shared
+            .release_backlog
+            .get_or_init(|| Box::new(release));
         self.register();
     }
 
+    /// Makes the call subject to eviction, unless it already is.
     fn register(&self) {
-        let register = || {
-            self.client()
-                .budget()
-                .register(Arc::<Shared>::downgrade(&self.0))
-        };
-        self.0.registration.get_or_init(register);
+        self.shared.registration.get_or_init(|| {
+            let holder = Arc::<Shared>::downgrade(&self.shared);
+            self.client().budget().register(holder)
+        });
     }
 }

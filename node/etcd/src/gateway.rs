@@ -109,7 +109,7 @@ impl Gateway {
         if route.is_range && needed as u64 > self.limits.memory().response_max() {
             return Err(EtcdError::ResponseTooLarge.into());
         }
-        let json = encode::to_json(&route.response, &message, ("", ""))?;
+        let json = encode::to_json(&route.response, &message, "", "")?;
         let Some(listed) = listed else {
             return Ok(Reply::success(Body::new(Full::new(json))));
         };
@@ -238,7 +238,7 @@ impl Responses {
     async fn next_line(&mut self, route: &Route) -> Result<Option<Bytes>, Status> {
         let message = self.next().await?;
         let line =
-            |message: Bytes| encode::to_json(&route.response, &message, (r#"{"result":"#, "}\n"));
+            |message: Bytes| encode::to_json(&route.response, &message, r#"{"result":"#, "}\n");
         message.map(line).transpose()
     }
 }

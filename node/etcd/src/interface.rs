@@ -125,7 +125,8 @@ impl Interface for Etcd {
         });
         let (reserved, endpoints) =
             listen.open(parts.client_port, tls.as_ref(), parts.standalone)?;
-        let (replication, host): (Log, _) = (parts.replication, parts.host);
+        let replication: Log = parts.replication;
+        let host = parts.host;
         let ha_port = parts.ha_port.map(|port| HaPort {
             port,
             tls,

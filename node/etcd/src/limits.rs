@@ -111,12 +111,13 @@ pub const DISK_BYTES_EVERY_GROUPS: u32 = 64;
 pub const RECLAIM_MIN_BYTES: u64 = 8 * 1024 * 1024;
 /// Maximum number of running or queued merges. They run one at a time.
 pub const RECLAIMS_MAX: usize = 3;
-/// The disk space that dead data must leave beyond a merge's output: the merge's own reserve, and
-/// one log segment.
+/// The disk space that must stay free in addition to a merge's output. It covers the merge's own
+/// reserve and one log segment.
 pub const RECLAIM_RESERVE_BYTES: u64 = 320 * 1024 * 1024;
 /// Delay before a failed conversion to segments is tried again.
 pub const CONVERSION_RETRY_MS: u64 = 5 * 60_000;
-/// That delay after damage, and while the disk seems to lack the space.
+/// Delay before a conversion is tried again if it met damaged data, or if the disk still seems to
+/// lack the space.
 pub const CONVERSION_FUTILE_RETRY_MS: u64 = 60 * 60_000;
 /// What a record counts toward the quota beyond its encoding: its revision and its checksum.
 pub const QUOTA_RECORD_BYTES: u64 = 21;
@@ -174,8 +175,8 @@ pub const WATCH_REPLIES_MAX: usize = 8;
 pub const WATCH_QUEUE_LOW_BYTES: usize = 32 << 10;
 /// Target size of the events returned by one history read.
 pub const WATCH_HISTORY_BYTES: usize = 1 << 20;
-/// The same for a stream's first read. It doubles with each read, so that a client that does not
-/// read costs little.
+/// Target size of a stream's first history read. The size doubles with each read, so that a client
+/// that does not read costs little.
 pub const WATCH_HISTORY_FIRST_BYTES: usize = 64 << 10;
 /// A history read returns about this many events for each of its watchers, if they all watch the
 /// same keys. This bounds the work and memory of queuing them.
@@ -195,7 +196,8 @@ pub const WATCH_RESPONSE_BYTES: usize = 256 << 10;
 pub const WATCH_FRAGMENT_BYTES: usize = (1536 + 512) << 10;
 /// Maximum number of watchers on a node, across all streams.
 pub const WATCHERS_MAX: usize = 1_000_000;
-/// Under a memory limit, the watchers' keys may take this much for each watcher that it allows.
+/// Under a memory limit, the keys of all watchers may total this size times the maximum number of
+/// watchers.
 pub const WATCHER_KEY_BYTES: usize = 256;
 /// Default interval of progress notifications. Clients resume a watch from the last revision they
 /// received, which may be compacted if it is old. kubeadm configures etcd with the same value.
@@ -400,9 +402,10 @@ pub const TOKENS_REMEMBERED_MAX: usize = 16_384;
 
 /// The budget for responses and queued watch events, without a memory limit.
 pub const BUDGET_DEFAULT_BYTES: u64 = 256 << 20;
-/// With a limit, it is the memory of the largest response divided by this.
+/// With a memory limit, the budget is the memory of the largest response divided by this.
 pub const BUDGET_DIVISOR: u64 = 4;
-/// The bounds of that budget. Half of the smallest holds an event of the default maximum size.
+/// The bounds of the budget for responses. Half of the smallest budget holds an event of the
+/// default maximum size.
 pub const BUDGET_BYTES: RangeInclusive<u64> = 16 << 20..=1 << 30;
 /// A response's reservation grows in steps of this size.
 pub const RESERVATION_STEP_BYTES: u64 = 8 << 10;
@@ -410,20 +413,20 @@ pub const RESERVATION_STEP_BYTES: u64 = 8 << 10;
 pub const SMALL_RESPONSE_BYTES: u64 = 64 << 10;
 /// A read up to this size never waits for a turn, however small the frames are.
 pub const INLINE_READ_BYTES_MIN: usize = 8 << 10;
-/// A read that visits more keys waits for a turn.
+/// A read that visits this many keys must wait for a turn.
 pub const INLINE_READ_KEYS: usize = 2_048;
-/// Ranges that are read at once outside a turn. Each takes a thread.
+/// Maximum number of concurrent range reads outside a turn. Each takes a thread.
 pub const INLINE_READS_MAX: usize = 16;
-/// A transaction that returns more single keys counts as a range.
+/// A transaction that returns more than this many single keys is treated like a range.
 pub const POINT_READS_MAX: usize = 2;
 /// How long a request waits for its turn.
 pub const TURN_WAIT_MS: u64 = 120_000;
-/// The size of a response's frames while unwritten frames take under half of their share, under all
-/// of it, and more.
+/// The sizes of a response's frames. The first applies while unwritten frames take less than half
+/// of their share, the second until they fill it, and the third after that.
 pub const FRAME_BYTES: [usize; 3] = [64 << 10, 8 << 10, 1 << 10];
-/// A chunk of a body is one frame if it is at most this much larger.
+/// A chunk of a body is sent as one frame if it exceeds the frame size by at most this much.
 pub const FRAME_SLACK_BYTES: usize = 256;
-/// The unwritten frames of one call.
+/// Maximum number of a call's frames that the connection has taken but not written.
 pub const FRAMES_IN_FLIGHT: usize = 2;
 /// The share of unwritten frames, without a memory limit.
 pub const FRAMES_DEFAULT_BYTES: u64 = 64 << 20;
@@ -444,9 +447,9 @@ pub const BACKLOG_CHUNK_BYTES: usize = 4 << 10;
 pub const LISTING_WINDOW_BYTES: usize = 256 << 10;
 /// The maximum number of keys that a listing copies while it holds the index's lock.
 pub const LISTING_BATCH_KEYS: usize = 256;
-/// The maximum total size of those keys.
+/// The maximum total size of the keys that a listing copies while it holds the index's lock.
 pub const LISTING_BATCH_BYTES: usize = 64 << 10;
-/// The maximum number of those batches in one turn.
+/// The maximum number of batches of keys that a listing reads in one turn.
 pub const LISTING_BATCHES_PER_TURN: usize = 16;
 /// The size of the largest listing. gRPC's clients and etcd's server allow no larger message.
 pub const LISTING_BYTES_MAX: usize = i32::MAX as usize;
@@ -461,13 +464,14 @@ pub const SWEEP_DELAY_MAX: Duration = Duration::from_mins(10);
 pub const MEMORY_CACHE_DIVISOR: u64 = 32;
 /// Upper bound of the engine's block cache. The page cache holds the same blocks.
 pub const MEMORY_BLOCK_CACHE_MAX_BYTES: u64 = 1 << 30;
-/// A memtable or a segment gets at most the limit divided by this. Several can wait for the disk.
+/// A memtable or a segment gets at most the limit divided by this. Several of them can be waiting
+/// to be written to disk.
 pub const MEMORY_MEMTABLE_DIVISOR: u64 = 64;
 /// Requests in flight get the limit divided by this.
 pub const MEMORY_REQUESTS_DIVISOR: u64 = 8;
 /// A request in flight exists in up to this many copies: received, decoded, logged and applied.
 pub const MEMORY_REQUEST_COPIES: u64 = 4;
-/// A nested transaction may have one comparison or operation for each this many bytes of the limit.
+/// A nested transaction may have as many comparisons and operations as the limit divided by this.
 pub const MEMORY_PER_OPERATION_BYTES: u64 = 8 << 10;
 /// The index may take what is left after the limit divided by this, and [`MEMORY_RESERVE_BYTES`].
 pub const MEMORY_RESERVE_DIVISOR: u64 = 4;
@@ -480,12 +484,13 @@ pub const MEMORY_RESPONSES_RESERVE_DIVISOR: u64 = 2;
 pub const MEMORY_OVERDRAFT_DIVISOR: u64 = 32;
 /// One watcher is allowed for each this much of the limit.
 pub const MEMORY_PER_WATCHER_BYTES: u64 = 4 << 10;
-/// One concurrent call is allowed for each this much of the limit.
+/// The node allows as many concurrent calls as the limit divided by this.
 pub const MEMORY_PER_CALL_BYTES: u64 = 64 << 10;
-/// One read may wait for a turn for each this much of the limit, and one on every connection.
+/// As many reads as the limit divided by this may wait for a turn. Beyond that, each connection may
+/// still have one.
 pub const MEMORY_PER_WAITING_READ_BYTES: u64 = 256 << 10;
-/// A connection keeps memory for the most calls that it has had at once. One such slot is allowed for
-/// each this much of the limit.
+/// The node allows as many slots as the limit divided by this. A connection has one slot for each
+/// call at its peak of concurrent calls, because it keeps their memory.
 pub const MEMORY_PER_SLOT_BYTES: u64 = 16 << 10;
 /// Memory charged for a connection's buffers.
 pub const MEMORY_CONNECTION_BYTES: u64 = 32 << 10;
@@ -525,7 +530,8 @@ pub const MEMORY_RESPONSE_KEY_BYTES: u64 = 256;
 
 /// How long a usage scan reads in one turn.
 pub const USAGE_STEP_US: u64 = 2_000;
-/// It then pauses this many times as long.
+/// After each step, a usage scan pauses this many times as long as the step may take.
 pub const USAGE_PAUSE_FACTOR: u32 = 3;
-/// How often a scan starts before it accepts that compactions overtake it.
+/// Maximum number of attempts at a usage scan. If compactions overtake the last one too, it reports
+/// an inexact result.
 pub const USAGE_ATTEMPTS: u32 = 2;

@@ -1,12 +1,13 @@
 //! Writes a large range response as its client reads it.
 //!
-//! The KV service measures a [`Listing`], and answers with an outline: the response with one empty
-//! `KeyValue` in place of each range's keys. The listing travels with it as the extension
-//! [`ListingBody`], past the gRPC encoder and any conversion. The connection then sends that body
-//! instead of the outline.
+//! The KV service first measures a [`Listing`]. It then answers with an *outline*, which is the
+//! response with one empty `KeyValue` in place of each range's keys. The listing is attached to the
+//! outline as the extension [`ListingBody`], which the gRPC encoder and any conversion pass on. The
+//! connection finds the extension, and sends its body instead of the outline.
 //!
-//! The body is encoded in windows. Each is read in a turn of its own, once the client has taken the
-//! one before, so a reader holds one window however large or slow its response is.
+//! The body is encoded in *windows* of a fixed size. Each window is read in a turn of its own, once
+//! the client has taken the previous one. So a client holds one window, however large its response
+//! is and however slowly it reads.
 
 mod grpc;
 
@@ -14,7 +15,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::stream;
+use futures::{StreamExt as _, stream};
 use http::HeaderMap;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
@@ -35,8 +36,8 @@ const WINDOW_RESERVATION_BYTES: u64 = 2 * LISTING_WINDOW_BYTES as u64;
 
 /// How a listing is written.
 pub(crate) trait Encoding: Send + Sync {
-    /// The bytes between the records of the section before `section` and those of `section`. With
-    /// the number of sections, it is the end of the response.
+    /// The bytes that precede the records of `section`, and follow those of the previous section.
+    /// If `section` is the number of sections, they are the end of the response.
     fn joint(&self, section: usize) -> &[u8];
 
     /// Appends a record, which is an encoded `KeyValue`.
@@ -86,15 +87,12 @@ impl ListingBody {
                 // In a task of its own, a turn never waits for the client to poll the body.
                 let task = AbortOnDropHandle::new(tokio::spawn(body.send_window(call, cursor)));
                 let sent = task.await.unwrap_or(Err(EtcdError::Stopped));
+                let next = sent.map_err(|error| reset(&error))?;
                 // The empty frame hands control back to the connection, which sends the window.
-                Ok(Some((
-                    Frame::data(Bytes::new()),
-                    sent.map_err(|error| reset(&error))?,
-                )))
+                Ok::<_, Status>(Some((Frame::data(Bytes::new()), next)))
             }
         });
-        let frames =
-            futures::StreamExt::chain(windows, stream::iter(trailers.map(Ok::<_, Status>)));
+        let frames = windows.chain(stream::iter(trailers.map(Ok)));
         Body::new(StreamBody::new(frames))
     }
 
@@ -120,7 +118,8 @@ impl ListingBody {
     /// Encodes one window, and advances `cursor` past it. It is empty if filters left out every key
     /// that was visited.
     fn read_window(&self, cursor: &mut Cursor) -> Result<Bytes, EtcdError> {
-        // The margin is for the last record, so that an ordinary one does not move the window.
+        // The last record overshoots the window's size. The margin saves a reallocation for a
+        // record of ordinary size.
         let mut window = Vec::with_capacity(LISTING_WINDOW_BYTES + LISTING_WINDOW_BYTES / 8);
         for _ in 0..LISTING_BATCHES_PER_TURN {
             if cursor.is_at_section_start() {

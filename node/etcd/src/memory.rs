@@ -1,8 +1,9 @@
 //! Tracks the use of the process's memory limit, and decides what still fits.
 //!
-//! The limit is divided into [shares](shares). The keys have the largest, and most stores leave much
-//! of it unused. That part is lent to responses, requests and watch streams, which must give it
-//! back as the keys grow. Responses and requests end by themselves, and watch streams are closed.
+//! The limit is divided into [shares](shares). The keys have the largest share, and most stores
+//! leave much of it unused. The unused part is lent to responses, requests and watch streams, which
+//! must give it back as the keys grow. Responses and requests do so when they end. Watch streams do
+//! not end by themselves, so the node closes them.
 
 mod allowance;
 mod counted;
@@ -46,23 +47,29 @@ struct Used {
     limit: Option<u64>,
     /// `None` without a limit.
     shares: Option<EtcdShares>,
+    /// The estimated memory of the key index and the leases.
     state: AtomicU64,
-    /// The parts of `state` that a compaction would free.
+    /// The part of `state` that deleted keys take until the next compaction.
     tombstones: AtomicU64,
+    /// The part of `state` that old versions take until the next compaction.
     history: AtomicU64,
     /// Whether the current revision is the compacted one.
     is_fully_compacted: AtomicBool,
     /// The value of `state` at the last compaction.
     at_compaction: AtomicU64,
+    /// The size of the requests in flight.
     requests: Arc<AtomicU64>,
     connections: Arc<AtomicU64>,
     calls: Arc<AtomicU64>,
     watch_streams: Arc<AtomicU64>,
     peak_watch_streams: AtomicU64,
     /// When refused watch streams were last logged.
-    warned: Mutex<Option<Instant>>,
+    warned_at: Mutex<Option<Instant>>,
+    /// The slots of all connections; see [`Memory::add_slot`].
     slots: Arc<AtomicU64>,
+    /// The number of refused calls that were not answered yet.
     refusals: Arc<AtomicU64>,
+    /// See [`Memory::take_has_refused`].
     has_refused: AtomicBool,
     /// The size of the frames that connections have taken but not written.
     frames: Arc<AtomicU64>,
@@ -70,8 +77,9 @@ struct Used {
 }
 
 impl Used {
-    /// What the keys leave of their share. It is 0 for a state beyond that, as after lowering the
-    /// limit, which must stay readable.
+    /// The part of the keys' share that is free. The state can exceed its share, as after the limit
+    /// was lowered. The result is then 0, so that responses keep their own share and the state
+    /// stays readable.
     fn unused_by_keys(&self, shares: &EtcdShares) -> u64 {
         shares.keys_bytes.saturating_sub(load(&self.state))
     }
@@ -84,7 +92,7 @@ impl Used {
         load(&self.connections) * MEMORY_CONNECTION_BYTES
     }
 
-    /// The memory of one response that is alone; `None` without a limit.
+    /// The memory that a response may take if no other is in progress; `None` without a limit.
     fn response_max(&self) -> Option<u64> {
         let shares = self.shares.as_ref()?;
         let clients = self.connections_bytes()
@@ -94,8 +102,8 @@ impl Used {
         Some(free.max(*BUDGET_BYTES.start()))
     }
 
-    /// How many watch streams fit if other things take `other_bytes` of their share. They may always
-    /// be as many as other calls.
+    /// The number of watch streams that fit if `other_bytes` of their share are taken. It is never
+    /// below the limit on other calls.
     fn watch_streams_max(&self, shares: &EtcdShares, other_bytes: u64) -> u64 {
         let bytes = shares.watch_streams_bytes + self.unused_by_keys(shares);
         (bytes.saturating_sub(other_bytes) / MEMORY_WATCH_STREAM_BYTES).max(shares.calls)
@@ -128,7 +136,7 @@ impl Memory {
         self.used.limit
     }
 
-    /// One of the shares, which is unbounded without a limit.
+    /// Returns the share that `pick` selects, or `u64::MAX` without a limit.
     fn share(&self, pick: impl FnOnce(&EtcdShares) -> u64) -> u64 {
         self.used.shares.as_ref().map_or(u64::MAX, pick)
     }
@@ -173,10 +181,8 @@ impl Memory {
 
     /// The smallest limit at which the state would not be [full](Memory::is_full).
     pub(crate) fn needed_limit(&self) -> u64 {
-        EtcdShares::limit_for(
-            self.state_bytes()
-                .saturating_sub(load(&self.used.tombstones)),
-        )
+        let tombstones = load(&self.used.tombstones);
+        EtcdShares::limit_for(self.state_bytes().saturating_sub(tombstones))
     }
 
     pub(crate) fn state_max(&self) -> u64 {
@@ -265,7 +271,8 @@ impl Memory {
         (self.response_max() / 2).max(MEMORY_PER_WRITE_BYTES)
     }
 
-    /// What the response of a write that is being applied may take. Applying cannot wait.
+    /// The allowance for the response of a write that is being applied. Applying cannot wait for
+    /// memory, so it gets what is free now.
     pub(crate) fn write_response(&self) -> Allowance {
         let reserved = self.budget.get().map_or(0, Budget::reserved);
         let free = self.response_max().saturating_sub(reserved);
@@ -289,16 +296,17 @@ impl Memory {
         counted
     }
 
-    /// Whether the newest watch stream is one too many. It logs that from time to time.
+    /// Whether the watch stream that was counted last exceeds the limit. Refusals are logged at a
+    /// limited rate.
     pub(crate) fn refuses_watch_stream(&self) -> bool {
         let used = &self.used;
         let max = self.share(|shares| used.watch_streams_max(shares, used.connections_bytes()));
         if load(&used.watch_streams) <= max {
             return false;
         }
-        let mut warned = used.warned.lock();
-        if warned.is_none_or(|at| at.elapsed() >= WATCH_STREAMS_WARNING_EVERY) {
-            *warned = Some(Instant::now());
+        let mut warned_at = used.warned_at.lock();
+        if warned_at.is_none_or(|at| at.elapsed() >= WATCH_STREAMS_WARNING_EVERY) {
+            *warned_at = Some(Instant::now());
             tracing::warn!(
                 max,
                 "refusing new watch streams; raise the memory limit, or share streams among watches"
@@ -320,22 +328,32 @@ impl Memory {
         Counted::new(&self.used.slots, 0)
     }
 
-    /// Adds to a connection's slots. Returns false if all connections have too many, and this one
-    /// more than its share.
+    /// Adds one to a connection's `slots`, which stand for the memory that the HTTP/2 library keeps
+    /// until the connection closes. Returns false if the node has too many slots, and this
+    /// connection has more than its share of them.
     pub(crate) fn add_slot(&self, slots: &mut Counted) -> bool {
-        // A watch stream is charged for its slot, which it leaves behind when it ends.
+        // The charge for a watch stream already includes its slot, and the slot remains after the
+        // stream ends. So the peak number of watch streams raises the limit.
         let max = self.share(|shares| shares.slots + load(&self.used.peak_watch_streams));
-        // Earlier connections keep their larger shares, so all shares add up to more than `max`.
+        // Connections that opened when there were fewer keep their larger shares. Dividing only a
+        // quarter of `max` leaves a margin for those.
         let share = max / 4 / load(&self.used.connections).max(1);
-        slots.add(1) <= max || slots.amount <= share.max(SLOTS_PER_CONNECTION_MIN)
+        let total = slots.add(1);
+        total <= max || slots.amount <= share.max(SLOTS_PER_CONNECTION_MIN)
     }
 
-    pub(crate) fn count_refusal(&self) -> Counted {
+    /// Notes that a client was turned away, which slows down the accepting of connections.
+    pub(crate) fn note_refusal(&self) {
         self.used.has_refused.store(true, Ordering::Relaxed);
+    }
+
+    /// Counts a refused call until the result is dropped.
+    pub(crate) fn count_refusal(&self) -> Counted {
+        self.note_refusal();
         Counted::new(&self.used.refusals, 1)
     }
 
-    /// Whether a call was refused since this was last asked.
+    /// Whether a client was turned away since the last call of this method.
     pub(crate) fn take_has_refused(&self) -> bool {
         self.used.has_refused.swap(false, Ordering::Relaxed)
     }
@@ -349,7 +367,7 @@ impl Memory {
     }
 
     /// The limit on concurrent calls that a connection announces; `None` without a memory limit. A
-    /// client queues further calls, and is not refused.
+    /// client queues its further calls, so that they need not be refused.
     pub(crate) fn calls_per_connection_max(&self) -> Option<u32> {
         u32::try_from(self.used.shares.as_ref()?.calls).ok()
     }
@@ -373,7 +391,14 @@ impl Memory {
     pub(crate) fn frame_bytes(&self) -> usize {
         let shares = self.used.shares.as_ref();
         let share = shares.map_or(FRAMES_DEFAULT_BYTES, |shares| shares.frames_bytes);
-        let halves = usize::try_from(load(&self.used.frames) / (share / 2)).unwrap_or(usize::MAX);
-        FRAME_BYTES[halves.min(FRAME_BYTES.len() - 1)]
+        let [large, medium, small] = FRAME_BYTES;
+        let unwritten = load(&self.used.frames);
+        if unwritten < share / 2 {
+            large
+        } else if unwritten < share {
+            medium
+        } else {
+            small
+        }
     }
 }

@@ -1,5 +1,7 @@
-//! What the request log and `top` learn about a client's call. The services note the user and the
-//! key in its [`Trace`], which is evaluated when the call ends, even if its client has given up.
+//! Collects what the request log and `top` report about a client's call.
+//!
+//! The services note the user and the key in the call's [`Trace`]. The notes are evaluated when the
+//! call ends, even if its client has canceled it.
 
 mod access;
 mod audit;
@@ -20,7 +22,7 @@ pub(crate) use audit::{AuthChange, Deletions, TxnStep, deleted_at};
 /// The methods that wait for other clients by design.
 const WAITING_METHODS: [&str; 2] = ["Lock", "Campaign"];
 
-/// One call's notes.
+/// The notes about one call, and the connection that it came from.
 pub(crate) struct Trace {
     source: Arc<Source>,
     notes: Mutex<Notes>,
@@ -38,7 +40,7 @@ struct Notes {
     sent_bytes: u64,
 }
 
-/// What a response says.
+/// The parts of a response that the log prints.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Answer {
     /// The number of keys that were returned or deleted.
@@ -46,7 +48,8 @@ pub(crate) struct Answer {
     pub revision: Option<i64>,
 }
 
-/// Who made a request, as the log prints it. Both are absent for the node's own.
+/// The origin of a request, as the log prints it. Both fields are `None` for the node's own
+/// requests.
 #[derive(Clone, Default)]
 struct Author {
     address: Option<String>,
@@ -97,10 +100,13 @@ impl Trace {
         if matches!(code, Code::PermissionDenied | Code::Unauthenticated) {
             self.log_refusal(method);
         }
-        let duration =
-            duration.filter(|duration| *duration >= SLOW_REQUEST || self.source.is_counted());
+        let is_counted = self.source.is_counted();
+        let is_slow = duration.is_some_and(|duration| duration >= SLOW_REQUEST);
+        if !is_counted && !is_slow {
+            return;
+        }
         let duration = duration.filter(|_| !WAITING_METHODS.contains(&method));
-        if self.source.is_counted() {
+        if is_counted {
             // Clients end their streams by canceling them.
             let has_failed = code != Code::Ok && (code != Code::Cancelled || duration.is_some());
             let load = Load {
@@ -110,7 +116,7 @@ impl Trace {
             };
             self.count(method, load);
         }
-        if let Some(duration) = duration.filter(|duration| *duration >= SLOW_REQUEST) {
+        if is_slow && let Some(duration) = duration {
             request_log::write(Kind::Slow, || self.slow_line(method, code, duration));
         }
     }
@@ -136,9 +142,10 @@ impl Trace {
         code: Code,
         duration: Duration,
     ) -> impl FnOnce() + use<> {
-        let (Author { address, user }, notes) = (self.author(), self.notes.lock());
+        let Author { address, user } = self.author();
+        let notes = self.notes.lock();
         let key = notes.key.as_deref().map(escape);
-        let range_end = if_any(&notes.range_end);
+        let range_end = escape_nonempty(&notes.range_end);
         let Answer { count, revision } = notes.answer;
         let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         move || {
@@ -148,6 +155,6 @@ impl Trace {
     }
 }
 
-fn if_any(key: &[u8]) -> Option<String> {
+fn escape_nonempty(key: &[u8]) -> Option<String> {
     (!key.is_empty()).then(|| escape(key))
 }

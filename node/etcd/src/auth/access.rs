@@ -46,8 +46,8 @@ impl<'a> Access<'a> {
         Ok(())
     }
 
-    /// Requires a user that exists. A certificate outlives its user, and can have any name. Log
-    /// entries are not checked with this, so that old ones apply as they did.
+    /// Requires a user that exists. A certificate can outlive its user, and can carry any name. Log
+    /// entries are not checked with this rule, so that old entries apply as they always did.
     pub fn existing_user(self) -> Checked {
         permit(!self.store.enabled || self.store.users.contains_key(&self.caller()?.user))
     }
@@ -149,7 +149,9 @@ impl<'a> Access<'a> {
         }
         let mut ops = txn.success.iter().chain(&txn.failure);
         ops.try_for_each(|op| match &op.request {
-            Some(Request::RequestRange(it)) => self.range(Permission::Read, &it.key, &it.range_end),
+            Some(Request::RequestRange(range)) => {
+                self.range(Permission::Read, &range.key, &range.range_end)
+            }
             Some(Request::RequestPut(put)) => self.put(put, leases),
             Some(Request::RequestDeleteRange(delete)) => self.delete(delete),
             Some(Request::RequestTxn(nested)) => self.txn(nested, leases),

@@ -4,8 +4,9 @@
 //! nothing to the log. The signature covers the user's password hash: a new password, or deleting
 //! the user, invalidates the token.
 //!
-//! Other sites and backups have that key too. So in a cluster, the token's nonce is a second signature,
-//! with a secret that stays in the site. Releases before 0.4.0 take it for a random nonce.
+//! Other sites and backups have the signing key too. So in a cluster, the token's nonce is a second
+//! signature, made with a secret that never leaves the site. Releases before 0.4.0 treat that
+//! signature as a random nonce.
 
 use std::collections::HashMap;
 use std::sync::Arc;

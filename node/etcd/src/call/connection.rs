@@ -2,6 +2,10 @@
 //!
 //! Watch streams are counted apart from other calls. They stay open for days, and would otherwise
 //! use up the calls that puts and reads need.
+//!
+//! The HTTP/2 library never shrinks a connection's table of streams, and it queues refusals without
+//! a bound. So a connection is also charged a *slot* whenever it reaches a new peak of concurrent
+//! calls, and for each refused call. It keeps its slots until it closes.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -28,14 +32,14 @@ pub(crate) struct Connection {
     pub(super) client: Client,
     /// Canceled to close the connection at once.
     pub(super) aborted: CancellationToken,
-    /// Unset for the node's own calls.
+    /// Identifies the client in traces. It is unset for the node's own calls.
     pub(crate) source: OnceLock<Arc<Source>>,
     watch_streams: Arc<AtomicU64>,
     other_calls: Arc<AtomicU64>,
-    /// The highest sum of those two so far.
+    /// The most calls, including watch streams, that were open at once.
     peak_calls: AtomicU64,
     waiting_reads: Arc<AtomicU64>,
-    /// The HTTP/2 library never frees its tables of calls, and queues refusals without a bound.
+    /// The connection's part of the node's slots.
     slots: Mutex<Counted>,
     _counted: Counted,
 }
@@ -63,15 +67,18 @@ impl Connection {
         })
     }
 
-    /// Resolves when a response was given up, and the connection must close.
+    /// Resolves when the connection must close at once, because a response cannot be finished or
+    /// the connection has too many slots.
     pub(crate) async fn aborted(&self) {
         self.aborted.cancelled().await;
     }
 
-    /// Whether it must read nothing for now. One that has had only a few calls at once never waits.
+    /// Whether the connection must stop reading until the node has answered its refused calls. A
+    /// connection that has made calls, but never more than a few at once, is exempt.
     pub(super) fn must_yield(&self) -> bool {
         let peak_calls = self.peak_calls.load(Ordering::Relaxed);
-        self.memory.has_too_many_refusals() && !(1..=SLOTS_PER_CONNECTION_MIN).contains(&peak_calls)
+        let is_exempt = (1..=SLOTS_PER_CONNECTION_MIN).contains(&peak_calls);
+        self.memory.has_too_many_refusals() && !is_exempt
     }
 
     fn open_calls(&self) -> u64 {
@@ -95,7 +102,8 @@ impl Connection {
         call
     }
 
-    /// Counts a refusal if the node has too many calls for `call`. Every connection may have a few.
+    /// Counts a refusal if the node has too many calls to accept `call`. Every connection may have
+    /// a few calls, however many the node has.
     pub(super) fn refusal(&self, call: &OpenCall) -> Option<Counted> {
         let is_excess = match call.kind {
             CallKind::WatchStream => {
@@ -112,16 +120,19 @@ impl Connection {
         })
     }
 
-    /// Counts a read that waits for a turn, and returns whether it is the connection's only one.
-    pub(super) fn count_waiting_read(&self) -> (Counted, bool) {
-        let waiting = Counted::new(&self.waiting_reads, 1);
-        (waiting, self.waiting_reads.load(Ordering::Relaxed) == 1)
+    /// Counts a read that waits for a turn, until the result is dropped.
+    pub(super) fn count_waiting_read(&self) -> Counted {
+        Counted::new(&self.waiting_reads, 1)
+    }
+
+    pub(super) fn waiting_reads(&self) -> u64 {
+        self.waiting_reads.load(Ordering::Relaxed)
     }
 
     /// Adds a slot, and closes the connection if it then has too many.
     fn add_slot(&self) {
         if !self.memory.add_slot(&mut self.slots.lock()) {
-            drop(self.memory.count_refusal());
+            self.memory.note_refusal();
             self.aborted.cancel();
         }
     }

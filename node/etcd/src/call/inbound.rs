@@ -1,11 +1,10 @@
-//! Counts the requests that a stream has not handled yet. A client that sends without reading would
-//! otherwise leave a whole HTTP/2 window of them in memory, on each of its streams.
+//! Bounds the memory of requests that have arrived but were not handled yet.
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use futures::stream;
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
@@ -21,8 +20,9 @@ use crate::error::EtcdError;
 use crate::limits::BACKLOG_CHUNK_BYTES;
 use crate::memory::{Memory, RequestMemory};
 
-/// A socket that yields to refused calls. Otherwise a burst on many connections would be in memory
-/// all at once, because reading comes before answering.
+/// A socket that is not read while too many refused calls wait for their answers. The HTTP/2
+/// library prefers reading to writing, so a burst on many connections would otherwise be in memory
+/// all at once.
 pub(crate) struct Throttled<R> {
     socket: R,
     connection: Arc<Connection>,
@@ -49,53 +49,86 @@ impl<R: AsyncRead + Unpin> AsyncRead for Throttled<R> {
     }
 }
 
+/// The part of a request stream that has arrived, and that the service has not read.
 struct Backlog {
     bytes: BytesMut,
     memory: RequestMemory,
+    /// How the stream ended, once it has.
     end: Option<Result<(), Status>>,
 }
 
-/// Reads `body` as it arrives, within the memory for requests. Beyond that the stream fails.
+/// Passes the backlog from the task that receives it to the service.
+struct Inbox {
+    backlog: Mutex<Backlog>,
+    changed: Notify,
+}
+
+/// Reads `body` as it arrives, and charges it to the memory for requests. The stream fails if that
+/// is full. A client that sends without reading would otherwise leave a whole HTTP/2 window of
+/// uncounted requests on each of its streams.
 pub(crate) fn read_ahead(body: Body, memory: &Memory) -> Body {
     let Some(memory) = memory.request() else {
         return body;
     };
-    let backlog = Backlog {
-        bytes: BytesMut::new(),
-        memory,
-        end: None,
-    };
-    let shared = Arc::new((Mutex::new(backlog), Notify::new()));
-    let receiver = AbortOnDropHandle::new(tokio::spawn(receive(body, Arc::clone(&shared))));
-    let chunks = stream::try_unfold((shared, receiver), async |(shared, receiver)| {
-        loop {
-            let next = shared.0.lock().take();
-            match next {
-                Some(next) => {
-                    return Ok::<_, Status>(
-                        next?.map(|chunk| (Frame::data(chunk), (shared, receiver))),
-                    );
-                }
-                None => shared.1.notified().await,
+    let inbox = Arc::new(Inbox {
+        backlog: Mutex::new(Backlog {
+            bytes: BytesMut::new(),
+            memory,
+            end: None,
+        }),
+        changed: Notify::new(),
+    });
+    // The stream owns the task, so that the task stops when the service drops the body.
+    let task = AbortOnDropHandle::new(tokio::spawn(Arc::clone(&inbox).receive(body)));
+    let frames = stream::try_unfold((inbox, task), async |(inbox, task)| {
+        let chunk = inbox.next_chunk().await?;
+        Ok::<_, Status>(chunk.map(|chunk| (Frame::data(chunk), (inbox, task))))
+    });
+    Body::new(StreamBody::new(frames))
+}
+
+impl Inbox {
+    async fn receive(self: Arc<Self>, mut body: Body) {
+        let end = self.receive_data(&mut body).await;
+        self.backlog.lock().end = Some(end);
+        self.changed.notify_one();
+    }
+
+    async fn receive_data(&self, body: &mut Body) -> Result<(), Status> {
+        while let Some(frame) = body.frame().await {
+            if let Some(data) = frame?.data_ref() {
+                self.backlog.lock().push(data)?;
+                self.changed.notify_one();
             }
         }
-    });
-    Body::new(StreamBody::new(chunks))
+        Ok(())
+    }
+
+    /// Waits for the next chunk. Returns `None` at the end of the stream.
+    async fn next_chunk(&self) -> Result<Option<Bytes>, Status> {
+        loop {
+            {
+                let mut backlog = self.backlog.lock();
+                if !backlog.bytes.is_empty() {
+                    return Ok(Some(backlog.take_chunk()));
+                }
+                if let Some(end) = &backlog.end {
+                    return end.clone().map(|()| None);
+                }
+            }
+            self.changed.notified().await;
+        }
+    }
 }
 
 impl Backlog {
-    /// The next chunk or the end, if either has arrived.
-    fn take(&mut self) -> Option<Result<Option<bytes::Bytes>, Status>> {
-        if self.bytes.is_empty() {
-            return self.end.clone().map(|end| end.map(|()| None));
+    /// The chunks share one buffer, so its memory is returned only with the last one.
+    fn take_chunk(&mut self) -> Bytes {
+        if self.bytes.len() > BACKLOG_CHUNK_BYTES {
+            return self.bytes.split_to(BACKLOG_CHUNK_BYTES).freeze();
         }
-        let chunk = if self.bytes.len() > BACKLOG_CHUNK_BYTES {
-            self.bytes.split_to(BACKLOG_CHUNK_BYTES)
-        } else {
-            self.memory.clear();
-            std::mem::take(&mut self.bytes)
-        };
-        Some(Ok(Some(chunk.freeze())))
+        self.memory.clear();
+        std::mem::take(&mut self.bytes).freeze()
     }
 
     fn push(&mut self, data: &[u8]) -> Result<(), Status> {
@@ -108,19 +141,4 @@ impl Backlog {
         self.bytes.extend_from_slice(data);
         Ok(())
     }
-}
-
-async fn receive(mut body: Body, shared: Arc<(Mutex<Backlog>, Notify)>) {
-    let end = async {
-        while let Some(frame) = body.frame().await {
-            if let Some(data) = frame?.data_ref() {
-                shared.0.lock().push(data)?;
-                shared.1.notify_one();
-            }
-        }
-        Ok(())
-    };
-    let end = end.await;
-    shared.0.lock().end = Some(end);
-    shared.1.notify_one();
 }

@@ -1,5 +1,7 @@
-//! The response body that a connection polls. The connection cannot give back what it has taken, so
-//! it gets two frames at a time, and they shrink as those of all calls add up.
+//! The response body that a connection polls.
+//!
+//! Memory that the connection has taken cannot be evicted. So it gets only two frames of a call at
+//! a time, and the frames get smaller as the unwritten frames of all calls add up.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -9,17 +11,16 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use hyper::body::{Body as _, Frame, SizeHint};
-use standby_interface::budget::Pace;
-use tokio::time::Instant;
 use tonic::Status;
 use tonic::body::Body;
 
 use super::sending::{Sending, Step};
 use super::{Call, Reload};
 use crate::blocking::run_blocking;
-use crate::limits::{FRAME_SLACK_BYTES, FRAMES_IN_FLIGHT};
+use crate::limits::FRAME_SLACK_BYTES;
 use crate::memory::Counted;
 
+/// What a body yields: a frame, an error, or `None` at its end.
 type Polled = Option<Result<Frame<Bytes>, Status>>;
 
 /// A call's response body.
@@ -27,15 +28,17 @@ pub(crate) struct Outbound {
     call: Call,
     body: Body,
     size: SizeHint,
-    /// HTTP/1.1 clients parse each chunk of a stream by itself.
+    /// Set for a stream over HTTP/1.1, whose clients parse each chunk by itself.
     keeps_chunks_whole: bool,
-    /// What the body yielded early. It follows the message that is being sent.
+    /// What the body has yielded and the connection has not taken yet.
     polled: Option<Polled>,
+    /// The reload of an evicted message, while one is in progress.
     reload: Option<BoxFuture<'static, bool>>,
 }
 
 impl Outbound {
-    /// Wraps the body of `call`. A response that was read in a turn is encoded in it too.
+    /// Wraps the body of `call`. If the call holds a turn, the response is encoded now, within that
+    /// turn, and not when the connection first asks for it.
     pub(crate) async fn new(call: Call, body: Body, keeps_chunks_whole: bool) -> Self {
         let size = body.size_hint();
         let mut outbound = Self {
@@ -46,8 +49,9 @@ impl Outbound {
             polled: None,
             reload: None,
         };
-        if outbound.call.0.sending.lock().turn.is_some() {
-            // An error has only headers, which must end the stream.
+        if outbound.call.sending().has_turn() {
+            // An error response has only headers. Polling its body would keep them from ending the
+            // stream.
             if !outbound.body.is_end_stream() {
                 poll_fn(|context| outbound.poll_body(context)).await;
             }
@@ -56,10 +60,10 @@ impl Outbound {
         outbound
     }
 
-    /// Moves the body's next frame to `polled`, or starts it as a message if it is large.
+    /// Polls the service's body once. A large chunk becomes the current message, which is sent in
+    /// several frames. Anything else is left in `polled`.
     fn poll_body(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let polled = ready!(Pin::new(&mut self.body).poll_frame(context));
-        let frame_bytes = self.call.memory().frame_bytes() + FRAME_SLACK_BYTES;
         let chunk = match polled {
             Some(Ok(frame)) if frame.is_data() => frame.into_data().unwrap_or_default(),
             end => {
@@ -67,40 +71,41 @@ impl Outbound {
                 return Poll::Ready(());
             }
         };
-        let budget = self.call.client().budget();
-        let mut sending = self.call.0.sending.lock();
-        let is_large = chunk.len() > frame_bytes;
-        let was_reserved = sending.prepared_bytes() > 0;
-        if is_large && !self.keeps_chunks_whole {
-            sending.start(chunk, budget);
-            drop(sending);
+        if chunk.len() > self.call.memory().frame_bytes() + FRAME_SLACK_BYTES {
+            self.accept_large_chunk(chunk);
         } else {
-            sending.finish_building(0);
-            if is_large {
-                if sending.large_frames.is_none() {
-                    sending.pace = Pace::default();
-                }
-                let memory = sending
-                    .large_frames
-                    .get_or_insert_with(|| budget.reservation());
-                memory.resize(memory.bytes() + chunk.len() as u64);
-            }
-            drop(sending);
+            self.call.sending().release_prepared();
             self.polled = (!chunk.is_empty()).then(|| Some(Ok(Frame::data(chunk))));
-        }
-        if is_large {
-            self.call.register();
-            if !was_reserved && self.call.memory().limit().is_some() && budget.is_overdrawn() {
-                self.call.0.connection.aborted.cancel();
-            }
         }
         Poll::Ready(())
     }
 
+    /// Charges the budget for a chunk that exceeds a frame, and makes it subject to eviction.
+    fn accept_large_chunk(&mut self, chunk: Bytes) {
+        let budget = self.call.client().budget();
+        let mut sending = self.call.sending();
+        let was_reserved = sending.prepared_bytes() > 0;
+        if self.keeps_chunks_whole {
+            sending.release_prepared();
+            sending.reserve_large_frame(chunk.len(), budget);
+            self.polled = Some(Some(Ok(Frame::data(chunk))));
+        } else {
+            sending.start(chunk, budget);
+        }
+        drop(sending);
+        self.call.register();
+        // A chunk that was built without a reservation could not be made to wait. If such chunks
+        // overdraw the budget, only closing the connection frees their memory.
+        if !was_reserved && self.call.memory().limit().is_some() && budget.is_overdrawn() {
+            self.call.close_connection();
+        }
+    }
+
+    /// Wraps `bytes` in a frame that counts as in flight until the connection drops it.
     fn frame(&self, bytes: Bytes, sending: &mut Sending) -> Frame<Bytes> {
-        sending.frames += 1;
-        sending.pace.advance(bytes.len(), Instant::now());
-        let is_reserved = sending.large_frames.is_some() && self.keeps_chunks_whole;
+        sending.frame_taken(bytes.len());
+        // Large frames are charged to the budget, and must not also count toward the frames' share.
+        let is_reserved = sending.has_large_frames() && self.keeps_chunks_whole;
         let counted = if is_reserved { 0 } else { bytes.len() };
         Frame::data(Bytes::from_owner(InFlight {
             _counted: self.call.memory().count_frame(counted),
@@ -110,14 +115,12 @@ impl Outbound {
     }
 }
 
-/// Reads an evicted message again, and returns whether it can be continued.
+/// Builds an evicted message again, and returns whether sending can continue.
 async fn reload(call: Call, reload: Reload) -> bool {
     let Ok((_turn, memory)) = call.turn(reload.bytes).await else {
         return false;
     };
-    run_blocking(|| {
-        (reload.read)().is_some_and(|whole| call.0.sending.lock().resume(whole, memory))
-    })
+    run_blocking(|| (reload.read)().is_some_and(|whole| call.sending().resume(whole, memory)))
 }
 
 impl hyper::body::Body for Outbound {
@@ -131,17 +134,16 @@ impl hyper::body::Body for Outbound {
                 let is_resumed = ready!(reload.poll_unpin(context));
                 this.reload = None;
                 if !is_resumed {
-                    // Within a message no status can be sent, but clients retry a lost connection.
-                    this.call.0.connection.aborted.cancel();
+                    // No status can be sent in the middle of a message, but clients retry after a
+                    // lost connection.
+                    this.call.close_connection();
                     return Poll::Pending;
                 }
             }
-            let mut sending = this.call.0.sending.lock();
-            if sending.frames >= FRAMES_IN_FLIGHT {
-                sending.waker = Some(context.waker().clone());
-                return Poll::Pending;
-            }
-            // A small chunk precedes what the service sent beside it.
+            let mut sending = this.call.sending();
+            ready!(sending.poll_capacity(context.waker()));
+            // A chunk that the body has yielded precedes the message that the service queued during
+            // the same poll. Trailers and errors follow that message.
             let is_data =
                 |polled: &mut Polled| matches!(polled, Some(Ok(frame)) if frame.is_data());
             if let Some(Some(Ok(frame))) = this.polled.take_if(is_data) {
@@ -157,11 +159,10 @@ impl hyper::body::Body for Outbound {
                         return Poll::Ready(end);
                     }
                     if this.poll_body(context).is_pending() {
-                        let mut sending = this.call.0.sending.lock();
+                        // The service may have queued a message although its body is pending.
+                        let mut sending = this.call.sending();
                         if sending.is_empty() {
-                            if sending.large_frames.is_none() {
-                                sending.pace = Pace::default();
-                            }
+                            sending.note_idle();
                             return Poll::Pending;
                         }
                     }
@@ -171,7 +172,7 @@ impl hyper::body::Body for Outbound {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.polled.is_none() && self.body.is_end_stream() && self.call.0.sending.lock().is_empty()
+        self.polled.is_none() && self.body.is_end_stream() && self.call.sending().is_empty()
     }
 
     fn size_hint(&self) -> SizeHint {
@@ -194,16 +195,8 @@ impl AsRef<[u8]> for InFlight {
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        let mut sending = self.call.0.sending.lock();
-        sending.frames -= 1;
-        if let Some(memory) = &mut sending.large_frames {
-            memory.resize(memory.bytes().saturating_sub(self.bytes.len() as u64));
-        }
-        if sending.frames == 0 {
-            sending.large_frames = None;
-        }
-        if let Some(waker) = sending.waker.take() {
-            drop(sending);
+        let waker = self.call.sending().frame_written(self.bytes.len());
+        if let Some(waker) = waker {
             waker.wake();
         }
     }

@@ -26,8 +26,9 @@ impl Pieces {
         }
     }
 
-    /// The start of a gRPC message: `message`, and a length that includes `more_bytes` of fields.
-    /// A length that does not fit is left to the client's own limit.
+    /// Encodes the start of a gRPC message: the prefix and `message`. The prefix's length includes
+    /// `more_bytes` of fields that the caller appends. A length beyond 32 bits is written as the
+    /// maximum, which the client rejects.
     pub(crate) fn frame(message: &impl Message, more_bytes: usize) -> Bytes {
         let bytes = message.encoded_len();
         let mut framed = Vec::with_capacity(PREFIX_BYTES + bytes);
@@ -39,7 +40,7 @@ impl Pieces {
         framed.into()
     }
 
-    /// One whole gRPC message.
+    /// Encodes `message` as one whole gRPC message.
     pub(crate) fn of(message: &impl Message) -> Self {
         Self::frame(message, 0).into()
     }

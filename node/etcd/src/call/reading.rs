@@ -1,7 +1,8 @@
 //! Runs a call's reads within the memory budget.
 //!
-//! A read is first tried inline, with a small allowance. One that outgrows it either becomes a
-//! [listing](crate::listing), or starts again in a turn, with more memory at each attempt.
+//! A read is first tried inline, which means without a turn and with a small allowance. If it
+//! outgrows that, it either becomes a [listing](crate::listing), or starts again in a turn, with
+//! more memory at each attempt.
 
 use std::time::Duration;
 
@@ -14,14 +15,14 @@ use crate::error::EtcdError;
 use crate::limits::{INLINE_READ_BYTES_MIN, INLINE_READ_KEYS, TURN_WAIT_MS};
 use crate::memory::{Allowance, Attempt};
 
-/// The work of a read, as far as its request shows.
+/// How much work a read may be, judged by its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Effort {
-    /// Single keys.
+    /// It reads single keys.
     Point,
-    /// Ranges, which may turn out to be small.
+    /// It reads ranges, which may turn out to be small.
     Range,
-    /// Work that an [`Allowance`] cannot cut short.
+    /// It does work that an [`Allowance`] cannot cut short, so it always needs a turn.
     Scan,
 }
 
@@ -36,15 +37,17 @@ impl Effort {
 }
 
 impl Call {
-    /// Runs `work` for the next message without waiting, if that message is about one frame or less.
+    /// Runs `work`, which builds the next message, without a turn. The attempt succeeds only if the
+    /// message takes about one frame or less.
     pub(crate) async fn read_inline<T>(
         &self,
         effort: Effort,
         work: impl FnOnce(&mut Allowance) -> Result<T, EtcdError>,
     ) -> Attempt<T> {
         let frame_bytes = self.memory().frame_bytes();
-        // An allowance counts the data and its encoding.
-        let mut allowance = Allowance::up_to(2 * frame_bytes.max(INLINE_READ_BYTES_MIN) as u64)
+        // An allowance counts every byte twice: as data, and in its encoding.
+        let max_bytes = 2 * frame_bytes.max(INLINE_READ_BYTES_MIN) as u64;
+        let mut allowance = Allowance::up_to(max_bytes)
             .within(self.client().budget().reservation(), frame_bytes as u64)
             .visiting(INLINE_READ_KEYS);
         let attempt = match effort {
@@ -58,13 +61,13 @@ impl Call {
         if let Attempt::Finished(Ok(_)) = attempt
             && let Some(memory) = allowance.take_reservation()
         {
-            self.0.sending.lock().prepare(None, Some(memory));
+            self.sending().prepare(memory, None);
         }
         attempt
     }
 
-    /// Runs `work` for the next message, which may take `max_bytes`. If it needs a turn, that lasts
-    /// until the message is encoded.
+    /// Runs `work`, which builds the next message, within `max_bytes` of memory. If the read needs
+    /// a turn, the call keeps that turn until the message is encoded.
     pub(crate) async fn read<T>(
         &self,
         effort: Effort,
@@ -79,8 +82,10 @@ impl Call {
             let (turn, memory) = self.first_turn(needed_bytes).await?;
             let mut allowance = Allowance::up_to(max_bytes).within(memory, 0);
             if let Attempt::Finished(result) = run_blocking(|| allowance.attempt(&mut work)) {
-                if let (Ok(_), Some(memory)) = (&result, allowance.take_reservation()) {
-                    self.0.sending.lock().prepare(Some(turn), Some(memory));
+                if let Some(memory) = allowance.take_reservation()
+                    && result.is_ok()
+                {
+                    self.sending().prepare(memory, Some(turn));
                 }
                 return result;
             }
@@ -89,10 +94,12 @@ impl Call {
         }
     }
 
-    /// Like [`Call::turn`], for a read that has done no work yet. It is refused if too many reads
-    /// wait, unless it is the only one of its connection.
+    /// Like [`Call::turn`], for a read that has done no work yet and can still be refused. That
+    /// happens if too many reads are waiting, unless it is the only waiting read of its connection.
     pub(crate) async fn first_turn(&self, bytes: u64) -> Result<(Turn, Reservation), EtcdError> {
-        let (_waiting, is_alone) = self.0.connection.count_waiting_read();
+        let connection = &self.shared.connection;
+        let _waiting = connection.count_waiting_read();
+        let is_alone = connection.waiting_reads() == 1;
         if !is_alone && self.memory().has_too_many_waiting_reads() {
             return Err(EtcdError::TooManyRequests);
         }
@@ -106,22 +113,22 @@ impl Call {
         granted.map_err(|_| EtcdError::Timeout)
     }
 
-    /// Ends the turn of [`Call::read`] before a wait, and keeps the memory.
+    /// Ends the turn that [`Call::read`] took, and keeps its memory. A call must do this before it
+    /// waits for anything else.
     pub(crate) fn end_turn(&self) {
-        self.0.sending.lock().turn = None;
+        self.sending().end_turn();
     }
 
     /// Waits for the memory to encode a response of `bytes`, unless [`Call::read`] has reserved it.
-    /// After the timeout it goes on without, because the response is that of a committed write.
+    /// After a timeout the call continues without a reservation, because its write is committed and
+    /// must be answered.
     pub(crate) async fn reserve(&self, bytes: usize) {
-        if bytes <= self.memory().frame_bytes()
-            || self.0.sending.lock().prepared_bytes() >= bytes as u64
-        {
+        if bytes <= self.memory().frame_bytes() || self.sending().prepared_bytes() >= bytes as u64 {
             return;
         }
-        self.0.sending.lock().prepare(None, None);
+        self.sending().release_prepared();
         if let Ok((turn, memory)) = self.turn(bytes as u64).await {
-            self.0.sending.lock().prepare(Some(turn), Some(memory));
+            self.sending().prepare(memory, Some(turn));
         }
     }
 }

@@ -247,12 +247,8 @@ impl<'a> Tokens<'a> {
 
 fn place_after(text: &str) -> String {
     let line = text.matches('\n').count() + 1;
-    let column = text
-        .chars()
-        .rev()
-        .take_while(|character| *character != '\n')
-        .count()
-        + 1;
+    let last_line = text.rsplit('\n').next().unwrap_or_default();
+    let column = last_line.chars().count() + 1;
     format!("(line {line}:{column})")
 }
 

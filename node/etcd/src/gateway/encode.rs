@@ -22,7 +22,8 @@ pub(super) const fn estimate(bytes: usize) -> usize {
 pub(super) fn to_json(
     message: &MessageDescriptor,
     bytes: &[u8],
-    (before, after): (&str, &str),
+    before: &str,
+    after: &str,
 ) -> Result<Bytes, Status> {
     let mut out = String::with_capacity(estimate(bytes.len()));
     out.push_str(before);
@@ -62,14 +63,15 @@ fn write_message(message: &MessageDescriptor, mut bytes: &[u8], out: &mut String
             out.extend([separator, "\"", field.name(), opening]);
         }
         previous = Some((number, field.is_list()));
-        write_value(&field.kind(), (integer, content), out)?;
+        write_value(&field.kind(), integer, content, out)?;
     }
     let in_list = matches!(previous, Some((_, true)));
     out.push_str(if in_list { "]}" } else { "}" });
     Some(())
 }
 
-fn write_value(kind: &Kind, (integer, content): (u64, &[u8]), out: &mut String) -> Option<()> {
+/// Writes a field's value. A number is in `integer`, and any other kind of value in `content`.
+fn write_value(kind: &Kind, integer: u64, content: &[u8], out: &mut String) -> Option<()> {
     let written = match kind {
         Kind::Message(message) => return write_message(message, content, out),
         Kind::Bytes => {

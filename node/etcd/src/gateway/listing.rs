@@ -9,9 +9,10 @@ use super::encode;
 use crate::error::EtcdError;
 use crate::listing::{Encoding, ListingBody};
 
-/// How an outline's stand-in for the keys of a range appears in JSON, and its part before them. An
-/// outline has no text of a client, so nothing else can look like this.
+/// The JSON of the empty `KeyValue` that stands in for a range's keys. An outline contains no
+/// client's data, so nothing else in it can look like this.
 const STAND_IN: &[u8] = br#""kvs":[{}"#;
+/// The part of [`STAND_IN`] that precedes the real keys.
 const LIST_START: &[u8] = br#""kvs":["#;
 
 /// Re-encodes `body`, given its `outline` in JSON and the descriptor of a `KeyValue`.
@@ -20,13 +21,14 @@ pub(super) fn to_json(body: ListingBody, outline: &[u8], record: MessageDescript
     let mut rest = outline;
     for section in body.listing.sections() {
         let mut candidates = rest.windows(STAND_IN.len());
-        let found = candidates.position(|text| section.keys > 0 && text == STAND_IN);
-        // The whole of a section without keys is part of a later joint.
-        joints.push(found.map_or_else(Vec::new, |start| {
-            let joint = [&rest[..start], LIST_START].concat();
-            rest = &rest[start + STAND_IN.len()..];
-            joint
-        }));
+        match candidates.position(|text| section.keys > 0 && text == STAND_IN) {
+            Some(start) => {
+                joints.push([&rest[..start], LIST_START].concat());
+                rest = &rest[start + STAND_IN.len()..];
+            }
+            // A section without keys has no stand-in. Its JSON becomes part of a later joint.
+            None => joints.push(Vec::new()),
+        }
     }
     joints.push(rest.to_vec());
     ListingBody {
@@ -52,7 +54,7 @@ impl Encoding for Json {
         out: &mut Vec<u8>,
     ) -> Result<(), EtcdError> {
         let separator = if is_first { "" } else { "," };
-        let json = encode::to_json(&self.record, record, (separator, ""));
+        let json = encode::to_json(&self.record, record, separator, "");
         let json = json.map_err(|status| EtcdError::Storage(status.message().to_owned()))?;
         out.extend_from_slice(&json);
         Ok(())

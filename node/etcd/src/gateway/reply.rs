@@ -69,7 +69,8 @@ pub(super) fn error_line(status: &Status) -> Bytes {
     let http = http_status(code(status));
     let code = i32::from(code(status));
     let text = Value::from(status.message());
-    let (http, reason) = (http.as_u16(), http.canonical_reason().unwrap_or_default());
+    let reason = http.canonical_reason().unwrap_or_default();
+    let http = http.as_u16();
     let legacy = format!(r#""grpc_code":{code},"http_code":{http},"http_status":"{reason}""#);
     format!("{{\"error\":{{\"code\":{code},\"message\":{text},{legacy}}}}}\n").into()
 }

@@ -56,8 +56,8 @@ impl MergeBackoff {
 /// Polls the quota. With `follows_disk`, the quota grows when the volume is expanded online.
 pub(super) async fn watch_quota(node: Node<Log>, host: Arc<dyn Host>, follows_disk: bool) {
     let mut merges = MergeBackoff::default();
-    // The first check is immediate. The operator would otherwise take a full node for a healthy one,
-    // and give its pod spec to the other nodes.
+    // The first check is immediate. Otherwise the operator could see a full node as healthy, and
+    // roll its pod spec out to the other nodes.
     let mut checks = tokio::time::interval(Duration::from_millis(QUOTA_CHECK_MS));
     checks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {

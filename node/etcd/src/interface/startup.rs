@@ -1,4 +1,4 @@
-//! A standalone node's start, until it has made itself primary.
+//! Waits for a standalone node to make itself primary after it starts.
 
 use std::time::Duration;
 

@@ -17,9 +17,11 @@ use crate::pb::etcdserverpb::{
 use crate::pb::mvccpb::KeyValue;
 use crate::state::{Listing, Section};
 
-/// The field numbers of `RangeResponse.kvs`, `TxnResponse.responses` and `ResponseOp.response_range`.
+/// The field number of `RangeResponse.kvs`.
 const KVS_FIELD: u32 = 2;
+/// The field number of `TxnResponse.responses`.
 const RESPONSES_FIELD: u32 = 3;
+/// The field number of `ResponseOp.response_range`.
 const RESPONSE_RANGE_FIELD: u32 = 1;
 
 /// The response to a range whose `listing` is measured.
@@ -117,12 +119,13 @@ fn respond<M>(
         return Ok(response);
     }
     let message_bytes = kvs_bytes + joints.iter().map(Vec::len).sum::<usize>();
-    let length = u32::try_from(message_bytes)
-        .ok()
-        .filter(|_| message_bytes <= LISTING_BYTES_MAX);
+    let length = match u32::try_from(message_bytes) {
+        Ok(length) if message_bytes <= LISTING_BYTES_MAX => length,
+        _ => return Err(EtcdError::ListingTooLarge),
+    };
     // A client that accepts gzip also accepts a message that is marked as uncompressed.
     let mut prefix = vec![0];
-    prefix.put_u32(length.ok_or(EtcdError::ListingTooLarge)?);
+    prefix.put_u32(length);
     joints[0].splice(..0, prefix);
     response.extensions_mut().insert(ListingBody {
         listing: Arc::new(listing),

@@ -13,7 +13,7 @@ pub(crate) enum Attempt<T> {
     Outgrown,
 }
 
-/// What one response may take.
+/// The memory that one response may take, and how much of it is used.
 #[derive(Debug)]
 pub struct Allowance {
     bytes: u64,
@@ -23,7 +23,7 @@ pub struct Allowance {
     /// Covers `bytes` once they exceed `unreserved_bytes`.
     reservation: Option<Reservation>,
     unreserved_bytes: u64,
-    /// Whether it has refused a key or bytes.
+    /// Whether [`Allowance::visit`] or [`Allowance::grow`] has returned false.
     is_outgrown: bool,
 }
 
@@ -41,7 +41,8 @@ impl Allowance {
         }
     }
 
-    /// Also requires `reservation` to grow along, once the response exceeds `unreserved_bytes`.
+    /// Also requires the budget to cover the response once it exceeds `unreserved_bytes`. For that,
+    /// `reservation` grows with the response.
     pub(crate) fn within(mut self, reservation: Reservation, unreserved_bytes: u64) -> Self {
         self.reservation = Some(reservation);
         self.unreserved_bytes = unreserved_bytes;
@@ -101,17 +102,18 @@ impl Allowance {
         self.is_outgrown = false;
     }
 
-    /// What to wait for before another attempt at a read that did not fit; `None` if it never will.
+    /// The memory to wait for before a read that did not fit is tried again. Returns `None` if the
+    /// read exceeded the maximum, and so can never fit.
     pub(crate) fn next_attempt_bytes(&self) -> Option<u64> {
         (self.bytes <= self.max).then_some(2 * self.bytes + RESERVATION_STEP_BYTES)
     }
 
     /// Takes the memory that the finished response needs, if any.
     pub(crate) fn take_reservation(&mut self) -> Option<Reservation> {
-        let mut reservation = self
-            .reservation
-            .take()
-            .filter(|memory| memory.bytes() > 0)?;
+        let mut reservation = self.reservation.take()?;
+        if reservation.bytes() == 0 {
+            return None;
+        }
         reservation.resize(self.bytes);
         Some(reservation)
     }

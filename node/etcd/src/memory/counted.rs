@@ -19,7 +19,7 @@ impl Counted {
         Self { total, amount }
     }
 
-    /// Returns the new total.
+    /// Raises the amount, and returns the new total.
     pub(super) fn add(&mut self, amount: u64) -> u64 {
         self.amount += amount;
         self.total.fetch_add(amount, Ordering::Relaxed) + amount
@@ -40,14 +40,15 @@ pub struct RequestMemory {
 }
 
 impl RequestMemory {
-    /// An empty part of `total`, which may reach `max`.
+    /// Starts with no memory. `total` counts all requests, and may reach `max`.
     pub(super) fn new(total: &Arc<AtomicU64>, max: u64) -> Self {
         let counted = Counted::new(total, 0);
         Self { counted, max }
     }
 
     /// Takes `bytes` more, and returns whether they fit. Small requests may exceed the share, so
-    /// that large ones cannot lock them out. One that is alone fits, because its size is limited.
+    /// that large ones cannot lock them out. A large request that is the only one always fits,
+    /// because the size of a request has its own limit.
     pub fn grow(&mut self, bytes: u64) -> bool {
         let total = self.counted.add(bytes);
         let max = match self.bytes() {
@@ -62,7 +63,7 @@ impl RequestMemory {
         self.counted.amount
     }
 
-    /// Returns all of it to the share.
+    /// Returns all of this memory to the share.
     pub(crate) fn clear(&mut self) {
         self.counted = Counted::new(&self.counted.total, 0);
     }

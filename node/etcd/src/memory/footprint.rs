@@ -13,7 +13,7 @@ use crate::limits::{
 pub(crate) struct Footprint {
     /// Keys and leases, as if each key had one version.
     live: u64,
-    /// Keys of which a compaction has left only their deletion.
+    /// Deleted keys, of which a compaction has left only the tombstone.
     pub(super) tombstones: u64,
     keys: u64,
     /// The generations of the keys whose versions are stored outside the tree.

@@ -14,12 +14,14 @@ use crate::limits::{
     MEMORY_RESPONSES_RESERVE_DIVISOR, RECORD_CACHE_BYTES,
 };
 
-/// The shares of one limit. Connections and replication have theirs in common with ZEO.
+/// The shares of one memory limit. Those of connections and of replication are the same for ZEO,
+/// and are not listed here.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EtcdShares {
     /// The key index and the leases.
     pub keys_bytes: u64,
-    /// By how much those may exceed their share while a compaction is about to free memory.
+    /// How far the key index and the leases may exceed `keys_bytes` while a compaction is about to
+    /// free memory.
     pub overdraft_bytes: u64,
     pub block_cache_bytes: u64,
     pub record_cache_bytes: u64,

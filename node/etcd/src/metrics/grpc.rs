@@ -175,7 +175,7 @@ struct Call {
     method: Arc<Method>,
     started: Instant,
     code: Code,
-    /// Has the trace, which ends with this.
+    /// The client's call, whose trace is finished when this is dropped.
     traced: Option<call::Call>,
 }
 

@@ -142,7 +142,8 @@ impl ClientServer {
         }
     }
 
-    /// Warns of errors of TLS itself, at a limited rate. Probes that just disconnect are not such.
+    /// Logs TLS errors as warnings, at a limited rate. A probe that only connects and disconnects
+    /// causes no TLS error, and no warning.
     fn log_failed_handshake(&self, peer: Option<SocketAddr>, error: &io::Error) {
         let cause: Option<&rustls::Error> = error.get_ref().and_then(|inner| inner.downcast_ref());
         let mut warned = self.warned.lock();
@@ -217,7 +218,9 @@ impl<S: Handler> Connection<S> {
         if peer.is_some() {
             slot.identify();
         }
-        let (slot, eviction, first_request) = (&slot, slot.eviction(), Once::new());
+        let slot = &slot;
+        let eviction = slot.eviction();
+        let first_request = Once::new();
         let rejected = Arc::new(Notify::new());
         let on_reject = Arc::clone(&rejected);
         let authority = Arc::new(OnceLock::new());
@@ -247,10 +250,8 @@ impl<S: Handler> Connection<S> {
         let builder = http_settings(self.server.streams_max);
         let connection = builder.serve_connection(TokioIo::new(io), handler);
         tokio::pin!(connection);
-        let relay_stops = self
-            .server
-            .departures
-            .of(self.address.map(|peer| peer.ip()));
+        let peer_ip = self.address.map(|address| address.ip());
+        let relay_stops = self.server.departures.of(peer_ip);
         let must_close = async {
             tokio::select! {
                 biased;
@@ -265,8 +266,8 @@ impl<S: Handler> Connection<S> {
                 () = rebalance::must_move(self.server.rebalance.subscribe(), &authority) => Close::Gracefully,
             }
         };
-        // Each of those signals takes a lock when it is polled. The set polls them only after one has
-        // woken it, and not for every frame of the connection.
+        // Polling any of the signals in `must_close` takes a lock. `FuturesUnordered` polls them
+        // only after one has woken it, and not for every frame of the connection.
         let mut must_close = FuturesUnordered::from_iter([must_close]);
         let result = tokio::select! {
             biased;
@@ -293,7 +294,8 @@ impl<S: Handler> Connection<S> {
     }
 }
 
-/// Handles one request of `connection`. `on_reject` is notified if it belongs to the primary.
+/// Handles one request of `connection`. Notifies `on_reject` if the request is rejected because
+/// this node is not the primary.
 fn respond<S: Handler>(
     service: &S,
     connection: &Arc<call::Connection>,

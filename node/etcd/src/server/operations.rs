@@ -3,6 +3,19 @@
 //!
 //! Malformed input needs no error here: the decoder rejects it at the same byte.
 
+/// Protobuf's wire types.
+const VARINT: u64 = 0;
+const FIXED_64: u64 = 1;
+const LENGTH_DELIMITED: u64 = 2;
+const FIXED_32: u64 = 5;
+
+/// The field numbers of `TxnRequest`.
+const COMPARE_FIELD: u64 = 1;
+const SUCCESS_FIELD: u64 = 2;
+const FAILURE_FIELD: u64 = 3;
+/// The field number of `RequestOp.request_txn`.
+const NESTED_TXN_FIELD: u64 = 4;
+
 /// What the next byte belongs to.
 #[derive(Clone, Copy, Default)]
 enum Part {
@@ -22,9 +35,11 @@ enum Part {
 pub(super) struct OperationCounter {
     count: u64,
     offset: u64,
-    /// Where the open messages end. They alternate between `RequestOp` and `TxnRequest`.
+    /// The offsets at which the open nested messages end, outermost first. They alternate between
+    /// `RequestOp` and `TxnRequest`.
     ends: Vec<u64>,
     part: Part,
+    /// The bits of an unfinished varint, and the position of its next seven.
     varint: u64,
     shift: u32,
 }
@@ -35,8 +50,8 @@ impl OperationCounter {
         while let Some(&byte) = data.first() {
             let mut taken = 1;
             if let Part::Skipped { bytes } = self.part {
-                let room = self.ends.last().map_or(u64::MAX, |end| end - self.offset);
-                taken = bytes.min(room).min(data.len() as u64);
+                let left_in_message = self.ends.last().map_or(u64::MAX, |end| end - self.offset);
+                taken = bytes.min(left_in_message).min(data.len() as u64);
                 self.offset += taken;
                 self.skip(bytes - taken);
             } else {
@@ -49,7 +64,9 @@ impl OperationCounter {
             }
             data = &data[usize::try_from(taken).unwrap_or(data.len())..];
             while self.ends.pop_if(|end| *end <= self.offset).is_some() {
-                (self.part, self.varint, self.shift) = (Part::Key, 0, 0);
+                self.part = Part::Key;
+                self.varint = 0;
+                self.shift = 0;
             }
         }
         self.count
@@ -69,7 +86,8 @@ impl OperationCounter {
             Part::Key => self.begin_field(value >> 3, value & 7),
             Part::Length { nests: true } => {
                 let parent = self.ends.last().copied().unwrap_or(u64::MAX);
-                (self.ends).push(self.offset.saturating_add(value).min(parent));
+                let end = self.offset.saturating_add(value).min(parent);
+                self.ends.push(end);
                 self.part = Part::Key;
             }
             Part::Length { nests: false } => self.skip(value),
@@ -80,13 +98,18 @@ impl OperationCounter {
     fn begin_field(&mut self, field: u64, wire_type: u64) {
         let is_txn = self.ends.len().is_multiple_of(2);
         match wire_type {
-            0 => self.part = Part::Integer,
-            1 => self.skip(8),
-            5 => self.skip(4),
-            2 => {
-                // `compare`, `success` and `failure`; in an operation, `request_txn`.
-                self.count += u64::from(is_txn && (1..=3).contains(&field));
-                let nests = matches!((is_txn, field), (true, 2 | 3) | (false, 4));
+            VARINT => self.part = Part::Integer,
+            FIXED_64 => self.skip(8),
+            FIXED_32 => self.skip(4),
+            LENGTH_DELIMITED => {
+                if is_txn && matches!(field, COMPARE_FIELD | SUCCESS_FIELD | FAILURE_FIELD) {
+                    self.count += 1;
+                }
+                let nests = if is_txn {
+                    matches!(field, SUCCESS_FIELD | FAILURE_FIELD)
+                } else {
+                    field == NESTED_TXN_FIELD
+                };
                 self.part = Part::Length { nests };
             }
             _ => {}

@@ -19,7 +19,8 @@ use crate::services::node::RequestLimits;
 #[derive(Clone, Debug)]
 pub struct MessageLimits {
     message_bytes: usize,
-    /// The comparisons and operations of a transaction at all levels; `None` without a memory limit.
+    /// The maximum number of comparisons and operations in a transaction, at all levels of nesting;
+    /// `None` without a memory limit.
     operations: Option<u64>,
     memory: Memory,
 }
@@ -28,10 +29,14 @@ impl MessageLimits {
     /// The limits for requests of up to `limits.bytes`.
     #[must_use]
     pub fn new(limits: RequestLimits, memory: Memory) -> Self {
+        // A transaction without nesting always fits: it has comparisons and two branches.
         let flat = 3 * limits.txn_ops as u64;
+        let operations = memory
+            .limit()
+            .map(|limit| flat.max(limit / MEMORY_PER_OPERATION_BYTES));
         Self {
             message_bytes: limits.bytes + GRPC_OVERHEAD_BYTES,
-            operations: (memory.limit()).map(|limit| flat.max(limit / MEMORY_PER_OPERATION_BYTES)),
+            operations,
             memory,
         }
     }
@@ -51,14 +56,14 @@ impl MessageLimits {
     }
 
     pub(super) fn apply(&self, body: tonic::body::Body, is_txn: bool) -> Limited {
-        let operations = self.operations.filter(|_| is_txn);
         Limited {
             body,
             max_bytes: self.message_bytes,
             prefix: [0; PREFIX_BYTES],
             prefix_seen: 0,
             memory: self.memory.request(),
-            operations: operations.map(|max| (OperationCounter::default(), max)),
+            operations: OperationCounter::default(),
+            operations_max: self.operations.filter(|_| is_txn),
         }
     }
 }
@@ -76,7 +81,9 @@ pub(super) struct Limited {
     prefix_seen: usize,
     /// Covers the bytes received, because a client may declare a size and then stall.
     memory: Option<RequestMemory>,
-    operations: Option<(OperationCounter, u64)>,
+    operations: OperationCounter,
+    /// `None` if the operations need not be counted.
+    operations_max: Option<u64>,
 }
 
 impl Limited {
@@ -94,8 +101,9 @@ impl Limited {
         if memory.is_some_and(|memory| !memory.grow(data.len() as u64)) {
             return Err(EtcdError::TooManyRequests.into());
         }
-        let operations = self.operations.as_mut();
-        if operations.is_some_and(|(counter, max)| counter.add(&data[taken..]) > *max) {
+        if let Some(max) = self.operations_max
+            && self.operations.add(&data[taken..]) > max
+        {
             return Err(EtcdError::TooManyOps.into());
         }
         Ok(())

@@ -25,7 +25,7 @@ use crate::trace::AuthChange;
 type Answer<T> = Result<Response<T>, Status>;
 type Header = Option<ResponseHeader>;
 
-/// Who asks for a change. The default is the node itself.
+/// The origin of a change. The default value stands for the node itself.
 #[derive(Default)]
 pub(super) struct Requester {
     caller: Option<Caller>,
@@ -96,7 +96,7 @@ impl<R: Replication<Outcome>> AuthService<R> {
         self.admit(request, |access, _| access.admin()).await
     }
 
-    async fn log(&self, change: Change, caller: Requester) -> Result<Header, EtcdError> {
+    async fn log(&self, change: Change, requester: Requester) -> Result<Header, EtcdError> {
         let undoes_flag = match &change {
             Change::Disable(_) => true,
             Change::SetPassword(set) => set.name == ROOT,
@@ -105,7 +105,7 @@ impl<R: Replication<Outcome>> AuthService<R> {
         if undoes_flag && self.node.guard().root_password_file().is_some() {
             return Err(AuthError::Managed.into());
         }
-        self.node.change_auth(change, caller).await?;
+        self.node.change_auth(change, requester).await?;
         Ok(Some(self.header()))
     }
 
@@ -115,8 +115,8 @@ impl<R: Replication<Outcome>> AuthService<R> {
         request: Request<T>,
         change: impl FnOnce(T) -> Change,
     ) -> Result<Header, EtcdError> {
-        let (caller, message) = self.admit_admin(request).await?;
-        self.log(change(message), caller).await
+        let (requester, message) = self.admit_admin(request).await?;
+        self.log(change(message), requester).await
     }
 
     fn store(&self) -> Arc<AuthStore> {
@@ -181,7 +181,9 @@ impl<R: Replication<Outcome>> Auth for AuthService<R> {
         let store = guard.enforced()?.ok_or(AuthError::NotEnabled)?;
         let (who, pb::AuthenticateRequest { name, password }) = Credentials::split(request);
         let logged_in = guard.log_in(store, name.clone(), &password).await;
-        if let (Err(error), Some(trace)) = (&logged_in, Call::trace_of(who.extensions())) {
+        if let Err(error) = &logged_in
+            && let Some(trace) = Call::trace_of(who.extensions())
+        {
             trace.log_failed_login(&name, error);
         }
         let token = logged_in?;

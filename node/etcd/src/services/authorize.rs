@@ -39,8 +39,9 @@ impl<R: Replication<Outcome>> Node<R> {
         Ok(self.guard().check(who, &rule)?)
     }
 
-    /// Like [`Self::authorize`], for a write. Its log entry names only the user, so a follower must
-    /// not forward it on the strength of a password that the primary has already replaced.
+    /// Like [`Self::authorize`], for a write. A log entry names only the user, so applying it
+    /// cannot check the token. A follower therefore catches up first, in case the primary has
+    /// already replaced the password behind the token.
     pub(super) async fn authorize_write(
         &self,
         who: &Credentials,

@@ -36,13 +36,24 @@ use crate::http::not_found;
 use crate::limits::{TURN_WAIT_MS, USAGE_ATTEMPTS, USAGE_PAUSE_FACTOR, USAGE_STEP_US};
 use crate::state::{Outcome, UsageScan};
 
-type Refusal = (StatusCode, String);
+/// Why a request is not served.
+struct Refusal {
+    status: StatusCode,
+    message: String,
+}
+
+impl Refusal {
+    fn new(status: StatusCode, message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self { status, message }
+    }
+}
 
 /// Serves the endpoints. Cheap to clone.
 pub(crate) struct DiagnosisService<R> {
     node: Node<R>,
     top: Top,
-    /// One permit: scans do not overlap.
+    /// Has one permit, so that usage scans do not overlap.
     scanning: Arc<Semaphore>,
 }
 
@@ -76,8 +87,8 @@ impl<R: Replication<Outcome>> DiagnosisService<R> {
         }
         let (status, body) = match self.start(request).await {
             Ok(body) => (StatusCode::OK, body),
-            Err((status, text)) => {
-                let line = line(&Message::<()>::Error(text));
+            Err(Refusal { status, message }) => {
+                let line = line(&Message::<()>::Error(message));
                 (status, Body::new(Full::new(line)))
             }
         };
@@ -90,36 +101,51 @@ impl<R: Replication<Outcome>> DiagnosisService<R> {
 
     async fn start(self, request: Request<()>) -> Result<Body, Refusal> {
         if request.method() != Method::GET {
-            return Err((StatusCode::METHOD_NOT_ALLOWED, "use GET".to_owned()));
+            return Err(Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "use GET"));
         }
         let is_top = request.uri().path() == TOP;
         let query = Query::parse(request.uri().query().unwrap_or_default());
-        let query = query.map_err(|error| (StatusCode::BAD_REQUEST, error))?;
+        let query = query.map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, error))?;
         let call = Call::of(request.extensions(), self.node.view().memory());
         let caller = self
             .authorize(request)
             .await
             .map_err(|error| refusal(&error))?;
-        let busy = |text: String| (StatusCode::TOO_MANY_REQUESTS, text);
         if is_top {
-            let run = self.top.start(query.grouping);
-            let run = run.map_err(|error| busy(error.to_string()))?;
-            let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-            let started = Instant::now();
-            let total = millis(query.duration);
-            let progress = move || Progress {
-                done: millis(started.elapsed()).min(total),
-                total,
-            };
-            return Ok(report(progress, async move {
-                sleep(query.duration).await;
-                self.recheck(caller).map(|()| run.finish())
-            }));
+            self.start_top(query, caller)
+        } else {
+            self.start_usage(query, caller, call.client().clone())
         }
-        let permit = Arc::clone(&self.scanning).try_acquire_owned();
-        let running = "another usage scan is running on this node; wait for it to end";
-        let permit = permit.map_err(|_| busy(running.to_owned()))?;
-        let (client, (sender, progress)) = (call.client().clone(), watch::channel(<_>::default()));
+    }
+
+    fn start_top(self, query: Query, caller: Option<Caller>) -> Result<Body, Refusal> {
+        let run = self.top.start(query.grouping);
+        let run =
+            run.map_err(|error| Refusal::new(StatusCode::TOO_MANY_REQUESTS, error.to_string()))?;
+        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let started = Instant::now();
+        let total = millis(query.duration);
+        let progress = move || Progress {
+            done: millis(started.elapsed()).min(total),
+            total,
+        };
+        Ok(report(progress, async move {
+            sleep(query.duration).await;
+            self.recheck(caller).map(|()| run.finish())
+        }))
+    }
+
+    fn start_usage(
+        self,
+        query: Query,
+        caller: Option<Caller>,
+        client: Client,
+    ) -> Result<Body, Refusal> {
+        let Ok(permit) = Arc::clone(&self.scanning).try_acquire_owned() else {
+            let message = "another usage scan is running on this node; wait for it to end";
+            return Err(Refusal::new(StatusCode::TOO_MANY_REQUESTS, message));
+        };
+        let (sender, progress) = watch::channel(Progress::default());
         Ok(report(move || *progress.borrow(), async move {
             let _permit = permit;
             let usage = self.scan(&query, &client, &sender).await?;
@@ -127,8 +153,8 @@ impl<R: Replication<Outcome>> DiagnosisService<R> {
         }))
     }
 
-    /// Requires the root role. Besides etcd's credentials it takes a password, so that a client
-    /// needs neither gRPC nor the gateway.
+    /// Requires the root role. In addition to etcd's credentials, this accepts HTTP basic
+    /// authentication, so that a client can log in without gRPC or the gateway.
     async fn authorize(&self, request: Request<()>) -> Result<Option<Caller>, EtcdError> {
         let guard = self.node.guard();
         let Some((name, password)) = basic_login(request.headers()) else {
@@ -151,7 +177,9 @@ impl<R: Replication<Outcome>> DiagnosisService<R> {
         Ok(caller)
     }
 
-    /// The work may outlast a token or a role, and a new replica may receive its users meanwhile.
+    /// Checks that the caller still has the root role, whether or not its token is still current.
+    /// The role may have been revoked during the work, or a new replica may have received its
+    /// users.
     fn recheck(&self, mut caller: Option<Caller>) -> Result<(), EtcdError> {
         if let Some(caller) = &mut caller {
             caller.token_revision = None;
@@ -164,7 +192,8 @@ impl<R: Replication<Outcome>> DiagnosisService<R> {
         Ok(Access { store, caller }.admin()?)
     }
 
-    /// Takes a turn for each step, and pauses after it.
+    /// Scans the state in short steps. Each step takes a turn and is followed by a pause, so that
+    /// clients are served in between.
     async fn scan(
         &self,
         query: &Query,
@@ -183,7 +212,8 @@ impl<R: Replication<Outcome>> DiagnosisService<R> {
             let is_done = run_blocking(|| scan.step(|| started.elapsed() < step))?;
             drop(turn);
             if !scan.is_exact() && attempts < USAGE_ATTEMPTS {
-                (scan, attempts) = (start()?, attempts + 1);
+                scan = start()?;
+                attempts += 1;
             } else if is_done {
                 return Ok(Usage {
                     database_bytes: view.counted_bytes(),
@@ -212,7 +242,7 @@ fn refusal(error: &EtcdError) -> Refusal {
         (EtcdError::Auth(_), _) => StatusCode::UNAUTHORIZED,
         _ => StatusCode::SERVICE_UNAVAILABLE,
     };
-    (status, error.to_string())
+    Refusal::new(status, error.to_string())
 }
 
 fn line<T: Serialize>(message: &Message<T>) -> Bytes {

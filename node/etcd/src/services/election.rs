@@ -161,8 +161,10 @@ impl<R: Replication<Outcome>> Observer<R> {
 
     async fn next_head(&mut self) -> Result<RangeResponse, Status> {
         loop {
-            let keys = (&self.queue.start, &self.queue.end);
-            self.seen = self.caller.await_change(keys, self.seen).await?;
+            let changed = self
+                .caller
+                .await_change(&self.queue.start, &self.queue.end, self.seen);
+            self.seen = changed.await?;
             let request = RangeRequest {
                 revision: self.seen,
                 ..self.queue.head()

@@ -90,7 +90,8 @@ pub(super) fn any_user(access: Access<'_>) -> Result<(), AuthError> {
     access.existing_user()
 }
 
-/// The user of a watch stream. It outlives its token, but not the password that the token came from.
+/// The user of a watch stream. The stream continues after its token expires, but not after the
+/// user's password changes.
 pub(super) struct Watcher {
     caller: Caller,
     /// `None` if a certificate names the user.
@@ -100,11 +101,8 @@ pub(super) struct Watcher {
 impl Watcher {
     fn of(access: Access<'_>, who: &Credentials) -> Option<Self> {
         let name = &access.caller?.user;
-        let user = access
-            .store
-            .users
-            .get(name)
-            .filter(|_| who.token().is_some());
+        let has_token = who.token().is_some();
+        let user = access.store.users.get(name).filter(|_| has_token);
         Some(Self {
             caller: Caller::named(name),
             password_hash: user.map(|user| user.record.password.clone()),
@@ -184,7 +182,9 @@ impl Guard {
             Err(error) => return Err(error),
         };
         let caller = self.identify(&store, who)?;
-        if let Some((trace, caller)) = Call::trace_of(&who.extensions).zip(caller.as_ref()) {
+        if let Some(caller) = &caller
+            && let Some(trace) = Call::trace_of(&who.extensions)
+        {
             trace.note_user(&caller.user);
         }
         rule(Access {
@@ -206,14 +206,17 @@ impl Guard {
             watcher = Watcher::of(access, who);
             access.range(Permission::Read, key, range_end)
         });
-        // The stream goes on, so its end would not show this refusal.
-        if let (Err(_), Some(trace)) = (&checked, Call::trace_of(&who.extensions)) {
+        // A refusal is normally logged when its call ends, but this one does not end the stream.
+        if checked.is_err()
+            && let Some(trace) = Call::trace_of(&who.extensions)
+        {
             trace.log_refusal("Watch");
         }
         checked.map(|_| watcher)
     }
 
-    /// Whether a watch stream may still receive events for `keys`. `watcher` keeps its user.
+    /// Whether a watch stream may still receive events for `keys`. `watcher` is the stream's user.
+    /// It is filled in here if the stream began before auth was enabled.
     pub(super) fn may_deliver<'a>(
         &self,
         who: &Credentials,

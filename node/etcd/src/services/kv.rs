@@ -163,13 +163,8 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         let call = self.call(&who);
         let view = self.node.view().clone();
         let recheck = move || guard.check(&who, rule).map(drop);
-        Ok(Response::new(chunks::stream(
-            call,
-            view,
-            request,
-            self.node.header(0),
-            recheck,
-        )))
+        let chunks = chunks::stream(call, view, request, self.node.header(0), recheck);
+        Ok(Response::new(chunks))
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
@@ -188,10 +183,8 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         let _memory = self.node.admit(validate::put_cost(&request))?;
         let mut call = None;
         if request.prev_kv {
-            call = Some(
-                self.reserve_previous(&who, &replaced_range(&request))
-                    .await?,
-            );
+            let range = replaced_range(&request);
+            call = Some(self.reserve_previous(&who, &range).await?);
         }
         match self.node.write_as(request.into(), caller).await? {
             Outcome::Put(response) => {
@@ -215,10 +208,8 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         let caller = self.node.authorize_write(&who, rule).await?;
         let mut call = None;
         if request.prev_kv {
-            call = Some(
-                self.reserve_previous(&who, &deleted_range(&request))
-                    .await?,
-            );
+            let range = deleted_range(&request);
+            call = Some(self.reserve_previous(&who, &range).await?);
         }
         match self.node.write_as(request.into(), caller).await? {
             Outcome::DeleteRange(response) => {
@@ -258,9 +249,9 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
             self.node.guard().check(&who, rule)?;
             return Ok(response);
         }
-        let effort = reads::effort(&request);
-        let call = effort.map(|_| self.call(&who));
-        if let Some((call, effort)) = call.as_ref().zip(effort) {
+        let mut call = None;
+        if let Some(effort) = reads::effort(&request) {
+            let call = call.insert(self.call(&who));
             let read = |memory: &mut _| view.try_txn(&request, memory);
             reads::reserve_for_write(call, view, effort, read).await?;
         }

@@ -388,7 +388,8 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
         &self,
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
-        // First, so that the mirror can tell this cluster from its source without credentials.
+        // This check comes first, so that the mirror needs no credentials to distinguish this
+        // cluster from its source.
         self.node.check_not_mirroring()?;
         self.node.check_leader(request.metadata())?;
         self.node.check_primary()?;

@@ -78,7 +78,8 @@ impl<R: Replication<Outcome>> Node<R> {
         };
         if call.hash_revision > 0 {
             let hashed = run_blocking(|| view.hash_kv(call.hash_revision))?;
-            (reply.hash, reply.compacted) = (hashed.hash, hashed.compact_revision);
+            reply.hash = hashed.hash;
+            reply.compacted = hashed.compact_revision;
         }
         Ok(reply)
     }
@@ -119,7 +120,8 @@ impl<R: Replication<Outcome>> Node<R> {
         let proposed = self
             .replication()
             .propose(command::encode(command), frees_space);
-        match proposed.await?.1 {
+        let (_, outcome) = proposed.await?;
+        match outcome {
             Outcome::Mirrored(Err(mismatch)) => Err(Refused(Refusal::Mismatch, mismatch)),
             _ => Ok(()),
         }

@@ -89,11 +89,11 @@ pub struct Node<R> {
     shared: Arc<Shared<R>>,
     /// Set for the services of the HA port. The node's own commands, such as expiries, never use it.
     forwarding: Option<Arc<Forwarding>>,
-    /// Set for the services of the client port, and likewise not for the node's own commands.
+    /// Set for the services of the client port. The node's own commands never use it.
     switchover: Option<SwitchoverCheck>,
 }
 
-/// Tells whether a switchover is holding or forwarding new requests.
+/// Returns whether a switchover is holding or forwarding new requests.
 pub(crate) type SwitchoverCheck = Arc<dyn Fn() -> bool + Send + Sync>;
 
 struct Shared<R> {
@@ -214,8 +214,8 @@ impl<R: Replication<Outcome>> Node<R> {
         }
     }
 
-    /// Whether a switchover began after the request was let in. Such a request missed the proxy, so
-    /// it reaches the new primary as one from the HA port does.
+    /// Whether a switchover is in progress. A request that sees one was admitted before the proxy
+    /// began to hold requests, so it must be forwarded like a request of the HA port.
     fn is_switching_over(&self) -> bool {
         self.switchover.as_ref().is_some_and(|check| check())
     }

@@ -153,7 +153,8 @@ impl<R: Replication<Outcome>> Caller<R> {
     /// Runs `success` if `key` has the create revision `created`, and otherwise `failure`.
     async fn if_created(
         &self,
-        (key, created): (&Bytes, i64),
+        key: &Bytes,
+        created: i64,
         success: Vec<Op>,
         failure: Vec<Op>,
     ) -> Result<TxnResponse, Status> {
@@ -180,14 +181,14 @@ impl<R: Replication<Outcome>> Caller<R> {
     /// Sets the value of the ticket's key, unless that was deleted since.
     pub async fn update(&self, ticket: &Ticket, value: Bytes) -> Result<TxnResponse, Status> {
         let put = vec![put(&ticket.key, value, ticket.lease)];
-        self.if_created((&ticket.key, ticket.created), put, Vec::new())
+        self.if_created(&ticket.key, ticket.created, put, Vec::new())
             .await
     }
 
     /// Deletes the ticket's key, unless that was deleted since.
     pub async fn leave(&self, ticket: &Ticket) -> Result<TxnResponse, Status> {
         let delete = vec![Op::RequestDeleteRange(deletion(ticket.key.clone()))];
-        self.if_created((&ticket.key, ticket.created), delete, Vec::new())
+        self.if_created(&ticket.key, ticket.created, delete, Vec::new())
             .await
     }
 
@@ -263,7 +264,7 @@ impl<R: Replication<Outcome>> Caller<R> {
         let head = Op::RequestRange(waiter.queue.head());
         let create = vec![put(&key, value.clone(), lease), head.clone()];
         let read = vec![Op::RequestRange(point(&key)), head];
-        let joined = self.if_created((&key, 0), create, read).await?;
+        let joined = self.if_created(&key, 0, create, read).await?;
         let existing = range_result(&joined, 0);
         let created = existing.map_or(revision_of(joined.header), |kv| kv.create_revision);
         let ticket = Ticket {
@@ -294,7 +295,7 @@ impl<R: Replication<Outcome>> Caller<R> {
                 break;
             };
             let after = revision_of(earlier.header);
-            self.await_change((&predecessor.key, &Bytes::new()), after)
+            self.await_change(&predecessor.key, &Bytes::new(), after)
                 .await?;
         }
         let own = self.range(point(&ticket.key)).await?;
@@ -307,7 +308,8 @@ impl<R: Replication<Outcome>> Caller<R> {
     /// Waits for a revision after `after` that may have changed a key of the range, and returns it.
     pub async fn await_change(
         &self,
-        (key, range_end): (&Bytes, &Bytes),
+        key: &Bytes,
+        range_end: &Bytes,
         after: i64,
     ) -> Result<i64, Status> {
         loop {

@@ -7,7 +7,7 @@ use super::{Author, Trace};
 use crate::error::EtcdError;
 
 impl Trace {
-    /// `name` is what the client has claimed, and need not be a user.
+    /// Logs a failed login. `name` is what the client sent, and need not be an existing user.
     pub(crate) fn log_failed_login(&self, name: &str, error: &EtcdError) {
         request_log::write(Kind::Login, || {
             let user = escape(name.as_bytes());

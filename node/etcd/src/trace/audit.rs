@@ -5,7 +5,7 @@ use standby_diagnosis::text::escape;
 use standby_interface::request_log::{self, Kind, TARGET};
 use tonic::{Code, Status};
 
-use super::{Author, Trace, if_any};
+use super::{Answer, Author, Trace, escape_nonempty};
 use crate::error::EtcdError;
 use crate::pb::commandpb::auth_change::Change;
 use crate::pb::etcdserverpb::request_op::Request;
@@ -15,8 +15,8 @@ use crate::pb::etcdserverpb::{DeleteRangeRequest, RequestOp, TxnRequest, TxnResp
 const APPLIED: &str = "applied";
 const UNKNOWN: &str = "unknown";
 
-/// A request's further deletions are not noted, because it has not been validated yet. The log
-/// would drop their lines anyway.
+/// The maximum number of deletions that are noted for one request. A bound is needed because the
+/// request has not been validated yet. The log's rate limit would drop further lines anyway.
 const PENDING_MAX: usize = 1_024;
 
 /// Whether a write that failed with `code` may have been applied.
@@ -56,7 +56,7 @@ impl<'a> Deletions<'a> {
 
     pub(crate) fn add(&mut self, request: &DeleteRangeRequest, path: Option<&Path<'_>>) {
         if self.pending.len() < PENDING_MAX
-            && let Some(range_end) = if_any(&request.range_end)
+            && let Some(range_end) = escape_nonempty(&request.range_end)
         {
             let steps = std::iter::successors(path, |place| place.parent);
             let mut path: Vec<_> = steps.map(|place| place.step).collect();
@@ -86,7 +86,8 @@ impl<'a> Deletions<'a> {
         }
     }
 
-    /// Logs those that deleted keys. `count` finds their number by a deletion's path.
+    /// Logs the deletions that removed any key. `count` returns the number of keys that the
+    /// deletion at a path removed.
     pub(crate) fn applied(
         &mut self,
         revision: Option<i64>,
@@ -94,19 +95,24 @@ impl<'a> Deletions<'a> {
     ) {
         for deletion in std::mem::take(&mut self.pending) {
             if let count @ Some(1..) = count(&deletion.path) {
-                self.log(deletion, APPLIED, (count, revision));
+                self.log(deletion, APPLIED, Answer { count, revision });
             }
         }
     }
 
+    /// Forgets the deletions if the request has certainly failed. Otherwise they are logged as
+    /// `unknown`.
     pub(crate) fn failed(&mut self, status: &Status) {
-        if !is_in_doubt(status.code()) || status.message() == EtcdError::Mirroring.to_string() {
+        // This refusal has the code `Unavailable`, although nothing was proposed.
+        let is_mirroring = || status.message() == EtcdError::Mirroring.to_string();
+        if !is_in_doubt(status.code()) || is_mirroring() {
             self.pending.clear();
         }
     }
 
-    fn log(&self, deletion: Deletion, outcome: &'static str, result: (Option<i64>, Option<i64>)) {
-        let (Deletion { key, range_end, .. }, (count, revision)) = (deletion, result);
+    fn log(&self, deletion: Deletion, outcome: &'static str, answer: Answer) {
+        let Deletion { key, range_end, .. } = deletion;
+        let Answer { count, revision } = answer;
         request_log::write(Kind::Deletion, || {
             let Author { address, user } = self.trace.author();
             move || {
@@ -120,12 +126,13 @@ impl<'a> Deletions<'a> {
 impl Drop for Deletions<'_> {
     fn drop(&mut self) {
         for deletion in std::mem::take(&mut self.pending) {
-            self.log(deletion, UNKNOWN, (None, None));
+            self.log(deletion, UNKNOWN, Answer::default());
         }
     }
 }
 
-/// A place in nested transactions, which needs no allocation.
+/// The position of an operation in nested transactions. It is a linked list on the stack, so that
+/// visiting a transaction allocates nothing.
 pub(crate) struct Path<'a> {
     parent: Option<&'a Path<'a>>,
     step: TxnStep,
@@ -144,8 +151,11 @@ pub(crate) fn deleted_at(txn: &TxnResponse, path: &[TxnStep]) -> Option<i64> {
     }
 }
 
-/// An auth change in progress. It has neither password hashes nor token keys.
-pub(crate) struct AuthChange(Option<AuthLine>);
+/// An auth change in progress. Its log line contains neither password hashes nor token keys.
+pub(crate) struct AuthChange {
+    /// `None` once the line was written, or the change has certainly failed.
+    line: Option<AuthLine>,
+}
 
 #[derive(Default)]
 struct AuthLine {
@@ -164,15 +174,15 @@ impl AuthChange {
         let (name, user, role) = match change {
             Change::Enable(_) => ("AuthEnable", "", ""),
             Change::Disable(_) => ("AuthDisable", "", ""),
-            Change::AddUser(it) => ("UserAdd", &*it.name, ""),
+            Change::AddUser(add) => ("UserAdd", &*add.name, ""),
             Change::DeleteUser(name) => ("UserDelete", &**name, ""),
-            Change::SetPassword(it) => ("UserChangePassword", &*it.name, ""),
-            Change::GrantRole(it) => ("UserGrantRole", &*it.user, &*it.role),
-            Change::RevokeRole(it) => ("UserRevokeRole", &*it.name, &*it.role),
+            Change::SetPassword(set) => ("UserChangePassword", &*set.name, ""),
+            Change::GrantRole(grant) => ("UserGrantRole", &*grant.user, &*grant.role),
+            Change::RevokeRole(revoke) => ("UserRevokeRole", &*revoke.name, &*revoke.role),
             Change::AddRole(name) => ("RoleAdd", "", &**name),
             Change::DeleteRole(name) => ("RoleDelete", "", &**name),
-            Change::GrantPermission(it) => ("RoleGrantPermission", "", &*it.name),
-            Change::RevokePermission(it) => ("RoleRevokePermission", "", &*it.role),
+            Change::GrantPermission(grant) => ("RoleGrantPermission", "", &*grant.name),
+            Change::RevokePermission(revoke) => ("RoleRevokePermission", "", &*revoke.role),
             Change::ManageRoot(_) => ("ManageRoot", crate::auth::ROOT, ""),
             Change::SetTokenKey(_) => ("SetTokenKey", "", ""),
         };
@@ -180,41 +190,43 @@ impl AuthChange {
         let mut line = AuthLine {
             author: author.unwrap_or_default(),
             change: name,
-            target_user: if_any(user.as_bytes()),
-            role: if_any(role.as_bytes()),
+            target_user: escape_nonempty(user.as_bytes()),
+            role: escape_nonempty(role.as_bytes()),
             ..AuthLine::default()
         };
         if let Change::GrantPermission(grant) = change
-            && let Some(it) = &grant.perm
+            && let Some(permission) = &grant.perm
         {
-            line.permission = Some(it.perm_type().as_str_name());
-            (line.key, line.range_end) = (if_any(&it.key), if_any(&it.range_end));
-        } else if let Change::RevokePermission(it) = change {
-            (line.key, line.range_end) = (if_any(&it.key), if_any(&it.range_end));
+            line.permission = Some(permission.perm_type().as_str_name());
+            line.key = escape_nonempty(&permission.key);
+            line.range_end = escape_nonempty(&permission.range_end);
+        } else if let Change::RevokePermission(revoke) = change {
+            line.key = escape_nonempty(&revoke.key);
+            line.range_end = escape_nonempty(&revoke.range_end);
         }
-        Self(Some(line))
+        Self { line: Some(line) }
     }
 
     /// Logs the change with the auth revision after it, unless it has certainly failed.
     pub(crate) fn finish(mut self, result: Result<u64, Code>) {
         match result {
             Ok(revision) => self.log(APPLIED, Some(revision)),
-            Err(code) if is_in_doubt(code) => {}
-            Err(_) => self.0 = None,
+            Err(code) if is_in_doubt(code) => self.log(UNKNOWN, None),
+            Err(_) => self.line = None,
         }
     }
 
     fn log(&mut self, outcome: &'static str, auth_revision: Option<u64>) {
-        let Some(it) = self.0.take() else {
+        let Some(line) = self.line.take() else {
             return;
         };
-        let line = move || {
-            tracing::info!(target: TARGET, outcome, change = it.change, user = it.author.user,
-                address = it.author.address, target_user = it.target_user, role = it.role,
-                permission = it.permission, key = it.key, range_end = it.range_end, auth_revision,
-                "auth change");
+        let write = move || {
+            tracing::info!(target: TARGET, outcome, change = line.change, user = line.author.user,
+                address = line.author.address, target_user = line.target_user, role = line.role,
+                permission = line.permission, key = line.key, range_end = line.range_end,
+                auth_revision, "auth change");
         };
-        request_log::write(Kind::Auth, || line);
+        request_log::write(Kind::Auth, || write);
     }
 }
 

@@ -3,8 +3,8 @@
 //! A watcher is *synced* when everything up to the last applied revision has been queued for it. It
 //! is then in the index and receives events as they are applied. Otherwise it is *unsynced*, and
 //! reads history together with the stream's other unsynced watchers whenever the queue has space. A
-//! watcher becomes unsynced when its stream's queue or the node's memory budget is full, and when its
-//! queued events are dropped to make room.
+//! watcher becomes unsynced when its stream's queue or the node's memory budget is full, and when
+//! its queued events are dropped to free memory.
 //!
 //! Only applied events arrive here. They are committed (V6), so watchers never see anything that
 //! could be undone.
@@ -13,7 +13,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use standby_interface::budget::{Budget, Priority, Reservation};
+use standby_interface::budget::{Budget, Priority};
 
 use super::event::SharedEvents;
 use super::history::{HistoryError, Interest, RevisionEvents};
@@ -49,7 +49,7 @@ pub struct WatchCore {
     next_serial: Serial,
     /// Number of watchers that have not ended.
     watchers: usize,
-    /// The limit that the memory sets.
+    /// The number of watchers that the memory limit allows, if one was set.
     watchers_max: Option<usize>,
     /// Number of times the state was replaced.
     restores: u64,
@@ -103,7 +103,8 @@ impl WatchCore {
         }
     }
 
-    /// Opens a stream without watchers. One that converts events needs memory for its own copies.
+    /// Opens a stream without watchers. `copies_events` is set for a stream that converts its
+    /// events, as to JSON, and so needs memory for copies of them.
     pub fn open(&mut self, copies_events: bool) -> StreamId {
         let id = StreamId(self.next_stream);
         self.next_stream += 1;
@@ -145,13 +146,14 @@ impl WatchCore {
         };
         let watchers_max = self.watchers_max.unwrap_or(usize::MAX);
         let key_bytes = request.key.len() + request.range_end.len();
-        // Long keys must not keep out short ones, whose number is limited.
-        let has_room_for_key = key_bytes <= WATCHER_KEY_BYTES
+        // A short key is always accepted, because the limit on watchers bounds the total of those.
+        // Otherwise a few long keys could keep out all other watchers.
+        let key_fits = key_bytes <= WATCHER_KEY_BYTES
             || self.interests.key_bytes + key_bytes
                 <= watchers_max.saturating_mul(WATCHER_KEY_BYTES);
         let checked = if request.start_revision < 0 {
             Err(reason::COMPACTED)
-        } else if !has_room_for_key
+        } else if !key_fits
             || self.watchers.max(stream.watchers.len()) >= watchers_max.min(WATCHERS_MAX)
         {
             // Compacted watchers still count against their own stream until they are canceled.
@@ -192,7 +194,7 @@ impl WatchCore {
             state,
             progress: request.progress_notify.then_some(true),
         };
-        self.interests.insert((id, watch_id), &watcher);
+        self.interests.insert(id, watch_id, &watcher);
         stream.watchers.insert(watch_id, watcher);
         self.watchers += 1;
     }
@@ -277,10 +279,14 @@ impl WatchCore {
         }
         // Group the events by stream and watch ID, keeping their order.
         hits.sort_unstable();
-        let (fits, memory) = self.reserve(applied);
+        let mut memory = self.budget.as_ref().map(Budget::reservation);
+        let bytes = applied.events.iter().map(delivery_bytes).sum();
+        let fits = memory
+            .as_mut()
+            .is_none_or(|memory| memory.try_grow_to(bytes, Priority::High));
         let mut shared = SharedEvents::new(memory.map(Arc::new));
-        for group in hits.chunk_by(|one, next| one.0 == next.0) {
-            let (stream_id, watch_id) = group[0].0;
+        for group in hits.chunk_by(|(watcher, _), (next_watcher, _)| watcher == next_watcher) {
+            let ((stream_id, watch_id), _) = group[0];
             let Some(stream) = self.streams.get_mut(&stream_id) else {
                 continue;
             };
@@ -300,7 +306,9 @@ impl WatchCore {
             }
             if fits && stream.queue.admits(&events) {
                 watcher.suppress_progress();
-                (stream.queue).push_events((watch_id, watcher), revision, events);
+                stream
+                    .queue
+                    .push_events(watch_id, watcher, revision, events);
             } else {
                 watcher.state = WatcherState::Unsynced(revision);
                 stream.unsynced.insert(watcher.serial, watch_id);
@@ -310,14 +318,6 @@ impl WatchCore {
                 woken.push(stream_id);
             }
         }
-    }
-
-    /// Reserves the memory for a revision's events, and returns whether they fit.
-    fn reserve(&self, applied: &RevisionEvents) -> (bool, Option<Reservation>) {
-        let mut memory = self.budget.as_ref().map(Budget::reservation);
-        let bytes = applied.events.iter().map(delivery_bytes).sum();
-        let fits = (memory.as_mut()).is_none_or(|memory| memory.try_grow_to(bytes, Priority::High));
-        (fits, memory)
     }
 
     /// Makes the watchers whose events may not have been collected read them from history.
@@ -415,25 +415,27 @@ impl WatchCore {
             return;
         };
         for watch_id in stream.rewind() {
-            (self.index).remove(&stream.watchers[&watch_id].range, (id, watch_id));
+            let range = &stream.watchers[&watch_id].range;
+            self.index.remove(range, (id, watch_id));
         }
     }
 
-    /// Plans a read of the events of `item`, which has a single revision, unless its watcher is gone.
+    /// Plans another read of the events of `item`, which must have a single revision. Returns
+    /// `None` if its watcher is gone.
     #[must_use]
     pub fn plan_again(&self, id: StreamId, item: &Item) -> Option<ReadPlan> {
-        let watcher = self.streams.get(&id)?.watchers.get(&item.watch_id);
-        let mut watcher = watcher
-            .filter(|watcher| watcher.serial == item.serial)?
-            .clone();
+        let stream = self.streams.get(&id)?;
+        let watcher = stream.watchers.get(&item.watch_id)?;
+        if watcher.serial != item.serial {
+            return None;
+        }
         let revision = item.events().first()?.revision();
-        watcher.state = WatcherState::Unsynced(revision);
-        Some(ReadPlan::new(
-            id,
-            (self.restores, 0),
-            vec![watcher],
-            revision,
-        ))
+        let reader = Watcher {
+            state: WatcherState::Unsynced(revision),
+            ..watcher.clone()
+        };
+        let plan = ReadPlan::new(id, self.restores, stream.rewinds, vec![reader], revision);
+        Some(plan)
     }
 
     /// Whether the stream's queue has space, so that it may accept another request.
@@ -461,12 +463,8 @@ impl WatchCore {
             .unsynced
             .values()
             .map(|id| stream.watchers[id].clone());
-        Some(ReadPlan::new(
-            id,
-            (self.restores, stream.rewinds),
-            readers.collect(),
-            to,
-        ))
+        let plan = ReadPlan::new(id, self.restores, stream.rewinds, readers.collect(), to);
+        Some(plan)
     }
 
     /// Handles the result of a planned read. If a snapshot is replacing the history, the next plan

@@ -1,4 +1,5 @@
-//! Encodes a queued item as gRPC messages. Only their headers are the stream's own bytes.
+//! Encodes a queued item as gRPC messages. The encoded events are shared by all streams, so only
+//! the start of each message is built for this one.
 
 use bytes::Bytes;
 
@@ -25,30 +26,28 @@ impl Item {
         // Each message's start, with the position of its first event.
         let mut starts: Vec<(usize, Bytes)> = Vec::new();
         let mut first = 0;
-        let mut bytes = 0;
+        let mut message_bytes = 0;
         let mut total = 0;
         for (at, event) in events.iter().enumerate() {
             let size = event.encoded(options.prev_kv).len();
-            if at > first && empty_bytes + bytes + size >= limit {
-                starts.push((first, Pieces::frame(&response, bytes)));
-                (first, bytes) = (at, 0);
+            if at > first && empty_bytes + message_bytes + size >= limit {
+                starts.push((first, Pieces::frame(&response, message_bytes)));
+                first = at;
+                message_bytes = 0;
             }
-            bytes += size;
+            message_bytes += size;
             total += size;
         }
         response.fragment = false;
-        starts.push((first, Pieces::frame(&response, bytes)));
+        starts.push((first, Pieces::frame(&response, message_bytes)));
         total += starts.iter().map(|(_, start)| start.len()).sum::<usize>();
 
         let mut starts = starts.into_iter().peekable();
         // The events stay alive until the end, because they hold the reservation.
         let parts = (0..events.len()).flat_map(move |at| {
-            let start = starts
-                .next_if(|(first, _)| *first == at)
-                .map(|(_, start)| start);
-            start
-                .into_iter()
-                .chain([events[at].encoded(options.prev_kv).clone()])
+            let start = starts.next_if(|(first, _)| *first == at);
+            let event = events[at].encoded(options.prev_kv).clone();
+            start.map(|(_, start)| start).into_iter().chain([event])
         });
         Pieces::new(parts, total)
     }

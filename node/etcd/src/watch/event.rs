@@ -1,4 +1,4 @@
-//! An event on its way to watchers. All of them share it, and its encoding.
+//! An event on its way to watchers. All watchers share one copy of the event and of its encoding.
 
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
@@ -9,7 +9,7 @@ use standby_interface::budget::Reservation;
 use crate::pb::mvccpb::Event;
 use crate::pb::mvccpb::event::EventType;
 
-/// The number of `WatchResponse.events`.
+/// The field number of `WatchResponse.events`.
 const EVENTS_FIELD: u32 = 11;
 
 /// A queued event.
@@ -44,7 +44,10 @@ impl SharedEvent {
         // A transaction can delete a key and put it again, because etcd misses the overlap with an
         // open-ended deletion. That put creates the key, so it has no previous version.
         let creates = self.r#type == EventType::Put as i32
-            && (self.kv.as_ref()).is_some_and(|kv| kv.create_revision == kv.mod_revision);
+            && self
+                .kv
+                .as_ref()
+                .is_some_and(|kv| kv.create_revision == kv.mod_revision);
         let previous = self.prev_kv.as_ref().filter(|_| wants_previous && !creates);
         self.encoded[usize::from(previous.is_some())].get_or_init(|| {
             let event = Event {

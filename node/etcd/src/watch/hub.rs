@@ -46,7 +46,10 @@ impl WatchHub {
 
     /// Keeps the watchers and their queued events within `memory`.
     pub fn limit(&self, memory: &Memory) {
-        (self.shared.lock().core).limit(memory.budget().clone(), memory.watchers_max());
+        let mut shared = self.shared.lock();
+        shared
+            .core
+            .limit(memory.budget().clone(), memory.watchers_max());
     }
 
     /// Returns what to collect of a change to `key`; see [`WatchCore::interest`].

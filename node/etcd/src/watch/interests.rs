@@ -21,12 +21,12 @@ pub(super) struct Interests {
 }
 
 impl Interests {
-    pub fn insert(&mut self, id: (StreamId, i64), watcher: &Watcher) {
+    pub fn insert(&mut self, stream: StreamId, watch_id: i64, watcher: &Watcher) {
         self.key_bytes += watcher.range.bytes();
         self.index_of(watcher)
             .insert(&watcher.range, watcher.serial);
         if self.has_omitted {
-            self.late.push(id);
+            self.late.push((stream, watch_id));
         }
     }
 

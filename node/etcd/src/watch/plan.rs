@@ -26,7 +26,7 @@ pub struct ReadPlan {
     pub(super) stream: StreamId,
     /// The restore count when the plan was made.
     pub(super) restores: u64,
-    /// The stream's count of rewinds at that time.
+    /// The stream's count of rewinds when the plan was made.
     pub(super) rewinds: u64,
     /// First revision to read.
     pub from: i64,
@@ -82,7 +82,8 @@ const fn next_revision(watcher: &Watcher) -> i64 {
 impl ReadPlan {
     pub(super) fn new(
         stream: StreamId,
-        (restores, rewinds): (u64, u64),
+        restores: u64,
+        rewinds: u64,
         readers: Vec<Watcher>,
         to: i64,
     ) -> Self {
@@ -104,15 +105,11 @@ impl ReadPlan {
         self.budget = Some(Mutex::new(EventMemory { memory, by_reader }));
     }
 
-    /// After a read that did not fit: frees its memory, and returns what another attempt should wait
-    /// for. `None` if the revision can never fit.
+    /// Frees the memory of a read that did not fit, and returns the memory that another attempt
+    /// should wait for. Returns `None` if the revision can never fit.
     pub fn next_attempt_bytes(&mut self) -> Option<u64> {
-        let bytes = self
-            .budget
-            .as_mut()?
-            .get_mut()
-            .memory
-            .next_attempt_bytes()?;
+        let budget = self.budget.as_mut()?.get_mut();
+        let bytes = budget.memory.next_attempt_bytes()?;
         self.budget = None;
         Some(bytes)
     }
@@ -175,10 +172,8 @@ impl ReadPlan {
     #[must_use]
     pub fn distribute(&self, chunk: &HistoryChunk) -> Deliveries {
         let mut found = vec![Vec::new(); self.readers.len()];
-        let memory = self
-            .budget
-            .as_ref()
-            .and_then(|budget| budget.lock().memory.take_reservation());
+        let budget = self.budget.as_ref();
+        let memory = budget.and_then(|budget| budget.lock().memory.take_reservation());
         let memory = memory.map(Arc::new);
         for past in &chunk.revisions {
             let mut shared = SharedEvents::new(memory.clone());

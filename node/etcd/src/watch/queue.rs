@@ -46,8 +46,15 @@ pub struct Item {
     pub kind: ItemKind,
     /// Its approximate size in memory.
     bytes: usize,
-    /// The watcher of its events.
+    /// The watcher that its events are for.
     pub(super) serial: Serial,
+}
+
+/// The events of an item that [`Queue::drop_events`] removed.
+pub(super) struct DroppedEvents {
+    pub watch_id: i64,
+    pub serial: Serial,
+    pub first_revision: i64,
 }
 
 /// Memory charged for an item in addition to its events.
@@ -105,7 +112,8 @@ impl Item {
         }
     }
 
-    /// Splits off the leading revisions that fit in `max_bytes`, and at least one, if more follow.
+    /// Splits off as many leading revisions as fit in `max_bytes`, but at least one. Returns `None`
+    /// if that would be the whole item.
     fn split_front(&mut self, max_bytes: usize) -> Option<Self> {
         let ItemKind::Events(options, events) = &mut self.kind else {
             return None;
@@ -125,7 +133,8 @@ impl Item {
                     serial: self.serial,
                 });
             }
-            (count, bytes) = (count + revision.len(), bytes + more);
+            count += revision.len();
+            bytes += more;
         }
         None
     }
@@ -139,7 +148,8 @@ pub struct Queue {
     events: usize,
     /// The number of items without events, which no eviction frees.
     replies: usize,
-    /// Covers what is the stream's own. The events are shared, and have their own reservation.
+    /// Covers the memory that belongs to this stream alone. The events are shared with other
+    /// streams, and have their own reservation.
     memory: Option<Reservation>,
     /// Whether the stream converts, and so copies, the events that it sends.
     copies_events: bool,
@@ -155,19 +165,17 @@ impl Queue {
         }
     }
 
-    /// The stream's own memory, with one more item of `events` and `bytes`.
-    fn own_bytes(&self, events: usize, bytes: usize) -> u64 {
-        let items = self.items.len() + usize::from(events > 0);
-        let copies = if self.copies_events {
-            2 * (self.bytes + bytes)
-        } else {
-            0
-        };
-        (items * ITEM_BYTES + (self.events + events) * size_of::<usize>() + copies) as u64
+    /// The memory that belongs to this stream alone, for a queue of `items` that have `events` and
+    /// a size of `bytes` in total.
+    fn own_bytes(&self, items: usize, events: usize, bytes: usize) -> u64 {
+        let pointers = events * size_of::<Arc<SharedEvent>>();
+        let copies = if self.copies_events { 2 * bytes } else { 0 };
+        (items * ITEM_BYTES + pointers + copies) as u64
     }
 
+    /// Resizes the reservation to what the queue holds now.
     fn account(&mut self) {
-        let bytes = self.own_bytes(0, 0);
+        let bytes = self.own_bytes(self.items.len(), self.events, self.bytes);
         if let Some(memory) = &mut self.memory {
             memory.resize(bytes);
         }
@@ -181,13 +189,16 @@ impl Queue {
         self.account();
     }
 
-    /// Reserves space for live events, and returns whether there is any.
+    /// Reserves the memory for one more item with the live `events`, and returns whether they fit.
     pub fn admits(&mut self, events: &[Arc<SharedEvent>]) -> bool {
         let bytes = size_of_events(events);
-        let own_bytes = self.own_bytes(events.len(), bytes);
-        self.has_capacity(bytes)
-            && (self.memory.as_mut())
-                .is_none_or(|memory| memory.try_grow_to(own_bytes, Priority::High))
+        if !self.has_capacity(bytes) {
+            return false;
+        }
+        let items = self.items.len() + 1;
+        let own_bytes = self.own_bytes(items, self.events + events.len(), self.bytes + bytes);
+        let memory = self.memory.as_mut();
+        memory.is_none_or(|memory| memory.try_grow_to(own_bytes, Priority::High))
     }
 
     /// Appends one watcher's events up to and including `revision`. They are merged into the last
@@ -195,7 +206,8 @@ impl Queue {
     /// responses.
     pub(super) fn push_events(
         &mut self,
-        (watch_id, watcher): (i64, &Watcher),
+        watch_id: i64,
+        watcher: &Watcher,
         revision: i64,
         events: Vec<Arc<SharedEvent>>,
     ) {
@@ -226,17 +238,20 @@ impl Queue {
     /// Removes the next item to send. It exceeds `max_bytes` only if it has a single revision.
     pub fn pop(&mut self, max_bytes: usize) -> Option<Item> {
         let first = self.items.front_mut()?;
-        let front = (first.bytes > max_bytes).then(|| first.split_front(max_bytes));
-        let item = match front.flatten() {
-            Some(front) => {
-                self.bytes += ITEM_BYTES;
-                front
-            }
-            None => self.items.pop_front()?,
+        let item = if first.bytes > max_bytes
+            && let Some(front) = first.split_front(max_bytes)
+        {
+            // The split has made two items of one.
+            self.bytes += ITEM_BYTES;
+            front
+        } else {
+            self.items.pop_front()?
         };
         self.bytes -= item.bytes;
         self.events -= item.events().len();
-        self.replies -= usize::from(!matches!(item.kind, ItemKind::Events(..)));
+        if !matches!(item.kind, ItemKind::Events(..)) {
+            self.replies -= 1;
+        }
         if self.items.is_empty() {
             self.items.shrink_to(ITEMS_KEPT);
         }
@@ -244,24 +259,25 @@ impl Queue {
         Some(item)
     }
 
-    /// Removes all events, and the progress notifications that would now overtake them. Returns the
-    /// watch ID, the serial and the first revision of each removed item with events.
-    pub(super) fn drop_events(&mut self) -> Vec<(i64, Serial, i64)> {
+    /// Removes all events, and the progress notifications that would now overtake them.
+    pub(super) fn drop_events(&mut self) -> Vec<DroppedEvents> {
         if self.events == 0 {
             return Vec::new();
         }
-        let first = |item: &Item| {
-            Some((
-                item.watch_id,
-                item.serial,
-                item.events().first()?.revision(),
-            ))
+        let describe = |item: &Item| {
+            Some(DroppedEvents {
+                watch_id: item.watch_id,
+                serial: item.serial,
+                first_revision: item.events().first()?.revision(),
+            })
         };
-        let dropped = self.items.iter().filter_map(first).collect();
-        (self.items).retain(|item| !matches!(item.kind, ItemKind::Events(..) | ItemKind::Progress));
+        let dropped = self.items.iter().filter_map(describe).collect();
+        self.items
+            .retain(|item| !matches!(item.kind, ItemKind::Events(..) | ItemKind::Progress));
         self.items.shrink_to_fit();
         self.replies = self.items.len();
-        (self.bytes, self.events) = (self.replies * ITEM_BYTES, 0);
+        self.bytes = self.replies * ITEM_BYTES;
+        self.events = 0;
         self.account();
         dropped
     }

@@ -29,7 +29,7 @@ impl KeyRange {
     /// Interprets a watch request's `key` and `range_end`. An empty end selects one key, and one
     /// zero byte all keys from `key` on. An empty key means the smallest key.
     pub fn of_request(key: &Bytes, range_end: &Bytes) -> Result<Self, EmptyRange> {
-        // Copies, so that a watcher does not keep its request's buffer alive.
+        // The keys are copied, so that a watcher does not keep its request's buffer alive.
         let key = if key.is_empty() {
             Bytes::from_static(b"\0")
         } else {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::event::SharedEvent;
-use super::queue::{Item, ItemKind, Queue};
+use super::queue::{DroppedEvents, Item, ItemKind, Queue};
 use super::watcher::{Serial, Watcher, WatcherState};
 
 /// Identifies an open watch stream.
@@ -31,7 +31,8 @@ pub(super) struct Stream {
     /// The restore count when a read last found the history being replaced. Reading resumes once
     /// the count has grown.
     pub replaced: Option<u64>,
-    /// How often its queued events were dropped. A read that was planned before is of no use.
+    /// The number of times that queued events were dropped. A read that was planned before the last
+    /// time would skip those events, so its result is discarded.
     pub rewinds: u64,
 }
 
@@ -59,8 +60,7 @@ impl Stream {
             && let Some(watcher) = self.watchers.get_mut(watch_id)
         {
             watcher.suppress_progress();
-            self.queue
-                .push_events((*watch_id, watcher), covered, events);
+            self.queue.push_events(*watch_id, watcher, covered, events);
         }
     }
 
@@ -68,7 +68,12 @@ impl Stream {
     /// those that were synced.
     pub fn rewind(&mut self) -> Vec<i64> {
         let mut were_synced = Vec::new();
-        for (watch_id, serial, revision) in self.queue.drop_events() {
+        for dropped in self.queue.drop_events() {
+            let DroppedEvents {
+                watch_id,
+                serial,
+                first_revision,
+            } = dropped;
             self.rewinds += 1;
             let watcher = self.watchers.get_mut(&watch_id);
             let Some(watcher) = watcher.filter(|watcher| watcher.serial == serial) else {
@@ -77,9 +82,9 @@ impl Stream {
             let next = match watcher.state {
                 WatcherState::Synced => {
                     were_synced.push(watch_id);
-                    revision
+                    first_revision
                 }
-                WatcherState::Unsynced(next) => next.min(revision),
+                WatcherState::Unsynced(next) => next.min(first_revision),
                 WatcherState::Ended => continue,
             };
             watcher.state = WatcherState::Unsynced(next);

@@ -17,7 +17,8 @@ use crate::state::ReadView;
 
 pub(super) type Chunks = Pin<Box<dyn Stream<Item = Result<RangeStreamResponse, Status>> + Send>>;
 
-/// Streams the range. `recheck` runs once the first chunk has fixed the revision.
+/// Streams the range. `recheck` checks the client's permission again, once the first chunk has
+/// fixed the revision.
 pub(super) fn stream(
     call: Call,
     view: ReadView,
@@ -25,44 +26,69 @@ pub(super) fn stream(
     header: ResponseHeader,
     recheck: impl FnOnce() -> Result<(), AuthError> + Send + 'static,
 ) -> Chunks {
-    let start = (ChunkReader::new(view, request, header), call, Some(recheck));
-    Box::pin(stream::try_unfold(
-        start,
-        |(mut reader, call, mut recheck)| async move {
-            while !reader.done {
-                if recheck.is_none() {
-                    // The last chunk must leave first, or the turn could wait for the client.
-                    tokio::task::yield_now().await;
-                }
-                let mut before = reader.clone();
-                let max_bytes = reader.view.memory().response_max();
-                let chunk = call
-                    .read(Effort::Range, max_bytes, |memory| reader.next(memory))
-                    .await;
-                if let Some(recheck) = recheck.take() {
-                    recheck().map_err(EtcdError::from)?;
-                }
-                let chunk = message(chunk?);
-                if !call.is_direct() {
-                    return Ok(Some((chunk, (reader, call, recheck))));
-                }
-                before.newest = reader.newest;
-                before.request.revision = reader.request.revision;
-                let reload = Reload {
-                    bytes: 2 * chunk.encoded_len() as u64,
-                    read: Arc::new(move || {
-                        let chunk = before.clone().next(&mut Allowance::up_to(u64::MAX));
-                        Some(Pieces::of(&message(chunk.ok()?)))
-                    }),
-                };
-                // The gRPC encoder would keep a buffer of the chunk's size until the stream ends.
-                call.send(Pieces::of(&chunk), Some(reload));
+    let stream = ChunkStream {
+        reader: ChunkReader::new(view, request, header),
+        call,
+        recheck: Some(recheck),
+    };
+    Box::pin(stream::try_unfold(stream, |mut stream| async move {
+        let chunk = stream.next().await?;
+        Ok(chunk.map(|chunk| (chunk, stream)))
+    }))
+}
+
+struct ChunkStream<F> {
+    reader: ChunkReader,
+    call: Call,
+    /// `None` once the first chunk was read.
+    recheck: Option<F>,
+}
+
+impl<F: FnOnce() -> Result<(), AuthError>> ChunkStream<F> {
+    /// Returns the next chunk for the gRPC encoder, or `None` at the end of the range.
+    ///
+    /// The encoder would keep a buffer of a chunk's size until the stream ends. So a direct call
+    /// bypasses it: all its chunks are passed to [`Call::send`], and only the end is returned.
+    async fn next(&mut self) -> Result<Option<RangeStreamResponse>, EtcdError> {
+        while !self.reader.done {
+            let is_first = self.recheck.is_some();
+            if !is_first {
+                // The connection must take the previous chunk first. Otherwise this read could
+                // hold its turn while it waits for the client.
+                tokio::task::yield_now().await;
             }
-            // The connection takes the last chunk before the stream ends.
-            tokio::task::yield_now().await;
-            Ok(None)
-        },
-    ))
+            let before = self.reader.clone();
+            let max_bytes = self.reader.view.memory().response_max();
+            let read = |memory: &mut Allowance| self.reader.next(memory);
+            let chunk = self.call.read(Effort::Range, max_bytes, read).await;
+            if let Some(recheck) = self.recheck.take() {
+                recheck()?;
+            }
+            let chunk = message(chunk?);
+            if !self.call.is_direct() {
+                return Ok(Some(chunk));
+            }
+            let reload = self.reload(before, &chunk);
+            self.call.send(Pieces::of(&chunk), Some(reload));
+        }
+        // The connection must take the last chunk before the stream ends.
+        tokio::task::yield_now().await;
+        Ok(None)
+    }
+
+    /// How to build `chunk` again, given the reader as it was `before` that chunk.
+    fn reload(&self, mut before: ChunkReader, chunk: &RangeStreamResponse) -> Reload {
+        // Before the first chunk, the reader has not fixed its revision yet.
+        before.newest = self.reader.newest;
+        before.request.revision = self.reader.request.revision;
+        Reload {
+            bytes: 2 * chunk.encoded_len() as u64,
+            read: Arc::new(move || {
+                let chunk = before.clone().next(&mut Allowance::up_to(u64::MAX));
+                Some(Pieces::of(&message(chunk.ok()?)))
+            }),
+        }
+    }
 }
 
 const fn message(chunk: RangeResponse) -> RangeStreamResponse {

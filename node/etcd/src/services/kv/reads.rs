@@ -71,15 +71,16 @@ pub(super) async fn txn(
     listing::txn_response(listing, header, succeeded)
 }
 
-/// Reserves the memory for the values that a write will return, by reading them with `read`. Errors
-/// other than a lack of memory are left to applying.
+/// Reserves the memory for the values that a write will return, by reading them with `read`. Any
+/// error other than a lack of memory is ignored, because applying the write reports it.
 pub(super) async fn reserve_for_write(
     call: &Call,
     view: &ReadView,
     effort: Effort,
     read: impl Fn(&mut Allowance) -> Result<(), EtcdError>,
 ) -> Result<(), EtcdError> {
-    // Single keys are reserved afterwards, which spares the usual transaction a read.
+    // Without a memory limit, the memory for single keys is reserved after the write. That saves
+    // the usual transaction a read.
     if effort == Effort::Point && view.memory().limit().is_none() {
         return Ok(());
     }

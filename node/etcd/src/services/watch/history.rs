@@ -1,7 +1,9 @@
-//! Reads a stream's events from the history: to catch up, and after an eviction.
+//! Reads a stream's events from the history, when its watchers are behind and when a response was
+//! evicted.
 
 use std::sync::Arc;
 
+use standby_interface::budget::Client;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
@@ -15,8 +17,6 @@ use crate::pb::etcdserverpb::ResponseHeader;
 use crate::watch::{
     History as _, HistoryError, Item, ItemKind, ReadPlan, WatchStream, delivery_bytes,
 };
-
-use standby_interface::budget::Client;
 
 /// The history reads of one stream. Each runs in a task, so that its turn never waits for the client.
 #[derive(Default)]
@@ -37,7 +37,7 @@ impl CatchUp {
             let stream = Arc::clone(stream);
             let client = call.client().clone();
             let bytes = self.bytes;
-            let read = async move { read(&parts, &stream, &client, (plan, bytes)).await };
+            let read = async move { read(&parts, &stream, &client, plan, bytes).await };
             self.read = Some(AbortOnDropHandle::new(tokio::spawn(read)));
         }
     }
@@ -54,12 +54,14 @@ impl CatchUp {
     }
 }
 
-/// Queues about `limit_bytes` of the plan's events. Eviction guarantees the turn, so it has no timeout.
+/// Queues about `limit_bytes` of the plan's events. The wait for a turn has no timeout, because
+/// eviction always frees the memory for it.
 async fn read(
     parts: &Parts,
     stream: &WatchStream,
     client: &Client,
-    (mut plan, limit_bytes): (ReadPlan, usize),
+    mut plan: ReadPlan,
+    limit_bytes: usize,
 ) -> Result<(), EtcdError> {
     let mut needed = 2 * WATCH_HISTORY_FIRST_BYTES as u64;
     loop {
@@ -67,9 +69,8 @@ async fn read(
         // Extend the read to the current revision, or a stream that waited long would still be
         // behind afterwards.
         plan.to = parts.hub.revision();
-        plan.limit_memory(
-            Allowance::up_to(parts.view.memory().half_response_max()).within(memory, 0),
-        );
+        let max_bytes = parts.view.memory().half_response_max();
+        plan.limit_memory(Allowance::up_to(max_bytes).within(memory, 0));
         let read = run_blocking(|| parts.view.read(plan.from, plan.to, &plan, limit_bytes));
         match read {
             Err(HistoryError::Storage(reason)) => return Err(EtcdError::Storage(reason)),
@@ -87,19 +88,22 @@ async fn read(
     }
 }
 
-/// How to encode `item`, which has the events of one revision, again.
+/// Returns the means to encode `item` again, or `None` if its watcher is gone. The item must have
+/// the events of a single revision.
 pub(super) fn reload(
     parts: &Parts,
     stream: &WatchStream,
     item: &Item,
     header: ResponseHeader,
 ) -> Option<Reload> {
-    let (ItemKind::Events(options, events), Some(plan)) = (&item.kind, stream.plan_again(item))
-    else {
+    let ItemKind::Events(options, events) = &item.kind else {
         return None;
     };
-    let (view, options, (watch_id, revision)) =
-        (parts.view.clone(), *options, (item.watch_id, item.revision));
+    let plan = stream.plan_again(item)?;
+    let view = parts.view.clone();
+    let options = *options;
+    let watch_id = item.watch_id;
+    let revision = item.revision;
     let read = move || {
         let chunk = view.read(plan.from, plan.to, &plan, usize::MAX).ok()?;
         let events = ItemKind::Events(options, plan.distribute(&chunk).into_events()?);

@@ -51,7 +51,9 @@ impl Responses {
         let stream = Arc::new(parts.hub.open_with(!call.is_direct()));
         let backlog = Arc::downgrade(&stream);
         call.release_backlog_with(move || {
-            backlog.upgrade().iter().for_each(|stream| stream.rewind())
+            if let Some(stream) = backlog.upgrade() {
+                stream.rewind();
+            }
         });
         // Add jitter, so that streams opened together do not tick together.
         let jitter = rand::rng().random_range(Duration::ZERO..=parts.progress_interval / 10);
@@ -123,7 +125,8 @@ impl Responses {
         }
     }
 
-    /// Encodes about a frame of queued items. A revision that does not fit follows it, uncopied.
+    /// Encodes about one frame of queued items as a chunk. A revision that does not fit is passed
+    /// to [`Call::send`] instead, which sends it after the chunk without copying its events.
     fn take_chunk(&mut self) -> Option<Bytes> {
         let frame_bytes = self.parts.view.memory().frame_bytes();
         let mut chunk = Vec::new();
@@ -143,7 +146,8 @@ impl Responses {
             let messages = item.encode(header, WATCH_FRAGMENT_BYTES);
             chunk.reserve(messages.remaining());
             chunk.put(messages);
-            // A conversion would keep the rest of a chunk where it cannot be released.
+            // A call that is converted gets one item at a time. The converter would keep the rest
+            // of a chunk in a buffer that eviction cannot release.
             if chunk.len() >= frame_bytes || !self.call.is_direct() {
                 break;
             }
@@ -151,11 +155,14 @@ impl Responses {
         (!chunk.is_empty()).then(|| chunk.into())
     }
 
-    /// Checks the events too, because a watch can predate a revocation, or auth itself: a new
-    /// replica accepts watches before it has received any user.
+    /// Checks the user's permission for each event. The check at creation is not enough, because
+    /// the permission may have been revoked since. A new replica also accepts watches before it has
+    /// received any user.
     fn may_deliver(&mut self, item: &Item) -> bool {
-        let keys = (item.events().iter()).filter_map(|event| Some(&event.kv.as_ref()?.key[..]));
-        (self.parts.guard).may_deliver(&self.who, &mut self.watcher, keys)
+        let events = item.events().iter();
+        let keys = events.filter_map(|event| Some(&event.kv.as_ref()?.key[..]));
+        let guard = &self.parts.guard;
+        guard.may_deliver(&self.who, &mut self.watcher, keys)
     }
 
     fn create(&mut self, create: &WatchCreateRequest) {
@@ -165,13 +172,11 @@ impl Responses {
         } else {
             &create.key
         };
-        match self
-            .parts
-            .guard
-            .check_watch(&self.who, key, &create.range_end)
-        {
+        let guard = &self.parts.guard;
+        match guard.check_watch(&self.who, key, &create.range_end) {
             Ok(watcher) => self.watcher = watcher,
-            // A negative revision is refused below, which comes first in etcd.
+            // etcd reports a negative revision before a missing permission. `WatchStream::create`
+            // refuses such a request.
             Err(error) if create.start_revision >= 0 => {
                 return self.stream.reject(error.cancel_reason());
             }
