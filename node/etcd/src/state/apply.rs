@@ -9,7 +9,7 @@ use standby_core::{Entry, EntryKind, Epoch, NewHistory, Position};
 use standby_interface::MachineError;
 
 use super::core::Sweep;
-use super::index::Swept;
+use super::index::{SweepBounds, Swept};
 use super::responses::Responses;
 use super::write::{Group, Head, WriteTxn};
 use super::{EtcdState, Outcome, mirror, records, storage, txn, undecodable};
@@ -235,10 +235,9 @@ impl EtcdState {
             Command::Mirror(command) => {
                 let mut txn = txn;
                 let applied = mirror::apply(&mut txn, &mut self.head, command, position.index.0)?;
-                (
-                    Outcome::Mirrored(applied),
-                    txn.finish().max(self.head.revision),
-                )
+                // A forced cutover raises the head without writing anything.
+                let revision = txn.finish().max(self.head.revision);
+                (Outcome::Mirrored(applied), revision)
             }
             Command::Sweep(_) => (Outcome::Swept, self.head.revision),
             Command::Auth(change) => {
@@ -263,7 +262,10 @@ impl EtcdState {
                 return;
             };
             core.complete_from = core.complete_from.max(revision);
-            let bounds = (SWEEP_KEYS_PER_APPLY, SWEEP_VERSIONS_PER_APPLY);
+            let bounds = SweepBounds {
+                keys: SWEEP_KEYS_PER_APPLY,
+                versions: SWEEP_VERSIONS_PER_APPLY,
+            };
             match core.index.sweep(revision, after, bounds, &mut dropped) {
                 Swept::UpTo(after) => core.sweep = Some(Sweep { revision, after }),
                 Swept::All => {
@@ -284,7 +286,8 @@ impl EtcdState {
     }
 }
 
-/// Decodes the first entries, as many as are prefetched together. One without a command gives `None`.
+/// Decodes as many of the first `entries` as are prefetched together. An entry without a command
+/// becomes `None`.
 fn decode_next(entries: &[Entry], decoded: &mut VecDeque<Option<Result<Decoded, MachineError>>>) {
     let decode = |entry: &Entry| {
         let decoded = command::decode_with_caller(entry.payload.clone());

@@ -18,15 +18,16 @@ enum Attempt {
     #[default]
     None,
     Running,
-    /// It failed, unless the engine has segments now.
+    /// It ended at this time. Unless the engine has segments now, it failed.
     Ended(Instant),
-    /// It failed at damaged data.
+    /// It failed at this time because it met damaged data.
     MetDamage(Instant),
 }
 
 impl Attempt {
-    /// Whether the next one must wait. Each reads all data, so one that is likely to fail is rare.
-    fn is_recent(self, now: Instant, lacks_space: impl FnOnce() -> bool) -> bool {
+    /// Whether the next attempt must wait. Every attempt reads all data, so one that is likely to
+    /// fail again is delayed for longer.
+    fn delays_retry(self, now: Instant, lacks_space: impl FnOnce() -> bool) -> bool {
         let is_within = |at, ms| now.duration_since(at) < Duration::from_millis(ms);
         match self {
             Self::None | Self::Running => false,
@@ -39,13 +40,15 @@ impl Attempt {
     }
 }
 
-/// Shared with the thread that converts.
-#[derive(Clone, Default)]
-pub(super) struct Converter(Arc<Mutex<Attempt>>);
+/// The progress of the conversion, shared with the thread that converts.
+#[derive(Default)]
+pub(super) struct Converter {
+    attempt: Arc<Mutex<Attempt>>,
+}
 
 impl EtcdState {
     pub(super) fn convert_engine(&mut self, may_start: bool) -> Conversion {
-        let attempt = *self.converter.0.lock();
+        let attempt = *self.converter.attempt.lock();
         if matches!(attempt, Attempt::Running) {
             return Conversion::Running;
         }
@@ -57,18 +60,20 @@ impl EtcdState {
         }
         let Shared { engine, space, .. } = &*self.shared;
         let lacks_space = || engine.free_bytes() < space.retained() + RECLAIM_RESERVE_BYTES;
-        let has_failed = attempt.is_recent(Instant::now(), lacks_space);
-        // A resync writes segments itself. Meanwhile, other nodes can have their turn.
-        if has_failed || self.restore.is_unfinished() || self.discarded {
+        let must_wait = attempt.delays_retry(Instant::now(), lacks_space);
+        // A resync writes segments by itself. While this node cannot convert, it reports no
+        // conversion, so that other nodes may start theirs.
+        if must_wait || self.restore.is_unfinished() || self.discarded {
             return Conversion::None;
         }
-        let Converter(attempt) = self.converter.clone();
+        let attempt = Arc::clone(&self.converter.attempt);
         let end = move |outcome: Result<Reclaimed, EngineError>| {
             *attempt.lock() = match outcome {
                 Err(error) if error.is_corruption() => Attempt::MetDamage(Instant::now()),
                 _ => Attempt::Ended(Instant::now()),
             };
         };
+        // An empty state converts at once, so it needs no permission.
         if self.applied == Position::START {
             end(self.shared.exclusively(Shared::convert));
             return Conversion::None;
@@ -77,11 +82,11 @@ impl EtcdState {
             return Conversion::Waiting;
         }
         tracing::info!("converting the state to segments");
-        *self.converter.0.lock() = Attempt::Running;
+        *self.converter.attempt.lock() = Attempt::Running;
         if self.shared.rewrite(Shared::convert, end) {
             return Conversion::Running;
         }
-        *self.converter.0.lock() = Attempt::None;
+        *self.converter.attempt.lock() = Attempt::None;
         Conversion::Waiting
     }
 }
@@ -114,8 +119,9 @@ mod tests {
     fn an_attempt_that_is_likely_to_fail_is_repeated_hourly() {
         let at = Instant::now();
         let waits = |attempt: Attempt, lacks_space| {
-            [4, 6, 61]
-                .map(|minutes| attempt.is_recent(at + Duration::from_mins(minutes), || lacks_space))
+            [4, 6, 61].map(|minutes| {
+                attempt.delays_retry(at + Duration::from_mins(minutes), || lacks_space)
+            })
         };
         assert_eq!(waits(Attempt::Ended(at), false), [true, false, false]);
         assert_eq!(waits(Attempt::Ended(at), true), [true, true, false]);

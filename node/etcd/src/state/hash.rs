@@ -30,8 +30,8 @@ impl ReadView {
         self.hash_records(revision, true, &mut |_| true)
     }
 
-    /// The hash that nodes compare. It omits the record of a bump, as versions up to 0.2.0 do.
-    /// `pace` gets each record's size, and returns whether to continue.
+    /// Computes the hash that nodes compare. It omits the record of a [bump](records::META_BUMP),
+    /// as versions up to 0.2.0 do. `pace` gets each record's size, and returns whether to continue.
     pub(crate) fn hash_kv_paced(
         &self,
         revision: i64,

@@ -49,7 +49,8 @@ impl Image {
         Err(EtcdError::Timeout)
     }
 
-    /// Like [`Image::take`], but [`Image::records`] includes those that a compaction deletes.
+    /// Like [`Image::take`], but [`Image::records`] also returns the records that a compaction has
+    /// yet to delete.
     pub(super) fn open(shared: &Arc<Shared>) -> Result<Self, EtcdError> {
         let restores = {
             let core = shared.core.read();
@@ -124,7 +125,8 @@ impl Image {
         })
     }
 
-    /// Like [`Image::records`], but with the empty record of a bump, as etcd has them.
+    /// Like [`Image::records`], but in the form that etcd stores, which includes the empty record
+    /// of a [bump](records::META_BUMP).
     pub(super) fn etcd_records(
         &self,
         revision: i64,

@@ -98,6 +98,15 @@ impl<'a> KeyRange<'a> {
     }
 }
 
+/// The most work that one call of [`KeyIndex::sweep`] may do.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SweepBounds {
+    /// The number of keys to visit.
+    pub keys: usize,
+    /// The number of versions to drop.
+    pub versions: usize,
+}
+
 impl KeyIndex {
     pub const fn footprint(&self) -> Footprint {
         self.footprint
@@ -241,20 +250,21 @@ impl KeyIndex {
         })
     }
 
-    /// Compacts up to `max_keys` keys after `cursor`, stopping once `dropped` holds `max_revs`
-    /// revisions.
+    /// Compacts the keys after `cursor` until it reaches one of the `bounds`. Adds the versions
+    /// that it removes to `dropped`.
     pub fn sweep(
         &mut self,
         revision: i64,
         cursor: Option<Key>,
-        (max_keys, max_revs): (usize, usize),
+        bounds: SweepBounds,
         dropped: &mut Vec<Rev>,
     ) -> Swept {
         let mut visited = 0;
         let swept = self.root.sweep(cursor.as_deref(), &mut |key, versions| {
             let before = versions.footprint(key);
             let dropped_before = dropped.len();
-            let done = visited < max_keys && versions.compact(revision, max_revs, dropped);
+            let done =
+                visited < bounds.keys && versions.compact(revision, bounds.versions, dropped);
             let freed = before + Footprint::versions(dropped.len() - dropped_before);
             self.footprint = self.footprint + versions.footprint(key) - freed;
             visited += 1;

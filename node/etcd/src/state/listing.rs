@@ -41,7 +41,7 @@ pub(crate) struct Listing {
     /// The state's number of restores when it began.
     restores: u64,
     sections: Vec<Section>,
-    /// How far the first pass is.
+    /// The position that the first pass has reached.
     measured: Cursor,
 }
 
@@ -66,7 +66,7 @@ pub(crate) struct Cursor {
     pub section: usize,
     /// The number of keys that were returned of the current section.
     pub keys: usize,
-    /// Their encoded size.
+    /// The encoded size of the keys that were returned of the current section.
     kvs_bytes: usize,
     /// The lowest key that was not visited yet; `None` at the start of a section.
     from: Option<Bytes>,
@@ -98,11 +98,11 @@ struct Batch {
     is_last: bool,
 }
 
-/// What memory has of a version.
+/// What the in-memory state knows about a version.
 #[derive(Clone, Copy)]
 struct Version {
     located: Located,
-    /// Set if its record need not be read.
+    /// The version's lease, if the response can be built without reading the record.
     lease: Option<i64>,
 }
 
@@ -130,8 +130,8 @@ impl ReadView {
 }
 
 impl Listing {
-    /// Begins an empty listing. `oldest_revision` must not be compacted in `core`, whose lock keeps
-    /// it so until it is pinned.
+    /// Begins an empty listing. `oldest_revision` must not be compacted in `core`. The caller holds
+    /// the lock of `core`, so no compaction can come before the pin.
     pub(super) fn pin(view: &ReadView, core: &Core, oldest_revision: i64) -> Self {
         Self {
             view: view.clone(),
@@ -237,7 +237,8 @@ impl Listing {
                 break;
             }
         }
-        // The message's length has been sent, so any other size would give the client wrong data.
+        // The message's length has already been sent, so the records must add up to exactly what
+        // was measured. Anything else would give the client wrong data.
         match last_key {
             _ if (cursor.keys, cursor.kvs_bytes) == (section.keys, section.kvs_bytes) => {
                 cursor.next_section();
@@ -331,7 +332,8 @@ impl Listing {
         Ok(read(&core))
     }
 
-    /// A record is read without the lock, so a sweep or a restore may have removed it just now.
+    /// The error for a missing record. Records are read without the lock, so a sweep or a restore
+    /// may just have removed it.
     fn explain_missing(&self, located: Located) -> EtcdError {
         let expired = self.with_core(|_| ()).err();
         expired.unwrap_or_else(|| missing(located.modified))

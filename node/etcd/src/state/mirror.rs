@@ -38,7 +38,8 @@ impl Mirroring {
 
 impl EtcdState {
     /// Applies revisions of the source to an imported state that has no log yet, and that will
-    /// follow the source from its rebase on. The inner error says how one contradicts the state.
+    /// follow the source after its rebase. The inner error describes how a revision contradicts the
+    /// state.
     ///
     /// # Errors
     /// If the engine fails.

@@ -1,8 +1,8 @@
 //! Delays a compaction's deletions while listings still read the versions that it deletes.
 //!
-//! A compaction takes effect for new reads at once. Only its sweep waits, and not for a listing whose
-//! client has stopped reading, nor for longer than [`SWEEP_DELAY_MAX`] in all. A listing that the
-//! sweep overtakes fails.
+//! A compaction takes effect for new reads at once. Only its sweep, which deletes the old versions,
+//! waits for listings. It waits at most [`SWEEP_DELAY_MAX`] in total, and not for a listing whose
+//! client has stopped reading. A listing fails if the sweep overtakes it.
 
 use std::collections::HashMap;
 use std::time::Instant;

@@ -1,5 +1,5 @@
-//! Loads the records that entries will read into the engine's caches. Applying holds the index's write
-//! lock, so a cache miss there would block all reads, and a group's misses would add up.
+//! Loads the records that log entries will read into the engine's caches, before the entries are
+//! applied. Applying holds the index's write lock, so each cache miss there would block all reads.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -25,6 +25,7 @@ impl EtcdState {
         responses: Responses,
         group: &Group,
     ) {
+        // A state this small is likely to be cached already.
         if self.shared.space.used() <= group.memory.record_cache_bytes() as u64 {
             return;
         }
@@ -102,9 +103,10 @@ impl Reads<'_> {
     }
 }
 
-/// Reads one record after the other while they come from memory, which is cheaper than a thread.
+/// Reads the records one by one as long as they come from memory, which is cheaper than starting
+/// threads. After the first slow read, it reads the rest in parallel.
 fn load(engine: &dyn Engine, mut revs: &[Rev]) {
-    // Applying repeats a failed read, and reports it.
+    // An error can be ignored, because applying repeats the read and reports it.
     let read = |rev: &Rev| drop(engine.get(&records::lookup_key(*rev)));
     while let Some(rev) = revs.split_off_first() {
         let began = Instant::now();
@@ -113,7 +115,8 @@ fn load(engine: &dyn Engine, mut revs: &[Rev]) {
             return thread::scope(|scope| {
                 for share in revs.chunks(revs.len().div_ceil(PREFETCH_THREADS_MAX)) {
                     let thread = thread::Builder::new().name("prefetch".into());
-                    // Without the thread, applying reads its share.
+                    // If the thread cannot start, its records are read when the entries are
+                    // applied.
                     let _ = thread.spawn_scoped(scope, move || share.iter().for_each(read));
                 }
             });

@@ -58,8 +58,10 @@ pub(crate) const fn has_revision_filters(request: &RangeRequest) -> bool {
         || request.max_create_revision != 0
 }
 
-/// The lease of a version, if the request needs no value and memory has the lease. It has only those of
-/// the newest versions. etcd 3.7 omits these leases (etcd#22209), which breaks Vitess' `TryLock`.
+/// The lease of a version, if the request can then be answered without reading the record. That
+/// needs a request without values, and the key's newest version, because only its lease is in
+/// memory. etcd 3.7 omits the lease from such responses (etcd#22209), which breaks Vitess'
+/// `TryLock`.
 pub(super) fn lease_without_record(
     core: &Core,
     request: &RangeRequest,
@@ -93,7 +95,8 @@ pub(super) fn limit(request: &RangeRequest) -> usize {
 /// Fails if the keys that it finds outgrow `memory`.
 pub(crate) fn plan(
     core: &Core,
-    (newest, compacted): (i64, i64),
+    newest: i64,
+    compacted: i64,
     request: &RangeRequest,
     memory: &mut Allowance,
 ) -> Result<Plan, EtcdError> {

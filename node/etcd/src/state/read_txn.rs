@@ -75,8 +75,9 @@ impl ReadView {
         Err(EtcdError::Timeout)
     }
 
-    /// Reads the values that a writing transaction would return now, to count them in `memory`. Once
-    /// it is committed, it can no longer wait or be refused.
+    /// Reads the values that a writing transaction would return now, to count them in `memory`.
+    /// This must happen first, because a committed transaction can neither wait for memory nor be
+    /// refused.
     pub(crate) fn try_txn(
         &self,
         request: &TxnRequest,

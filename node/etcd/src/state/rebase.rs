@@ -32,7 +32,8 @@ impl EtcdState {
             for key in [records::META_REVISION, records::META_COMPACTED] {
                 batch.put(key, records::encode_number(revision));
             }
-            // It only keeps the hash equal to the source's, which the jump ends.
+            // The bump's record only keeps the hash equal to the source's. After a jump, the hashes
+            // differ anyway.
             batch.remove(records::META_BUMP);
             (self.head.revision, self.head.compacted) = (revision, revision);
         }

@@ -33,8 +33,9 @@ pub(crate) const META_HISTORY: &[u8] = b"mhistory";
 pub(crate) const META_PARTIAL: &[u8] = b"mpartial";
 /// A `mirrorpb.Mirroring`, while the cluster follows another etcd. From format level 3 on.
 pub(crate) const META_MIRROR: &[u8] = b"mmirror";
-/// The revision of the empty record that `etcdutl snapshot restore --bump-revision` left in an imported
-/// etcd. etcd takes it for a key without a name, and so never compacts it and always hashes it.
+/// The revision of a *bump*, which is the empty record that `etcdutl snapshot restore
+/// --bump-revision` left in an imported etcd. etcd treats it as a key without a name, so it never
+/// compacts it and always hashes it.
 pub(crate) const META_BUMP: &[u8] = b"mbump";
 
 /// Keys from here on are rewritten often. The records below are written once, in ascending order.

@@ -1,7 +1,8 @@
-//! Builds a state from the [`Remains`] of a damaged engine, and says what it lacks.
+//! Builds a state from the [`Remains`] of a damaged engine, and reports what may be lost.
 //!
-//! A lost record may be the newest version or the deletion of any key, so the only safe statement
-//! is about revisions: a key that changed after the last lost one is current.
+//! A lost record may have been the newest version or the deletion of any key. So the report can
+//! only name revisions: a key that changed after the last lost revision is current, and any other
+//! may not be.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
@@ -28,15 +29,15 @@ struct Newest {
     created: i64,
     version: i64,
     lease: i64,
-    /// The first record from which none is missing. The index counts versions, so it must not see
-    /// earlier ones.
+    /// The start of the key's last unbroken run of records. Earlier records are dropped, because
+    /// the index derives a key's version by counting them.
     whole_from: Rev,
 }
 
 /// A state that can be built from a damaged engine.
 pub struct Salvage {
     remains: Remains,
-    /// The pairs other than records.
+    /// All pairs other than records: the leases, the metadata, the alarms and the auth state.
     hot: BTreeMap<Bytes, Bytes>,
     keys: HashMap<Vec<u8>, Newest>,
     /// The highest revision to keep.
@@ -70,7 +71,8 @@ impl Salvage {
             revision: number(records::META_REVISION).unwrap_or(Head::EMPTY.revision),
             compacted: number(records::META_COMPACTED).unwrap_or(Head::EMPTY.compacted),
         };
-        // Later records are kept, unless they are part of an entry or will be written again.
+        // Records after the stored revision are kept, unless they are part of an unfinished entry,
+        // or the log will write them again.
         let ends_at_head = !remains.is_doubtful(records::META_REVISION)
             && (hot.contains_key(records::META_PARTIAL) || applied.is_some_and(replays));
         let causes = remains.gaps.iter().map(|gap| gap.cause.clone());
@@ -90,14 +92,14 @@ impl Salvage {
         let missing = salvage.read_records(head)?;
         if !salvage.losses.is_empty() || applied.is_none() {
             salvage.describe_records(&missing);
-            salvage.mend_leases();
-            salvage.mend_auth()?;
-            salvage.mend_metadata();
+            salvage.replace_lost_leases();
+            salvage.salvage_auth()?;
+            salvage.reset_metadata();
         }
         Ok(salvage)
     }
 
-    /// Returns the uncompacted revisions that have no record.
+    /// Finds each key's newest version, and returns the uncompacted revisions that have no record.
     fn read_records(&mut self, head: Head) -> io::Result<Vec<RangeInclusive<i64>>> {
         let mut missing = Vec::new();
         let mut last = head.compacted.max(Head::EMPTY.revision);
@@ -107,9 +109,12 @@ impl Salvage {
             else {
                 break;
             };
-            missing.extend((rev.main > last + 1).then(|| last + 1..=rev.main - 1));
+            if rev.main > last + 1 {
+                missing.push(last + 1..=rev.main - 1);
+            }
             last = last.max(rev.main);
             let kv = Metadata::decode(record)?;
+            // Version 0 is a deletion. It can follow any version, and only version 1 can follow it.
             let follows = |before: &&Newest| match (before.version, kv.version) {
                 (0, version) => version == 1,
                 (_, 0) => true,
@@ -124,11 +129,14 @@ impl Salvage {
             };
             self.keys.insert(kv.key, newest);
         }
-        missing.extend((head.revision > last).then(|| last + 1..=head.revision));
+        if head.revision > last {
+            missing.push(last + 1..=head.revision);
+        }
         self.revision = last.max(head.revision);
         Ok(missing)
     }
 
+    /// Whether damage may have affected keys that start with `prefix`.
     fn touches(&self, prefix: u8) -> bool {
         self.remains.gaps.iter().any(|gap| gap.touches(&[prefix]))
     }
@@ -137,10 +145,8 @@ impl Salvage {
         let main = |key: &[u8]| records::record_rev(key).map(|rev| rev.main);
         let bounds = |gap: &Gap| {
             let through = gap.through.as_deref().and_then(main);
-            (
-                main(&gap.from).unwrap_or(1),
-                through.unwrap_or(self.revision),
-            )
+            let from = main(&gap.from).unwrap_or(1);
+            (from, through.unwrap_or(self.revision))
         };
         let gaps = self.remains.gaps.iter();
         let gaps = gaps.filter(|gap| gap.touches(&[records::RECORD]));
@@ -163,8 +169,8 @@ impl Salvage {
         ));
     }
 
-    /// Without its lease, a key would never expire.
-    fn mend_leases(&mut self) {
+    /// Grants each lost lease again, because its keys would otherwise never expire.
+    fn replace_lost_leases(&mut self) {
         let attached = self
             .keys
             .values()
@@ -176,14 +182,17 @@ impl Salvage {
                 ttl_s: LOST_LEASE_TTL_S,
                 granted_index: 0,
             };
-            (self.hot).insert(records::lease_key(id), lease.encode_to_vec().into());
+            let record = lease.encode_to_vec().into();
+            self.hot.insert(records::lease_key(id), record);
             self.losses.push(format!(
                 "lease {id:016x} is lost, and is granted again with a TTL of {LOST_LEASE_TTL_S} s"
             ));
         }
     }
 
-    fn mend_auth(&mut self) -> io::Result<()> {
+    /// If the auth state may be damaged, invalidates all tokens. Also turns authentication off
+    /// unless a usable root user is left.
+    fn salvage_auth(&mut self) -> io::Result<()> {
         if !self.touches(auth::KEY_PREFIX) {
             return Ok(());
         }
@@ -212,20 +221,23 @@ impl Salvage {
         Ok(())
     }
 
-    fn mend_metadata(&mut self) {
+    /// Reports a lost position or mirror, and resets the metadata that may no longer be true.
+    fn reset_metadata(&mut self) {
         if self.applied.is_none() {
             self.losses.push(format!(
                 "the state's position is lost, so any writes after revision {} are too",
                 self.revision
             ));
         }
-        // The jump ends that. Until then, the log's mirror commands must apply.
+        // The mirror's record stays, because the log's mirror commands must still apply. The
+        // revision jump that follows the salvage removes it.
         if self.hot.contains_key(records::META_MIRROR) {
             let loss = "the cluster stops following its source, and accepts writes; while the \
                         source has the data, copy it again into a new cluster instead";
             self.losses.push(loss.to_owned());
         }
-        // Compacted records may be back.
+        // Damage can bring compacted records back, so the sweep must run again. An unfinished entry
+        // or restore cannot be continued.
         for key in [
             records::META_SWEPT,
             records::META_PARTIAL,

@@ -11,14 +11,18 @@ use prost::encoding::{decode_varint, encode_varint};
 use super::index::Rev;
 use crate::limits::{QUOTA_RECORD_BYTES, SIZES_PER_CHUNK};
 
-/// A record's revision, and the bytes that it counts for.
-type Record = (Rev, u64);
+#[derive(Clone, Copy, Debug)]
+struct Record {
+    rev: Rev,
+    /// What the record counts toward the quota.
+    bytes: u64,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Sizes {
-    /// By the revision of their first record.
+    /// The encoded chunks, by the revision of their first record.
     chunks: BTreeMap<Rev, Box<[u8]>>,
-    /// The records after all chunks.
+    /// The records after the last chunk, which do not fill one yet.
     newest: Vec<Record>,
     bytes: u64,
 }
@@ -33,15 +37,15 @@ impl Sizes {
     pub fn push(&mut self, rev: Rev, record_bytes: usize) {
         let bytes = record_bytes as u64 + QUOTA_RECORD_BYTES;
         self.bytes += bytes;
-        self.newest.push((rev, bytes));
+        self.newest.push(Record { rev, bytes });
         if self.newest.len() == SIZES_PER_CHUNK {
-            self.chunks.insert(self.newest[0].0, encode(&self.newest));
+            self.chunks.insert(self.newest[0].rev, encode(&self.newest));
             self.newest.clear();
         }
     }
 
     pub fn remove(&mut self, rev: Rev) {
-        if self.newest.first().is_some_and(|(first, _)| *first <= rev) {
+        if self.newest.first().is_some_and(|first| first.rev <= rev) {
             self.bytes -= take(&mut self.newest, rev);
             return;
         }
@@ -52,30 +56,31 @@ impl Sizes {
         decode(first, chunk, &mut records);
         self.chunks.remove(&first);
         self.bytes -= take(&mut records, rev);
-        // Small chunks would cost more than their records.
+        // A small chunk is merged with the next, because its overhead would exceed its records.
         if records.len() < SIZES_PER_CHUNK / 2
             && let Some((&next, chunk)) = self.chunks.range((Excluded(first), Unbounded)).next()
         {
             decode(next, chunk, &mut records);
             self.chunks.remove(&next);
         }
+        // A merged chunk may be too large, and is then split evenly.
         let parts = records.len().div_ceil(SIZES_PER_CHUNK).max(1);
         for part in records.chunks(records.len().div_ceil(parts).max(1)) {
-            self.chunks.insert(part[0].0, encode(part));
+            self.chunks.insert(part[0].rev, encode(part));
         }
     }
 }
 
 /// Removes the record of `rev`, and returns its size.
 fn take(records: &mut Vec<Record>, rev: Rev) -> u64 {
-    let found = records.binary_search_by_key(&rev, |(rev, _)| *rev);
-    found.map_or(0, |at| records.remove(at).1)
+    let found = records.binary_search_by_key(&rev, |record| record.rev);
+    found.map_or(0, |at| records.remove(at).bytes)
 }
 
 fn encode(records: &[Record]) -> Box<[u8]> {
     let mut chunk = Vec::new();
-    let mut main = records[0].0.main;
-    for (rev, bytes) in records {
+    let mut main = records[0].rev.main;
+    for Record { rev, bytes } in records {
         for number in [rev.main.abs_diff(main), rev.sub.into(), *bytes] {
             encode_varint(number, &mut chunk);
         }
@@ -90,7 +95,8 @@ fn decode(first: Rev, mut chunk: &[u8], records: &mut Vec<Record>) {
         let [step, sub, bytes] = [(); 3].map(|()| decode_varint(&mut chunk).expect("encoded here"));
         main = main.wrapping_add_unsigned(step);
         let sub = u32::try_from(sub).expect("encoded here");
-        records.push((Rev { main, sub }, bytes));
+        let rev = Rev { main, sub };
+        records.push(Record { rev, bytes });
     }
 }
 

@@ -16,8 +16,9 @@ pub(crate) struct UsageScan {
     grouping: Grouping,
     tally: Tally,
     next: Rev,
-    /// The number of keys when it started, and of those that it has passed.
+    /// The number of keys when the scan started.
     keys: u64,
+    /// The number of keys whose live version it has read.
     keys_read: u64,
     bytes_read: u64,
 }
@@ -52,10 +53,12 @@ impl UsageScan {
             if let Some(group) = self.grouping.group(&kv.key) {
                 let mut size = Size::default();
                 if is_live {
-                    (size.keys, size.live_bytes) = (1, bytes);
+                    size.keys = 1;
+                    size.live_bytes = bytes;
                     self.tally.add(group, &kv.key, size);
                 } else if image.survives_compaction(rev, &kv) {
-                    (size.history_versions, size.history_bytes) = (1, bytes);
+                    size.history_versions = 1;
+                    size.history_bytes = bytes;
                     self.tally.add(group, &kv.key, size);
                 }
             }
@@ -75,13 +78,14 @@ impl UsageScan {
         Ok(is_done)
     }
 
-    /// Whether the index could tell so far which versions are live. A compaction beyond the image
-    /// makes the keys that have changed since look like history.
+    /// Whether the scan has classified every version correctly so far. After a compaction beyond
+    /// the image's revision, keys that have changed since then look like history.
     pub(crate) fn is_exact(&self) -> bool {
         self.image.index_covers(self.image.head.revision)
     }
 
-    /// Estimates the total by the keys and the uncompacted revisions that are left.
+    /// The bytes read so far, and an estimate of the total from the keys and the uncompacted
+    /// revisions that are left.
     pub(crate) fn progress(&self) -> Progress {
         let head = self.image.head;
         let revisions = |to: i64| u64::try_from(to - head.compacted.max(0)).unwrap_or(0);

@@ -87,7 +87,7 @@ impl ReadView {
         self.shared.can_sweep()
     }
 
-    /// Whether those deletions wait for listings that began before the compaction.
+    /// Whether a compaction's deletions wait for listings that began before the compaction.
     pub(crate) fn sweep_awaits_listings(&self) -> bool {
         let pending = self.shared.pending_sweep();
         pending.is_some_and(|revision| self.shared.is_pinned_below(revision))
@@ -99,7 +99,7 @@ impl ReadView {
         self.shared.space.used()
     }
 
-    /// The part of that which no compaction has deleted.
+    /// The size of the data that no compaction has deleted.
     #[must_use]
     pub fn retained_bytes(&self) -> u64 {
         self.shared.space.retained()
@@ -217,7 +217,7 @@ impl ReadView {
         Image::take(self.applied_state()?)
     }
 
-    /// Fails on a node that has applied nothing, which would falsely look empty.
+    /// Returns the state. Fails on a node that has applied nothing, which would falsely look empty.
     pub(super) fn applied_state(&self) -> Result<&Arc<Shared>, EtcdError> {
         if self.applied() == Position::START {
             return Err(EtcdError::NotApplied);
@@ -257,7 +257,7 @@ impl ReadView {
         memory: &mut Allowance,
     ) -> Result<RangeResponse, EtcdError> {
         let plan_in = |core: &Core, memory: &mut Allowance| {
-            range::plan(core, (core.readable, core.compacted), request, memory)
+            range::plan(core, core.readable, core.compacted, request, memory)
         };
         let reserved = memory.bytes();
         for _ in 0..READ_ATTEMPTS {
@@ -382,7 +382,7 @@ impl ReadView {
 /// Returns the first revision from `from` on that may match `filter`. After a change of primary all
 /// watches resume, mostly on keys that rarely change, and this saves them from scanning every other
 /// key's history.
-fn first_change(core: &Core, (from, to): (i64, i64), filter: &dyn KeyFilter) -> i64 {
+fn first_change(core: &Core, from: i64, to: i64, filter: &dyn KeyFilter) -> i64 {
     if to - from < WATCH_SEARCH_REVISIONS_MIN {
         return from;
     }
@@ -418,7 +418,7 @@ impl History for ReadView {
         let replaced = |_| HistoryError::Replaced;
         let before = self.readable().map(|core| {
             let to = to.min(core.readable);
-            (to, core.restores, first_change(&core, (from, to), filter))
+            (to, core.restores, first_change(&core, from, to, filter))
         });
         let (to, restores, first) = before.map_err(replaced)?;
         let read = if first <= to {

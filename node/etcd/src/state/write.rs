@@ -46,7 +46,7 @@ pub(crate) struct Group {
     pub is_partly_written: bool,
     /// The epoch of a new history, if the group started one.
     pub history: Option<u64>,
-    /// The revision before the group's last entry, if that one made it jump.
+    /// Set if the group's last entry made the revision jump. It is the revision before the jump.
     pub jumped_from: Option<i64>,
     /// The revision before the group.
     pub base_revision: i64,
@@ -258,7 +258,8 @@ impl<'a> WriteTxn<'a> {
         self.group.events_bytes += bytes;
         self.events.push(event);
         if self.events_bytes > MEMORY_PER_WRITE_BYTES && self.group.memory.limit().is_some() {
-            (self.events, self.group.events) = (Vec::new(), None);
+            self.events = Vec::new();
+            self.group.events = None;
         }
     }
 
@@ -301,10 +302,10 @@ impl<'a> WriteTxn<'a> {
     /// the response is dropped.
     pub fn range(&mut self, request: &RangeRequest) -> Result<RangeResponse, EtcdError> {
         if !self.is_response_dropped {
-            let revisions = (self.newest(), self.compacted);
+            let newest = self.newest();
             let memory = &mut self.response_memory;
             let fetch = |rev| fetch(self.engine, rev);
-            let plan = range::plan(self.core, revisions, request, memory);
+            let plan = range::plan(self.core, newest, self.compacted, request, memory);
             match plan.and_then(|plan| plan.finish_pinned(request, &fetch, memory)) {
                 Err(EtcdError::ResponseTooLarge) => self.is_response_dropped = true,
                 response => return response,
@@ -316,9 +317,8 @@ impl<'a> WriteTxn<'a> {
     /// Reserves memory for `kv` in the response, and returns whether the response still fits.
     pub fn reserve(&mut self, kv: &KeyValue) -> bool {
         if !self.is_response_dropped {
-            self.is_response_dropped = !self
-                .response_memory
-                .grow(2 * (kv.key.len() + kv.value.len()) as u64);
+            let bytes = 2 * (kv.key.len() + kv.value.len()) as u64;
+            self.is_response_dropped = !self.response_memory.grow(bytes);
         }
         !self.is_response_dropped
     }
@@ -336,7 +336,9 @@ impl<'a> WriteTxn<'a> {
     /// Finishes the write and returns the newest revision.
     pub fn finish(self) -> i64 {
         let newest = self.newest();
-        if let (Some(events), true) = (&mut self.group.events, self.changes > 0) {
+        if self.changes > 0
+            && let Some(events) = &mut self.group.events
+        {
             events.push(RevisionEvents {
                 revision: newest,
                 events: self.events,

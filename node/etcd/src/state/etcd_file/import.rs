@@ -139,7 +139,8 @@ impl Import {
             if needed.total() >= memory.state_max() {
                 break;
             }
-            let key = KeyValue::decode(pair?.1).unwrap_or_default().key;
+            let (_, record) = pair?;
+            let key = KeyValue::decode(record).unwrap_or_default().key;
             needed = needed + Footprint::versions(1);
             if keys.insert(xxhash_rust::xxh3::xxh3_64(&key)) {
                 needed = needed + Footprint::key(&key, 0);
@@ -199,9 +200,9 @@ fn convert(database: &Database, emit: Emit<'_>) -> Result<ImportSummary, ImportE
     let mut head = read_meta(database)?;
     check_alarms(database)?;
     let mut bytes = 0;
-    let emit: Emit<'_> = &mut |pair| {
-        bytes += (pair.0.len() + pair.1.len()) as u64;
-        emit(pair)
+    let emit: Emit<'_> = &mut |(key, value)| {
+        bytes += (key.len() + value.len()) as u64;
+        emit((key, value))
     };
     let (versions, bump) = convert_records(database, &mut head, emit)?;
     let leases = convert_leases(database, emit)?;
@@ -242,7 +243,8 @@ fn read_meta(database: &Database) -> Result<Head, ImportError> {
         let (key, value) = pair?;
         let is_known = |version: &&str| value.starts_with(version.as_bytes());
         if key == FINISHED_COMPACTION_KEY || key == SCHEDULED_COMPACTION_KEY {
-            head.compacted = head.compacted.max(parse_revision(&value)?.0.main);
+            let (rev, _) = parse_revision(&value)?;
+            head.compacted = head.compacted.max(rev.main);
         } else if key == STORAGE_VERSION_KEY && !STORAGE_VERSIONS.iter().any(is_known) {
             return Err(ImportError::Version(excerpt(&value)));
         }
@@ -254,7 +256,8 @@ fn read_meta(database: &Database) -> Result<Head, ImportError> {
 
 fn check_alarms(database: &Database) -> Result<(), ImportError> {
     for pair in pairs_of(database, ALARM_BUCKET)? {
-        let alarm = AlarmMember::decode(pair?.0);
+        let (key, _) = pair?;
+        let alarm = AlarmMember::decode(key);
         if alarm.is_ok_and(|alarm| alarm.alarm() == AlarmType::Corrupt) {
             return Err(ImportError::CorruptAlarm);
         }

@@ -56,7 +56,7 @@ impl Restore {
         cursor.encode_to_vec().into()
     }
 
-    /// Whether anything of a snapshot is held.
+    /// Whether a part of a snapshot has been received.
     pub const fn is_unfinished(&self) -> bool {
         self.cursor.is_some() || self.attempt.is_some()
     }
@@ -100,9 +100,10 @@ impl Restore {
         let last = keys.chain(&held_ends).max().cloned();
         if let Some(last) = last {
             if attempt.resumes || !held.is_empty() {
-                let range = (attempt.last.take(), Bound::Included(&last[..]));
+                let after = attempt.last.take();
+                let to = Bound::Included(&last[..]);
                 // What fails here would fail in every later attempt.
-                let retained = self.retain(engine, range, (&held, chunk.held_digest));
+                let retained = self.retain(engine, after, to, &held, chunk.held_digest);
                 retained.inspect_err(|_| self.discard(engine))?;
             }
             attempt.last = Some(last);
@@ -155,8 +156,10 @@ impl Restore {
     fn retain(
         &self,
         engine: &dyn Engine,
-        (mut after, to): (Option<Bytes>, Bound<&[u8]>),
-        (held, expected): (&[Rev], u64),
+        mut after: Option<Bytes>,
+        to: Bound<&[u8]>,
+        held: &[Rev],
+        expected: u64,
     ) -> Result<(), MachineError> {
         let mut digest = Digest::default();
         loop {
@@ -210,7 +213,7 @@ impl Restore {
         };
         self.cursor = None;
         // This also deletes the cursor.
-        self.retain(engine, (attempt.last, Bound::Unbounded), (&[], 0))?;
+        self.retain(engine, attempt.last, Bound::Unbounded, &[], 0)?;
         let mut batch = Batch::default();
         batch.put(records::META_APPLIED, records::encode_position(position));
         let format = records::encode_number(records::FORMAT);

@@ -3,7 +3,11 @@ mod model;
 
 use super::*;
 
-const ALL: (usize, usize) = (usize::MAX, usize::MAX);
+const ALL: SweepBounds = bounds(usize::MAX, usize::MAX);
+
+const fn bounds(keys: usize, versions: usize) -> SweepBounds {
+    SweepBounds { keys, versions }
+}
 
 fn rev(main: i64, sub: u32) -> Rev {
     Rev { main, sub }
@@ -129,11 +133,14 @@ fn sweep_resumes_at_its_cursor() {
         index.put(key, rev(3, 0));
     }
     let mut dropped = Vec::new();
-    let swept = index.sweep(3, None, (2, 10), &mut dropped);
+    let swept = index.sweep(3, None, bounds(2, 10), &mut dropped);
     assert_eq!(swept, Swept::UpTo(Some(Key::from(&b"b"[..]))));
     assert_eq!(dropped.len(), 2);
     let Swept::UpTo(after) = swept else { return };
-    assert_eq!(index.sweep(3, after, (2, 10), &mut dropped), Swept::All);
+    assert_eq!(
+        index.sweep(3, after, bounds(2, 10), &mut dropped),
+        Swept::All
+    );
     assert_eq!(dropped.len(), 3);
 }
 
@@ -145,7 +152,7 @@ fn key_with_many_versions_is_swept_in_parts() {
     let mut parts = Vec::new();
     for part in 1.. {
         let mut dropped = Vec::new();
-        let swept = index.sweep(7, None, (10, 1), &mut dropped);
+        let swept = index.sweep(7, None, bounds(10, 1), &mut dropped);
         assert!(dropped.len() <= 1);
         parts.extend(dropped);
         assert_eq!(at(&index, 7), None);

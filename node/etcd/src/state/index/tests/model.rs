@@ -115,7 +115,12 @@ impl Run {
                 let mut swept = Swept::UpTo(None);
                 while let Swept::UpTo(cursor) = swept {
                     let mut dropped = Vec::new();
-                    swept = (self.index).sweep(self.compacted, cursor, (keys, revs), &mut dropped);
+                    swept = (self.index).sweep(
+                        self.compacted,
+                        cursor,
+                        bounds(keys, revs),
+                        &mut dropped,
+                    );
                     assert!(dropped.len() <= revs);
                     assert!(dropped.into_iter().all(|rev| self.dropped.insert(rev)));
                 }
