@@ -25,6 +25,7 @@ use crate::revisions::{backlog_warning, compacted};
 use crate::source::Source;
 use crate::spool::Spool;
 use crate::volume::volume_error;
+use crate::warning::warning_suffix;
 
 /// How to copy a running etcd.
 pub struct Bootstrap<'a> {
@@ -44,7 +45,7 @@ pub struct Bootstrap<'a> {
 pub struct Copied {
     /// The source.
     pub description: String,
-    /// Each starts with a semicolon.
+    /// Text to append to the message. Each remark in it starts with a semicolon.
     pub warnings: String,
 }
 
@@ -79,25 +80,28 @@ impl Bootstrap<'_> {
             spool = Some(self.start_spool(&source).await?);
             state.follow_after_rebase(Mirroring {
                 source_cluster_id: source.cluster_id,
-                // Before the snapshot, so that no change falls between the two unnoticed.
-                auth_digest: source.auth_digest().await?.0,
+                // The digest is read before the snapshot, so that no change between the two goes
+                // unnoticed.
+                auth_digest: source.auth_digest().await?.digest,
                 alarm_id: u64::from(rand::random::<u32>()) << 32,
                 last: None,
             });
         }
-        let ((file, warning), name) = if is_kine {
-            (kine::download(&source, self.dir).await?, "kine".to_owned())
+        let (file, kine_warning) = if is_kine {
+            kine::download(&source, self.dir).await?
         } else {
-            (
-                (self.download(&source).await?, ""),
-                format!("etcd {}", source.version),
-            )
+            (self.download(&source).await?, None)
         };
         let spare_bytes = self.import(file, !is_kine, etcd, state)?;
-        let description = format!("{name} at {}", source.url);
+        let description = if is_kine {
+            format!("kine at {}", source.url)
+        } else {
+            format!("etcd {} at {}", source.version, source.url)
+        };
         // The token may have expired meanwhile.
         let source = Source::connect(self.source, Some(source.cluster_id)).await?;
-        let mut warnings = self.verify(&source, is_kine, state).await? + warning;
+        let mut warnings = self.verify(&source, is_kine, state).await?;
+        warnings += &warning_suffix(kine_warning);
         if let Some(spool) = spool {
             warnings += &self.catch_up(source, spool, state, spare_bytes).await?;
         }
@@ -108,10 +112,10 @@ impl Bootstrap<'_> {
     }
 
     async fn start_spool(&self, source: &Source) -> Result<Spool> {
-        // The snapshot and its data come first. A revision is in the spool and then also in the state.
-        let spare = self
-            .usable_bytes()?
-            .saturating_sub(source.file_bytes.saturating_mul(2));
+        // The snapshot and the data imported from it need their space first. The spool gets only a
+        // quarter of the rest, because its revisions are later stored in the state as well.
+        let import_bytes = source.file_bytes.saturating_mul(2);
+        let spare = self.usable_bytes()?.saturating_sub(import_bytes);
         let file = tempfile::tempfile_in(self.dir).map_err(volume_error)?;
         Spool::start(source, file, spare / 4).await
     }
@@ -125,19 +129,20 @@ impl Bootstrap<'_> {
         spare_bytes: u64,
     ) -> Result<String> {
         let imported = state.view().current_revision();
-        spool
-            .apply(source.revision().await?, state, spare_bytes)
-            .await?;
+        let current = source.revision().await?;
+        spool.apply(current, state, spare_bytes).await?;
         let copied = state.view().current_revision();
         let source = Source::connect(self.source, Some(source.cluster_id)).await?;
         if source.compacted_after(copied).await?.is_some() {
             return Err(compacted(copied + 1));
         }
-        let spooled =
-            (copied > imported).then(|| format!("; its snapshot had revision {imported}"));
-        let backlog = backlog_warning(source.revision().await? - copied);
-        let backlog = backlog.map(|warning| format!("; warning: {warning}"));
-        Ok(spooled.into_iter().chain(backlog).collect())
+        let mut warnings = if copied > imported {
+            format!("; its snapshot had revision {imported}")
+        } else {
+            String::new()
+        };
+        warnings += &warning_suffix(backlog_warning(source.revision().await? - copied));
+        Ok(warnings)
     }
 
     async fn download(&self, source: &Source) -> Result<File> {
@@ -178,7 +183,7 @@ impl Bootstrap<'_> {
         Err(Error::new(SOURCE_EXCEEDS_VOLUME, message))
     }
 
-    /// Returns how many bytes of the quota are left.
+    /// Imports the snapshot in `file`, and returns how many bytes of the quota are left.
     fn import(
         &self,
         file: File,
@@ -227,8 +232,10 @@ impl Bootstrap<'_> {
                 .hash(if current == copied { 0 } else { copied })
                 .await;
             match unless(SOURCE_COMPACTED, hashed)? {
-                Some(it) if (it.revision, it.compacted) == (copied, view.compacted_revision()) => {
-                    source.check_hash(it, view.hash_kv(copied).map_err(volume_error)?.hash)?;
+                Some(hash)
+                    if hash.revision == copied && hash.compacted == view.compacted_revision() =>
+                {
+                    source.check_hash(hash, view.hash_kv(copied).map_err(volume_error)?.hash)?;
                 }
                 _ => warnings.push(
                     "; the snapshot's checksum is right, but the source has changed too \
@@ -238,7 +245,10 @@ impl Bootstrap<'_> {
             }
         }
         if !self.follows && current > copied {
-            warnings.push(format!("; warning: the source is at revision {current} by now, and the copy lacks those writes"));
+            warnings.push(format!(
+                "; warning: the source is at revision {current} by now, and the copy lacks those \
+                 writes"
+            ));
         }
         Ok(warnings.concat())
     }

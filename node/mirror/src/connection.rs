@@ -180,7 +180,8 @@ pub(crate) fn unless<T>(reason: &str, result: Result<T>) -> Result<Option<T>> {
     }
 }
 
-/// hyper reports a connection that has ended as a closed channel or a canceled operation.
+/// Gives a plain message to the error of a connection that has ended. hyper reports that as a
+/// closed channel or a canceled operation.
 fn name_closed(error: hyper::Error) -> BoxError {
     if error.is_closed() || error.is_canceled() {
         return "the connection was closed".into();

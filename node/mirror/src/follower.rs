@@ -20,8 +20,8 @@ pub(crate) struct Follower<'a> {
     mirror: &'a Mirror,
     pub target: Target,
     source: Option<Revisions>,
-    /// Set once the source is behind the copy. Its next revisions belong to another history, and
-    /// must not be copied when it has passed the copy's revision.
+    /// Set once the source was seen behind the copy. Its further revisions belong to another
+    /// history, so they must not be copied even after it has passed the copy's revision.
     divergence: Option<Error>,
     /// The primary's last reply.
     pub state: Reply,
@@ -99,7 +99,8 @@ impl<'a> Follower<'a> {
         };
         self.mirror.update(|report| {
             report.set_phase(phase);
-            // Later revisions are the cluster's own.
+            // After the cutover, the cluster's revisions are its own, and say nothing about the
+            // source.
             if phase != MirrorPhase::Finished {
                 report.target_revision = self.state.revision;
                 report.source_revision = report.source_revision.max(self.state.revision);
@@ -146,7 +147,9 @@ impl<'a> Follower<'a> {
             );
             self.divergence = Some(Error::new(SOURCE_CHANGED, message));
         }
-        self.divergence.clone().map_or(Ok(()), Err)?;
+        if let Some(divergence) = &self.divergence {
+            return Err(divergence.clone());
+        }
         self.mirror
             .update(|report| report.source_revision = revision);
         Ok(revision)

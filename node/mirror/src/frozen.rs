@@ -1,8 +1,9 @@
-//! Decides whether a frozen source is still what the cluster has (M3).
+//! Checks that a frozen source has not changed since the cluster copied it (M3).
 //!
-//! The user stops the source before the last step, so silence passes. Any other answer than that of
-//! a frozen member does not: a member that refuses the mirror may be taking writes. The source's
-//! addresses may also lead to the cluster itself by then, which counts as silence.
+//! The user stops the source before the last step of a cutover, so a source that does not answer
+//! passes the check. A member that answers must prove that it is frozen: one that refuses the
+//! mirror's calls may still be accepting writes. By then, the source's addresses may also lead to
+//! the cluster itself, which counts as no answer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +41,8 @@ pub(crate) fn is_freeze_lost(error: &Error) -> bool {
     [CUTOVER_ABORTED, SOURCE_AUTH_CHANGED].contains(&error.reason)
 }
 
-/// Whether no etcd has answered. A sidecar proxy may have, in place of a stopped one.
+/// Whether `error` means that no server answered. A sidecar proxy may answer in place of a stopped
+/// etcd, but without the prefix that etcd's and Standby's messages have.
 fn is_silence(error: &Error) -> bool {
     let is_from_server = ["etcdserver:", "standby:"]
         .iter()
@@ -68,20 +70,17 @@ pub(crate) struct Poll<'a> {
     pub nodes: &'a [FeedSource],
     pub record: &'a Mirroring,
     pub revision: i64,
-    /// A member is silent if it takes longer.
+    /// A member that takes longer than this to answer counts as stopped.
     pub limit: Duration,
 }
 
 impl Poll<'_> {
-    /// Asks `known`, and else every endpoint. Returns a frozen member, or `None` if all are stopped.
+    /// Asks the `known` member, and every endpoint if that does not settle it. Returns a frozen
+    /// member, or `None` if all are stopped.
     pub async fn run(&self, known: Option<Source>) -> Result<Option<Source>> {
         if let Some(member) = known {
-            match timeout(
-                self.limit,
-                check_frozen(&member, self.record, self.revision),
-            )
-            .await
-            {
+            let checked = check_frozen(&member, self.record, self.revision);
+            match timeout(self.limit, checked).await {
                 Ok(Ok(())) => return Ok(Some(member)),
                 Ok(Err(error)) if is_freeze_lost(&error) => return Err(error),
                 _ => {}
@@ -108,7 +107,8 @@ impl Poll<'_> {
         check_stopped(errors).map(|()| None)
     }
 
-    /// `None` after a timeout, and if the endpoint leads to the cluster.
+    /// Returns the endpoint's member if it is frozen, or an error. Returns `None` after a timeout,
+    /// and if the endpoint leads to the cluster.
     async fn ask(&self, endpoint: &Endpoint, credentials: &Credentials) -> Option<Result<Source>> {
         let asking = async {
             let cluster_id = Some(self.record.source_cluster_id);
@@ -117,16 +117,22 @@ impl Poll<'_> {
             Ok(member)
         };
         let reply = timeout(self.limit, Box::pin(asking)).await.ok()?;
-        let is_cluster = reply
-            .as_ref()
-            .is_err_and(|error| !is_silence(error) && !is_freeze_lost(error))
-            && (is_mirroring(endpoint, credentials).await
-                || self.has_node_certificate(endpoint).await);
-        (!is_cluster).then_some(reply)
+        let is_refusal = |error: &Error| !is_silence(error) && !is_freeze_lost(error);
+        if reply.as_ref().is_err_and(is_refusal)
+            && self.leads_to_cluster(endpoint, credentials).await
+        {
+            return None;
+        }
+        Some(reply)
     }
 
-    /// Recognizes the cluster if it does not share the source's CAs. A node shows its certificate of
-    /// the cluster's CA to a client that asks for its name.
+    async fn leads_to_cluster(&self, endpoint: &Endpoint, credentials: &Credentials) -> bool {
+        is_mirroring(endpoint, credentials).await || self.has_node_certificate(endpoint).await
+    }
+
+    /// Whether the endpoint has the certificate of one of the cluster's nodes. This recognizes a
+    /// cluster that the source's credentials cannot connect to. A node presents that certificate to
+    /// a client that asks for the node's name.
     async fn has_node_certificate(&self, endpoint: &Endpoint) -> bool {
         let path = self.mirror.cluster_ca.as_ref().filter(|_| endpoint.has_tls);
         let ca = path.and_then(|path| PemFile::read("--tls-dir", path).ok());
@@ -148,13 +154,9 @@ async fn is_mirroring(endpoint: &Endpoint, credentials: &Credentials) -> bool {
         return false;
     };
     let mut client = LeaseClient::new(connection);
-    let reply = call(
-        "read a lease",
-        client.lease_time_to_live(LeaseTimeToLiveRequest::default()),
-    );
-    reply
-        .await
-        .is_err_and(|error| error.message.contains(&EtcdError::Mirroring.to_string()))
+    let request = LeaseTimeToLiveRequest::default();
+    let reply = call("read a lease", client.lease_time_to_live(request)).await;
+    reply.is_err_and(|error| error.message.contains(&EtcdError::Mirroring.to_string()))
 }
 
 #[cfg(test)]

@@ -8,8 +8,9 @@
 //! | before 0.16.3 | by the database's collation | the same |
 //! | later | the same | any, unless it is open |
 //!
-//! So no order is assumed: a page continues after the last key of the one before, and a key is known
-//! by its revision, which no other has. kine's counts and a second listing then check the first.
+//! The copy therefore assumes no order. Each page continues after the last key of the previous
+//! page, and a key is identified by its revision, which is unique in kine. The result is then
+//! checked against kine's counts and against a second listing.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fs::File;
@@ -31,13 +32,32 @@ use crate::limits::{PAGE_KEYS, RESPONSE_BYTES_MAX, SCAN_TIMEOUT};
 use crate::source::Source;
 use crate::volume::volume_error;
 
-type Range = (&'static str, &'static str);
+/// The `key` and `range_end` of a request.
+#[derive(Clone, Copy)]
+struct Range {
+    from: &'static str,
+    to: &'static str,
+}
+
+impl Range {
+    const fn new(from: &'static str, to: &'static str) -> Self {
+        Self { from, to }
+    }
+}
 
 /// The prefix `%/`. As a pattern, it matches every key that contains a `/`.
-const PATTERN: Range = ("%/", "%0");
-/// The keys that start with an ASCII character. The first range is a prefix, which any kine can list.
-const RANGES: [Range; 3] = [("/", "0"), ("\x01", "/"), ("0", "\x7f")];
-/// Both kine's and the apiserver's record of the last compaction, which the jump makes obsolete.
+const PATTERN: Range = Range::new("%/", "%0");
+/// The keys that start with `/`. This is a prefix, so every version of kine can list it.
+const SLASH_PREFIX: Range = Range::new("/", "0");
+/// The keys that start with an ASCII character.
+const ASCII_RANGES: [Range; 3] = [
+    SLASH_PREFIX,
+    Range::new("\x01", "/"),
+    Range::new("0", "\x7f"),
+];
+const ALL_KEYS: Range = Range::new("\0", "\0");
+/// The keys in which kine and the apiserver record the last compaction. They are not copied,
+/// because the revision jump makes them obsolete.
 const COMPACTION_KEYS: [&str; 2] = ["compact_rev_key", "compact_rev_key_apiserver"];
 
 /// The one call that a copy needs.
@@ -62,14 +82,14 @@ struct Spooled {
 struct Listing {
     revision: i64,
     spool: File,
-    /// By revision, as a snapshot needs them.
+    /// The keys by revision, which is the order that a snapshot needs.
     keys: BTreeMap<i64, Spooled>,
-    /// Empty, or a warning that starts with a semicolon.
-    warning: &'static str,
+    /// Says which keys may be missing, if any may be.
+    warning: Option<&'static str>,
 }
 
-/// Returns the file, and a warning or nothing.
-pub(crate) async fn download(source: &Source, dir: &Path) -> Result<(File, &'static str)> {
+/// Returns the snapshot file, and a warning if it may lack keys.
+pub(crate) async fn download(source: &Source, dir: &Path) -> Result<(File, Option<&'static str>)> {
     let temporary = || tempfile::tempfile_in(dir).map_err(volume_error);
     let listing = Listing::read(source, temporary()?).await?;
     let mut file = BufWriter::new(temporary()?);
@@ -81,7 +101,7 @@ pub(crate) async fn download(source: &Source, dir: &Path) -> Result<(File, &'sta
     Ok((file, listing.warning))
 }
 
-fn request((from, to): Range, limit: i64, revision: i64) -> RangeRequest {
+fn request(Range { from, to }: Range, limit: i64, revision: i64) -> RangeRequest {
     RangeRequest {
         key: from.into(),
         range_end: to.into(),
@@ -126,7 +146,7 @@ async fn list(
     loop {
         let page = page(kine, &mut request).await?;
         let before = seen.len();
-        // Before 0.11.4, this is only a lower bound.
+        // Before kine 0.11.4, a page's count is only a lower bound.
         counted = counted.max(page.count);
         for kv in page.kvs {
             request.key = [&kv.key[..], &[0]].concat().into();
@@ -136,47 +156,52 @@ async fn list(
             }
         }
         let listed = seen.len();
-        if page.more && listed == before {
-            return Err(unreliable("repeats a page of its keys"));
-        } else if !page.more && usize::try_from(counted).is_ok_and(|counted| counted > listed) {
-            let what = format!("counts {counted} keys, but lists only {listed}");
-            return Err(unreliable(&what));
-        } else if !page.more {
+        if !page.more {
+            if usize::try_from(counted).is_ok_and(|counted| counted > listed) {
+                let what = format!("counts {counted} keys, but lists only {listed}");
+                return Err(unreliable(&what));
+            }
             return Ok(());
+        }
+        if listed == before {
+            return Err(unreliable("repeats a page of its keys"));
         }
     }
 }
 
 impl Listing {
     async fn read(kine: &impl Kine, spool: File) -> Result<Self> {
-        // A page's keys can be older than its header, so these pages are not part of the copy.
-        let first = page(kine, &mut request(RANGES[0], 1, 0)).await?;
+        // These two requests only find the revision and how kine treats a range. Their keys are not
+        // copied, because a page's keys can be older than its header.
+        let first = page(kine, &mut request(SLASH_PREFIX, 1, 0)).await?;
         let revision = first.header.unwrap_or_default().revision;
         let matched = page(kine, &mut request(PATTERN, 1, revision)).await?.kvs;
         let has_patterns = matched.iter().any(|kv| !kv.key.starts_with(b"%/"));
         let ranges = if has_patterns {
             &[PATTERN]
         } else {
-            &RANGES[..]
+            &ASCII_RANGES[..]
         };
         let mut listing = Self {
             revision,
             spool,
             keys: BTreeMap::new(),
-            warning: "",
+            warning: None,
         };
-        listing.fill(kine, ranges).await?;
+        listing.spool_keys(kine, ranges).await?;
         listing.compare(kine, ranges).await?;
         listing.warning = if has_patterns {
-            "; warning: kine before 0.16.3 cannot list keys that contain no `/`, so the copy lacks \
-             any; Kubernetes needs none"
+            Some(
+                "kine before 0.16.3 cannot list keys that contain no `/`, so the copy lacks any; \
+                 Kubernetes needs none",
+            )
         } else {
             listing.check_total(kine).await?
         };
         Ok(listing)
     }
 
-    async fn fill(&mut self, kine: &impl Kine, ranges: &[Range]) -> Result<()> {
+    async fn spool_keys(&mut self, kine: &impl Kine, ranges: &[Range]) -> Result<()> {
         let mut offset = 0;
         for range in ranges {
             list(kine, request(*range, PAGE_KEYS, self.revision), |kv| {
@@ -193,11 +218,13 @@ impl Listing {
         Ok(())
     }
 
-    /// Lists the keys again, in pages of half a response. Those end at other keys than the first
-    /// listing's, and a small database needs no paging at all.
+    /// Lists the keys again, and fails if the result differs. The pages take about half of the
+    /// largest response, so they end at other keys than those of the first listing, and a small
+    /// database needs only one.
     async fn compare(&self, kine: &impl Kine, ranges: &[Range]) -> Result<()> {
         let bytes: usize = self.keys.values().map(|spooled| spooled.size).sum();
         let average = bytes.div_ceil(self.keys.len().max(1)).max(1);
+        // The limit is made odd, so that it is never 0, and never equals the first listing's.
         let limit = i64::try_from(RESPONSE_BYTES_MAX / 2 / average).expect("it is small") | 1;
         let mut seen = HashSet::new();
         for range in ranges {
@@ -222,9 +249,10 @@ impl Listing {
         Ok(())
     }
 
-    /// Compares the listing with the number of all keys. Returns a warning if kine has none.
-    async fn check_total(&self, kine: &impl Kine) -> Result<&'static str> {
-        let mut all = request(("\0", "\0"), 0, self.revision);
+    /// Compares the listing with kine's count of all keys. Returns a warning if kine cannot count
+    /// them.
+    async fn check_total(&self, kine: &impl Kine) -> Result<Option<&'static str>> {
+        let mut all = request(ALL_KEYS, 0, self.revision);
         all.count_only = true;
         let counting = async {
             match kine.range(all).await {
@@ -237,10 +265,10 @@ impl Listing {
         let counted = within(SCAN_TIMEOUT, "count kine's keys", counting).await?;
         let listed = self.keys.len();
         match usize::try_from(counted).unwrap_or(0) {
-            0 => Ok(
-                "; warning: this kine cannot count all its keys, so the copy may lack some that do \
-                 not start with `/`; Kubernetes needs none",
-            ),
+            0 => Ok(Some(
+                "this kine cannot count all its keys, so the copy may lack some that do not start \
+                 with `/`; Kubernetes needs none",
+            )),
             counted if counted > listed => {
                 let message = format!(
                     "kine has {counted} keys, but lists only {listed}; keys must start with an \
@@ -248,7 +276,7 @@ impl Listing {
                 );
                 Err(Error::new(SOURCE_UNSUPPORTED, message))
             }
-            _ => Ok(""),
+            _ => Ok(None),
         }
     }
 
@@ -258,7 +286,7 @@ impl Listing {
             let mut record = vec![0; spooled.size];
             self.spool.read_exact_at(&mut record, spooled.offset)?;
             let mut kv = KeyValue::decode(&record[..])?;
-            // kine counts no versions, and here version 0 is a deletion.
+            // kine does not count versions, but in a snapshot version 0 marks a deletion.
             kv.version = kv.version.max(1);
             if kv.create_revision == 0 {
                 kv.create_revision = kv.mod_revision;

@@ -18,6 +18,7 @@ mod spool;
 mod status;
 mod target;
 mod volume;
+mod warning;
 
 pub use bootstrap::{Bootstrap, Copied};
 pub use options::SourceOptions;

@@ -34,7 +34,7 @@ pub const OUTAGE_REPORT_DELAY: Duration = Duration::from_secs(3);
 pub const OUTAGE_MAX: Duration = Duration::from_secs(20);
 /// A cutover is aborted if copying the rest from the frozen source takes this long.
 pub const FREEZING_MAX: Duration = Duration::from_mins(1);
-/// The source is frozen once a round of catching up is this short.
+/// A cutover freezes the source once a round of catching up takes less than this.
 pub const SHORT_ROUND: Duration = Duration::from_millis(250);
 /// Maximum number of rounds of catching up before the source is frozen.
 pub const ROUNDS_MAX: usize = 10;

@@ -24,6 +24,7 @@ use crate::plan::{Step, describe_loss, is_abandoned, next_step, wants_cutover};
 use crate::source::Source;
 use crate::status::{Mirror, elapsed_ms};
 use crate::target::{Dial, Target};
+use crate::warning::warning_suffix;
 
 const MUST_BE_STOPPED: &str = "while it is frozen, etcd 3.4 or 3.5 lets any client change its users \
     and roles, so it must be stopped before the last step";
@@ -48,19 +49,18 @@ struct Request {
     /// When the last poll of the frozen source ended, unless it failed.
     polled_at: Option<Instant>,
     /// What the check of users and roles could not cover.
-    auth_warning: &'static str,
+    auth_warning: Option<&'static str>,
+    /// Whether the source loses its access control when it is frozen; see [`MUST_BE_STOPPED`].
     must_be_stopped: bool,
     /// What a forced cutover loses, once this process has begun it.
     loss: Option<String>,
 }
 
 impl Request {
-    /// Each starts with a semicolon.
+    /// The warnings, as text to append to a message.
     fn warnings(&self) -> String {
-        let stop = self
-            .must_be_stopped
-            .then(|| format!("; warning: {MUST_BE_STOPPED}"));
-        stop.unwrap_or_default() + self.auth_warning
+        let stop = self.must_be_stopped.then_some(MUST_BE_STOPPED);
+        warning_suffix(stop) + &warning_suffix(self.auth_warning)
     }
 }
 
@@ -77,11 +77,16 @@ impl Mirror {
         };
         loop {
             let config = configs.borrow_and_update().clone();
-            // Without a goal, a restarted mirror would abort the cutover.
+            let Some(config) = config else {
+                // The default goal would make a restarted mirror abort a cutover in progress.
+                // The sender is part of `self`, so this cannot fail.
+                let _ = configs.changed().await;
+                continue;
+            };
             tokio::select! {
                 biased;
                 _ = configs.changed() => {}
-                never = Box::pin(driver.pursue(config.clone().unwrap_or_default())), if config.is_some() => match never {},
+                never = Box::pin(driver.pursue(config)) => match never {},
             }
         }
     }
@@ -103,11 +108,8 @@ impl Driver<'_> {
                 self.report_failure(self.finding.as_ref());
                 continue;
             };
-            let lasted = self
-                .request
-                .failing_since
-                .get_or_insert_with(Instant::now)
-                .elapsed();
+            let since = self.request.failing_since.get_or_insert_with(Instant::now);
+            let lasted = since.elapsed();
             let is_outage = [SOURCE_UNREACHABLE, TARGET_UNREACHABLE].contains(&error.reason);
             tracing::debug!(%error, "a step failed");
             if error.reason != TARGET_UNREACHABLE {
@@ -124,9 +126,13 @@ impl Driver<'_> {
     }
 
     fn report_failure(&self, failure: Option<&Error>) {
-        let failure = failure.map(|error| (error.reason.to_owned(), error.message.clone()));
+        let (reason, message) = match failure {
+            Some(error) => (error.reason.to_owned(), error.message.clone()),
+            None => Default::default(),
+        };
         self.mirror.update(|report| {
-            (report.failure_reason, report.failure_message) = failure.unwrap_or_default()
+            report.failure_reason = reason;
+            report.failure_message = message;
         });
     }
 
@@ -141,7 +147,8 @@ impl Driver<'_> {
             _ if !wants_cutover(&self.config) => {}
             // Undoing the cutover has failed too, so the user must not wait for that.
             (_, Some(first)) => self.answer(Err(first.clone())),
-            // The source may be stopped already, and the last step may be committed.
+            // The user may have stopped the source already, and the last step may be committed. So
+            // only proof that the source has changed fails the cutover.
             _ if may_be_frozen && !is_freeze_lost(&error) => {}
             _ => self.request.failure = Some(error),
         }
@@ -158,7 +165,8 @@ impl Driver<'_> {
         }
     }
 
-    /// `failure_reason` is empty on success. An answer stands until its outcome changes.
+    /// Publishes the answer to the request, with an empty `failure_reason` on success. An earlier
+    /// answer is replaced only if its reason differs.
     fn publish_answer(&self, failure_reason: String, message: String) {
         let is_finished = self.follower.state.mirroring.is_none();
         let since = self
@@ -186,22 +194,19 @@ impl Driver<'_> {
             return Ok(());
         };
         let last = record.last.clone().unwrap_or_default();
-        match next_step(
-            &self.config,
-            &last,
-            self.request.failure.is_some(),
-            self.is_answered(),
-        ) {
+        let has_failed = self.request.failure.is_some();
+        match next_step(&self.config, &last, has_failed, self.is_answered()) {
             Step::Follow => self.follow(record).await,
             Step::Recall => {
                 self.request.failure = None;
                 self.publish_answer(last.failure_reason, last.failure_message);
                 self.follow(record).await
             }
-            Step::Check => self
-                .check(record)
-                .await
-                .map(|checked| self.answer(Ok(checked))),
+            Step::Check => {
+                let description = self.check(record).await?;
+                self.answer(Ok(description));
+                Ok(())
+            }
             Step::Begin => self.begin(record).await,
             Step::Reject => {
                 self.end(record, Stage::Following, self.config.request.clone())
@@ -231,7 +236,7 @@ impl Driver<'_> {
         self.follower.disconnect();
         self.answer(match self.config.goal() {
             MirrorGoal::Freeze | MirrorGoal::Finish => {
-                let warning = self.request.auth_warning;
+                let warning = warning_suffix(self.request.auth_warning);
                 Ok(format!(
                     "the cluster takes writes, and the source stays frozen{warning}"
                 ))
@@ -256,7 +261,8 @@ impl Driver<'_> {
         self.follower.follow().await
     }
 
-    /// Makes every call of a cutover that changes nothing, and describes the result.
+    /// Rehearses a cutover by making those of its calls that change nothing, and describes the
+    /// result.
     async fn check(&mut self, record: &Mirroring) -> Result<String> {
         self.thaw(record).await?;
         let source = self.follower.source().await?;
@@ -326,6 +332,8 @@ impl Driver<'_> {
             .request
             .polled_at
             .is_some_and(|at| at.elapsed() < CALL_TIMEOUT + 2 * POLL_INTERVAL);
+        // Writes are paused until the last step, so a source that was just found frozen or stopped
+        // gets little time to answer.
         let is_urgent = was_polled && self.config.goal() == MirrorGoal::Finish;
         let poll = Poll {
             mirror: self.mirror,
@@ -394,8 +402,8 @@ impl Driver<'_> {
         let copied = report.target_revision;
         let seen = report.source_revision;
         self.request.loss = Some(describe_loss(copied, seen));
-        let jump =
-            mirrorpb::mirror::Step::Force(copied.max(seen).saturating_add(FORCED_JUMP_REVISIONS));
+        let revision = copied.max(seen).saturating_add(FORCED_JUMP_REVISIONS);
+        let jump = mirrorpb::mirror::Step::Force(revision);
         self.follower.call(vec![jump], 0).await?;
         self.finding = None;
         self.report_finished();

@@ -169,8 +169,10 @@ impl SourceOptions {
                 format!(" --user={}", quoted(user.trim_start_matches('\u{feff}'))),
             ),
         ];
-        let flags = flags.into_iter().filter(|flag| files.contains_key(flag.0));
-        let flags: String = flags.map(|flag| flag.1).collect();
+        let flags: String = flags
+            .into_iter()
+            .filter_map(|(file, flag)| files.contains_key(file).then_some(flag))
+            .collect();
         format!(
             "etcdctl --endpoints={}{flags} alarm disarm",
             quoted(&self.etcd_endpoints.join(","))

@@ -19,8 +19,8 @@ pub(crate) enum Step {
     /// Checks that the source stays frozen.
     Hold,
     Finish,
-    /// Aborts if the frozen source answers. An abort could not complete without it, and would rule
-    /// out a finish without loss.
+    /// Aborts the cutover, but only if the frozen source answers. Without the source, an abort
+    /// could not complete, and the cutover could no longer finish without loss either.
     Cancel,
     /// Opens the cluster without the source (M5).
     Force,

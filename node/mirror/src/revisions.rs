@@ -15,7 +15,8 @@ use crate::connection::{is_oversized, status_error};
 use crate::limits::{BATCH_BYTES, BATCH_REVISIONS, LARGE_BACKLOG_REVISIONS, REVISION_BYTES_MAX};
 use crate::source::{COPY_AGAIN, Source};
 
-/// The revisions that the cluster lacks. It holds at most a batch and a response.
+/// Reads the revisions that the cluster lacks from the source. At most one batch and one response
+/// are in memory.
 pub(crate) struct Revisions {
     source: Source,
     responses: Option<Streaming<WatchResponse>>,
@@ -48,7 +49,8 @@ pub(crate) fn compacted(revision: i64) -> Error {
     Error::new(SOURCE_COMPACTED, message)
 }
 
-/// For each 1,000 revisions that it sends, etcd decodes the whole backlog and blocks its writes.
+/// A warning if the source is far ahead. For every 1,000 revisions that etcd sends, it decodes the
+/// whole backlog and blocks its writes.
 pub(crate) fn backlog_warning(revisions: i64) -> Option<String> {
     (revisions >= LARGE_BACKLOG_REVISIONS).then(|| {
         format!(
@@ -81,6 +83,7 @@ impl Revisions {
         while self.assembler.whole.is_empty() {
             self.receive().await?;
         }
+        // Add the responses that have already arrived, until the batch is full.
         while self.assembler.batch().count() == self.assembler.whole.len()
             && let Some(received) = self.receive().now_or_never()
         {
@@ -105,7 +108,8 @@ impl Revisions {
             Ok(Some(response)) => return self.assembler.add(response),
             Ok(None) => Status::cancelled("it has closed the stream"),
             Err(status) if is_oversized(&status) && !self.wants_fragments => {
-                (self.wants_fragments, self.responses) = (true, None);
+                self.wants_fragments = true;
+                self.responses = None;
                 self.assembler.begin(revision);
                 return Ok(());
             }
@@ -127,7 +131,7 @@ impl Assembler {
         continues
     }
 
-    /// Makes `revision` the next one, and returns what was assembled of the former.
+    /// Starts to assemble `revision`, and returns the revision that was being assembled.
     fn begin(&mut self, revision: i64) -> Measured {
         let next = Measured {
             revision,
@@ -136,11 +140,13 @@ impl Assembler {
         std::mem::replace(&mut self.next, next)
     }
 
+    /// The leading whole revisions that fit in one batch. The first is included whatever its size.
     fn batch(&self) -> impl Iterator<Item = &Measured> {
         let revisions = self.whole.iter().take(BATCH_REVISIONS);
         revisions.scan(0, |total, revision| {
+            let is_first = *total == 0;
             *total += revision.bytes;
-            (*total == revision.bytes || *total <= BATCH_BYTES).then_some(revision)
+            (is_first || *total <= BATCH_BYTES).then_some(revision)
         })
     }
 
@@ -155,6 +161,7 @@ impl Assembler {
             if kv.mod_revision != next.revision {
                 return Err(compacted(next.revision));
             }
+            // In a log entry, each change has a tag of one byte and a length.
             next.bytes += 1 + prost::length_delimiter_len(kv.encoded_len()) + kv.encoded_len();
             if next.bytes > REVISION_BYTES_MAX {
                 let message = format!(

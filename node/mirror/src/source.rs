@@ -29,7 +29,8 @@ use crate::options::{Credentials, Endpoint, SourceOptions};
 /// As both ends of a range, it selects every key.
 const ALL_KEYS: Bytes = Bytes::from_static(&[0]);
 
-/// The advice if following cannot continue. The copy may be the only one by the time it is read.
+/// The advice when the cluster cannot continue to follow its source. It says to keep the cluster,
+/// which may have the only copy of the latest writes.
 pub(crate) const COPY_AGAIN: &str =
     "copy the source into a new cluster, and keep this one if the source was restored";
 
@@ -52,7 +53,15 @@ pub(crate) struct Hashed {
     pub hash: u32,
 }
 
-/// Before 3.6, the `CORRUPT` alarm replaces the code that checks who may change users and roles.
+/// Identifies the source's users and roles, so that a change can be detected.
+pub(crate) struct AuthDigest {
+    pub digest: u64,
+    /// Whether a change of any password would change the digest.
+    covers_passwords: bool,
+}
+
+/// Whether any client may change users and roles while this version of etcd is frozen. Before 3.6,
+/// the `CORRUPT` alarm disables that permission check.
 pub(crate) fn skips_auth_when_frozen(version: &str) -> bool {
     ["3.4.", "3.5."]
         .iter()
@@ -129,7 +138,8 @@ impl Source {
             source.maintenance().status(pb::StatusRequest {}),
         )
         .await?;
-        (source.version, source.file_bytes) = (status.version, status.db_size.unsigned_abs());
+        source.version = status.version;
+        source.file_bytes = status.db_size.unsigned_abs();
         Ok(source)
     }
 
@@ -272,14 +282,17 @@ impl Source {
         calls.buffer_unordered(LEASE_CALLS_MAX).try_collect().await
     }
 
-    /// A digest of the users and roles, and whether it covers all passwords. etcd 3.4 has no
-    /// `AuthStatus`, and no call that reveals a changed password.
-    pub async fn auth_digest(&self) -> Result<(u64, bool)> {
+    /// Computes the digest of the users and roles. etcd 3.4 has no `AuthStatus`, and no call that
+    /// reveals a changed password.
+    pub async fn auth_digest(&self) -> Result<AuthDigest> {
         let mut auth = self.auth();
         let doing = "read the source's users and roles";
         let status = call(doing, auth.auth_status(pb::AuthStatusRequest {})).await;
         if let Some(status) = unless(SOURCE_UNSUPPORTED, status)? {
-            return Ok((status.auth_revision << 1 | u64::from(status.enabled), true));
+            return Ok(AuthDigest {
+                digest: status.auth_revision << 1 | u64::from(status.enabled),
+                covers_passwords: true,
+            });
         }
         let mut digest = u64::from(self.connection.token.is_some());
         let mut add = |bytes: &[u8]| digest = xxh3_64_with_seed(bytes, digest);
@@ -302,40 +315,39 @@ impl Source {
             role.header = None;
             add(&role.encode_to_vec());
         }
-        Ok((digest, has_no_users))
+        Ok(AuthDigest {
+            digest,
+            covers_passwords: has_no_users,
+        })
     }
 
-    /// Fails if the users or roles differ from `copied`. Returns a warning, or nothing.
-    pub async fn check_auth(&self, copied: u64) -> Result<&'static str> {
-        match self.auth_digest().await? {
-            (digest, _) if digest != copied => Err(Error::new(
-                SOURCE_AUTH_CHANGED,
-                format!(
-                    "the source's users or roles have changed since they were copied; {COPY_AGAIN}"
-                ),
-            )),
-            (_, true) => Ok(""),
-            (_, false) => Ok(
-                "; warning: etcd 3.4 does not show whether a password has changed since the copy",
-            ),
+    /// Fails if the users or roles differ from those with the digest `copied`. Returns a warning if
+    /// a change could have gone unnoticed.
+    pub async fn check_auth(&self, copied: u64) -> Result<Option<&'static str>> {
+        let current = self.auth_digest().await?;
+        if current.digest != copied {
+            let message = format!(
+                "the source's users or roles have changed since they were copied; {COPY_AGAIN}"
+            );
+            return Err(Error::new(SOURCE_AUTH_CHANGED, message));
         }
+        let warning = "etcd 3.4 does not show whether a password has changed since the copy";
+        Ok((!current.covers_passwords).then_some(warning))
     }
 
     /// Whether a freeze removes the member's permission checks until it restarts.
     pub async fn loses_access_control(&self) -> Result<bool> {
         if !skips_auth_when_frozen(&self.version) {
             return Ok(false);
-        } else if self.connection.token.is_some() {
+        }
+        if self.connection.token.is_some() {
             return Ok(true);
         }
-        // A certificate may be the credentials. Only a login shows whether etcd 3.4 has auth enabled.
+        // Auth can be enabled although the mirror has no token, because a certificate can identify
+        // it. With etcd 3.4, only an attempt to log in shows that.
         let nameless = pb::AuthenticateRequest::default();
-        match call(
-            "check the source's auth",
-            self.auth().authenticate(nameless),
-        )
-        .await
-        {
+        let mut auth = self.auth();
+        match call("check the source's auth", auth.authenticate(nameless)).await {
             Err(error) if error.reason == SOURCE_ACCESS_DENIED => Ok(true),
             reply => Ok(unless(SOURCE_UNSUPPORTED, reply)?.is_some()),
         }
@@ -371,8 +383,9 @@ impl Source {
         Err(Error::new(SOURCE_UNSUPPORTED, message))
     }
 
-    /// Fails unless the proxy shows the keys that `copy` has. Its `--namespace` does not apply to a
-    /// snapshot, which would then hold all namespaces, with their prefixes.
+    /// Fails unless the proxy lists the keys that `copy` has. A proxy's `--namespace` does not
+    /// apply to snapshots, so the copy would contain the keys of all namespaces, with their
+    /// prefixes.
     pub async fn check_no_namespace(&self, copy: &ReadView) -> Result<()> {
         let request = pb::RangeRequest {
             key: ALL_KEYS,

@@ -1,8 +1,8 @@
 //! Stores the source's writes in a temporary file during the first copy.
 //!
-//! A watch that keeps up costs etcd little. One that starts far back makes it decode the whole backlog
-//! again and again, and fails after a compaction. The spool only saves that: wherever it ends, the
-//! mirror continues.
+//! A watch that keeps up costs etcd little. A watch that starts far in the past makes it decode the
+//! whole backlog repeatedly, and fails after a compaction. The spool avoids that, but the copy does
+//! not depend on it: the mirror continues from wherever the spool ends.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read as _, Seek as _, Write as _};
@@ -28,11 +28,12 @@ pub(crate) struct Spool {
     task: JoinHandle<Stored>,
 }
 
-/// Consecutive revisions, each after its size.
+/// A file of consecutive revisions, each preceded by its size.
 struct Stored {
     file: File,
     /// The number of whole revisions. A failed write may have left part of another.
     count: usize,
+    /// The last revision that was stored.
     last: i64,
     bytes: u64,
 }
@@ -58,7 +59,8 @@ impl Spool {
         Ok(Self { until, task })
     }
 
-    /// Waits for `revision`, and applies as much to `state` as fits in memory and in `bytes_max`.
+    /// Waits until `revision` is stored, or for a timeout. Then applies as many revisions to
+    /// `state` as fit in its memory and in `bytes_max`.
     pub async fn apply(
         mut self,
         revision: i64,
@@ -69,6 +71,7 @@ impl Spool {
         let stored = if let Ok(stored) = timeout(CALL_TIMEOUT, &mut self.task).await {
             stored
         } else {
+            // Closing the channel stops the task.
             drop(self.until);
             self.task.await
         };
@@ -105,11 +108,13 @@ impl Stored {
             return Err(Error::new(SOURCE_EXCEEDS_VOLUME, message));
         }
         self.file.write_all(&record).map_err(volume_error)?;
-        (self.count, self.last) = (self.count + 1, revision.revision);
+        self.count += 1;
+        self.last = revision.revision;
         Ok(())
     }
 
-    /// The revisions that the snapshot already had have no effect (M1).
+    /// Applies the stored revisions in batches. Those that the snapshot already had have no effect
+    /// (M1).
     fn apply(mut self, state: &mut EtcdState, bytes_max: u64) -> Result<()> {
         self.file.rewind().map_err(volume_error)?;
         let mut file = BufReader::new(self.file);
@@ -119,7 +124,8 @@ impl Stored {
             let mut bytes = 0;
             while self.count > 0 && bytes < BATCH_BYTES && batch.len() < BATCH_REVISIONS {
                 let revision = read(&mut file).map_err(volume_error)?;
-                (self.count, bytes) = (self.count - 1, bytes + revision.encoded_len());
+                self.count -= 1;
+                bytes += revision.encoded_len();
                 batch.push(revision);
             }
             total += bytes as u64;

@@ -1,5 +1,8 @@
-//! Bounds the kernel's memory for data that slow readers have not taken. It counts toward the
-//! relay's memory limit, so too many full buffers would end all connections at once.
+//! Bounds the kernel's memory for data that slow readers have not taken.
+//!
+//! Socket buffers count toward the relay's memory limit, and exceeding that would end all
+//! connections at once. So the relay counts the directions of connections whose buffers are full.
+//! If there are too many, it resets the one that has been blocked longest.
 
 use std::collections::BTreeMap;
 use std::task::Waker;
@@ -8,21 +11,29 @@ use parking_lot::Mutex;
 
 use crate::limits::BACKLOG_BYTES;
 
-/// The directions of connections whose buffers are full, by how long they have been.
+/// The directions of all connections whose buffers are full.
 #[derive(Debug)]
 pub struct Backlogs {
     max: usize,
-    blocked: Mutex<(u64, BTreeMap<u64, Waker>)>,
+    blocked: Mutex<Blocked>,
+}
+
+#[derive(Debug, Default)]
+struct Blocked {
+    /// The wakers by ticket, so the first has been blocked longest.
+    wakers: BTreeMap<u64, Waker>,
+    next_ticket: u64,
 }
 
 /// One direction of a connection.
 pub struct Backlog<'a> {
     all: &'a Backlogs,
-    place: Option<u64>,
+    /// Set while it is blocked. It was evicted if its ticket is no longer in [`Blocked::wakers`].
+    ticket: Option<u64>,
 }
 
 impl Backlogs {
-    /// Allows as many as fit in three quarters of `memory_limit`.
+    /// Allows as many full buffers as fit in three quarters of `memory_limit`.
     pub fn within(memory_limit: Option<u64>) -> Self {
         let max =
             memory_limit.and_then(|limit| usize::try_from(limit / 4 * 3 / BACKLOG_BYTES).ok());
@@ -35,23 +46,25 @@ impl Backlogs {
     pub const fn add(&self) -> Backlog<'_> {
         Backlog {
             all: self,
-            place: None,
+            ticket: None,
         }
     }
 }
 
 impl Backlog<'_> {
-    /// Notes that the reader takes nothing. Returns false if the connection must be reset, for which
-    /// `waker` is woken.
+    /// Notes that the reader has stopped taking data. Returns false if this backlog was evicted,
+    /// and its connection must be reset. An eviction wakes `waker`.
     pub fn block(&mut self, waker: &Waker) -> bool {
-        let (last, blocked) = &mut *self.all.blocked.lock();
-        if let Some(place) = self.place {
-            return blocked.contains_key(&place);
+        let mut blocked = self.all.blocked.lock();
+        if let Some(ticket) = self.ticket {
+            return blocked.wakers.contains_key(&ticket);
         }
-        *last += 1;
-        blocked.insert(*self.place.insert(*last), waker.clone());
-        if blocked.len() > self.all.max
-            && let Some((_, oldest)) = blocked.pop_first()
+        let ticket = blocked.next_ticket;
+        blocked.next_ticket += 1;
+        blocked.wakers.insert(ticket, waker.clone());
+        self.ticket = Some(ticket);
+        if blocked.wakers.len() > self.all.max
+            && let Some((_, oldest)) = blocked.wakers.pop_first()
         {
             oldest.wake();
         }
@@ -60,8 +73,8 @@ impl Backlog<'_> {
 
     /// Notes that the reader has taken something.
     pub fn unblock(&mut self) {
-        if let Some(place) = self.place.take() {
-            self.all.blocked.lock().1.remove(&place);
+        if let Some(ticket) = self.ticket.take() {
+            self.all.blocked.lock().wakers.remove(&ticket);
         }
     }
 }

@@ -114,10 +114,15 @@ impl Node {
                 }
                 self.report = Some(report);
                 self.contact = Contact::Connected;
-                (self.reported_at, self.answered_at, self.silent) = (now, now, false);
+                self.reported_at = now;
+                self.answered_at = now;
+                self.silent = false;
             }
             Event::Disconnected => self.contact = Contact::Lost,
-            Event::HostAnswered => (self.answered_at, self.silent) = (now, false),
+            Event::HostAnswered => {
+                self.answered_at = now;
+                self.silent = false;
+            }
             Event::HostUnreachable => self.silent |= now - self.answered_at >= SILENCE,
             Event::ReaderRefused => self.refused_at = Some(now),
         }
@@ -212,7 +217,8 @@ impl Cluster {
             .map(|(address, ..)| address)
     }
 
-    /// The nodes that take turns at new connections, each with the address to connect to.
+    /// The nodes that get new connections in round-robin order, each with the address to connect
+    /// to.
     pub fn destinations(&self, access: Access, now: Instant) -> Vec<(NodeAddress, SocketAddr)> {
         match access {
             Access::ReadWrite => Vec::from_iter(self.primary().map(|node| (node, node.client()))),
@@ -220,25 +226,29 @@ impl Cluster {
         }
     }
 
-    /// The replicas that follow a primary, or else the primary, or else any node with data.
+    /// The destinations of read-only clients. They are the replicas that follow a primary and that
+    /// no client has just refused. Without those it is the primary, and without that any node with
+    /// data.
     fn readable(&self, now: Instant) -> Vec<(NodeAddress, SocketAddr)> {
         let primary = self.primary();
-        let mut by_rank: [Vec<_>; 3] = Default::default();
+        let mut replicas = Vec::new();
+        let mut primaries = Vec::new();
+        let mut others = Vec::new();
         for (address, node, report) in self.members() {
             let Some(port) = report.read_port.filter(|_| node.is_reachable()) else {
                 continue;
             };
             let is_refused = node.refused_at.is_some_and(|at| now - at < REFUSED_FOR);
-            let [replicas, primaries, others] = &mut by_rank;
             let rank = if report.follows && !is_refused {
-                replicas
+                &mut replicas
             } else if primary == Some(address) {
-                primaries
+                &mut primaries
             } else {
-                others
+                &mut others
             };
             rank.push((address, SocketAddr::new(address.ip, port)));
         }
+        let by_rank = [replicas, primaries, others];
         let best = by_rank.into_iter().find(|rank| !rank.is_empty());
         best.unwrap_or_default()
     }

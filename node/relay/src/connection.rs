@@ -2,14 +2,12 @@
 
 use std::io;
 use std::pin::pin;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use standby_slots::Slot;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
-use tokio_util::sync::CancellationToken;
 
 use crate::address::NodeAddress;
 use crate::cluster::{Access, Event};
@@ -19,14 +17,15 @@ use crate::limits::{
 };
 use crate::metrics::Reason;
 use crate::pipe::{self, End};
-use crate::state::{Destination, State};
+use crate::state::{Destination, Registration, State};
 
 /// How a client is to be served.
 #[derive(Clone, Copy, Debug)]
 pub struct Route {
     pub access: Access,
-    /// Increases with each connection, so that the destinations take turns.
-    pub turn: usize,
+    /// Selects one of the destinations. It increases with each connection, so that they are used in
+    /// round-robin order.
+    pub rotation: usize,
     pub hold_timeout: Duration,
 }
 
@@ -34,15 +33,14 @@ pub struct Route {
 struct Upstream {
     server: TcpStream,
     node: NodeAddress,
-    /// Canceled when the connection must be reset.
-    lost: Arc<CancellationToken>,
+    registration: Registration,
 }
 
 /// Serves a client until either side closes, its node is lost, or it is evicted from its slot.
 pub async fn serve(state: &State, client: TcpStream, slot: &Slot, route: Route) {
     let mut relayed = pin!(relay(state, &client, route));
     tokio::select! {
-        // The first byte must be seen before it is passed on.
+        // `identify` must see the first byte before `relay` consumes it.
         biased;
         // Boxed, so that an identified connection does not keep the memory for this.
         is_identified = Box::pin(identify(&client, slot)) => {
@@ -83,24 +81,24 @@ impl Drop for Held<'_> {
 
 async fn relay(state: &State, client: &TcpStream, route: Route) {
     // Boxed, so that a relayed connection does not keep the memory for holding.
-    let Some(Upstream { server, node, lost }) = Box::pin(hold(state, client, route)).await else {
+    let Some(upstream) = Box::pin(hold(state, client, route)).await else {
         return pipe::reset(client);
     };
     let connected_at = Instant::now();
     let end = tokio::select! {
         biased;
-        () = lost.cancelled() => End::Broken,
-        end = pipe::run(client, &server, &state.backlogs) => end,
+        () = upstream.registration.must_reset() => End::Broken,
+        end = pipe::run(client, &upstream.server, &state.backlogs) => end,
     };
     if route.access == Access::ReadOnly && connected_at.elapsed() < REFUSAL_WITHIN {
-        state.record(node, Event::ReaderRefused);
+        state.record(upstream.node, Event::ReaderRefused);
     }
     if end == End::Evicted && state.count_rejection(Reason::Memory) {
         tracing::warn!("resetting a stalled connection: unread data fills the memory limit");
     }
     if end != End::Closed {
         pipe::reset(client);
-        pipe::reset(&server);
+        pipe::reset(&upstream.server);
     }
 }
 
@@ -145,10 +143,10 @@ async fn connect_to_node(
     failure: &mut Option<String>,
 ) -> Option<Upstream> {
     let mut destinations = state.destinations(route.access);
-    let mut turn = route.turn;
+    let mut rotation = route.rotation;
     let mut pause = CONNECT_PAUSE_MIN;
     loop {
-        let chosen = choose(&destinations.borrow_and_update(), turn);
+        let chosen = choose(&destinations.borrow_and_update(), rotation);
         let Some(destination) = chosen else {
             destinations.changed().await.ok()?;
             continue;
@@ -170,18 +168,19 @@ async fn connect_to_node(
             server = attempt => {
                 if let Some(server) = server {
                     let node = destination.link.address;
-                    let lost = destination.link.register(route.access);
-                    return Some(Upstream { server, node, lost });
+                    let registration = destination.link.register(route.access);
+                    return Some(Upstream { server, node, registration });
                 }
-                turn = turn.wrapping_add(1);
+                rotation = rotation.wrapping_add(1);
                 pause = (2 * pause).min(CONNECT_PAUSE_MAX);
             }
         }
     }
 }
 
-fn choose(destinations: &[Destination], turn: usize) -> Option<Destination> {
-    Some(destinations[turn.checked_rem(destinations.len())?].clone())
+fn choose(destinations: &[Destination], rotation: usize) -> Option<Destination> {
+    let index = rotation.checked_rem(destinations.len())?;
+    Some(destinations[index].clone())
 }
 
 async fn connect(destination: &Destination) -> io::Result<TcpStream> {

@@ -25,7 +25,8 @@ pub const FILES_RESERVED: u64 = 256;
 pub const COPY_BYTES: usize = 64 << 10;
 /// Size requested for each send and receive buffer of a relayed socket. Linux doubles it.
 pub const SOCKET_BUFFER_BYTES: usize = 128 << 10;
-/// The kernel's memory for one direction whose reader takes nothing: a receive and a send buffer.
+/// The kernel's memory for one direction of a connection whose reader has stopped. It is a receive
+/// and a send buffer, each doubled by Linux.
 pub const BACKLOG_BYTES: u64 = 4 * SOCKET_BUFFER_BYTES as u64;
 
 /// Interval between pings to a node.
@@ -52,7 +53,8 @@ pub const SWITCHOVER_GRACE: Duration = Duration::from_millis(500);
 /// A reader that leaves a replica sooner than this has probably refused it, as ZEO does with a
 /// server that is behind its cache.
 pub const REFUSAL_WITHIN: Duration = Duration::from_secs(1);
-/// How long such a replica gets no new readers. A ZEO client tries again within 2 s.
+/// How long a replica that a reader has refused gets no new readers. A ZEO client tries again
+/// within 2 s.
 pub const REFUSED_FOR: Duration = Duration::from_secs(5);
 
 /// How long no node may answer before `/readyz?nodes` fails. A shorter outage ends while the relay

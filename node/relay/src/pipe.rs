@@ -23,19 +23,22 @@ thread_local! {
     static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; COPY_BYTES]);
 }
 
-/// The side of a copy that failed.
+/// Why a copy failed.
 enum Broken {
     Source,
     Destination,
-    /// The destination has taken nothing for longest, and memory is short.
+    /// Memory is short, and this destination has been blocked longest.
     Backlog,
 }
 
 /// How a relayed connection ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
+    /// Both sides closed it.
     Closed,
+    /// One side failed.
     Broken,
+    /// One side stopped reading, and the memory for its buffers was needed.
     Evicted,
 }
 
@@ -62,7 +65,7 @@ pub async fn run(client: &TcpStream, server: &TcpStream, backlogs: &Backlogs) ->
     let result = match select(up, down).await.factor_first() {
         (Ok(()), other) => other.await,
         (Err(Broken::Destination), other) => {
-            // What it sent last may say why it closed, as a TLS alert does.
+            // The side that closed may have sent its reason first, such as a TLS alert.
             let _ = Box::pin(timeout(FLUSH_TIMEOUT, other)).await;
             Err(Broken::Destination)
         }
@@ -96,6 +99,7 @@ fn poll_copy(
 ) -> Poll<Result<(), Broken>> {
     loop {
         let writable = to.poll_write_ready(cx);
+        // A poll is also pending when the task has used up its budget, which is no backlog.
         if writable.is_pending() && has_budget_remaining() && !backlog.block(cx.waker()) {
             return Poll::Ready(Err(Broken::Backlog));
         }
@@ -112,7 +116,7 @@ fn poll_copy(
             Err(error) if error.kind() == ErrorKind::WouldBlock => continue,
             Err(_) => return Poll::Ready(Err(Broken::Destination)),
         };
-        // Anything less would send bytes twice.
+        // Consume exactly what was written. Any bytes that stayed would be sent again.
         if from.try_read(&mut buffer[..written]).ok() != Some(written) {
             return Poll::Ready(Err(Broken::Source));
         }

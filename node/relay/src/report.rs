@@ -35,7 +35,7 @@ pub struct Report {
     /// The port for read-only clients, if the node has one and has data. A synchronous standby
     /// reports none, because load on it would delay every write.
     pub read_port: Option<u16>,
-    /// Whether the node is a follower that hears from its primary.
+    /// Whether the node is a follower that is in contact with its primary.
     #[serde(default)]
     pub follows: bool,
     /// Whether this report answers a ping.

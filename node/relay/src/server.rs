@@ -83,12 +83,12 @@ impl Clients<'_> {
     async fn accept(&self, listener: &TcpListener, access: Access) {
         let mut route = Route {
             access,
-            // Otherwise the first reader on every host would go to the same replica.
-            turn: usize::try_from(RandomState::new().hash_one(()) >> 32).unwrap_or_default(),
+            // The start is random, or the first reader on every host would go to the same replica.
+            rotation: usize::try_from(RandomState::new().hash_one(()) >> 32).unwrap_or_default(),
             hold_timeout: Duration::from_millis(self.options.hold_timeout_ms.into()),
         };
         loop {
-            route.turn = route.turn.wrapping_add(1);
+            route.rotation = route.rotation.wrapping_add(1);
             match listener.accept().await {
                 Ok((client, address)) => self.admit(client, address.ip(), route).await,
                 Err(error) => {
@@ -96,7 +96,8 @@ impl Clients<'_> {
                     sleep(ACCEPT_PAUSE).await;
                 }
             }
-            // Holding takes more memory than relaying, so a burst is passed on as it is accepted.
+            // A held connection takes more memory than a relayed one. Yielding lets each connection
+            // of a burst reach its node before more are accepted.
             tokio::task::yield_now().await;
         }
     }
@@ -135,7 +136,7 @@ impl Clients<'_> {
             self.tasks.wait().await;
         };
         let limit = Duration::from_millis(self.options.shutdown_timeout_ms.into());
-        // The log line has the connections that are left.
+        // After a timeout, the log line below reports the connections that are left.
         let _ = timeout(limit, drained).await;
         tracing::info!(connections = self.tasks.len(), "relay stopped");
     }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;
 
 use parking_lot::Mutex;
@@ -31,9 +31,33 @@ pub struct Link {
     answered: watch::Sender<u64>,
     /// Whether the next ping must tell the node that the relay is stopping.
     announces_stop: AtomicBool,
-    /// By [`Access`]. Each relayed connection holds a clone of the `Arc`, and is reset when the token
-    /// is canceled.
-    connections: [Mutex<Arc<CancellationToken>>; 2],
+    /// The current group of relayed connections, indexed by [`Access`].
+    connections: [Mutex<Arc<ConnectionGroup>>; 2],
+}
+
+/// Relayed connections that are reset together.
+#[derive(Debug, Default)]
+struct ConnectionGroup {
+    open: AtomicUsize,
+    reset: CancellationToken,
+}
+
+/// Counts a relayed connection in its group until this is dropped.
+pub struct Registration {
+    group: Arc<ConnectionGroup>,
+}
+
+impl Registration {
+    /// Resolves when the connection must be reset.
+    pub fn must_reset(&self) -> impl Future<Output = ()> {
+        self.group.reset.cancelled()
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        self.group.open.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 impl Link {
@@ -79,9 +103,11 @@ impl Link {
         self.announces_stop.swap(false, Ordering::Relaxed)
     }
 
-    /// Registers a relayed connection, which must be reset when the token is canceled.
-    pub fn register(&self, access: Access) -> Arc<CancellationToken> {
-        Arc::clone(&self.connections[access as usize].lock())
+    /// Registers a relayed connection to the node.
+    pub fn register(&self, access: Access) -> Registration {
+        let group = Arc::clone(&self.connections[access as usize].lock());
+        group.open.fetch_add(1, Ordering::Relaxed);
+        Registration { group }
     }
 
     pub fn has_connections(&self) -> bool {
@@ -91,11 +117,14 @@ impl Link {
     }
 
     fn connections(&self, access: Access) -> usize {
-        Arc::strong_count(&self.connections[access as usize].lock()) - 1
+        let group = self.connections[access as usize].lock();
+        group.open.load(Ordering::Relaxed)
     }
 
     fn reset_connections(&self, access: Access) {
-        std::mem::take(&mut *self.connections[access as usize].lock()).cancel();
+        // Later connections join a new group.
+        let group = std::mem::take(&mut *self.connections[access as usize].lock());
+        group.reset.cancel();
     }
 }
 
@@ -127,7 +156,7 @@ struct Inner {
 pub struct State {
     pub backlogs: Backlogs,
     inner: Mutex<Inner>,
-    /// By [`Access`].
+    /// The nodes for new connections, indexed by [`Access`].
     destinations: [watch::Sender<Vec<Destination>>; 2],
     links_added: Notify,
 }
@@ -169,7 +198,7 @@ impl State {
         self.destinations[access as usize].subscribe()
     }
 
-    /// Has the nodes ask this relay's clients to reconnect.
+    /// Notifies the nodes that this relay is stopping, so that they ask its clients to reconnect.
     pub fn announce_stop(&self) {
         for link in self.inner.lock().links.values() {
             link.announces_stop.store(true, Ordering::Relaxed);
@@ -191,19 +220,20 @@ impl State {
         change(&mut self.inner.lock().metrics);
     }
 
-    /// Counts a connection that the relay gave up. Returns whether a warning is due.
+    /// Counts a connection that the relay rejected or reset. Returns whether a warning is due.
     pub fn count_rejection(&self, reason: Reason) -> bool {
         let mut inner = self.inner.lock();
         inner.metrics.count_resets(reason, 1);
-        let is_due = (inner.warned_at).is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
+        let warned_at = inner.warned_at;
+        let is_due = warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
         if is_due {
             inner.warned_at = Some(Instant::now());
         }
         is_due
     }
 
-    /// No timer is needed: a decision that depends on time is also due at the successor's next
-    /// report.
+    /// Applies `change` to the cluster, and carries out the resulting decisions. Those that depend
+    /// on time need no timer, because the successor's next report causes another update.
     fn update(&self, change: impl FnOnce(&mut Cluster, Instant)) {
         let mut inner = self.inner.lock();
         let now = Instant::now();

@@ -63,7 +63,10 @@ impl Model {
         let is_copied = |kv: &KeyValue| revisions.contains(&kv.mod_revision);
         let (kept, lost): (Vec<_>, Vec<_>) = rows.into_iter().partition(is_copied);
         assert_eq!(copied, kept);
-        Ok((lost.into_iter().map(|kv| kv.key).collect(), listing.warning))
+        Ok((
+            lost.into_iter().map(|kv| kv.key).collect(),
+            listing.warning.unwrap_or_default(),
+        ))
     }
 }
 
