@@ -3,15 +3,10 @@
 
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 
-#[path = "client_port/gateway.rs"]
 mod gateway;
-#[path = "client_port/gzip.rs"]
 mod gzip;
-#[path = "client_port/listing.rs"]
 mod listing;
-#[path = "client_port/real_clients.rs"]
 mod real_clients;
-mod support;
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -33,7 +28,6 @@ use standby_etcd::pb::etcdserverpb::{
 };
 use standby_etcd::server::{ALPN_PROTOCOLS, Endpoint, EndpointTls, TlsSource};
 use standby_interface::{ClientIdentity, Role};
-use support::LocalServer;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsConnector;
@@ -44,6 +38,8 @@ use tonic::{Code, Request, Streaming};
 use tonic_health::ServingStatus;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
+
+use crate::support::LocalServer;
 
 async fn connect(server: &LocalServer) -> Channel {
     Channel::from_shared(server.url.clone())

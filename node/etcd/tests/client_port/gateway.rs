@@ -6,8 +6,8 @@ use serde_json::json;
 use standby_etcd::server::ServerOptions;
 use tokio::io::AsyncBufReadExt as _;
 
-use super::support::json::{next_line, post, read, request, send};
 use super::*;
+use crate::support::json::{next_line, post, read, request, send};
 
 const PUT: &str = r#"{"key":"YQ==","value":"Yg=="}"#;
 const WATCH: &str = r#"{"create_request":{"key":"YQ=="}}"#;

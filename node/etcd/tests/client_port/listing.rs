@@ -20,8 +20,8 @@ use standby_interface::limits::MEMORY_MIN_BYTES;
 use standby_store::engine::MemoryEngine;
 use tonic::codec::CompressionEncoding::Gzip;
 
-use super::support::json as gateway;
 use super::*;
+use crate::support::json as gateway;
 
 const LEASE: i64 = 7;
 

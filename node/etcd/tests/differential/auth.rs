@@ -17,7 +17,7 @@ use tonic::{Request, Status};
 use tonic_prost::ProstCodec;
 
 use super::empty_etcd;
-use super::support::LocalServer;
+use crate::support::LocalServer;
 
 const STEPS: u64 = 1_000;
 /// The empty name makes requests without a token.

@@ -25,8 +25,8 @@ use tonic::{Code, Response, Status};
 
 use super::fresh;
 use super::op::{Delete, Op, Put, Range};
-use super::support::LocalServer;
 use super::watch_stream::WAIT_LIMIT;
+use crate::support::LocalServer;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const LEASES: [i64; 4] = [1, 0x2b, -3, 4];

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::empty_etcd;
-use super::support::{LocalServer, json};
+use crate::support::{LocalServer, json};
 
 /// One request on each line: the method, the path and the body. They run in order on one store.
 const REQUESTS: &str = include_str!("../../differential/gateway.txt");

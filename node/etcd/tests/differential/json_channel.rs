@@ -17,7 +17,7 @@ use tonic::{Code, Status};
 use tower::ServiceExt as _;
 use tower::util::BoxCloneService;
 
-use super::support::json;
+use crate::support::json;
 
 /// A connection to a server, by either transport.
 pub type Channel = BoxCloneService<Request<Body>, Response<Body>, Error>;

@@ -15,8 +15,8 @@ use super::generate::Generator;
 use super::json_channel::Transport;
 use super::op::{Delete, Op, Put, Range};
 use super::pair::{Difference, Pair};
-use super::support::LocalServer;
 use super::{STREAMS, fresh};
+use crate::support::LocalServer;
 
 /// Whether the step can put an ID into the store that differs between the servers.
 pub fn chooses_a_lease_id(op: &Op) -> bool {

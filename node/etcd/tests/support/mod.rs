@@ -1,5 +1,4 @@
 //! Shared test support: in-process fake replication and a server on top of it.
-#![allow(dead_code, reason = "each test binary uses a subset")]
 
 pub mod json;
 mod local_replication;

@@ -16,8 +16,6 @@ mod json_channel;
 mod op;
 mod pair;
 mod snapshots;
-#[path = "../support/mod.rs"]
-mod support;
 mod watch_stream;
 
 use std::path::Path;
@@ -27,7 +25,8 @@ use json_channel::Transport;
 use op::{Op, Put, Txn, TxnOp};
 use pair::{Difference, Pair};
 use standby_testkit::RealEtcd;
-use support::LocalServer;
+
+use crate::support::LocalServer;
 
 const STEPS: u64 = 4_000;
 /// The steps through the JSON gateway are the number of steps divided by this.
