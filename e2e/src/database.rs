@@ -132,7 +132,10 @@ impl<'a> Database<'a> {
             let is_home = status.site.iter().all(|site| site.role == SiteRole::Home);
             // With more nodes than hosts, the standby may share the primary's.
             let single_host = ConditionReason::SingleHost.as_str();
-            let shares_host = status.conditions.iter().any(|it| it.reason == single_host);
+            let shares_host = status
+                .conditions
+                .iter()
+                .any(|condition| condition.reason == single_host);
             if object.spec.instances == 1 || !is_home || shares_host {
                 return Ok(());
             }
@@ -288,7 +291,12 @@ impl<'a> Database<'a> {
             let addresses: Vec<String> = slices
                 .into_iter()
                 .flat_map(|slice| slice.endpoints)
-                .filter(|end| end.conditions.as_ref().and_then(|it| it.ready) != Some(false))
+                .filter(|end| {
+                    end.conditions
+                        .as_ref()
+                        .and_then(|conditions| conditions.ready)
+                        != Some(false)
+                })
                 .flat_map(|end| end.addresses)
                 .collect();
             match labeled.as_slice() {

@@ -314,7 +314,7 @@ pub fn is_ready(pod: &Pod) -> bool {
         .and_then(|status| status.conditions.as_ref());
     conditions.is_some_and(|all| {
         all.iter()
-            .any(|it| it.type_ == "Ready" && it.status == "True")
+            .any(|condition| condition.type_ == "Ready" && condition.status == "True")
     })
 }
 
@@ -331,7 +331,7 @@ fn node_is_ready(node: &Node) -> bool {
         .and_then(|status| status.conditions.as_ref());
     conditions.is_some_and(|all| {
         all.iter()
-            .any(|it| it.type_ == "Ready" && it.status == "True")
+            .any(|condition| condition.type_ == "Ready" && condition.status == "True")
     })
 }
 

@@ -184,7 +184,9 @@ async fn measure_standby(
     let before = db.status().await?.epoch;
     let rates = Box::pin(measure(cluster, subject, fault, seconds)).await?;
     let failovers = db.status().await?.failovers;
-    let changes = failovers.iter().filter(|it| Some(it.epoch) > before);
+    let changes = failovers
+        .iter()
+        .filter(|failover| Some(failover.epoch) > before);
     Ok((rates, Some(changes.count())))
 }
 

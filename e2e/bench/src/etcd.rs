@@ -98,11 +98,18 @@ pub async fn run(
     json: Option<&Path>,
 ) -> Result<()> {
     let names = LOADS.iter().map(|(name, _)| *name);
-    let names = names.chain(deployed::LOADS.iter().map(|it| it.name));
-    let names: Vec<&str> = names.chain(scale::LOADS.iter().map(|it| it.name)).collect();
+    let names = names.chain(deployed::LOADS.iter().map(|load| load.name));
+    let names: Vec<&str> = names
+        .chain(scale::LOADS.iter().map(|load| load.name))
+        .collect();
     let names = select_by_name(&names, |name| *name, only)?;
-    let loads: Vec<_> = LOADS.iter().filter(|it| names.contains(&&it.0)).collect();
-    let at_scale = scale::LOADS.iter().filter(|it| names.contains(&&it.name));
+    let loads: Vec<_> = LOADS
+        .iter()
+        .filter(|load| names.contains(&&load.0))
+        .collect();
+    let at_scale = scale::LOADS
+        .iter()
+        .filter(|load| names.contains(&&load.name));
     let at_scale: Vec<_> = at_scale.copied().collect();
     let progress = Progress::new();
     let programs = programs::build_benchmark(&progress)?;
@@ -125,7 +132,7 @@ pub async fn run(
         };
         for load in deployed::LOADS
             .iter()
-            .filter(|it| names.contains(&&it.name))
+            .filter(|load| names.contains(&&load.name))
         {
             let measured = Box::pin(bench.measure(load, rounds)).await;
             let measured = measured.map_err(failed("measure the default deployment"))?;
@@ -155,7 +162,10 @@ async fn measure(
 ) -> Result<Results> {
     let program = programs.path("etcd");
     let members = etcd::start_with(programs, &program, (directory, 3), (None, splits_http)).await?;
-    let gateways: Vec<&str> = members.iter().map(|it| it.http_url.as_str()).collect();
+    let gateways: Vec<&str> = members
+        .iter()
+        .map(|member| member.http_url.as_str())
+        .collect();
     let theirs: Vec<&str> = members.iter().map(|member| member.url.as_str()).collect();
     let theirs = theirs.join(",");
     let mut pair = LoopbackCluster::start(node, 2, Some(directory))

@@ -97,7 +97,7 @@ fn rows(json: &[u8]) -> Result<Vec<Row>> {
             .map(Rounds::deserialize)
             .transpose()?
             .unwrap_or_default();
-        let rate = |system| rounds.median(system, |it| it.report.per_second);
+        let rate = |system| rounds.median(system, |round| round.report.per_second);
         let Some(full) = rate(baseline) else { continue };
         rows.push(Row::heading(title));
         rows.extend(SYSTEMS.into_iter().filter_map(|(system, name)| {
@@ -106,7 +106,7 @@ fn rows(json: &[u8]) -> Result<Vec<Row>> {
                 name: name.to_owned(),
                 samples: rounds.0[system]
                     .iter()
-                    .map(|it| 100.0 * it.report.per_second / full)
+                    .map(|round| 100.0 * round.report.per_second / full)
                     .collect(),
                 note: format!("{:.0} per s, {cpu_us:.0} µs of CPU", rate(system)?),
                 style: if system == STANDBY {

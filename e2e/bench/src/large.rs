@@ -133,7 +133,7 @@ async fn expect_objects(client: &mut Client, objects: u64) -> Result<()> {
 impl Bench<'_> {
     fn wants(&self, parts: &[&str]) -> bool {
         let only = &self.options.only;
-        only.is_empty() || only.iter().any(|it| parts.contains(&it.as_str()))
+        only.is_empty() || only.iter().any(|part| parts.contains(&part.as_str()))
     }
 
     fn duration(&self) -> Duration {

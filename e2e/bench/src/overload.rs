@@ -158,7 +158,9 @@ async fn start_and_measure(
     let groups = groups.collect::<Result<Vec<_>>>()?;
     let Some(node) = node else {
         let mut members = etcd::start(programs, directory.path(), 3).await?;
-        let running = members.iter().map(|it| (it.url.clone(), it.pid()));
+        let running = members
+            .iter()
+            .map(|member| (member.url.clone(), member.pid()));
         let case = measure("etcd", running.collect(), &groups, load, options).await;
         for member in &mut members {
             member.kill().await?;
@@ -188,7 +190,9 @@ async fn measure(
     load: &Load,
     options: &Options,
 ) -> Result<Case> {
-    let pids = members.iter().map(|it| it.1.context("a member has exited"));
+    let pids = members
+        .iter()
+        .map(|member| member.1.context("a member has exited"));
     let pids = pids.collect::<Result<Vec<_>>>()?;
     for (group, pid) in groups.iter().zip(&pids) {
         group.add(*pid)?;
@@ -216,10 +220,15 @@ async fn measure(
             }
             keeper.keep_alive().await?;
             let renewed = renewals.message().await?;
-            ensure!(renewed.is_some_and(|it| it.ttl() > 0), "the lease is lost");
+            ensure!(
+                renewed.is_some_and(|lease| lease.ttl() > 0),
+                "the lease is lost"
+            );
             Ok(())
         };
-        let succeeded = timeout(CALL_TIMEOUT, call).await.is_ok_and(|it| it.is_ok());
+        let succeeded = timeout(CALL_TIMEOUT, call)
+            .await
+            .is_ok_and(|result| result.is_ok());
         failed_calls += usize::from(!succeeded);
         let time = if succeeded {
             began.elapsed()
@@ -230,8 +239,8 @@ async fn measure(
         sleep(PAUSE).await;
     }
     let kills = groups.iter().map(Cgroup::oom_kills).sum::<Result<u64>>()?;
-    let peaks = pids.iter().map(|it| peak_mib(*it));
-    let peak_mib = peaks.map(|it| it.unwrap_or(options.limit_mib)).max();
+    let peaks = pids.iter().map(|pid| peak_mib(*pid));
+    let peak_mib = peaks.map(|peak| peak.unwrap_or(options.limit_mib)).max();
     Ok(Case {
         name: format!("{system}-{}", load.name),
         kills,

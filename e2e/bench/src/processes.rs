@@ -88,7 +88,7 @@ impl GroupMeter {
         if with_children {
             let is_child = |stat: Stat| processes.contains(&stat.ppid.cast_unsigned());
             let all = procfs::process::all_processes()?.flatten();
-            members.extend(all.filter(|it| it.stat().is_ok_and(is_child)));
+            members.extend(all.filter(|process| process.stat().is_ok_and(is_child)));
         }
         let mut ticks = [0; 2];
         let mut threads = BTreeMap::new();
@@ -102,7 +102,7 @@ impl GroupMeter {
             threads.extend(
                 tasks
                     .flatten()
-                    .filter_map(|it| Some((it.tid, it.stat().ok()?))),
+                    .filter_map(|task| Some((task.tid, task.stat().ok()?))),
             );
         }
         Ok(Self {

@@ -78,7 +78,7 @@ impl Rounds {
                 self.median(rival, cost)? / self.median(STANDBY, cost)?,
             ))
         };
-        let rate = |system| self.median(system, |it| it.report.per_second);
+        let rate = |system| self.median(system, |round| round.report.per_second);
         let ratios = [
             (
                 "",
@@ -87,8 +87,8 @@ impl Rounds {
                     .map(|(ours, theirs)| rounded(ours / theirs)),
             ),
             ("-cpu", ratio(Round::cpu_us)),
-            ("-p50", ratio(|it| it.report.p50_ms)),
-            ("-p99", ratio(|it| it.report.p99_ms)),
+            ("-p50", ratio(|round| round.report.p50_ms)),
+            ("-p99", ratio(|round| round.report.p99_ms)),
         ];
         ratios
             .into_iter()

@@ -73,7 +73,7 @@ impl Cluster {
             let is_ready = status
                 .conditions
                 .iter()
-                .any(|it| it.type_ == "Ready" && it.status == "True");
+                .any(|condition| condition.type_ == "Ready" && condition.status == "True");
             let healthy = status.nodes.iter().filter(|node| node.healthy);
             let roles: Vec<_> = healthy
                 .map(|node| format!("{} {}", node.name, node.role.as_str()))
@@ -95,7 +95,11 @@ impl Cluster {
             let fault_us = now_us();
             self.kubelet.lock().signal(&from, signal)?;
             let failover = self.wait_for("a failover", |status| {
-                let last = status.failovers.iter().max_by_key(|it| it.epoch)?.clone();
+                let last = status
+                    .failovers
+                    .iter()
+                    .max_by_key(|failover| failover.epoch)?
+                    .clone();
                 (last.from == from && last.steps.synchronous_again_ms.is_some()).then_some(last)
             });
             let failover = failover.await?;

@@ -59,8 +59,8 @@ impl Kubelet {
 
     /// The value of the relay's `--nodes`.
     pub fn relay_seeds(&self) -> String {
-        let seed = |it: &Node| {
-            it.process.client_address() + &it.process.probe_address().replace("127.0.0.1", "")
+        let seed = |node: &Node| {
+            node.process.client_address() + &node.process.probe_address().replace("127.0.0.1", "")
         };
         self.nodes.values().map(seed).collect::<Vec<_>>().join(",")
     }

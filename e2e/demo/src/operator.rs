@@ -186,7 +186,9 @@ impl Operator {
                     uid: pod.uid.clone(),
                     address: node.process.control_address(),
                 };
-                let stream = previous.remove(name).filter(|it| *it.target() == target);
+                let stream = previous
+                    .remove(name)
+                    .filter(|stream| *stream.target() == target);
                 let stream =
                     stream.unwrap_or_else(|| NodeStream::start(target, self.config.clone()));
                 (facts.stream, facts.report) = stream.state(moment.now, &cluster.thresholds);

@@ -29,7 +29,7 @@ struct Commit {
 impl Commit {
     async fn is_stored(&self, client: &mut Client) -> Result<bool, ClientError> {
         let found = client.load(self.oid).await?;
-        Ok(found.is_some_and(|it| it.start == self.tid && it.data == self.data))
+        Ok(found.is_some_and(|record| record.start == self.tid && record.data == self.data))
     }
 }
 
@@ -98,7 +98,7 @@ impl Load for Commits {
             .lock()
             .commits
             .last()
-            .map_or(0, |it| it.acknowledged_us)
+            .map_or(0, |commit| commit.acknowledged_us)
     }
 
     fn longest_gap(&self, since_us: i64) -> Option<Gap> {
@@ -107,7 +107,7 @@ impl Load for Commits {
             .lock()
             .commits
             .iter()
-            .map(|it| it.acknowledged_us)
+            .map(|commit| commit.acknowledged_us)
             .collect();
         Gap::longest(&times, since_us)
     }

@@ -32,7 +32,7 @@ pub(crate) fn read(directories: &[PathBuf]) -> Result<Vec<Binaries>> {
                 format!("{shown}: {OPERATOR} is for {architecture}, but {name} is for {other}")
             })?;
         }
-        let is_new = found.iter().all(|it| it.architecture != architecture);
+        let is_new = found.iter().all(|other| other.architecture != architecture);
         ensure(is_new, || {
             format!("{shown}: an earlier --binaries is also for {architecture}")
         })?;

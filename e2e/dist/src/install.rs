@@ -165,7 +165,7 @@ fn selectors(hosts: &str, operator: &str, node: &str) -> Result<Vec<String>> {
     for (name, ours) in [(OPERATOR, operator), (NODE, node)] {
         // An autoscaled cluster may have no host yet.
         ensure(
-            hosts.is_empty() || hosts.split(' ').any(|it| it == ours),
+            hosts.is_empty() || hosts.split(' ').any(|host| host == ours),
             || {
                 format!(
                     "{name} is for {ours}, but the hosts are {hosts}: pass --binaries for their architecture"
@@ -213,7 +213,7 @@ async fn push(
 /// Adds the remedy to skopeo's error, if it names a known cause. Registries also answer `denied` for
 /// a missing repository.
 fn push_failure(error: &str, registry: &str) -> String {
-    let has = |words: &[&str]| words.iter().any(|it| error.to_lowercase().contains(it));
+    let has = |words: &[&str]| words.iter().any(|word| error.to_lowercase().contains(word));
     let create = format!(
         "Some registries, such as ECR, need the repositories {registry}/{OPERATOR} and {registry}/{NODE} to be created first."
     );

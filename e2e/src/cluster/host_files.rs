@@ -114,7 +114,7 @@ fn cni(host: Host, with_ipv4: bool) -> Value {
     let ipv6 = host
         .layout
         .ipv6()
-        .map(|it| (it.pod_subnet(host.name), "::/0"));
+        .map(|ipv6| (ipv6.pod_subnet(host.name), "::/0"));
     let (ranges, routes): (Vec<Value>, Vec<Value>) = ipv4
         .into_iter()
         .chain(ipv6)
@@ -218,7 +218,7 @@ fn policy_rules(host: Host) -> String {
     let ipv6 = host
         .layout
         .ipv6()
-        .map(|it| ("ip6tables", it.control_address()));
+        .map(|ipv6| ("ip6tables", ipv6.control_address()));
     let families = [("iptables", host.layout.control_address())]
         .into_iter()
         .chain(ipv6);

@@ -191,7 +191,7 @@ fn evaluate(test: &Test, succeeded: bool, output: &str) -> Outcome {
         let below = format!("{name}/");
         passed
             .iter()
-            .any(|it| *it == name || it.starts_with(&below))
+            .any(|test| *test == name || test.starts_with(&below))
     };
     let problem = if !succeeded {
         "the test failed"

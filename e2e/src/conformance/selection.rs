@@ -114,13 +114,15 @@ impl Selection {
     /// Applies the selection to the tests that the suites contain.
     pub fn plan(&self, mut tests: Vec<Test>) -> Result<Vec<Test>> {
         let exceptions = self.exceptions.iter();
-        let exceptions = exceptions.map(|it| (&it.tests, Plan::Exception(it.reason.clone())));
+        let exceptions =
+            exceptions.map(|entry| (&entry.tests, Plan::Exception(entry.reason.clone())));
         let excluded = self.not_applicable.iter();
-        let excluded = excluded.map(|it| (&it.tests, Plan::NotApplicable(it.reason.clone())));
-        let partial = self.partial.iter().map(|it| {
-            let cases = it.cases.clone();
-            let reason = it.reason.clone();
-            (&it.tests, Plan::RunCases { cases, reason })
+        let excluded =
+            excluded.map(|entry| (&entry.tests, Plan::NotApplicable(entry.reason.clone())));
+        let partial = self.partial.iter().map(|entry| {
+            let cases = entry.cases.clone();
+            let reason = entry.reason.clone();
+            (&entry.tests, Plan::RunCases { cases, reason })
         });
         // The quick subset does not build the suites of etcd's users.
         let has_users = tests.iter().any(|test| USER_SUITES.contains(&test.suite));

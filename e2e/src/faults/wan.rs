@@ -45,7 +45,8 @@ impl WanLink {
     pub async fn delay(&self, one_way: Duration) -> Result<FaultGuard> {
         let mut rules = Vec::new();
         for (network, port) in &self.home {
-            let port = |side| port.map_or_else(String::new, |it| format!(" -p tcp --{side} {it}"));
+            let port =
+                |side| port.map_or_else(String::new, |port| format!(" -p tcp --{side} {port}"));
             let from = port("sport");
             let to = port("dport");
             rules.push(format!("PREROUTING -t raw -i eth0 -s {network}{from}"));

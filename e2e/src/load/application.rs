@@ -66,7 +66,11 @@ impl Application {
         for service in services.list(&ListParams::default()).await? {
             let name = service.name_any();
             let address = service.spec.and_then(|spec| spec.cluster_ip);
-            names.extend(address.filter(|it| it != "None").map(|it| (name, it)));
+            names.extend(
+                address
+                    .filter(|address| address != "None")
+                    .map(|address| (name, address)),
+            );
         }
         for node in db.status().await?.nodes {
             let address = pod_address(&db.pod(&node.name).await?)?.to_owned();

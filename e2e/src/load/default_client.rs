@@ -192,7 +192,8 @@ impl DefaultClient {
         let last = stored.values().map(|one| one.revision).max();
         // Events that are still missing after the timeout count as missed.
         let _ = poll_until("the watch to catch up", WATCH_SETTLE, async || {
-            let seen = self.with_report(|it| it.history.seen.last().map(|seen| seen.revision));
+            let seen =
+                self.with_report(|report| report.history.seen.last().map(|seen| seen.revision));
             (seen >= last).then_some(()).ok_or_else(String::new)
         })
         .await;

@@ -179,9 +179,10 @@ impl Archiver {
             .await?
             .commit_index;
         let history = cluster.view()?.loss.map_or(0, |loss| loss.epoch.0);
-        let has_all = |it: &v1::RestorableRange| it.history == history && it.until_index >= commit;
-        self.wait("the commit index", |it| {
-            it.restorable.last().is_some_and(has_all)
+        let has_all =
+            |range: &v1::RestorableRange| range.history == history && range.until_index >= commit;
+        self.wait("the commit index", |report| {
+            report.restorable.last().is_some_and(has_all)
         })
         .await
     }
@@ -189,7 +190,7 @@ impl Archiver {
     /// Requests a base backup, and returns the time that it must cover.
     pub async fn request_base(&mut self) -> anyhow::Result<u64> {
         let after = self
-            .wait("a listing", |it| it.listed)
+            .wait("a listing", |report| report.listed)
             .await?
             .base_covers_unix_ms
             + 1;
@@ -201,7 +202,9 @@ impl Archiver {
     /// Requests a base backup, and waits for it.
     pub async fn take_base(&mut self) -> anyhow::Result<v1::ArchiveReport> {
         let after = self.request_base().await?;
-        self.wait("a new base backup", |it| it.base_covers_unix_ms >= after)
-            .await
+        self.wait("a new base backup", |report| {
+            report.base_covers_unix_ms >= after
+        })
+        .await
     }
 }

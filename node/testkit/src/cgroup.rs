@@ -76,7 +76,9 @@ impl Cgroup {
     pub fn oom_kills(&self) -> Result<u64> {
         let read = |file| fs::read_to_string(self.0.join(file));
         let events = read("memory.events").or_else(|_| read("memory.oom_control"))?;
-        let count = events.lines().find_map(|it| it.strip_prefix("oom_kill "));
+        let count = events
+            .lines()
+            .find_map(|line| line.strip_prefix("oom_kill "));
         Ok(count.context("the kernel does not count kills")?.parse()?)
     }
 }

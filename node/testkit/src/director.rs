@@ -147,7 +147,9 @@ impl Director {
     async fn next_view(&self) -> anyhow::Result<Option<View>> {
         let view = &self.view;
         let Some(primary) = self.running().find(|member| member.id == view.primary) else {
-            let complete = self.running().find(|it| view.complete.contains(&it.id));
+            let complete = self
+                .running()
+                .find(|member| view.complete.contains(&member.id));
             return Ok(complete.map(|member| view.promote(member.id.clone())));
         };
         let report = primary.session.report();
@@ -168,7 +170,10 @@ impl Director {
         };
         if view.synchronous.is_empty() {
             let id = Some(v1::NodeId::from(&standby.id));
-            let is_complete = report.peers.iter().any(|it| it.complete && it.node == id);
+            let is_complete = report
+                .peers
+                .iter()
+                .any(|peer| peer.complete && peer.node == id);
             let standbys = BTreeSet::from([standby.id.clone()]);
             return Ok(is_complete.then(|| view.with_synchronous(standbys)));
         }

@@ -31,7 +31,8 @@ impl LoopbackCluster {
 
     /// An etcd client connected to one node's HA port, once that is open.
     pub async fn ha_client(&self, at: usize) -> anyhow::Result<Client> {
-        self.wait(at, "an open HA port", |it| it.forwards).await?;
+        self.wait(at, "an open HA port", |report| report.forwards)
+            .await?;
         Ok(self.client_at(at, &self.node(at).ha_url()).await)
     }
 

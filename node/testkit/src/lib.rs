@@ -330,7 +330,9 @@ impl LoopbackCluster {
     /// Whether a node has a control session that is still open.
     #[must_use]
     pub fn is_attached(&self, at: usize) -> bool {
-        self.sessions[at].as_ref().is_some_and(|it| !it.is_closed())
+        self.sessions[at]
+            .as_ref()
+            .is_some_and(|session| !session.is_closed())
     }
 
     /// Whether a node's process is still running.

@@ -80,7 +80,9 @@ impl LoopbackCluster {
     /// Waits until the primary asks for a higher format level, and grants it as the operator does.
     pub async fn grant_level(&mut self) -> anyhow::Result<()> {
         let primary = self.primary().await?;
-        let asked = self.wait(primary, "a request for a level", |it| it.wants_level > 0);
+        let asked = self.wait(primary, "a request for a level", |report| {
+            report.wants_level > 0
+        });
         self.level = asked.await?.wants_level;
         self.push(&[]).await
     }
@@ -133,7 +135,9 @@ impl Mirror {
     /// Sets the goal, and waits for the answer. An error starts with its reason, in brackets.
     pub async fn reach(&mut self, goal: MirrorGoal, token: &str) -> anyhow::Result<MirrorAnswer> {
         self.request(goal, token).await;
-        let report = self.wait("an answer", |it| it.answer.is_some()).await?;
+        let report = self
+            .wait("an answer", |report| report.answer.is_some())
+            .await?;
         let answer = report.answer.unwrap_or_default();
         let reason = &answer.failure_reason;
         ensure!(reason.is_empty(), "[{reason}] {}", answer.message);

@@ -97,7 +97,7 @@ impl RealEtcd {
 
     /// Starts the killed members.
     pub async fn restart(&mut self) -> anyhow::Result<()> {
-        for (command, child) in self.members.iter_mut().filter(|it| it.1.is_none()) {
+        for (command, child) in self.members.iter_mut().filter(|member| member.1.is_none()) {
             *child = Some(command.spawn()?);
         }
         self.client().await.map(drop)

@@ -26,7 +26,8 @@ impl LoopbackCluster {
         self.configure_scrub(config).await?;
         let mut reports = Vec::new();
         for at in (0..self.nodes.len()).filter(|at| self.sessions[*at].is_some()) {
-            let answered = |it: &v1::ScrubReport| it.answered.iter().any(|it| it == request);
+            let answered =
+                |scrub: &v1::ScrubReport| scrub.answered.iter().any(|name| name == request);
             reports.push(self.wait_scrub(at, answered).await?);
         }
         Ok(reports)
@@ -38,7 +39,9 @@ impl LoopbackCluster {
         at: usize,
         wanted: impl Fn(&v1::ScrubReport) -> bool,
     ) -> anyhow::Result<v1::ScrubReport> {
-        let report = self.wait(at, "the scrub", |it| it.scrub.as_ref().is_some_and(&wanted));
+        let report = self.wait(at, "the scrub", |report| {
+            report.scrub.as_ref().is_some_and(&wanted)
+        });
         Ok(report.await?.scrub.unwrap_or_default())
     }
 }

@@ -38,7 +38,7 @@ impl<D: Database> Shared<D> {
                 .skip(1);
             let earlier = earlier.map(|at| (at, Some(history.states[at].mark)));
             let kept: Vec<_> = earlier
-                .filter(|it| it.1 >= Some(output.kept_from))
+                .filter(|entry| entry.1 >= Some(output.kept_from))
                 .collect();
             kept.iter()
                 .rev()
@@ -96,8 +96,8 @@ impl<D: Database> Shared<D> {
             let log = fs::read_to_string(&log)?;
             let logged = log
                 .split_once("node started")
-                .and_then(|it| it.1.split_once(" address="))
-                .and_then(|it| it.1.split_once(' '));
+                .and_then(|parts| parts.1.split_once(" address="))
+                .and_then(|parts| parts.1.split_once(' '));
             let Some((address, _)) = logged else {
                 return Ok(None);
             };

@@ -41,7 +41,7 @@ impl Part {
     ];
 
     fn of(file: &Path) -> Option<Self> {
-        let names: Vec<_> = file.iter().filter_map(|it| it.to_str()).collect();
+        let names: Vec<_> = file.iter().filter_map(|name| name.to_str()).collect();
         Some(match names[..] {
             ["identity"] => Self::Identity,
             [_] => Self::Small,
@@ -99,8 +99,11 @@ impl Damage {
         let mask = rng.random();
         let mut files = files_below(volume.to_owned());
         files.sort();
-        let files = files.iter().filter_map(|it| it.strip_prefix(volume).ok());
-        let is_used = |file: &&Path| fs::metadata(volume.join(file)).is_ok_and(|it| it.len() > 0);
+        let files = files
+            .iter()
+            .filter_map(|file| file.strip_prefix(volume).ok());
+        let is_used =
+            |file: &&Path| fs::metadata(volume.join(file)).is_ok_and(|metadata| metadata.len() > 0);
         let files: Vec<_> = files.filter(is_used).collect();
         let damage = |part| {
             let mut candidates = files.clone();

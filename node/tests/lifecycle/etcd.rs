@@ -99,7 +99,8 @@ impl Database for Etcd {
         for (name, value) in write.changes {
             let old = keys.remove(&name);
             let Some(value) = value else { continue };
-            let (created, version) = old.map_or((revision, 1), |it| (it.created, it.version + 1));
+            let (created, version) =
+                old.map_or((revision, 1), |old| (old.created, old.version + 1));
             keys.insert(
                 name,
                 Key {
@@ -118,7 +119,8 @@ impl Database for Etcd {
         let revisions = self.0.borrow();
         let then = &revisions[usize::try_from(mark)? - 1];
         let now = &revisions[revisions.len() - 1];
-        let value = |keys: &BTreeMap<String, Key>, name| keys.get(name).map(|it| it.value.clone());
+        let value =
+            |keys: &BTreeMap<String, Key>, name| keys.get(name).map(|key| key.value.clone());
         let differing = then
             .keys()
             .chain(now.keys())
@@ -249,14 +251,14 @@ async fn get(client: &mut Client, key: Option<&str>, mark: Option<u64>) -> Resul
         Some(key) => client.get(key, Some(options)).await?,
         None => client.get("", Some(options.with_all_keys())).await?,
     };
-    let keys = reply.kvs().iter().map(|it| {
+    let keys = reply.kvs().iter().map(|pair| {
         let key = Key {
-            value: it.value_str()?.to_owned(),
-            created: it.create_revision(),
-            modified: it.mod_revision(),
-            version: it.version(),
+            value: pair.value_str()?.to_owned(),
+            created: pair.create_revision(),
+            modified: pair.mod_revision(),
+            version: pair.version(),
         };
-        Ok(describe((it.key_str()?.to_owned(), key)))
+        Ok(describe((pair.key_str()?.to_owned(), key)))
     });
     keys.collect()
 }

@@ -138,13 +138,15 @@ impl History {
     }
 
     pub fn end(&mut self, fault: Fault) {
-        for (_, _, end) in self.faults.iter_mut().filter(|it| it.0 == fault) {
+        for (_, _, end) in self.faults.iter_mut().filter(|period| period.0 == fault) {
             end.get_or_insert(unix_ms());
         }
     }
 
     pub fn is_active(&self, fault: Fault) -> bool {
-        self.faults.iter().any(|it| it.0 == fault && it.2.is_none())
+        self.faults
+            .iter()
+            .any(|period| period.0 == fault && period.2.is_none())
     }
 
     /// The faults that were in effect between two times. An effect lasts until a later write has
@@ -156,11 +158,12 @@ impl History {
             } else {
                 0
             };
-            let is_later = |it: &&State| end.is_some_and(|end| it.sent_ms > end + unnoticed_ms);
+            let is_later =
+                |state: &&State| end.is_some_and(|end| state.sent_ms > end + unnoticed_ms);
             let write = self.states.iter().find(is_later);
-            *begin <= until_ms && write.is_none_or(|it| it.acknowledged_ms >= from_ms)
+            *begin <= until_ms && write.is_none_or(|write| write.acknowledged_ms >= from_ms)
         });
-        overlapping.map(|it| it.0).collect()
+        overlapping.map(|period| period.0).collect()
     }
 
     /// Records a failure, which must name one of `faults`.
@@ -181,7 +184,7 @@ impl History {
     pub fn identify(&self, found: &Contents, expected: Expected) -> Result<usize> {
         let is_expected = |at: usize| {
             let state = &self.states[at];
-            self.lineage(at).any(|it| it == expected.from)
+            self.lineage(at).any(|ancestor| ancestor == expected.from)
                 && expected.sent_by_ms.is_none_or(|ms| state.sent_ms <= ms)
                 && expected.mark.is_none_or(|mark| state.mark == mark)
         };
@@ -216,7 +219,11 @@ impl History {
         excepted: &[String],
     ) -> Result<()> {
         let wanted = self.states[state].contents.clone();
-        found.extend(wanted.into_iter().filter(|it| excepted.contains(&it.0)));
+        found.extend(
+            wanted
+                .into_iter()
+                .filter(|finding| excepted.contains(&finding.0)),
+        );
         self.compare(state, &found)
     }
 
@@ -230,7 +237,7 @@ impl History {
                 .take_while(|&at| value(at) == value(state));
             let changed = self.states[unchanged.last().unwrap_or(state)].mark;
             let was = |found| self.lineage(state).any(|at| value(at) == Some(found));
-            lost.iter().any(|it| it.contains(&changed)) && found.get(key).is_none_or(was)
+            lost.iter().any(|line| line.contains(&changed)) && found.get(key).is_none_or(was)
         })
     }
 

@@ -67,7 +67,7 @@ fn seeds() -> Result<impl Iterator<Item = u64>> {
 }
 
 async fn run_seeds<D: Database>(database: D) -> Result<()> {
-    let seconds = std::env::var("LIFECYCLE_SECONDS").map_or(Ok(u64::MAX), |it| it.parse());
+    let seconds = std::env::var("LIFECYCLE_SECONDS").map_or(Ok(u64::MAX), |text| text.parse());
     let seconds = seconds.context("LIFECYCLE_SECONDS must be a whole number")?;
     let database = Rc::new(database);
     let started = Instant::now();

@@ -187,7 +187,7 @@ impl<D: Database> Shared<D> {
         let has_begun = String::from_utf8_lossy(&sent.take()).contains("set_importing");
         let may_end = |error| {
             let faults = [Fault::FullDisk, Fault::Damage];
-            !(follows && has_begun) || faults.iter().any(|it| it.is_named_by(error))
+            !(follows && has_begun) || faults.iter().any(|fault| fault.is_named_by(error))
         };
         if result.as_ref().is_err_and(|error| !may_end(error)) {
             return Ok(result.context("a following import must continue through an outage"));

@@ -62,7 +62,7 @@ pub fn files_below(path: PathBuf) -> Vec<PathBuf> {
     match fs::read_dir(&path) {
         Ok(entries) => entries
             .flatten()
-            .flat_map(|it| files_below(it.path()))
+            .flat_map(|entry| files_below(entry.path()))
             .collect(),
         Err(_) => vec![path],
     }

@@ -66,9 +66,16 @@ impl DamagedNode<'_> {
             ..ScrubConfig::default()
         };
         self.cluster.configure_scrub(config).await?;
-        let answered = |it: &Report| it.scrub.iter().any(|it| it.answered.contains(&request));
+        let answered = |report: &Report| {
+            report
+                .scrub
+                .iter()
+                .any(|scrub| scrub.answered.contains(&request))
+        };
         let report = self.wait("the scrub", answered).await?;
-        Ok(report.and_then(|it| it.scrub).map(|it| it.findings))
+        Ok(report
+            .and_then(|report| report.scrub)
+            .map(|scrub| scrub.findings))
     }
 
     /// The last error of a node that has exited.
@@ -76,7 +83,7 @@ impl DamagedNode<'_> {
         let status = self.cluster.wait_for_exit(self.at)?;
         let log = std::fs::read(&self.log)?;
         let log = String::from_utf8_lossy(&log);
-        let error = log.lines().rfind(|it| it.contains("ERROR"));
+        let error = log.lines().rfind(|line| line.contains("ERROR"));
         let error = error.unwrap_or_default().to_owned();
         ensure!(status.code() == Some(1), "crashed with {status}: {error}");
         Ok(anyhow::Error::msg(error))
@@ -108,7 +115,7 @@ impl<D: Database> World<D> {
         let state = self.history().head;
         let commit = self.cluster.fresh_report(self.primary).await?.commit_index;
         self.cluster
-            .wait(at, "all entries", |it| it.applied_index >= commit)
+            .wait(at, "all entries", |report| report.applied_index >= commit)
             .await?;
         self.history().begin(Fault::Outage);
         self.history().begin(Fault::Damage);
@@ -171,7 +178,8 @@ impl<D: Database> World<D> {
         let mut is_replaced = false;
         for _ in 0..STARTS_MAX {
             self.cluster.launch(at)?;
-            let caught_up = |it: &Report| it.applied_index >= commit && it.doubt.is_empty();
+            let caught_up =
+                |report: &Report| report.applied_index >= commit && report.doubt.is_empty();
             let mut findings = None;
             if self
                 .damaged(at)

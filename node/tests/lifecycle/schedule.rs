@@ -94,7 +94,7 @@ fn draw_steps(seed: u64) -> Vec<Step> {
     });
     let draw = |_| {
         steps
-            .choose_weighted(&mut rng, |it| it.1)
+            .choose_weighted(&mut rng, |step| step.1)
             .expect("a step")
             .0
     };
@@ -104,7 +104,7 @@ fn draw_steps(seed: u64) -> Vec<Step> {
 /// The steps that none of `seeds` takes.
 pub fn missing_steps(seeds: impl Iterator<Item = u64>) -> Vec<Step> {
     let taken: Vec<_> = seeds.flat_map(draw_steps).collect();
-    let all = STEPS.iter().map(|it| it.0);
+    let all = STEPS.iter().map(|step| step.0);
     all.filter(|step| !taken.contains(step)).collect()
 }
 
@@ -150,7 +150,7 @@ impl<D: Database> World<D> {
             postponed.push((step, StdRng::from_rng(&mut rng)));
             // The oracle must know which state a sole copy has.
             let imports = self.history().is_active(Fault::Import);
-            let is_due = |it: &mut (Step, _)| !imports || it.0 != Step::DamageSoleCopy;
+            let is_due = |step: &mut (Step, _)| !imports || step.0 != Step::DamageSoleCopy;
             for (step, rng) in postponed.extract_if(.., is_due) {
                 let taken = Box::pin(self.take(step, rng)).await;
                 taken.with_context(|| format!("{step:?}"))?;
@@ -262,7 +262,7 @@ impl<D: Database> World<D> {
     pub async fn request_base(&mut self) -> Result<()> {
         let archiver = self.start_archiver().await?;
         archiver
-            .configure(|it| it.base_after_unix_ms = unix_ms())
+            .configure(|config| config.base_after_unix_ms = unix_ms())
             .await;
         Ok(())
     }
@@ -322,7 +322,7 @@ impl<D: Database> World<D> {
             let history = world.history();
             history
                 .archived
-                .map(|it| it.1)
+                .map(|archived| archived.1)
                 .filter(|&at| history.states[at].sent_ms > unix_ms)
         };
         self.wait("a new write in the archive", |world, _| {
@@ -343,11 +343,11 @@ impl<D: Database> World<D> {
             self.stop_archiver(Signal::KILL).await?;
             self.start_archiver().await?;
             let end = self
-                .wait("a listing", |_, it| it.listed)
+                .wait("a listing", |_, report| report.listed)
                 .await?
                 .archived_index;
-            let report = self.wait("the archiver to continue or refuse", |_, it| {
-                it.failure_reason == ARCHIVE_CONFLICT || it.archived_index > end
+            let report = self.wait("the archiver to continue or refuse", |_, report| {
+                report.failure_reason == ARCHIVE_CONFLICT || report.archived_index > end
             });
             if report.await?.failure_reason == ARCHIVE_CONFLICT {
                 self.shared
@@ -365,13 +365,13 @@ impl<D: Database> World<D> {
         if !self.shared.setup.schedules_bases {
             self.request_base().await?;
         }
-        let is_new = |it: &BaseBackup| old.iter().all(|old| old.name != it.name);
-        self.wait("a base backup", |_, it| it.bases.iter().any(is_new))
+        let is_new = |base: &BaseBackup| old.iter().all(|old| old.name != base.name);
+        self.wait("a base backup", |_, report| report.bases.iter().any(is_new))
             .await?;
         let target = self.new_target().await?;
         // The restore to a time comes last, because it may replace the archive.
         let mut steps = STEPS.to_vec();
-        steps.sort_by_key(|it| it.0 == Step::Run(Operation::RestoreTime));
+        steps.sort_by_key(|step| step.0 == Step::Run(Operation::RestoreTime));
         for (step, ..) in &steps {
             if let Step::Run(operation) = *step
                 && !matches!(operation, Operation::Flood | Operation::Drill)
@@ -383,7 +383,7 @@ impl<D: Database> World<D> {
             let events = &world.history().events;
             events[healed..]
                 .iter()
-                .any(|it| it.kind == rewind::SUCCEEDED)
+                .any(|event| event.kind == rewind::SUCCEEDED)
         };
         self.wait("a rewind", has_rewound).await.map(drop)
     }
@@ -428,7 +428,7 @@ impl<D: Database> World<D> {
         let commit = self.cluster.fresh_report(self.primary).await?.commit_index;
         for (at, name) in PROCESSES.iter().enumerate().take(shared.setup.nodes) {
             self.cluster
-                .wait(at, "all entries", |it| it.applied_index >= commit)
+                .wait(at, "all entries", |report| report.applied_index >= commit)
                 .await?;
             let source = Source::Server(read_address(self.cluster.node(at)));
             let expected = Expected {

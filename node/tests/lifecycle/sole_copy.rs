@@ -457,16 +457,18 @@ impl<'a, D: Database> SoleCopy<'a, D> {
             self.cluster.promote(0, true).await?;
         }
         let epoch = self.cluster.view()?.epoch.0;
-        let has = |it: &Report, epoch| it.view.as_ref().is_some_and(|it| it.epoch == epoch);
-        let leads = |it: &Report| has(it, epoch) && it.role() == Role::Primary;
+        let has =
+            |report: &Report, epoch| report.view.as_ref().is_some_and(|view| view.epoch == epoch);
+        let leads = |report: &Report| has(report, epoch) && report.role() == Role::Primary;
         if self.node().wait("a primary", leads).await?.is_none() {
             return Ok(false);
         }
         let alone = self.cluster.view()?.go_alone();
         self.cluster.record(alone, &[]).await?;
         // The test's reads are serializable, so they would not wait for the log to be replayed.
-        let has_replayed = |it: &Report| it.applied_index >= it.log_last_index;
-        let serves = |it: &Report| has(it, epoch + 1) && it.serving && has_replayed(it);
+        let has_replayed = |report: &Report| report.applied_index >= report.log_last_index;
+        let serves =
+            |report: &Report| has(report, epoch + 1) && report.serving && has_replayed(report);
         let report = self.node().wait("serving", serves).await?;
         Ok(report.is_some())
     }

@@ -98,7 +98,7 @@ pub async fn restore_empty_volume(interface: Interface) -> Result<TempDir> {
     cluster.enable_backups().await?;
     let archiver = cluster.start_archiver(&url).await?;
     archiver
-        .wait("a base backup", |it| !it.bases.is_empty())
+        .wait("a base backup", |report| !report.bases.is_empty())
         .await?;
     let flags = [
         "restore",
@@ -113,11 +113,13 @@ pub async fn restore_empty_volume(interface: Interface) -> Result<TempDir> {
 }
 
 fn libfaketime() -> Result<PathBuf> {
-    let dirs = fs::read_dir("/usr/lib")?.flatten().map(|it| it.path());
+    let dirs = fs::read_dir("/usr/lib")?
+        .flatten()
+        .map(|entry| entry.path());
     let dirs = dirs.chain(["/usr/lib".into(), "/usr/lib64".into()]);
     let found = dirs
-        .map(|it| it.join("faketime/libfaketimeMT.so.1"))
-        .find(|it| it.exists());
+        .map(|dir| dir.join("faketime/libfaketimeMT.so.1"))
+        .find(|library| library.exists());
     found.context("clock steps need libfaketime (Debian: libfaketime)")
 }
 
@@ -314,7 +316,7 @@ impl<D: Database> World<D> {
         self.grow_ballast(leave_bytes.max(APPLY_MIN_FREE_BYTES / 2))?;
         for at in (0..self.shared.setup.nodes).filter(|&at| self.cluster.node(at).pid().is_some()) {
             self.cluster
-                .wait(at, "a full disk", |it| it.disk_full)
+                .wait(at, "a full disk", |report| report.disk_full)
                 .await?;
         }
         self.grow_ballast(leave_bytes)
@@ -459,7 +461,7 @@ impl<D: Database> World<D> {
         self.unarchived.push((head, commit));
         for (state, index) in self
             .unarchived
-            .extract_if(.., |it| it.1 <= range.until_index)
+            .extract_if(.., |entry| entry.1 <= range.until_index)
         {
             if index >= range.from_index {
                 // The next write may have been committed before the base backup too.

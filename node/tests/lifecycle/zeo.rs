@@ -168,7 +168,7 @@ impl Database for Zeo {
         if let Some(current) = client
             .load(Oid(*guard))
             .await?
-            .filter(|it| it.data == *written)
+            .filter(|record| record.data == *written)
         {
             return Ok(current.start.0);
         }
@@ -190,7 +190,7 @@ impl Database for Zeo {
 
     fn rewind_write(&self, mark: u64) -> Result<Option<Self::Write>> {
         let write: Self::Write = self.call(&json!(["rewind", mark]))?;
-        Ok(Some(write).filter(|it| !it.is_empty()))
+        Ok(Some(write).filter(|write| !write.is_empty()))
     }
 
     async fn rewind(primary: Address<'_>, mark: u64, _: &Path) -> Result<Option<u64>> {
@@ -293,7 +293,7 @@ impl Database for Zeo {
             let object = key.parse().map(|oid| format!("object {}", Oid(oid)));
             let mut lines = report.lines();
             let is_current = |line: &str| line.contains("left out of the current state");
-            object.is_ok_and(|object| lines.any(|it| is_current(it) && it.contains(&object)))
+            object.is_ok_and(|object| lines.any(|line| is_current(line) && line.contains(&object)))
         });
         Ok(Some((self.call(&json!(["read_each", dir, keys]))?, listed)))
     }

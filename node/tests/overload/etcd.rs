@@ -83,7 +83,12 @@ impl Database for Etcd {
         let lease = client.lease_grant(LEASE_TTL_S, None).await?.id();
         let own = WatchOptions::new().with_prefix();
         let mut events = client.watch("/own/", Some(own)).await?;
-        ensure!(events.message().await?.is_some_and(|it| it.created()));
+        ensure!(
+            events
+                .message()
+                .await?
+                .is_some_and(|response| response.created())
+        );
         let etcd = Self {
             lease: client.lease_keep_alive(lease).await?,
             client,
@@ -114,7 +119,7 @@ impl Database for Etcd {
             "{key}"
         );
         let response = self.events.message().await?.context("the watch ended")?;
-        let keys = response.events().iter().filter_map(|it| it.kv());
+        let keys = response.events().iter().filter_map(|event| event.kv());
         ensure!(keys.map(KeyValue::key).eq([key.as_bytes()]), "{response:?}");
         self.lease.0.keep_alive().await?;
         let renewed = self.lease.1.message().await?.context("keep-alives ended")?;
@@ -141,7 +146,12 @@ impl Database for Etcd {
             while (found.len() as u64) < 2 * LARGE_KEYS
                 && let Some(response) = events.message().await?
             {
-                found.extend(response.events().iter().filter_map(|it| it.kv().cloned()));
+                found.extend(
+                    response
+                        .events()
+                        .iter()
+                        .filter_map(|event| event.kv().cloned()),
+                );
             }
             Ok::<_, Error>(found)
         };

@@ -92,7 +92,7 @@ fn value(key: u64, size: usize) -> Vec<u8> {
 }
 
 fn setting(name: &str, default: u64) -> Result<u64> {
-    let given = std::env::var(name).map_or(Ok(default), |it| it.parse());
+    let given = std::env::var(name).map_or(Ok(default), |text| text.parse());
     given.with_context(|| format!("{name} must be a whole number"))
 }
 
@@ -149,14 +149,14 @@ async fn run<D: Database>() -> Result<()> {
         let outcome = outcome.context(mix)?;
         let peaks = peaks.collect::<Result<Vec<_>>>()?;
         eprintln!("\n  {outcome}; peaks of {peaks:?} MiB");
-        ensure!(peaks.iter().all(|it| *it < LIMIT_MIB), "{peaks:?} MiB");
+        ensure!(peaks.iter().all(|peak| *peak < LIMIT_MIB), "{peaks:?} MiB");
         if started.elapsed() >= seconds {
             break;
         }
     }
     let commit = cluster.fresh_report(0).await?.commit_index;
     for at in 0..3 {
-        let applied = cluster.wait(at, "all entries", |it| it.applied_index >= commit);
+        let applied = cluster.wait(at, "all entries", |report| report.applied_index >= commit);
         applied.await?;
         timeout(TIMEOUT, database.check_copy(&cluster, at)).await??;
     }
@@ -193,7 +193,7 @@ fn draw(
     let mut mix = Vec::new();
     let mut left = CONNECTIONS;
     let others: Vec<_> = (kinds.iter())
-        .filter(|it| it.name != lead.name && !(on_follower && it.writes))
+        .filter(|kind| kind.name != lead.name && !(on_follower && kind.writes))
         .collect();
     let others: Vec<_> = others.choose_multiple(rng, 3).copied().collect();
     for (at, kind) in [lead].into_iter().chain(others).enumerate() {

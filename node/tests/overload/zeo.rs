@@ -116,7 +116,7 @@ async fn connect(address: &str, read_only: bool) -> Result<Client, ClientError> 
 
 async fn write_small_objects(client: &mut Client, serial: Tid) -> Result<Tid> {
     let oids = SMALL..SMALL + SMALL_OBJECTS;
-    let stores: Vec<_> = oids.map(|it| (Oid(it), serial, &[7; 200][..])).collect();
+    let stores: Vec<_> = oids.map(|oid| (Oid(oid), serial, &[7; 200][..])).collect();
     Ok(client.commit(&stores).await?)
 }
 
@@ -178,7 +178,7 @@ impl Database for Zeo {
         if self.steps % 100 == 10 {
             self.serial = write_small_objects(&mut self.writer, self.serial).await?;
             let next = self.observer.next_invalidation().await?;
-            let oids = next.oids.iter().map(|it| it.0);
+            let oids = next.oids.iter().map(|oid| oid.0);
             ensure!(next.tid == self.serial && oids.eq(SMALL..SMALL + SMALL_OBJECTS));
         }
         Ok(())

@@ -123,7 +123,7 @@ impl Client {
                     .get(key.to_string(), Some(options.with_serializable()))
                     .await?;
                 let found = answer.kvs().first();
-                Ok(found.map(|it| (it.mod_revision().unsigned_abs(), it.value().to_vec())))
+                Ok(found.map(|pair| (pair.mod_revision().unsigned_abs(), pair.value().to_vec())))
             }
             Self::Zeo(client) => {
                 let found = match at {

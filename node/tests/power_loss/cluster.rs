@@ -191,7 +191,7 @@ impl Cluster {
         let nodes = &mut self.nodes;
         nodes.launch(at)?;
         until("the start", async || {
-            starts(nodes) > before || !nodes.is_running(at).is_ok_and(|it| it)
+            starts(nodes) > before || !nodes.is_running(at).is_ok_and(|is_running| is_running)
         })
         .await
     }
@@ -220,7 +220,7 @@ impl Cluster {
     pub async fn check(&mut self, at: usize) -> Result<()> {
         let last = self.nodes.fresh_report(self.primary).await?.log_last_index;
         self.nodes
-            .wait(at, "the log applied", |it| it.applied_index >= last)
+            .wait(at, "the log applied", |report| report.applied_index >= last)
             .await?;
         let node = self.nodes.node(at);
         let packed = self.packed;

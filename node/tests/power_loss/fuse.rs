@@ -368,7 +368,7 @@ impl Filesystem for Server {
             let hasher = BuildHasherDefault::<DefaultHasher>::default();
             let entries = disk.tree.inode(id).visible.entries.clone().into_iter();
             let entries: BTreeMap<_, _> = entries
-                .map(|it| (hasher.hash_one(&it.0) >> 1, it))
+                .map(|entry| (hasher.hash_one(&entry.0) >> 1, entry))
                 .collect();
             for (offset, (name, id)) in entries.range(offset + 1..) {
                 let FileAttr { ino, kind, .. } = disk.attributes(*id);

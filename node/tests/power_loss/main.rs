@@ -28,7 +28,7 @@ const ATTEMPTS: usize = 20;
 
 fn first_seed() -> u64 {
     std::env::var("POWER_LOSS_SEED")
-        .map_or(0, |it| it.parse().expect("POWER_LOSS_SEED is a number"))
+        .map_or(0, |text| text.parse().expect("POWER_LOSS_SEED is a number"))
 }
 
 /// Lands one cut in each of `phases`, on a new cluster. An etcd cluster has tables up to the first
@@ -161,5 +161,8 @@ async fn missing_syncs_of_the_state_and_of_directories_are_detected() {
         path.contains("/blobs/0x") && path.ends_with('/')
     })
     .await;
-    assert_detected(Zeo, ManyBlobs, |it, _| it == Operation::SyncFileSystem).await;
+    assert_detected(Zeo, ManyBlobs, |operation, _| {
+        operation == Operation::SyncFileSystem
+    })
+    .await;
 }

@@ -78,12 +78,13 @@ impl Cluster {
                 self.write_until_failure(&RELEASING, renamed, 30).await?;
             }
             Phase::Seal => {
-                let created: Filter = |it, path| it == Create && path.contains(".records");
+                let created: Filter =
+                    |operation, path| operation == Create && path.contains(".records");
                 self.write_until_failure(&BULK, created, 40).await?;
             }
             Phase::Conversion => self.fail_in_conversion().await?,
             Phase::ManyBlobs => {
-                self.write_until_failure(&SMALL, |it, _| it == SyncFileSystem, 40)
+                self.write_until_failure(&SMALL, |operation, _| operation == SyncFileSystem, 40)
                     .await?;
             }
             Phase::Pack => landed = self.fail_in_pack().await?,
@@ -135,7 +136,7 @@ impl Cluster {
         }
         self.arm(
             at,
-            |it, path| it == Create && path.contains(".filling"),
+            |operation, path| operation == Create && path.contains(".filling"),
             400,
             NONE,
         );
@@ -163,14 +164,22 @@ impl Cluster {
             .min()
             .unwrap_or(0);
         let (from, within): (Filter, _) = match self.nodes.node(at).interface() {
-            Interface::Etcd if self.has_segments(at) => {
-                (|it, path| it == Create && path.contains(".records"), 12)
-            }
-            Interface::Etcd => (|it, path| it == Create && path.contains("/tables/"), 90),
-            Interface::Zeo if self.random.random() => {
-                (|it, path| it == Create && path.contains(".records"), 25)
-            }
-            Interface::Zeo => (|it, path| it == Remove && path.contains("/blobs/"), 60),
+            Interface::Etcd if self.has_segments(at) => (
+                |operation, path| operation == Create && path.contains(".records"),
+                12,
+            ),
+            Interface::Etcd => (
+                |operation, path| operation == Create && path.contains("/tables/"),
+                90,
+            ),
+            Interface::Zeo if self.random.random() => (
+                |operation, path| operation == Create && path.contains(".records"),
+                25,
+            ),
+            Interface::Zeo => (
+                |operation, path| operation == Remove && path.contains("/blobs/"),
+                60,
+            ),
         };
         self.arm(at, from, within, NONE);
         let node = self.nodes.node(at);
@@ -202,7 +211,7 @@ impl Cluster {
             nodes
                 .fresh_report(at)
                 .await
-                .is_ok_and(|it| it.log_first > last + 1)
+                .is_ok_and(|report| report.log_first > last + 1)
         });
         RELEASING
             .run(
@@ -228,7 +237,7 @@ impl Cluster {
             matches!(operation, Create | Write)
                 && [".filling", ".records", ".stage"]
                     .iter()
-                    .any(|it| path.contains(it))
+                    .any(|part| path.contains(part))
         };
         // A resync ends by resetting the log.
         let ends: Filter = |operation, path| operation == Sync && path.contains(".segment");

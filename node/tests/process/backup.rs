@@ -48,7 +48,9 @@ async fn a_cluster_is_restored_to_the_end_or_to_a_time_and_fails_over<W: Workloa
     archiver.catch_up(&cluster).await.expect("archived");
     let verified = bucket.run::<W>("verify", &[]).await;
     verified.assert(VERIFIED, "it equals a replay");
-    let is_verified = archiver.wait("the verification", |it| it.bases[2].verified_unix_ms > 0);
+    let is_verified = archiver.wait("the verification", |report| {
+        report.bases[2].verified_unix_ms > 0
+    });
     is_verified.await.expect("reported");
     drop((cluster, archiver));
     assert_holds::<W>(&bucket.restore::<W>(&[], 1).await, 0, 40).await;
@@ -163,8 +165,8 @@ async fn the_archiver_waits_for_the_level_and_its_certificate_opens_no_port_of_a
     cluster.set_feed(0, Some(feed)).await.expect("push");
     let bucket = Bucket::new();
     let archiver = bucket.archiver(&cluster, &[]).await;
-    let waits = archiver.wait("the level", |it| {
-        it.failure_message.contains("format level 2")
+    let waits = archiver.wait("the level", |report| {
+        report.failure_message.contains("format level 2")
     });
     waits.await.expect("reported");
     cluster.enable_backups().await.expect("push");

@@ -15,11 +15,13 @@ fn has_segments<const N: usize>(cluster: &LoopbackCluster) -> [bool; N] {
 /// Gives a node its turn, and writes `keys` meanwhile.
 async fn convert(cluster: &mut LoopbackCluster, at: usize, keys: std::ops::Range<u64>) {
     let primary = cluster.primary().await.expect("a primary");
-    let waits = cluster.wait(at, "its turn", |it| it.awaits_conversion);
+    let waits = cluster.wait(at, "its turn", |report| report.awaits_conversion);
     waits.await.expect("the node waits");
     cluster.allow_conversion(Some(at)).await.expect("push");
     let mut writer = client::<Client>(cluster, primary).await;
-    let converted = cluster.wait(at, "the end", |it| !it.awaits_conversion && !it.converting);
+    let converted = cluster.wait(at, "the end", |report| {
+        !report.awaits_conversion && !report.converting
+    });
     let (converted, ()) = tokio::join!(converted, create_all(&mut writer, keys));
     converted.expect("the node converts");
 }

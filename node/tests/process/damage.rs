@@ -213,7 +213,7 @@ pub fn damage_record(data_dir: &Path, text: &str) {
         let bytes = std::fs::read(&path).ok()?;
         let at = bytes
             .windows(text.len())
-            .position(|it| it == text.as_bytes());
+            .position(|window| window == text.as_bytes());
         Some((path, at?))
     });
     let (path, at) = found.expect("a record has the text");

@@ -77,7 +77,12 @@ async fn listing(client: &mut Client, compacted: i64) -> BTreeMap<String, Size> 
     let last = current.header().map(etcd_client::ResponseHeader::revision);
     while stored.last().map(etcd_client::KeyValue::mod_revision) != last {
         let response = events.message().await.expect("no error").expect("open");
-        stored.extend(response.events().iter().filter_map(|it| it.kv().cloned()));
+        stored.extend(
+            response
+                .events()
+                .iter()
+                .filter_map(|event| event.kv().cloned()),
+        );
     }
     let live = current.kvs().iter().map(|kv| (kv.key(), kv.mod_revision()));
     let live = live.collect::<BTreeMap<_, _>>();
@@ -99,14 +104,17 @@ async fn listing(client: &mut Client, compacted: i64) -> BTreeMap<String, Size> 
 }
 
 fn assert_equal(usage: &Usage, listing: &BTreeMap<String, Size>) {
-    let groups = usage.groups.iter().map(|it| (it.name.clone(), it.size));
+    let groups = usage
+        .groups
+        .iter()
+        .map(|group| (group.name.clone(), group.size));
     assert_eq!(&groups.collect::<BTreeMap<_, _>>(), listing);
     let sum = |field: fn(&Size) -> u64| listing.values().map(field).sum();
     let total = Size {
-        keys: sum(|it| it.keys),
-        live_bytes: sum(|it| it.live_bytes),
-        history_versions: sum(|it| it.history_versions),
-        history_bytes: sum(|it| it.history_bytes),
+        keys: sum(|size| size.keys),
+        live_bytes: sum(|size| size.live_bytes),
+        history_versions: sum(|size| size.history_versions),
+        history_bytes: sum(|size| size.history_bytes),
     };
     assert_eq!((usage.total, &usage.warnings[..]), (total, &[][..]));
 }
@@ -221,7 +229,7 @@ async fn the_log_names_who_did_what_and_no_value() {
     assert!(
         line["address"]
             .as_str()
-            .is_some_and(|it| it.starts_with("127."))
+            .is_some_and(|address| address.starts_with("127."))
     );
 
     // A write waits for the paused primary, until its client gives up.
@@ -268,7 +276,7 @@ async fn only_root_may_run_top_and_a_noisy_client_of_a_follower_ranks_first() {
     assert!(group.load.received_bytes >= 1_000 && group.load.sent_bytes >= 1_000);
     // The watch was opened before the run.
     let mut clients = report.clients.rows.iter();
-    assert!(clients.any(|it| it.user.as_deref() == Some("root") && it.load.sent_bytes >= 1_000));
+    assert!(clients.any(|client| client.user.as_deref() == Some("root") && client.load.sent_bytes >= 1_000));
 
     // One run too many is refused. The others stop when their clients disconnect.
     let long = lasting(TOP_MAX);

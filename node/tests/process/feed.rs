@@ -41,12 +41,14 @@ async fn wait_for(
     at: usize,
     wanted: impl Fn(&v1::Subscription) -> bool,
 ) -> v1::Subscription {
-    let report = cluster.wait(at, "a state of the feed", |it| wanted(&subscription(it)));
+    let report = cluster.wait(at, "a state of the feed", |report| {
+        wanted(&subscription(report))
+    });
     subscription(&report.await.expect("the feed reaches that state"))
 }
 
 async fn wait_source(cluster: &LoopbackCluster, at: usize, source: &str) {
-    wait_for(cluster, at, |it| it.source == source && it.attached).await;
+    wait_for(cluster, at, |feed| feed.source == source && feed.attached).await;
 }
 
 async fn entries_cross_the_link_once_and_the_next_member_takes_over<W: Workload>() {
@@ -59,7 +61,7 @@ async fn entries_cross_the_link_once_and_the_next_member_takes_over<W: Workload>
     assert_eq!(link.bytes() / MIB, 1);
     let metrics = http_get(&cluster.node(3).probe_address(), "/metrics").await;
     assert!(metrics.contains("standby_node_feed_source{source=\"node-2\"} 1"));
-    wait_for(&cluster, 3, |it| !it.lag_unknown && it.lag_bytes == 0).await;
+    wait_for(&cluster, 3, |feed| !feed.lag_unknown && feed.lag_bytes == 0).await;
 
     cluster.kill(2).expect("the node is running");
     write(1).await;
@@ -127,7 +129,10 @@ async fn member_gets_no_uncommitted_entry_and_follows_a_failover() {
     let durable = cluster.wait(0, "the entry", |report| report.durable_index > commit);
     durable.await.expect("the primary has the entry");
     // The member's data ages only after heartbeats that were sent after the entry.
-    wait_for(&cluster, member, |it| it.lag_ms > 700 && !it.lag_unknown).await;
+    wait_for(&cluster, member, |feed| {
+        feed.lag_ms > 700 && !feed.lag_unknown
+    })
+    .await;
     let report = cluster.fresh_report(member).await.expect("a report");
     assert_eq!(report.log_last_index, commit);
 
@@ -154,11 +159,11 @@ async fn node_of_another_interface_is_refused_and_the_port_closes_with_the_last_
     other.set_feed(0, Some(config)).await.expect("push");
     let open = Some(v1::FeedConfig::default());
     cluster.set_feed(0, open).await.expect("push");
-    let refused = |it: &v1::Subscription| it.failure() == v1::FeedFailure::OtherInterface;
+    let refused = |feed: &v1::Subscription| feed.failure() == v1::FeedFailure::OtherInterface;
     let refused = wait_for(&other, 0, refused).await;
     assert!(refused.failure_message.contains("serves etcd") && !refused.readable);
     cluster.set_feed(0, None).await.expect("push");
-    let closed = |it: &v1::Subscription| it.failure_message.contains("Connection refused");
+    let closed = |feed: &v1::Subscription| feed.failure_message.contains("Connection refused");
     wait_for(&other, 0, closed).await;
 }
 

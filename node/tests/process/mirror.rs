@@ -83,7 +83,7 @@ async fn follow_with(
 fn assert_fails<T, E: std::fmt::Display>(result: Result<T, E>, text: &str) {
     let error = result.err().map(|error| format!("{error:#}"));
     assert!(
-        error.as_ref().is_some_and(|it| it.contains(text)),
+        error.as_ref().is_some_and(|error| error.contains(text)),
         "{error:?} lacks {text:?}"
     );
 }

@@ -62,15 +62,17 @@ async fn loss_is_located(test: &str, direction: &str) {
         let [stdout, stderr] = [output.stdout, output.stderr].map(String::from_utf8);
         eprintln!("{}", stderr.expect("text"));
         assert!(
-            stdout.as_ref().is_ok_and(|it| it.contains("1 passed")),
+            stdout
+                .as_ref()
+                .is_ok_and(|output| output.contains("1 passed")),
             "{stdout:?}"
         );
         return;
     }
     run(Command::new("ip").args(["link", "set", "lo", "up"]));
     let cluster = start::<Client>(3).await;
-    let reports = write_until(&cluster, |it| {
-        link(it, 0, 2).sent.min(link(it, 2, 0).sent) > 0
+    let reports = write_until(&cluster, |reports| {
+        link(reports, 0, 2).sent.min(link(reports, 2, 0).sent) > 0
     })
     .await;
     assert_eq!(
@@ -92,10 +94,11 @@ async fn loss_is_located(test: &str, direction: &str) {
             (0, follower)
         }
     };
-    let reports = write_until(&cluster, |it| {
+    let reports = write_until(&cluster, |reports| {
         [(1, 2), (2, 1)].into_iter().all(|(follower, other)| {
             let (from, to) = lossy(follower);
-            link(it, from, to).lossy_for_us >= 3_000_000 && link(it, follower, other).sent >= 200
+            link(reports, from, to).lossy_for_us >= 3_000_000
+                && link(reports, follower, other).sent >= 200
         })
     })
     .await;
@@ -133,8 +136,11 @@ async fn a_primary_with_4_percent_of_a_cpu_reports_it() {
     group.add(pid).expect("move the primary");
     let cpu = |reports: &[v1::Pressure], at: usize| reports[at].cpu.unwrap_or_default();
     // The waiting alone would reveal a limit that the node cannot see.
-    let reports = write_until(&cluster, |it| {
-        cpu(it, 0).throttled_for_us.min(cpu(it, 0).starved_for_us) >= 5_000_000
+    let reports = write_until(&cluster, |reports| {
+        cpu(reports, 0)
+            .throttled_for_us
+            .min(cpu(reports, 0).starved_for_us)
+            >= 5_000_000
     })
     .await;
     assert_eq!(cpu(&reports, 0).limit, 40);

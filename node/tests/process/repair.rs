@@ -81,7 +81,7 @@ fn replaceable(data: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let paths = entries
         .into_iter()
         .flatten()
-        .map(|it| it.expect("list").path());
+        .map(|entry| entry.expect("list").path());
     let read = |path: PathBuf| (path.clone(), fs::read(path).unwrap_or_default());
     paths.map(read).collect()
 }
@@ -216,7 +216,12 @@ async fn damage_after_the_state_needs_an_approval<W: Workload>() {
     let kept = KEYS + 2;
     let lost = value(KEYS + 2);
     let found = replaceable(&data).into_iter().find_map(|(path, bytes)| {
-        Some((path, bytes.windows(lost.len()).position(|it| it == lost)?))
+        Some((
+            path,
+            bytes
+                .windows(lost.len())
+                .position(|window| window == lost)?,
+        ))
     });
     let (segment, offset) = found.expect("the log has the value");
     flip_bits(&segment, offset, 1);

@@ -49,7 +49,7 @@ impl Standalone {
             let log = std::fs::read_to_string(self.log.path()).expect("read the log");
             if let Some(line) = log
                 .lines()
-                .find(|it| it.contains(text) && it.ends_with('}'))
+                .find(|line| line.contains(text) && line.ends_with('}'))
             {
                 return line.to_owned();
             }

@@ -52,7 +52,8 @@ impl Link {
         Self {
             address: Arc::new(cluster.node(0).client_address().into()),
             trap: Arc::default(),
-            tls: certificate.map(|it| it.user("plugin").expect("a certificate").into()),
+            tls: certificate
+                .map(|certificates| certificates.user("plugin").expect("a certificate").into()),
         }
     }
 

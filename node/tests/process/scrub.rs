@@ -19,7 +19,11 @@ for_each_interface!(damage_in_every_log_is_reported_and_stops_no_node);
 async fn damaged_files(cluster: &mut LoopbackCluster, request: &str) -> Vec<String> {
     let reports = cluster.scrub(request, u64::MAX).await.expect("scrub");
     let files = |report: v1::ScrubReport| {
-        let files: Vec<_> = report.findings.into_iter().map(|it| it.file).collect();
+        let files: Vec<_> = report
+            .findings
+            .into_iter()
+            .map(|finding| finding.file)
+            .collect();
         files.join(" ")
     };
     reports.into_iter().map(files).collect()
@@ -43,7 +47,10 @@ async fn damage_in_every_log_is_reported_and_stops_no_node<W: Workload>() {
     assert_eq!(found, ["", ""]);
     (0..2).for_each(|at| damage_log(cluster.node(at).data_dir()));
     let found = damaged_files(&mut cluster, "b").await;
-    assert!(found.iter().all(|it| it.starts_with("log/")), "{found:?}");
+    assert!(
+        found.iter().all(|file| file.starts_with("log/")),
+        "{found:?}"
+    );
     create_all(&mut writer, 10..12).await;
     let metrics = http_get(&cluster.node(1).probe_address(), "/metrics").await;
     assert!(metrics.contains("standby_node_scrub_damaged_files 1"));
@@ -63,7 +70,7 @@ async fn damaged_blobs_and_old_revisions_stay_reported_after_a_restart() {
     let records = cluster.node(2).data_dir().join(RECORDS);
     flip_bits(&blob, 0, 1);
     let bytes = std::fs::read(&records).expect("read the records");
-    let old = bytes.windows(6).position(|it| it == b"record");
+    let old = bytes.windows(6).position(|window| window == b"record");
     flip_bits(&records, old.expect("the first revision"), 1);
 
     let found = damaged_files(&mut cluster, "a").await;
@@ -87,19 +94,27 @@ async fn a_cold_table_is_reported_by_a_pass_or_a_hash_and_cleared_by_a_rebuild()
     }
     let tables = [0, 1].map(|at| cluster.node(at).data_dir().join(TABLE));
     // The first flush is complete once the second has begun.
-    let flushed = |_: &v1::Report| tables.iter().all(|it| it.with_file_name("1").exists());
+    let flushed = |_: &v1::Report| {
+        tables
+            .iter()
+            .all(|table| table.with_file_name("1").exists())
+    };
     cluster.wait(0, "tables", flushed).await.expect("flush");
     flip_bits(&tables[1], 100_000, 1);
     assert_eq!(damaged_files(&mut cluster, "a").await, ["", TABLE]);
 
     shut_down(&mut cluster, 1);
     cluster.start_node(1).await.expect("restart");
-    let clean = cluster.wait_scrub(1, |it| it.findings.is_empty() && it.last_clean_unix > 0);
+    let clean = cluster.wait_scrub(1, |scrub| {
+        scrub.findings.is_empty() && scrub.last_clean_unix > 0
+    });
     clean.await.expect("the start rebuilds the state");
 
     flip_bits(&tables[0], 100_000, 1);
     request_hash(&mut cluster, 5).await;
-    let found = cluster.wait_scrub(0, |it| !it.findings.is_empty()).await;
+    let found = cluster
+        .wait_scrub(0, |scrub| !scrub.findings.is_empty())
+        .await;
     assert_eq!(found.expect("a finding").findings[0].file, TABLE);
     create_all(&mut writer, 8..9).await;
 }
@@ -151,7 +166,7 @@ async fn nodes_report_the_hash_that_a_client_gets_once_they_reach_the_revision()
         hash: writer.hash_kv(8).await.expect("hash").hash(),
     };
     for at in 0..2 {
-        let report = cluster.wait_scrub(at, |it| it.hash.is_some()).await;
+        let report = cluster.wait_scrub(at, |scrub| scrub.hash.is_some()).await;
         assert_eq!(report.expect("a hash").hash, Some(expected));
     }
 }

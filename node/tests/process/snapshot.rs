@@ -136,6 +136,6 @@ async fn a_node_with_a_large_state_returns_from_the_log_beyond_the_normal_retent
         "no resync"
     );
     write_mib(560..640).await;
-    let released = cluster.wait(0, "a released log", |it| it.log_first > last);
+    let released = cluster.wait(0, "a released log", |report| report.log_first > last);
     released.await.expect("the allowance ends");
 }

@@ -30,7 +30,7 @@ pub fn database(engine: &Path) -> PathBuf {
     let entries = std::fs::read_dir(engine)
         .expect("list the engine")
         .flatten();
-    let numbers = entries.filter_map(|it| it.file_name().to_str()?.parse::<u64>().ok());
+    let numbers = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u64>().ok());
     engine.join(numbers.max().expect("a database").to_string())
 }
 

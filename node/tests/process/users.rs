@@ -110,7 +110,7 @@ async fn post(cluster: &LoopbackCluster, path: &str, token: Option<&str>, body: 
     let name = "node-0".try_into().expect("a valid DNS name");
     let stream = tls.connect(name, stream.expect("connect")).await;
     let mut stream = stream.expect("the handshake succeeds");
-    let token = token.map_or_else(String::new, |it| format!("Authorization: {it}\r\n"));
+    let token = token.map_or_else(String::new, |token| format!("Authorization: {token}\r\n"));
     let request = format!(
         "POST /v3/{path} HTTP/1.1\r\nHost: node-0\r\nConnection: close\r\n{token}\
          Content-Length: {}\r\n\r\n{body}",

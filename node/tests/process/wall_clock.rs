@@ -100,7 +100,7 @@ async fn a_clock_step_neither_hastens_nor_stops_compaction_and_lease_expiry() {
             let output = fs::read_to_string(dir.path().join("1s.log")).expect("read");
             output
                 .lines()
-                .any(|it| it.contains(&date) && it.contains("compacted history"))
+                .any(|line| line.contains(&date) && line.contains("compacted history"))
         })
         .await;
         for options in [None, Some(kept.clone())] {

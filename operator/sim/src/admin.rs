@@ -171,7 +171,7 @@ impl<W: Workload> World<W> {
         self.note(|| format!("admin: group {} to {to}", profile.name));
         self.change_spec(|spec| {
             let groups = &mut spec.replica_groups;
-            groups.retain(|it| it.name != profile.name);
+            groups.retain(|group| group.name != profile.name);
             groups.extend((to > 0).then(|| group_spec(&profile, to)));
         });
     }
@@ -181,7 +181,7 @@ impl<W: Workload> World<W> {
         let plans = (0..self.groups.len()).filter_map(|group| self.group_plan(group));
         let members = plans.flat_map(|plan| &plan.members);
         let diverged = members.filter(|member| member.state == GroupReason::Diverged);
-        for name in diverged.map(|it| it.name.clone()).collect::<Vec<_>>() {
+        for name in diverged.map(|node| node.name.clone()).collect::<Vec<_>>() {
             if let Some(pvc) = self.api.objects.pvcs.get(&name).filter(|pvc| !pvc.deleting) {
                 let request = ApiRequest::DeletePvc(name, pvc.uid.clone());
                 self.record_fault(FaultKind::DivergedVolumeDeleted);

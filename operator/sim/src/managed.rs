@@ -261,7 +261,10 @@ impl Managed {
     }
 
     fn process(&self, node: usize) -> (ProcRef, &Process<Etcd>) {
-        let found = self.world.running().find(|(_, it)| it.host == node);
+        let found = self
+            .world
+            .running()
+            .find(|(_, process)| process.host == node);
         found.expect("the node runs")
     }
 }

@@ -66,7 +66,8 @@ impl OperatorMutant {
             Self::NoTakeoverGrace => tracker.recorded_epoch = Some(view.epoch),
             Self::HomeWaitsForGroups | Self::SilentMemberIsDead => {
                 let replicas = observation.replicas.iter_mut();
-                for (name, facts) in replicas.filter(|(_, it)| matches!(it.stream, Stream::Lost(_)))
+                for (name, facts) in
+                    replicas.filter(|(_, facts)| matches!(facts.stream, Stream::Lost(_)))
                 {
                     if self == Self::SilentMemberIsDead {
                         facts.host = HostFacts::Gone(Micros(0));

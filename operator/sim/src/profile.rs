@@ -101,13 +101,17 @@ impl Profile {
 
     /// The group whose location has this host.
     pub fn group_at(&self, host: usize) -> Option<usize> {
-        self.groups.iter().position(|it| it.hosts.contains(&host))
+        self.groups
+            .iter()
+            .position(|group| group.hosts.contains(&host))
     }
 
     /// The group of the pod or PVC `name`.
     pub fn group_of(&self, name: &str) -> Option<usize> {
         let (group, _) = member_of("db", name)?;
-        self.groups.iter().position(|it| it.name == group)
+        self.groups
+            .iter()
+            .position(|candidate| candidate.name == group)
     }
 
     /// Whether the node `name` belongs to a group that never takes over.

@@ -159,7 +159,11 @@ impl SharedHost {
     /// Whether the read-write Service points to the recorded view's primary.
     pub fn is_primary_published(&self) -> bool {
         let api = &self.world.api;
-        let target = api.objects.slice.as_ref().and_then(|(it, _)| it.as_ref());
+        let target = api
+            .objects
+            .slice
+            .as_ref()
+            .and_then(|(target, _)| target.as_ref());
         let both = target.zip(api.newest());
         both.is_some_and(|((pod, _), view)| *pod == view.primary.name)
     }

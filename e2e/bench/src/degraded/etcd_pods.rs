@@ -62,7 +62,7 @@ pub(super) async fn start(cluster: &Cluster, namespace: &str) -> Result<Subject>
             let status = client.status().await?;
             if status
                 .header()
-                .is_some_and(|it| it.member_id() == status.leader())
+                .is_some_and(|header| header.member_id() == status.leader())
             {
                 leader = Some((target, pod));
             } else {
@@ -101,7 +101,7 @@ fn credentials() -> anyhow::Result<Tls> {
 fn pod(name: &str, members: &[String; 3]) -> Value {
     let peers = members
         .each_ref()
-        .map(|it| format!("{it}=https://{it}:2380"))
+        .map(|member| format!("{member}=https://{member}:2380"))
         .join(",");
     let arguments = format!(
         "--name={name} --data-dir=/data/etcd --log-level=warn --initial-cluster={peers} \

@@ -14,7 +14,7 @@ pub fn draw(panels: &[(&str, &[Recovery])], seconds: u32) -> String {
     let mut parts = Vec::new();
     let mut height = 0;
     for (number, (title, cases)) in (0..).zip(panels) {
-        let rates = cases.iter().flat_map(|it| &it.puts_per_second);
+        let rates = cases.iter().flat_map(|case| &case.puts_per_second);
         let top = rates.copied().fold(1, u32::max).next_multiple_of(100);
         let y = |rate: u32| HEIGHT - rate * HEIGHT / top;
         let [left, above] = [(number % 2, WIDTH), (number / 2, HEIGHT)]

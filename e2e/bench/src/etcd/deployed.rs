@@ -135,7 +135,7 @@ impl Bench<'_> {
             .for_peer("127.0.0.1", &tls)?;
         for at in 1..3 {
             cluster
-                .wait(at, "an open HA port", |it| it.forwards)
+                .wait(at, "an open HA port", |report| report.forwards)
                 .await?;
         }
         let mut systems = vec![System {
@@ -161,7 +161,7 @@ impl Bench<'_> {
                 etcd::start_with(self.programs, &program, (directory.path(), 3), ports).await?;
             systems.push(System {
                 name: ETCD,
-                urls: members.iter().map(|it| it.url.clone()).collect(),
+                urls: members.iter().map(|member| member.url.clone()).collect(),
                 pids: members.iter().filter_map(Member::pid).collect(),
             });
         }

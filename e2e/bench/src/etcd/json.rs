@@ -54,8 +54,8 @@ fn put_all(address: &str) -> io::Result<Report> {
             .map(|client| scope.spawn(move || client.put_until_done(sent)))
             .collect();
         let joined = threads.into_iter().map(std::thread::ScopedJoinHandle::join);
-        let joined =
-            joined.map(|it| it.unwrap_or_else(|_| Err(io::Error::other("a client panicked"))));
+        let joined = joined
+            .map(|result| result.unwrap_or_else(|_| Err(io::Error::other("a client panicked"))));
         joined.collect::<io::Result<Vec<_>>>()
     });
     let seconds = started.elapsed().as_secs_f64();

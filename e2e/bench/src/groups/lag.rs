@@ -43,7 +43,10 @@ pub async fn during<T>(
     )?;
     let mut lags = Vec::new();
     for (revision, at) in acknowledged {
-        let times: Option<Vec<&Instant>> = seen.iter().map(|it| it.get(&revision)).collect();
+        let times: Option<Vec<&Instant>> = seen
+            .iter()
+            .map(|arrivals| arrivals.get(&revision))
+            .collect();
         let missed = || Error::Unexpected(format!("a member never showed revision {revision}"));
         let slowest = times.ok_or_else(missed)?.into_iter().max();
         lags.extend(slowest.map(|seen| seen.duration_since(at).as_secs_f64() * 1000.0));

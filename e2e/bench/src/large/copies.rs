@@ -34,7 +34,7 @@ impl Bench<'_> {
             let from_snapshot = trio
                 .databases(trio.replica)?
                 .iter()
-                .any(|it| it != OsStr::new("1"));
+                .any(|name| name != OsStr::new("1"));
             self.results.parts.entry("resync".to_owned()).or_default()["fromSnapshot"] =
                 from_snapshot.into();
         }
@@ -87,7 +87,7 @@ impl Bench<'_> {
         self.limit("archiver", Some(archiver.pid()?.cast_unsigned()))?;
         archiver.timeout = BENCH_STEP_TIMEOUT;
         archiver
-            .wait("a base backup", |it| !it.restorable.is_empty())
+            .wait("a base backup", |report| !report.restorable.is_empty())
             .await?;
         Ok(began.elapsed().as_secs_f64())
     }

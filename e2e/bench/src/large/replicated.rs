@@ -48,7 +48,7 @@ impl Trio {
         let commit = self.cluster.fresh_report(self.primary).await?.commit_index;
         self.patiently(at, async |cluster| {
             cluster
-                .wait(at, "catching up", |it| it.applied_index >= commit)
+                .wait(at, "catching up", |report| report.applied_index >= commit)
                 .await
                 .map(drop)
         })

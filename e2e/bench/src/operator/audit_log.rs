@@ -50,11 +50,15 @@ impl Event {
             return None;
         }
         let object = self.object_ref.as_ref();
-        let resource = object.and_then(|it| it.resource.as_deref()).unwrap_or("-");
-        Some(match object.and_then(|it| it.subresource.as_deref()) {
-            Some(sub) => format!("{} {resource}/{sub}", self.verb),
-            None => format!("{} {resource}", self.verb),
-        })
+        let resource = object
+            .and_then(|object| object.resource.as_deref())
+            .unwrap_or("-");
+        Some(
+            match object.and_then(|object| object.subresource.as_deref()) {
+                Some(sub) => format!("{} {resource}/{sub}", self.verb),
+                None => format!("{} {resource}", self.verb),
+            },
+        )
     }
 }
 

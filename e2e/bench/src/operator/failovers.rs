@@ -164,7 +164,7 @@ impl Failovers {
         let target = slice
             .endpoints
             .first()
-            .and_then(|it| it.target_ref.as_ref());
+            .and_then(|endpoint| endpoint.target_ref.as_ref());
         let pod = target.and_then(|target| target.name.clone());
         if let (Some(steps), Some(pod)) = (self.steps.get_mut(&key), pod)
             && pod != steps.old

@@ -74,7 +74,7 @@ pub async fn measure(setup: &Setup<'_>, load: &str) -> Result<Figures> {
         ];
         python
             .args([url, load])
-            .args(numbers.map(|it| it.to_string()));
+            .args(numbers.map(|number| number.to_string()));
         let mut generator = Generator::start(python).await?;
         let clients = GroupMeter::begin(&[generator.pid], true)?;
         let servers = GroupMeter::begin(pids, true)?;

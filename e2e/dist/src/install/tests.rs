@@ -43,6 +43,10 @@ fn a_failed_push_gets_only_the_advice_for_its_cause() {
     ] {
         let message = push_failure(error, "r.example/a");
         assert!(message.starts_with(error));
-        assert_eq!(advice.map(|it| message.contains(it)), expected, "{message}");
+        assert_eq!(
+            advice.map(|advice| message.contains(advice)),
+            expected,
+            "{message}"
+        );
     }
 }

@@ -106,7 +106,10 @@ impl Module {
         );
         bar.set_message("compiling");
         let mut command = self.go();
-        if Path::new(name).extension().is_some_and(|it| it == "test") {
+        if Path::new(name)
+            .extension()
+            .is_some_and(|extension| extension == "test")
+        {
             command.args(["test", "-c", "-vet=off"]);
         } else {
             command.args(["build", "-v"]);

@@ -97,8 +97,13 @@ pub(super) async fn for_helm(progress: &Progress) -> Result<Vec<PathBuf>> {
 /// The directory with the programs of the newest `PostgreSQL` server that Debian has installed.
 pub fn postgresql() -> Result<PathBuf> {
     let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter();
-    let directories = versions.flatten().flatten().map(|it| it.path().join("bin"));
-    let newest = directories.filter(|it| it.join("postgres").exists()).max();
+    let directories = versions
+        .flatten()
+        .flatten()
+        .map(|version| version.path().join("bin"));
+    let newest = directories
+        .filter(|directory| directory.join("postgres").exists())
+        .max();
     newest.ok_or_else(|| Error::Machine("PostgreSQL: run `apt-get install postgresql`".to_owned()))
 }
 

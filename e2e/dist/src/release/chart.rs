@@ -97,7 +97,7 @@ pub(super) fn release_metadata(
     let mut chart: Value = serde_yaml::from_str(chart)?;
     // Without a registry, the names would mean other people's images on Docker Hub.
     if options.registry.is_some() {
-        let platform = |it: &Binaries| format!("linux/{}", it.architecture);
+        let platform = |binaries: &Binaries| format!("linux/{}", binaries.architecture);
         let platforms: Vec<String> = platforms.iter().map(platform).collect();
         let images = [OPERATOR, NODE].map(|name| {
             let image = format!("{}:{VERSION}", options.image(name));

@@ -173,7 +173,10 @@ fn artifact_hub_learns_the_images_the_links_and_every_crd() {
         let path = file.unwrap().path();
         let name = path.file_stem().unwrap().to_str().unwrap();
         assert!(
-            crds.as_array().unwrap().iter().any(|it| it["name"] == name),
+            crds.as_array()
+                .unwrap()
+                .iter()
+                .any(|crd| crd["name"] == name),
             "{name}"
         );
     }

@@ -13,7 +13,11 @@ fn two_clusters_share_no_address() {
 #[test]
 fn simulated_pod_addresses_cover_exactly_their_cidr() {
     let layout = Layout::new(98);
-    let address = |number| layout.simulated_address(number).map(|it| it.to_string());
+    let address = |number| {
+        layout
+            .simulated_address(number)
+            .map(|address| address.to_string())
+    };
     assert_eq!(address(0).as_deref(), Some("10.198.16.0"));
     assert_eq!(address(4_095).as_deref(), Some("10.198.31.255"));
     assert_eq!(address(4_096), None);

@@ -207,7 +207,10 @@ impl CheckedLoad {
         let must_catch_up: Vec<u64> = self
             .watchers
             .iter()
-            .filter(|(_, node)| node.iter().all(|it| logs.iter().any(|log| log.node == *it)))
+            .filter(|(_, node)| {
+                node.iter()
+                    .all(|name| logs.iter().any(|log| log.node == *name))
+            })
             .map(|(client, _)| *client)
             .collect();
         // The checker reports any watch that is still behind after the timeout.

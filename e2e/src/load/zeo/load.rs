@@ -46,8 +46,12 @@ impl BankLoad {
         let python = Python::zeo(db.cluster.layout)?;
         let service = db.target().await?;
         let mut clients = plan::clients(&service, &service, ServerSync::Off);
-        let all_writers = clients.iter_mut().filter(|it| it.role == Role::Writer);
-        all_writers.take(writers).for_each(|it| it.pauses = false);
+        let all_writers = clients
+            .iter_mut()
+            .filter(|client| client.role == Role::Writer);
+        all_writers
+            .take(writers)
+            .for_each(|writer| writer.pauses = false);
         clients.retain(|client| client.role != Role::Writer || !client.pauses);
         let mut load = Self::start_clients(&python, &db.namespace, service, clients).await?;
         load.nodes = Some(db.node_lookup());
@@ -235,7 +239,11 @@ impl BankLoad {
             let target = targets.map_err(|error| error.to_string())?.remove(name);
             let target = target.ok_or_else(|| "the node has no address".to_owned())?;
             match self.position(&target).await {
-                Ok(position) if usize::try_from(position).is_ok_and(|it| it >= count) => Ok(target),
+                Ok(position)
+                    if usize::try_from(position).is_ok_and(|position| position >= count) =>
+                {
+                    Ok(target)
+                }
                 other => Err(format!("{other:?} of {count} transfers")),
             }
         };
@@ -252,7 +260,12 @@ impl Load for BankLoad {
 
     fn last_acknowledged_us(&self) -> i64 {
         self.process
-            .with_history(|history| history.acknowledged().next_back().map(|it| it.ended_us))
+            .with_history(|history| {
+                history
+                    .acknowledged()
+                    .next_back()
+                    .map(|commit| commit.ended_us)
+            })
             .unwrap_or(0)
     }
 

@@ -127,7 +127,8 @@ async fn wrong_key(env: &TestEnv, records: &Records) -> Result<()> {
 async fn expect_no_node(db: &Database<'_>) -> Result<()> {
     let status = db.status().await?;
     let mut conditions = status.conditions.iter();
-    let is_ready = conditions.any(|it| it.type_ == "Ready" && it.status == "True");
+    let is_ready =
+        conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True");
     let is_idle = status.replicas == 0 && status.epoch.is_none();
     ensure(is_idle && !is_ready, || {
         format!("a failed restore started the cluster: {status:?}")

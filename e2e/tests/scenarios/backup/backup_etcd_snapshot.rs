@@ -86,11 +86,11 @@ async fn submit<'a>(
 async fn everything(client: &mut Client, revision: i64) -> Result<Value> {
     let options = GetOptions::new().with_all_keys().with_revision(revision);
     let found = client.get("", Some(options)).await?;
-    let describe = |it: &KeyValue| {
-        let key = it.key_str().ok();
-        let value = it.value_str().ok();
-        let revisions = [it.create_revision(), it.mod_revision(), it.version()];
-        json!([key, value, revisions, it.lease()])
+    let describe = |pair: &KeyValue| {
+        let key = pair.key_str().ok();
+        let value = pair.value_str().ok();
+        let revisions = [pair.create_revision(), pair.mod_revision(), pair.version()];
+        json!([key, value, revisions, pair.lease()])
     };
     let keys: Vec<Value> = found.kvs().iter().map(describe).collect();
     let current = found.header().map(etcd_client::ResponseHeader::revision);

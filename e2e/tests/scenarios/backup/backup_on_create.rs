@@ -48,7 +48,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let conditions = db.status().await?.conditions;
     let warns = conditions
         .iter()
-        .any(|it| it.type_ == CONDITION_EARLIER_ARCHIVE);
+        .any(|condition| condition.type_ == CONDITION_EARLIER_ARCHIVE);
     ensure(!warns, || format!("{conditions:?}"))?;
     shell("kubectl delete sbc db").await?;
     let db = env

@@ -190,7 +190,7 @@ async fn wait_for_adoption(env: &TestEnv, db: &Database<'_>) -> Result<()> {
         let all = list["items"].as_array().filter(|all| !all.is_empty());
         let wrong = all.ok_or("there are no objects")?.iter().filter(is_wrong);
         let wrong: Vec<_> = wrong
-            .map(|it| format!("{} {}", it["kind"], it["metadata"]["name"]))
+            .map(|object| format!("{} {}", object["kind"], object["metadata"]["name"]))
             .collect();
         wrong.is_empty().then_some(()).ok_or(wrong.join(", "))
     })

@@ -153,7 +153,10 @@ async fn expect_auth_from_the_start(db: &Database<'_>) -> Result<()> {
                     served => return Ok(Err(unexpected((pod, served)))),
                 }
             }
-            let denied = answers.iter().filter(|it| it.contains(DENIED)).count();
+            let denied = answers
+                .iter()
+                .filter(|answer| answer.contains(DENIED))
+                .count();
             (denied == 3).then_some(Ok(())).ok_or(answers.join("; "))
         },
     )
@@ -245,7 +248,8 @@ async fn rotate_root_password(env: &TestEnv, db: &Database<'_>) -> Result<()> {
     ensure(dump.contains("authentication is enabled"), || {
         "no node logged the rotation".to_owned()
     })?;
-    ensure(!PASSWORDS.iter().any(|it| dump.contains(it)), || {
-        "the root password is in an object or a log".to_owned()
-    })
+    ensure(
+        !PASSWORDS.iter().any(|password| dump.contains(password)),
+        || "the root password is in an object or a log".to_owned(),
+    )
 }

@@ -89,7 +89,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 /// Creates the cluster before its certificates, both as the manual has them.
 async fn start(env: &TestEnv) -> Result<Database<'_>> {
     let examples = manual::examples("security.md", "Certificates")?;
-    let tls = examples.iter().find(|it| it.starts_with("tls:"));
+    let tls = examples.iter().find(|example| example.starts_with("tls:"));
     let tls = tls.ok_or_else(|| Error::Unexpected("the manual has no spec.tls".to_owned()))?;
     // The policy would drop connections to the peer and control ports before TLS rejects them.
     let options = format!(
@@ -101,7 +101,7 @@ async fn start(env: &TestEnv) -> Result<Database<'_>> {
     let missing = [SERVER, CA].map(|name| format!("Secret {name} does not exist"));
     db.wait_for_status("a missing Secret to be named", FAILOVER_TIMEOUT, |status| {
         let seen = json!(status.conditions).to_string();
-        let is_named = missing.iter().any(|it| seen.contains(it));
+        let is_named = missing.iter().any(|name| seen.contains(name));
         is_named.then_some(()).ok_or(seen)
     })
     .await?;
@@ -145,7 +145,11 @@ async fn run_load(
     records: &mut Records,
     done: &Cell<bool>,
 ) -> Result<()> {
-    let current = async |name: &str| credentials(env, name).await.map(|it| using(service, &it));
+    let current = async |name: &str| {
+        credentials(env, name)
+            .await
+            .map(|credentials| using(service, &credentials))
+    };
     let mut held = RecordClient::writer(&current(WRITER).await?).await?;
     let data = standby_zeo_load::record(std::iter::empty(), RECORD_BYTES);
     let mut next = FIRST_HELD_RECORD;

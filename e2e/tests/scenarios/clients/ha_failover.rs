@@ -107,7 +107,7 @@ async fn inject(db: &Database<'_>, failure: Failure) -> Result<Vec<FaultGuard>> 
             faults::kill_container(cluster, &primary, NODE_CONTAINER).map(|()| Vec::new())
         }
         Failure::Stopped => {
-            faults::stop_container(cluster, &primary, NODE_CONTAINER).map(|it| vec![it])
+            faults::stop_container(cluster, &primary, NODE_CONTAINER).map(|fault| vec![fault])
         }
         Failure::CutOff => {
             let mut others = vec![db.standby().await?, db.replica().await?];

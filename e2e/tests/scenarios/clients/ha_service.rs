@@ -86,8 +86,14 @@ async fn wait_for_endpoints(db: &Database<'_>, mut expected: Vec<String>) -> Res
     let check = |slice: &EndpointSlice| {
         let endpoints = slice.endpoints.iter();
         let mut pods: Vec<String> = endpoints
-            .filter(|endpoint| endpoint.conditions.as_ref().and_then(|it| it.ready) == Some(true))
-            .filter_map(|it| it.target_ref.as_ref()?.name.clone())
+            .filter(|endpoint| {
+                endpoint
+                    .conditions
+                    .as_ref()
+                    .and_then(|conditions| conditions.ready)
+                    == Some(true)
+            })
+            .filter_map(|endpoint| endpoint.target_ref.as_ref()?.name.clone())
             .collect();
         pods.sort();
         (pods == expected).then_some(()).ok_or(format!("{pods:?}"))

@@ -59,7 +59,9 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     )
     .await?;
     let conditions = db.status().await?.conditions;
-    let remains = conditions.iter().any(|it| it.type_ == "RelayReady");
+    let remains = conditions
+        .iter()
+        .any(|condition| condition.type_ == "RelayReady");
     ensure(!remains, || format!("RelayReady remains: {conditions:?}"))
 }
 
@@ -90,18 +92,25 @@ async fn update(db: &Database<'_>) -> Result<()> {
         CLUSTER_READY_TIMEOUT,
         async || {
             let slices = api.objects::<EndpointSlice>(&db.namespace);
-            let slices = slices.list(&of_relay).await.map_err(|it| it.to_string())?;
+            let slices = slices
+                .list(&of_relay)
+                .await
+                .map_err(|error| error.to_string())?;
             let endpoints = slices.items.into_iter().flat_map(|slice| slice.endpoints);
             let hosts: BTreeSet<String> = endpoints
-                .filter(|it| {
-                    it.conditions
+                .filter(|endpoint| {
+                    endpoint
+                        .conditions
                         .as_ref()
-                        .is_some_and(|it| it.ready == Some(true))
+                        .is_some_and(|conditions| conditions.ready == Some(true))
                 })
-                .filter_map(|it| it.node_name)
+                .filter_map(|endpoint| endpoint.node_name)
                 .collect();
             let relays = api.objects::<DaemonSet>(&db.namespace);
-            let relay = relays.get("db-relay").await.map_err(|it| it.to_string())?;
+            let relay = relays
+                .get("db-relay")
+                .await
+                .map_err(|error| error.to_string())?;
             let status = relay.status.unwrap_or_default();
             let updated = status.updated_number_scheduled == Some(status.desired_number_scheduled);
             let is_done = status.observed_generation == Some(2) && updated;

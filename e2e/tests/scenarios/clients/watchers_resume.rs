@@ -34,7 +34,9 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         clients.push(target.long_timeout_client().await?);
     }
     let from_start = || Some(WatchOptions::new().with_start_revision(1));
-    let streams = clients.iter_mut().map(|it| it.watch(KEY, from_start()));
+    let streams = clients
+        .iter_mut()
+        .map(|client| client.watch(KEY, from_start()));
     let mut watchers: Vec<_> = (try_join_all(streams).await?.into_iter())
         .map(|stream| (stream, 0))
         .collect();
@@ -55,7 +57,10 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 
 /// Reads one response, whose events must continue from `version`.
 async fn read((stream, version): &mut (WatchStream, i64)) -> Result<()> {
-    let response = stream.message().await?.filter(|it| !it.canceled());
+    let response = stream
+        .message()
+        .await?
+        .filter(|response| !response.canceled());
     let response = response.ok_or_else(|| Error::Unexpected("a watch ended".to_owned()))?;
     for kv in response.events().iter().filter_map(etcd_client::Event::kv) {
         *version += 1;

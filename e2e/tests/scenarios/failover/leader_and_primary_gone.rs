@@ -40,7 +40,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     })?;
 
     // Writers pause longer than the primary is missing, until their hosts route to the new one.
-    let record = record.and_then(|it| it.total_ms.zip(it.unavailable_ms));
+    let record = record.and_then(|record| record.total_ms.zip(record.unavailable_ms));
     eprintln!("       totalMs and unavailableMs: {record:?}");
     let is_plausible = |(total, unavailable): (i64, i64)| {
         let unavailable_ms = f64::from(i32::try_from(unavailable).unwrap_or(i32::MAX));
@@ -65,7 +65,8 @@ async fn monitoring_operator(cluster: &Cluster) -> Result<Option<String>> {
         let path = format!("/api/v1/namespaces/{OPERATOR_NAMESPACE}/pods/{pod}:8080/proxy/metrics");
         let text = cluster.api.kubectl(&["get", "--raw", &path]).await?;
         let mut lines = text.lines();
-        let value = lines.find_map(|it| it.strip_prefix("standby_operator_monitored_clusters "));
+        let value =
+            lines.find_map(|line| line.strip_prefix("standby_operator_monitored_clusters "));
         if value.is_some_and(|value| value != "0") {
             return Ok(Some(pod));
         }

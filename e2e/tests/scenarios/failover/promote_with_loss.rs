@@ -115,7 +115,7 @@ async fn expect_loss_visible_to_clients(db: &Database<'_>, seen: &ResponseHeader
     let answer = watch.message().await?;
     let compacted = answer
         .as_ref()
-        .is_some_and(|it| it.canceled() && it.compact_revision() > 0);
+        .is_some_and(|response| response.canceled() && response.compact_revision() > 0);
     ensure(compacted, || {
         format!("a watch from a lost revision was not canceled: {answer:?}")
     })

@@ -30,9 +30,9 @@ pub async fn run(env: &TestEnv) -> Result<()> {
                 .chain(&status.synchronous)
                 .cloned()
                 .collect();
-            let replica = status.nodes.iter().find(|it| !names.contains(&it.name));
-            names.extend(replica.map(|it| it.name.clone()));
-            let is_whole = names.len() == 4 && status.nodes.iter().all(|it| it.healthy);
+            let replica = status.nodes.iter().find(|node| !names.contains(&node.name));
+            names.extend(replica.map(|node| node.name.clone()));
+            let is_whole = names.len() == 4 && status.nodes.iter().all(|node| node.healthy);
             is_whole.then_some(names).ok_or(format!("{status:?}"))
         });
         let by_role = by_role.await?;

@@ -82,6 +82,8 @@ async fn expect_name_taken(db: &Database<'_>, owner: &str) -> Result<()> {
         .await?;
     let conditions = db.status().await?.conditions;
     let cause = format!("belong to cluster {owner};");
-    let named = conditions.iter().any(|it| it.message.contains(&cause));
+    let named = conditions
+        .iter()
+        .any(|condition| condition.message.contains(&cause));
     ensure(named, || format!("{owner} is not named in {conditions:?}"))
 }

@@ -32,8 +32,13 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 /// Moves the primary to the host that has no other node, so that writes survive that host's loss.
 async fn isolate_primary(fixture: &mut Fixture<'_>) -> Result<()> {
     let nodes = &fixture.before.nodes;
-    let sharing = |host| nodes.iter().filter(|it| it.host.as_ref() == host).count();
-    let alone = nodes.iter().find(|it| sharing(it.host.as_ref()) == 1);
+    let sharing = |host| {
+        nodes
+            .iter()
+            .filter(|node| node.host.as_ref() == host)
+            .count()
+    };
+    let alone = nodes.iter().find(|node| sharing(node.host.as_ref()) == 1);
     let alone = alone.ok_or_else(|| Error::Unexpected(format!("not spread: {nodes:?}")))?;
     if alone.name != fixture.primary_name() {
         let db = &fixture.db;
@@ -59,7 +64,7 @@ async fn lose_home(fixture: &Fixture<'_>) -> Result<()> {
         })
         .await?;
     let mut offered = options.iter().filter_map(|option| option.node.as_deref());
-    ensure(!offered.any(|it| it.starts_with(MEMBER_PREFIX)), || {
+    ensure(!offered.any(|name| name.starts_with(MEMBER_PREFIX)), || {
         format!("a member is offered: {options:?}")
     })?;
     request_promotion(db).await?;
@@ -84,7 +89,11 @@ async fn request_promotion(db: &Database<'_>) -> Result<()> {
         db.wait_for_status(
             "the request to be refused",
             FAILOVER_TIMEOUT,
-            |now| match now.orders.iter().find(|it| annotation.ends_with(&it.order)) {
+            |now| match now
+                .orders
+                .iter()
+                .find(|request| annotation.ends_with(&request.order))
+            {
                 Some(request) if request.outcome == OrderOutcome::Refused => {
                     eprintln!("       {}: {}", request.order, request.reason);
                     Ok(())

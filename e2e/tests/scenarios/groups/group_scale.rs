@@ -77,7 +77,7 @@ async fn wait_for_removal(db: &Database<'_>) -> Result<()> {
     poll_until("the groups to be removed", CLUSTER_READY_TIMEOUT, gone).await?;
     db.wait_for_status("no groups in the status", CLUSTER_READY_TIMEOUT, |now| {
         let mut conditions = now.conditions.iter();
-        let condition = conditions.find(|it| it.type_ == CONDITION_GROUPS_IN_SYNC);
+        let condition = conditions.find(|condition| condition.type_ == CONDITION_GROUPS_IN_SYNC);
         (now.replica_groups.is_empty() && condition.is_none())
             .then_some(())
             .ok_or_else(|| format!("{:?}, {condition:?}", now.replica_groups))

@@ -85,8 +85,8 @@ impl Pair {
         let partition = self.link.partition().await?;
         self.records.write(&home.target().await?, RECORDS).await?;
         sites::wait_for_replication(remote, SiteReason::SourceUnreachable).await?;
-        wait_for_site(remote, "the lag", |it| {
-            it.lag_ms >= Some(REPORTED_LAG_MIN_MS)
+        wait_for_site(remote, "the lag", |site| {
+            site.lag_ms >= Some(REPORTED_LAG_MIN_MS)
         })
         .await?;
         reader.finish().await?;
@@ -112,7 +112,7 @@ impl Pair {
         let before = volumes(from).await?;
         let switch = async {
             plugin(from, "demote", &["--to", site, "--wait"]).await?;
-            let demoted = wait_for_site(from, "a token", |it| it.token.is_some()).await?;
+            let demoted = wait_for_site(from, "a token", |site| site.token.is_some()).await?;
             let token = demoted.token.unwrap_or_default();
             plugin(to, "promote-site", &["--token", &token, "--wait"]).await?;
             wait_until_home(to).await
@@ -155,8 +155,8 @@ impl Pair {
         })?;
 
         drop(partition);
-        wait_for_site(home, "every volume to be reported as diverged", |it| {
-            it.role == SiteRole::Superseded && it.diverged.len() == before.len()
+        wait_for_site(home, "every volume to be reported as diverged", |site| {
+            site.role == SiteRole::Superseded && site.diverged.len() == before.len()
         })
         .await?;
         self.expect_no_writes(home).await?;
@@ -211,7 +211,7 @@ impl Pair {
 }
 
 async fn wait_until_home(db: &Database<'_>) -> Result<()> {
-    wait_for_site(db, "the home role", |it| it.role == SiteRole::Home).await?;
+    wait_for_site(db, "the home role", |site| site.role == SiteRole::Home).await?;
     db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
     let primary = db.target().await?;
     poll_until("the read-write Service", FAILOVER_TIMEOUT, async || {

@@ -35,7 +35,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let mut archives = release::run(&options, &Progress::new()).await?;
     shell(env, out, "sha256sum --check SHA256SUMS").await?;
     check_sboms(out).await?;
-    archives.retain(|file| file.extension().is_some_and(|it| it == "tar"));
+    archives.retain(|file| file.extension().is_some_and(|extension| extension == "tar"));
     env.cluster.load(&archives).await?;
 
     let api = &env.cluster.api;
@@ -75,8 +75,14 @@ async fn check_sboms(out: &Path) -> Result<()> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let components = sbom["components"].as_array().into_iter().flatten();
         let listed: BTreeSet<String> = components
-            .filter(|it| it["licenses"].is_array())
-            .map(|it| format!("{} v{}", text(&it["name"]), text(&it["version"])))
+            .filter(|component| component["licenses"].is_array())
+            .map(|component| {
+                format!(
+                    "{} v{}",
+                    text(&component["name"]),
+                    text(&component["version"])
+                )
+            })
             .collect();
         let mut tree = cargo::command();
         tree.args(["tree", "--locked", "--edges=normal", "--prefix=none"])
@@ -89,9 +95,12 @@ async fn check_sboms(out: &Path) -> Result<()> {
                 format!("{name} lacks {used} or its license")
             })?;
         }
-        ensure(!listed.iter().any(|it| it.starts_with("insta v")), || {
-            format!("{name} lists a dependency of the tests")
-        })?;
+        ensure(
+            !listed
+                .iter()
+                .any(|component| component.starts_with("insta v")),
+            || format!("{name} lists a dependency of the tests"),
+        )?;
     }
     Ok(())
 }

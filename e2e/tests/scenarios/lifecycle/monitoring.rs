@@ -64,7 +64,9 @@ async fn check_panels(prometheus: &Prometheus, namespace: &str) -> Result<()> {
     let dashboard: Value = serde_json::from_str(DASHBOARD)?;
     let panels = dashboard["panels"].as_array().into_iter().flatten();
     let targets = panels.filter_map(|panel| panel["targets"].as_array());
-    let queries = targets.flatten().filter_map(|it| it["expr"].as_str());
+    let queries = targets
+        .flatten()
+        .filter_map(|target| target["expr"].as_str());
     let queries: Vec<&str> = queries.collect();
     ensure(!queries.is_empty(), || "no panel has a query".to_owned())?;
     for query in queries {

@@ -83,7 +83,11 @@ async fn check_pods(db: &Database<'_>) -> Result<()> {
 async fn rehearse(env: &TestEnv, db: &Database<'_>) -> Result<()> {
     let step = |start: &str| {
         let command = manual::command("production.md", "Before the first real write", start);
-        command.map(|it| it.replace("NAME", &db.name).replace("kubectl standby ", ""))
+        command.map(|command| {
+            command
+                .replace("NAME", &db.name)
+                .replace("kubectl standby ", "")
+        })
     };
     let status = plugin(env, &step("kubectl standby status")?).await?;
     for condition in ["Ready", "Safe", CONDITION_BACKED_UP] {
@@ -166,7 +170,7 @@ async fn check_monitoring(
         .server
         .stop()
         .await
-        .map_err(|it| Error::Unexpected(format!("{it:#}")))?;
+        .map_err(|error| Error::Unexpected(format!("{error:#}")))?;
     records.write(&db.target().await?, 1).await?;
     let failing = format!("ALERTS{{{ours}, alertname='StandbyBackupFailing', severity='warning'}}");
     expect(&format!("{ready} and on () {failing}")).await?;
@@ -174,7 +178,7 @@ async fn check_monitoring(
         .server
         .restart()
         .await
-        .map_err(|it| Error::Unexpected(format!("{it:#}")))?;
+        .map_err(|error| Error::Unexpected(format!("{error:#}")))?;
     backups::wait_until_archiving(db).await
 }
 

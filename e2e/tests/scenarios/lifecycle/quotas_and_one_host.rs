@@ -39,10 +39,14 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     Records::new(100).write(&db.target().await?, 1).await?;
 
     let conditions = db.status().await?.conditions;
-    let safe = conditions.iter().find(|it| it.type_ == "Safe");
+    let safe = conditions
+        .iter()
+        .find(|condition| condition.type_ == "Safe");
     let single_host = ConditionReason::SingleHost.as_str();
     ensure(
-        safe.is_some_and(|it| it.status == "False" && it.reason == single_host),
+        safe.is_some_and(|condition| {
+            condition.status == "False" && condition.reason == single_host
+        }),
         || format!("all nodes share a host, but Safe is {safe:?}"),
     )
 }
@@ -69,12 +73,15 @@ async fn wait_for_refusal(
 ) -> Result<()> {
     let what = format!("{kind}={value} because of {resource}");
     db.wait_for_status(&what, FAILOVER_TIMEOUT, |status| {
-        let found = status.conditions.iter().find(|it| it.type_ == kind);
-        let names_quota = found.is_some_and(|it| {
-            it.status == value
-                && it.reason == ConditionReason::ObjectRefused.as_str()
-                && it.message.contains("quota: small")
-                && it.message.contains(resource)
+        let found = status
+            .conditions
+            .iter()
+            .find(|condition| condition.type_ == kind);
+        let names_quota = found.is_some_and(|condition| {
+            condition.status == value
+                && condition.reason == ConditionReason::ObjectRefused.as_str()
+                && condition.message.contains("quota: small")
+                && condition.message.contains(resource)
         });
         names_quota
             .then_some(())

@@ -67,7 +67,7 @@ async fn install_and_upgrade(env: &TestEnv, registry: &str) -> Result<()> {
         ensure(
             result
                 .as_ref()
-                .is_err_and(|it| it.to_string().contains(cause)),
+                .is_err_and(|error| error.to_string().contains(cause)),
             || format!("{arguments:?}: {result:?}"),
         )?;
     }
@@ -84,10 +84,11 @@ async fn install_and_upgrade(env: &TestEnv, registry: &str) -> Result<()> {
         .primary
         .spec
         .as_ref()
-        .and_then(|it| it.containers[0].image.as_ref());
-    ensure(image.is_some_and(|it| it.starts_with(registry)), || {
-        format!("the primary runs {image:?}")
-    })?;
+        .and_then(|spec| spec.containers[0].image.as_ref());
+    ensure(
+        image.is_some_and(|image| image.starts_with(registry)),
+        || format!("the primary runs {image:?}"),
+    )?;
 
     // The same build restarts nothing, and the earlier value is kept.
     let generation = "kubectl get deployments --output=jsonpath={..generation}";

@@ -115,7 +115,8 @@ async fn expect_failure(db: &Database<'_>, reason: BackupReason) -> Result<()> {
         .await?;
     let mut conditions = db.status().await?.conditions.into_iter();
     ensure(
-        conditions.any(|it| it.type_ == CONDITION_READY && it.status == "False"),
+        conditions
+            .any(|condition| condition.type_ == CONDITION_READY && condition.status == "False"),
         || format!("{} is Ready in spite of {reason}", db.name),
     )
 }

@@ -91,7 +91,7 @@ async fn wait_for_pause(store: &Client, is_paused: bool) -> Result<()> {
         let name = format!("members/{member}");
         let what = format!("to have pause: {is_paused}");
         wait_for_key(store, &name, &what, |value| {
-            value.is_some_and(|it| it.contains(r#""pause":true"#) == is_paused)
+            value.is_some_and(|config| config.contains(r#""pause":true"#) == is_paused)
         })
         .await?;
     }
@@ -107,7 +107,7 @@ async fn wait_for_key(
     poll_until(&format!("{name} {what}"), COMMAND_TIMEOUT, async || {
         let found = key(&mut store.clone(), name).await;
         let found = found.map_err(|error| error.to_string())?;
-        let value = found.as_ref().and_then(|it| it.value_str().ok());
+        let value = found.as_ref().and_then(|pair| pair.value_str().ok());
         holds(value).then_some(()).ok_or(format!("{value:?}"))
     })
     .await

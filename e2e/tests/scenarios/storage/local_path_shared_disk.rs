@@ -74,7 +74,7 @@ async fn change_class(env: &TestEnv, db: &Database<'_>) -> Result<()> {
     api.apply_text(&class.to_string()).await?;
     let examples = manual::examples("operations.md", "Volumes")?.into_iter();
     let change: String = examples
-        .filter(|it| it.contains("storageClassName"))
+        .filter(|example| example.contains("storageClassName"))
         .collect();
     api.shell(&env.namespace, &change).await?;
     wait_for_warning(db, "VolumeReplacementBlocked", "raise storage.size").await?;

@@ -116,7 +116,10 @@ pub async fn expect_restarts(db: &Database<'_>, expected: i32) -> Result<()> {
         let status = db.pod(&node.name).await?.status.unwrap_or_default();
         containers.extend(status.container_statuses.unwrap_or_default());
     }
-    let restarts: i32 = containers.iter().map(|it| it.restart_count).sum();
+    let restarts: i32 = containers
+        .iter()
+        .map(|container| container.restart_count)
+        .sum();
     ensure(restarts == expected, || {
         format!("{restarts} restarts instead of {expected}: {containers:?}")
     })

@@ -58,7 +58,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let is_ready = during
         .conditions
         .iter()
-        .any(|it| it.type_ == "Ready" && it.status == "True");
+        .any(|condition| condition.type_ == "Ready" && condition.status == "True");
     ensure(
         !is_ready && during.nodes_ready.as_deref() == Some("2/3"),
         || format!("the resync does not show: {during:?}"),

@@ -35,9 +35,9 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         let warning = status
             .conditions
             .iter()
-            .find(|it| it.reason == "VolumeReplacementBlocked");
+            .find(|condition| condition.reason == "VolumeReplacementBlocked");
         warning
-            .filter(|it| it.message.contains("broken"))
+            .filter(|warning| warning.message.contains("broken"))
             .map(drop)
             .ok_or(format!("{:?}", status.conditions))
     })
@@ -70,7 +70,7 @@ async fn wait_for_classes(db: &Database<'_>, sorted: [&str; 3]) -> Result<()> {
                 .map_err(|error| error.to_string())?;
             let mut classes: Vec<_> = listed
                 .into_iter()
-                .filter_map(|it| it.spec?.storage_class_name)
+                .filter_map(|pvc| pvc.spec?.storage_class_name)
                 .collect();
             classes.sort();
             (classes == sorted)

@@ -99,8 +99,12 @@ pub fn existing<'a>(env: &'a TestEnv, name: &str) -> Database<'a> {
 pub async fn wait_for(db: &Database<'_>, kind: &str, reason: BackupReason) -> Result<String> {
     let what = format!("{kind}: {reason}");
     let message = db.wait_for_status(&what, CONDITION_TIMEOUT, |status| {
-        match status.conditions.iter().find(|it| it.type_ == kind) {
-            Some(it) if it.reason == reason.as_str() => Ok(it.message.clone()),
+        match status
+            .conditions
+            .iter()
+            .find(|condition| condition.type_ == kind)
+        {
+            Some(condition) if condition.reason == reason.as_str() => Ok(condition.message.clone()),
             other => Err(format!("{other:?}")),
         }
     });

@@ -9,7 +9,7 @@ use standby_e2e::{images, programs};
 /// Loads the image on every host.
 pub async fn load(cluster: &Cluster, tag: &str) -> Result<()> {
     let root = programs::prebuilt::debian(&["busybox-static"], &Progress::new()).await?;
-    let paths = ["usr/bin/busybox", "bin/busybox"].map(|it| root.join(it));
+    let paths = ["usr/bin/busybox", "bin/busybox"].map(|path| root.join(path));
     let binary = paths.iter().find(|path| path.exists());
     let binary = binary.ok_or_else(|| Error::Machine("busybox in busybox-static".into()))?;
     let archive = cluster.layout.directory().join("busybox.tar");

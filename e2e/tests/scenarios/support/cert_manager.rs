@@ -65,7 +65,7 @@ pub async fn renew(env: &TestEnv, name: &str) -> Result<()> {
     let get = format!("kubectl get certificate {name} -o 'jsonpath={{.status}}'");
     let status: Value = serde_json::from_str(&api.shell(namespace, &get).await?)?;
     let time = |field: &str| {
-        let parsed = status[field].as_str().and_then(|it| it.parse().ok());
+        let parsed = status[field].as_str().and_then(|text| text.parse().ok());
         parsed.ok_or_else(|| Error::Unexpected(format!("{name} has no {field}: {status}")))
     };
     let (start, end): (Timestamp, Timestamp) = (time("notBefore")?, time("notAfter")?);
@@ -84,7 +84,7 @@ pub async fn credentials(env: &TestEnv, name: &str) -> Result<Tls> {
     let secrets = env.cluster.api.objects::<Secret>(&env.namespace);
     let data = secrets.get(name).await?.data.unwrap_or_default();
     let text = |key: &str| {
-        let found = data.get(key).map(|it| String::from_utf8_lossy(&it.0));
+        let found = data.get(key).map(|bytes| String::from_utf8_lossy(&bytes.0));
         let found = found.map(std::borrow::Cow::into_owned);
         found.ok_or_else(|| Error::Unexpected(format!("the Secret {name} has no {key}")))
     };

@@ -77,8 +77,8 @@ impl ClientPod {
         };
         let checks = open
             .iter()
-            .map(|it| check(it, true))
-            .chain(blocked.iter().map(|it| check(it, false)));
+            .map(|address| check(address, true))
+            .chain(blocked.iter().map(|address| check(address, false)));
         join_all(checks).await.into_iter().collect()
     }
 }

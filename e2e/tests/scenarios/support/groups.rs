@@ -86,7 +86,10 @@ pub fn status_of<'a>(
     status: &'a StandbyClusterStatus,
     name: &str,
 ) -> std::result::Result<&'a GroupStatus, String> {
-    let found = status.replica_groups.iter().find(|it| it.name == name);
+    let found = status
+        .replica_groups
+        .iter()
+        .find(|group| group.name == name);
     found.ok_or_else(|| format!("the status has no group {name}"))
 }
 
@@ -136,13 +139,13 @@ pub async fn identities(db: &Database<'_>) -> Result<BTreeMap<String, Option<Str
     let pods = api.objects::<Pod>(&db.namespace).list(&all).await?;
     let pvcs = api.objects::<PersistentVolumeClaim>(&db.namespace);
     let pvcs = pvcs.list(&all).await?;
-    let pods = pods.iter().map(|it| ("pod", &it.metadata));
-    let pvcs = pvcs.iter().map(|it| ("pvc", &it.metadata));
+    let pods = pods.iter().map(|pod| ("pod", &pod.metadata));
+    let pvcs = pvcs.iter().map(|pvc| ("pvc", &pvc.metadata));
     let kept = pods
         .chain(pvcs)
-        .filter(|(_, it)| it.deletion_timestamp.is_none());
-    let name = |it: &kube::api::ObjectMeta| it.name.clone().unwrap_or_default();
+        .filter(|(_, metadata)| metadata.deletion_timestamp.is_none());
+    let name = |metadata: &kube::api::ObjectMeta| metadata.name.clone().unwrap_or_default();
     Ok(kept
-        .map(|(kind, it)| (format!("{kind}/{}", name(it)), it.uid.clone()))
+        .map(|(kind, metadata)| (format!("{kind}/{}", name(metadata)), metadata.uid.clone()))
         .collect())
 }

@@ -171,7 +171,8 @@ impl Patroni {
             let list = list.await.map_err(|error| error.to_string())?;
             let rows: Vec<Value> = serde_json::from_str(&list).map_err(|_| list.clone())?;
             let found = rows.iter().map(|row| {
-                let fields = ["Role", "State"].map(|it| row[it].as_str().unwrap_or_default());
+                let fields =
+                    ["Role", "State"].map(|column| row[column].as_str().unwrap_or_default());
                 fields.join(" ")
             });
             found.eq(wanted.iter().copied()).then_some(()).ok_or(list)

@@ -32,7 +32,10 @@ pub async fn plugin(db: &Database<'_>, verb: &str, flags: &[&str]) -> Result<Str
 pub async fn site_manifest(db: &Database<'_>, site: &str, flags: &[&str]) -> Result<String> {
     let service = feed_service_name(&db.name);
     let node_port = |service: &Service| {
-        let mut ports = service.spec.iter().flat_map(|it| it.ports.iter().flatten());
+        let mut ports = service
+            .spec
+            .iter()
+            .flat_map(|spec| spec.ports.iter().flatten());
         let port = ports.find_map(|port| port.node_port);
         port.ok_or_else(|| "no node port".to_owned())
     };
@@ -75,7 +78,10 @@ pub async fn wait_for_site(
 
 /// Waits until a cluster is a Ready replica that receives the home's writes.
 pub async fn wait_until_streaming(db: &Database<'_>) -> Result<()> {
-    wait_for_site(db, "the replica role", |it| it.role == SiteRole::Replica).await?;
+    wait_for_site(db, "the replica role", |site| {
+        site.role == SiteRole::Replica
+    })
+    .await?;
     db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
     wait_for_replication(db, SiteReason::Streaming).await
 }

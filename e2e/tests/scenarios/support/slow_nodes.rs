@@ -44,8 +44,14 @@ pub async fn wait_until_named(db: &Database<'_>, kind: &str, pod: &Pod) -> Resul
 
 async fn wait_for_message(db: &Database<'_>, kind: &str, text: &str) -> Result<()> {
     let message = db.wait_for_status(kind, FAILOVER_TIMEOUT, |status| {
-        match status.conditions.iter().find(|it| it.type_ == kind) {
-            Some(it) if it.status == "True" && it.message.contains(text) => Ok(it.message.clone()),
+        match status
+            .conditions
+            .iter()
+            .find(|condition| condition.type_ == kind)
+        {
+            Some(condition) if condition.status == "True" && condition.message.contains(text) => {
+                Ok(condition.message.clone())
+            }
             other => Err(format!("{other:?}")),
         }
     });
@@ -96,7 +102,9 @@ pub async fn expect_switchover(env: &TestEnv, fault: Degradation, finding: &str)
     fixture.wait_for_switchover().await?;
     let failovers = fixture.db.status().await?.failovers;
     ensure(
-        failovers.iter().any(|it| it.reason.contains(finding)),
+        failovers
+            .iter()
+            .any(|failover| failover.reason.contains(finding)),
         || format!("no switchover mentions {finding:?}: {failovers:?}"),
     )?;
     fault.undo();

@@ -22,7 +22,11 @@ pub async fn volumes(db: &Database<'_>) -> Result<Vec<String>> {
     let pvcs = db.cluster.api.objects(&db.namespace);
     let describe = |pvc: PersistentVolumeClaim| {
         let pvc = json!(pvc);
-        let text = |path| pvc.pointer(path).and_then(|it| it.as_str()).unwrap_or("-");
+        let text = |path| {
+            pvc.pointer(path)
+                .and_then(|value| value.as_str())
+                .unwrap_or("-")
+        };
         let class = text("/spec/storageClassName");
         let size = text("/status/capacity/storage");
         format!("{class} {size}")
@@ -51,9 +55,10 @@ pub async fn wait_for_volumes(db: &Database<'_>, class: &str, size: &str) -> Res
 pub async fn wait_for_warning(db: &Database<'_>, reason: &str, cause: &str) -> Result<()> {
     let message = db.wait_for_status(reason, POD_REPLACED_TIMEOUT, |status| {
         let mut conditions = status.conditions.iter();
-        let warning = conditions.find(|it| it.reason == reason && it.message.contains(cause));
+        let warning = conditions
+            .find(|condition| condition.reason == reason && condition.message.contains(cause));
         warning
-            .map(|it| it.message.clone())
+            .map(|warning| warning.message.clone())
             .ok_or(format!("{:?}", status.conditions))
     });
     eprintln!("       {reason}: {}", message.await?);

@@ -65,7 +65,9 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     )?;
     history.accept_loss_between(replicated_us, gone_us);
     let stale = history.observations.iter();
-    let stale: Vec<_> = stale.filter(|it| it.state.notice == "lost").collect();
+    let stale: Vec<_> = stale
+        .filter(|observation| observation.state.notice == "lost")
+        .collect();
     ensure(stale.is_empty(), || {
         format!("a lost object was read after the promotion: {:?}", stale[0])
     })?;

@@ -89,7 +89,7 @@ async fn wait_for_importing(db: &Database<'_>, expected: bool) -> Result<()> {
         let importing = status
             .conditions
             .iter()
-            .any(|it| it.type_ == CONDITION_IMPORTING);
+            .any(|condition| condition.type_ == CONDITION_IMPORTING);
         (importing == expected)
             .then_some(())
             .ok_or_else(|| format!("{:?}", status.conditions))

@@ -35,7 +35,7 @@ async fn a_damaged_or_missing_object_or_a_wrong_key_fails_the_restore_by_name() 
     let bucket = Bucket::encrypted();
     let (cluster, archiver) = Box::pin(three_objects(&bucket)).await;
     let now = standby_node::replication::unix_ms();
-    let tip = archiver.wait("a tip", |it| it.restorable[0].until_unix_ms > now);
+    let tip = archiver.wait("a tip", |report| report.restorable[0].until_unix_ms > now);
     tip.await.expect("uploaded");
     drop((cluster, archiver));
     let logs = bucket.list("log");
@@ -116,7 +116,9 @@ async fn two_clusters_at_one_url_never_share_a_directory() {
     create_all(&mut clone.client(0).await, 100..120).await;
     let before = (bucket.list("log"), bucket.list("base"));
     let archiver = bucket.archiver(&clone, &[]).await;
-    let conflict = archiver.wait("a conflict", |it| it.failure_reason == ARCHIVE_CONFLICT);
+    let conflict = archiver.wait("a conflict", |report| {
+        report.failure_reason == ARCHIVE_CONFLICT
+    });
     conflict.await.expect("reported");
     assert_eq!((bucket.list("log"), bucket.list("base")), before);
 

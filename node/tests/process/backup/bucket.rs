@@ -127,7 +127,7 @@ impl Bucket {
             serde_json::from_slice(&fs::read(log).expect(&errors)).expect("JSON");
         let succeeded = [RESTORED, VERIFIED, NO_ARCHIVE]
             .iter()
-            .any(|it| json["reason"] == *it);
+            .any(|reason| json["reason"] == *reason);
         assert_eq!(output.status.success(), succeeded, "{json}: {errors}");
         Outcome { json }
     }
@@ -188,7 +188,7 @@ pub async fn archived<W: Workload>(
 /// Returns a time that separates the writes before the call from those after it.
 pub async fn time_between_writes(archiver: &Archiver) -> String {
     let time = unix_ms() + standby_core::CLOCK_EVERY_MS;
-    let passed = archiver.wait("the time", |it| it.complete_until_unix_ms > time);
+    let passed = archiver.wait("the time", |report| report.complete_until_unix_ms > time);
     passed.await.expect("an idle archive stays current");
     standby_archive::rfc3339(time)
 }

@@ -84,7 +84,7 @@ async fn the_archive_is_complete_up_to_the_stop_of_the_archiver_or_of_the_nodes(
         if nodes_first {
             cluster.kill(0).expect("the node is running");
             archiver
-                .wait("the lost source", |it| it.source.is_empty())
+                .wait("the lost source", |report| report.source.is_empty())
                 .await
                 .expect("reported");
         } else {

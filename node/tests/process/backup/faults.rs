@@ -40,8 +40,8 @@ async fn a_base_that_a_failover_interrupts_is_taken_again<W: Workload>() {
     archiver.catch_up(&cluster).await.expect("archived");
     let interrupted = loop {
         let after = archiver.request_base().await.expect("requested");
-        let begun = archiver.wait("a base backup", |it| {
-            it.running_base.is_some() || it.base_covers_unix_ms >= after
+        let begun = archiver.wait("a base backup", |report| {
+            report.running_base.is_some() || report.base_covers_unix_ms >= after
         });
         let Some(running) = begun.await.expect("reported").running_base else {
             continue;
@@ -49,14 +49,16 @@ async fn a_base_that_a_failover_interrupts_is_taken_again<W: Workload>() {
         cluster.kill(0).expect("the node is running");
         cluster.start_node(0).await.expect("restart");
         take_over(&mut cluster, 1, 0).await;
-        let done = archiver.wait("the base backup", |it| it.base_covers_unix_ms >= after);
+        let done = archiver.wait("the base backup", |report| {
+            report.base_covers_unix_ms >= after
+        });
         // The snapshot may have fitted into the sockets' buffers, so the roles are swapped back.
         if done
             .await
             .expect("reported")
             .bases
             .iter()
-            .all(|it| it.name != running.name)
+            .all(|base| base.name != running.name)
         {
             break running.name;
         }
@@ -94,7 +96,7 @@ async fn a_base_of_a_full_volume_leaves_the_node_running<W: Workload>() {
         .expect("start");
     cluster.enable_backups().await.expect("push");
     cluster
-        .wait(0, "level 2", |it| it.level >= 2)
+        .wait(0, "level 2", |report| report.level >= 2)
         .await
         .expect("stored");
     let mut writer = client::<W>(&cluster, 0).await;
@@ -102,20 +104,20 @@ async fn a_base_of_a_full_volume_leaves_the_node_running<W: Workload>() {
     catch_up(&cluster, 0).await;
     disk.fill(u64::MAX).expect("fill the disk");
     cluster
-        .wait(0, "a full disk", |it| it.disk_full)
+        .wait(0, "a full disk", |report| report.disk_full)
         .await
         .expect("reported");
     let archiver = bucket.archiver(&cluster, &[]).await;
     // A ZEO snapshot needs a checkpoint, which may not have been written before the disk filled.
-    let tried = archiver.wait("an attempt", |it| {
-        !it.bases.is_empty()
-            || W::INTERFACE == Interface::Zeo && it.failure_message.contains("no storage space")
+    let tried = archiver.wait("an attempt", |report| {
+        !report.bases.is_empty()
+            || W::INTERFACE == Interface::Zeo && report.failure_message.contains("no storage space")
     });
     tried.await.expect("a base backup or its cause");
 
     disk.free().expect("free the disk");
     cluster
-        .wait(0, "free space", |it| !it.disk_full)
+        .wait(0, "free space", |report| !report.disk_full)
         .await
         .expect("reported");
     create_all(&mut writer, 5..10).await;
@@ -200,8 +202,8 @@ async fn a_restore_finishes_although_retention_retires_its_base<W: Workload>() {
     for _ in 0..2 {
         archiver.take_base().await.expect("a base backup");
     }
-    let retired = archiver.wait("retention", |it| {
-        it.bases.iter().all(|base| base.name != first)
+    let retired = archiver.wait("retention", |report| {
+        report.bases.iter().all(|base| base.name != first)
     });
     assert_eq!(retired.await.expect("reported").bases.len(), 2);
     assert_eq!(bucket.list("log"), logs);

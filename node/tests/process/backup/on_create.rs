@@ -95,8 +95,8 @@ async fn a_full_or_read_only_volume_fails_archiving_and_stops_no_write() {
     first.assert(NO_ARCHIVE, "file:///prefix/shop/db");
     let (cluster, archiver, mut writer) = archived::<Client>(&bucket, 1, &[]).await;
     let fails = async |reason: &str, text: &str| {
-        let failed = archiver.wait(text, |it| {
-            it.failure_reason == reason && it.failure_message.contains(text)
+        let failed = archiver.wait(text, |report| {
+            report.failure_reason == reason && report.failure_message.contains(text)
         });
         failed.await.expect("reported");
     };

@@ -68,12 +68,12 @@ async fn a_lost_object_or_a_regenerated_key_is_reported_and_followed_by_a_base()
             _ => fs::write(bucket.scratch("keys/first"), "3".repeat(64)),
         };
         damaged.expect("damaged");
-        let repaired = archiver.wait(text, |it| {
-            let is_new = it
+        let repaired = archiver.wait(text, |report| {
+            let is_new = report
                 .bases
                 .last()
                 .is_some_and(|base| base.index == before.archived_index);
-            is_new && it.damage.contains(text) && it.failure_reason.is_empty()
+            is_new && report.damage.contains(text) && report.failure_reason.is_empty()
         });
         // Only the lost log leaves the earlier base backup restorable.
         assert_eq!(
@@ -109,7 +109,7 @@ async fn plain_objects_cause_a_warning_or_a_refusal_until_encryption_has_its_bas
     }
     let archiver = bucket.archiver(&cluster, &[]).await;
     archiver
-        .wait("a base backup", |it| it.bases.len() == 2)
+        .wait("a base backup", |report| report.bases.len() == 2)
         .await
         .expect("reported");
     for (command, reason) in commands {
@@ -214,7 +214,7 @@ async fn a_base_backup_passes_on_a_lost_blob_and_is_never_taken_for_whole() {
     let bucket = Bucket::new();
     let archiver = bucket.archiver(&cluster, &[]).await;
     archiver.catch_up(&cluster).await.expect("a base backup");
-    let reported = archiver.wait("the loss", |it| it.damage.contains("is incomplete"));
+    let reported = archiver.wait("the loss", |report| report.damage.contains("is incomplete"));
     reported.await.expect("reported");
     let verified = bucket.run::<Zeo>("verify", &[]).await;
     verified.assert(ARCHIVE_DAMAGED, "could not read: 1");

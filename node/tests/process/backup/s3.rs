@@ -49,7 +49,7 @@ async fn assert_retention_deletes_log(
             keys()
                 .await
                 .iter()
-                .all(|it| !old.contains(it))
+                .all(|key| !old.contains(key))
                 .then_some(())
         };
         eventually("the deletion of old log and base backups", is_deleted).await;
@@ -104,7 +104,7 @@ async fn wrong_credentials_and_a_missing_bucket_are_named_and_heal_without_a_res
     ] {
         fs::write(&secret, key).expect("write");
         let report = archiver
-            .wait(reason, |it| it.failure_reason == reason)
+            .wait(reason, |report| report.failure_reason == reason)
             .await;
         assert!(report.expect("reported").failure_message.contains(text));
         for flags in [&[][..], &["--if-present"]] {
@@ -132,7 +132,7 @@ async fn wrong_credentials_and_a_missing_bucket_are_named_and_heal_without_a_res
         .await
         .expect("deleted");
     archiver
-        .wait("no failure", |it| it.failure_reason.is_empty())
+        .wait("no failure", |report| report.failure_reason.is_empty())
         .await
         .expect("reported");
     bucket
@@ -185,7 +185,9 @@ async fn outlives_an_absent_store<W: Workload>() {
         }
     }
     wait_released(&cluster, middle.0).await;
-    let failing = archiver.wait("the failure", |it| it.failure_reason == STORE_UNREACHABLE);
+    let failing = archiver.wait("the failure", |report| {
+        report.failure_reason == STORE_UNREACHABLE
+    });
     assert!(failing.await.expect("reported").complete_until_unix_ms < middle.1);
 
     server.restart().await.expect("restart");

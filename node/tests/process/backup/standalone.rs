@@ -24,7 +24,7 @@ fn libfaketime() -> PathBuf {
     let dirs = fs::read_dir("/usr/lib")
         .expect("listed")
         .flatten()
-        .map(|it| it.path());
+        .map(|entry| entry.path());
     let dirs = dirs.chain(["/usr/lib".into(), "/usr/lib64".into()]);
     let mut paths = dirs.map(|dir| dir.join("faketime/libfaketimeMT.so.1"));
     paths

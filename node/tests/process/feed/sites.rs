@@ -59,8 +59,8 @@ async fn configure(site: &mut LoopbackCluster, listed: &str, other: &LoopbackClu
 }
 
 async fn wait_failure(site: &LoopbackCluster, failure: FeedFailure, text: &str) {
-    let matches = |it: &v1::Subscription| it.failure_message.contains(text);
-    wait_for(site, 0, |it| it.failure() == failure && matches(it)).await;
+    let matches = |feed: &v1::Subscription| feed.failure_message.contains(text);
+    wait_for(site, 0, |feed| feed.failure() == failure && matches(feed)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -79,7 +79,7 @@ async fn site_certificate_opens_the_feed_only_while_it_is_valid_and_listed() {
     wait_failure(&remote, FeedFailure::CertificateExpired, "expired").await;
 
     issue(&home, &remote, "b", Validity::Current);
-    let current = wait_for(&remote, 0, |it| it.readable && it.attached).await;
+    let current = wait_for(&remote, 0, |feed| feed.readable && feed.attached).await;
     let feed = home.fresh_report(0).await.expect("a report").feed;
     let subscriber = &feed.expect("a feed").subscribers[0];
     assert_eq!(subscriber.site, "b");
@@ -91,7 +91,7 @@ async fn site_certificate_opens_the_feed_only_while_it_is_valid_and_listed() {
 
     configure(&mut home, "c", &remote).await;
     wait_failure(&remote, FeedFailure::SiteNotListed, "site b").await;
-    wait_for(&remote, 0, |it| it.readable).await;
+    wait_for(&remote, 0, |feed| feed.readable).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -101,7 +101,7 @@ async fn site_certificate_opens_no_other_port() {
     let mut home = home.expect("start the cluster");
     let open = Some(v1::FeedConfig::default());
     home.set_feed(0, open).await.expect("push");
-    let listens = |report: &v1::Report| report.feed.as_ref().is_some_and(|it| it.listening);
+    let listens = |report: &v1::Report| report.feed.as_ref().is_some_and(|feed| feed.listening);
     home.wait(0, "the feed port", listens).await.expect("open");
     let config = ca(&home).site_as_client("b").expect("issue a credential");
     let node = home.node(0);
@@ -165,7 +165,9 @@ async fn sites_switch_without_a_resync_and_a_forced_promotion_supersedes<W: Work
         .expect("a view")
         .promote(a.id(0).await.expect("an ID"));
     a.record(closing.clone(), &[]).await.expect("record");
-    let opened = a.wait(0, "the entry", |it| it.durable_index > it.commit_index);
+    let opened = a.wait(0, "the entry", |report| {
+        report.durable_index > report.commit_index
+    });
     opened.await.expect("the closing epoch is opened");
     let volume = a.id(0).await.expect("a node ID");
     restart_as(&mut a, true).await;
@@ -179,14 +181,14 @@ async fn sites_switch_without_a_resync_and_a_forced_promotion_supersedes<W: Work
 
     // Site b acknowledges a write that site a never gets.
     a.set_feed(0, None).await.expect("push");
-    wait_for(&a, 0, |it| it.source.is_empty()).await;
+    wait_for(&a, 0, |feed| feed.source.is_empty()).await;
     create_all(&mut client::<W>(&b, 0).await, 6..7).await;
     let epoch = Epoch((1 << 32) + (1 << 24));
     let total = 1 << 36;
     promote(&mut a, &closing, epoch, Some(Loss { epoch, total })).await;
     configure(&mut a, "b", &b).await;
     let superseded = |report: &v1::Report| report.feed.clone()?.superseded_by;
-    let report = b.wait(0, "an announcement", |it| superseded(it).is_some());
+    let report = b.wait(0, "an announcement", |report| superseded(report).is_some());
     let by = superseded(&report.await.expect("site a announces")).expect("a site");
     assert_eq!(
         (&*by.site, by.epoch, by.may_take_over),

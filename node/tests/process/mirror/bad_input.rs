@@ -70,7 +70,10 @@ async fn assert_bad_credentials_fail(etcd: &RealEtcd, dir: &Path) -> Result<()> 
         let mut originals = Vec::new();
         for path in names.iter().map(|name| etcd.credentials_dir().join(name)) {
             originals.push((path.clone(), fs::read(&path)?));
-            content.map_or_else(|| fs::remove_file(&path), |it| fs::write(&path, it))?;
+            content.map_or_else(
+                || fs::remove_file(&path),
+                |content| fs::write(&path, content),
+            )?;
         }
         let result = restore(dir, &flags, &[]).await;
         assert_fails(result.as_ref(), reason);
@@ -133,8 +136,8 @@ async fn a_source_that_differs_or_is_compacted_is_never_frozen() -> Result<()> {
     source.compact(revision, None).await?;
     mirror.restart().await?;
     let report = mirror
-        .wait("the compaction", |it| {
-            it.failure_reason == "SourceCompacted"
+        .wait("the compaction", |report| {
+            report.failure_reason == "SourceCompacted"
         })
         .await?;
     assert_eq!(
@@ -164,7 +167,7 @@ async fn a_grpc_proxy_is_never_frozen_and_copied_only_without_a_namespace() -> R
         let flags = [format!("--etcd-endpoints=http://{address}")];
         let mut mirror = cluster.start_mirror(&flags).await?;
         mirror
-            .wait("the proxy", |it| !it.source_version.is_empty())
+            .wait("the proxy", |report| !report.source_version.is_empty())
             .await?;
         for (goal, token) in [(Check, "dry run"), (Finish, "cutover")] {
             assert_fails(mirror.reach(goal, token).await, "is a gRPC proxy");
@@ -189,7 +192,8 @@ async fn a_hash_mismatch_stops_the_cutover() -> Result<()> {
     let (first, second) = tokio::join!(start(), start());
     put(&mut first.client(0).await, "a", "first").await?;
     put(&mut second.client(0).await, "a", "second").await?;
-    let flags = [&first, &second].map(|it| format!("--etcd-endpoints={}", it.client_url(0)));
+    let flags =
+        [&first, &second].map(|source| format!("--etcd-endpoints={}", source.client_url(0)));
     let dir = tempfile::tempdir()?;
     restore(dir.path(), &flags[..1], FOLLOW).await?;
     let cluster = start_on(dir.path(), 1, &[]).await?;
@@ -199,7 +203,7 @@ async fn a_hash_mismatch_stops_the_cutover() -> Result<()> {
     put(&mut second.client(0).await, "a", "writable").await?;
     assert_eq!(
         mirror
-            .wait("the write", |it| it.target_revision == 3)
+            .wait("the write", |report| report.target_revision == 3)
             .await?
             .failure_reason,
         "HashMismatch"
@@ -240,11 +244,15 @@ async fn a_large_source_is_copied_in_fragments_or_names_the_limit() -> Result<()
     }
     small_quota
         .1
-        .wait("the quota", |it| it.failure_reason == "SourceExceedsQuota")
+        .wait("the quota", |report| {
+            report.failure_reason == "SourceExceedsQuota"
+        })
         .await?;
     small_memory
         .1
-        .wait("the limit", |it| it.failure_reason == "SourceExceedsMemory")
+        .wait("the limit", |report| {
+            report.failure_reason == "SourceExceedsMemory"
+        })
         .await?;
     drop((small_quota, small_memory));
     let dir = tempfile::tempdir()?;

@@ -73,7 +73,7 @@ async fn watched(client: &mut Client, first: i64, last: i64) -> Result<Vec<i64>>
             response
                 .events()
                 .iter()
-                .filter_map(|it| Some(it.kv()?.mod_revision())),
+                .filter_map(|event| Some(event.kv()?.mod_revision())),
         );
     }
     Ok(revisions)
@@ -100,7 +100,7 @@ pub async fn moves_under_load(program: &Path) -> Result<()> {
     let old = write_mixed(&mut source).await?;
     let load = tokio::spawn(write_until_frozen(source.clone()));
     mirror
-        .wait("the writes", |it| it.target_revision > old)
+        .wait("the writes", |report| report.target_revision > old)
         .await?;
     source.compact(old, None).await?;
     for loses_volume in [true, false] {
@@ -110,7 +110,7 @@ pub async fn moves_under_load(program: &Path) -> Result<()> {
     }
     etcd.kill(2).await?;
     let scrubbed = cluster.scrub("pass", 1 << 30).await?;
-    assert!(scrubbed.iter().all(|it| it.findings.is_empty()));
+    assert!(scrubbed.iter().all(|report| report.findings.is_empty()));
     let mut target = root(&cluster).await?;
     let report = cluster.fresh_report(0).await?;
     assert_eq!((report.mirroring, report.level), (true, 5));
@@ -121,7 +121,7 @@ pub async fn moves_under_load(program: &Path) -> Result<()> {
     let dry_run = mirror.reach(Check, "dry run").await?;
     let checked = put(&mut source, "writable", "").await?;
     mirror
-        .wait("the load", |it| it.target_revision > checked + 5)
+        .wait("the load", |report| report.target_revision > checked + 5)
         .await?;
 
     let must_be_stopped = dry_run.message.contains("must be stopped");
@@ -140,7 +140,11 @@ pub async fn moves_under_load(program: &Path) -> Result<()> {
     assert!(!cluster.fresh_report(0).await?.mirroring);
     let last = put(&mut target, "load", "moved").await?;
     let seen = watched(&mut target, written[0], last).await?;
-    assert!(written.iter().all(|it| seen.binary_search(it).is_ok()));
+    assert!(
+        written
+            .iter()
+            .all(|revision| seen.binary_search(revision).is_ok())
+    );
     target.lease_keep_alive(session).await?;
     assert_eq!(target.get(lock.key(), None).await?.count(), 1);
     target.lease_revoke(session).await?;
@@ -155,8 +159,8 @@ pub async fn moves_under_load(program: &Path) -> Result<()> {
 /// Finishes the cutover of an etcd that loses its access control, and starts that again.
 async fn finish_with_stopped_source(etcd: &mut RealEtcd, mirror: &mut Mirror) -> Result<()> {
     mirror.request(Finish, "cutover").await;
-    let refusal = mirror.wait("the refusal", |it| {
-        it.failure_message.contains("must be stopped")
+    let refusal = mirror.wait("the refusal", |report| {
+        report.failure_message.contains("must be stopped")
     });
     assert_eq!(refusal.await?.phase(), MirrorPhase::Frozen);
     for member in 0..etcd.urls.len() {
@@ -231,7 +235,9 @@ async fn an_aborted_or_failed_cutover_leaves_the_source_writable() -> Result<()>
     mirror.reach(Freeze, "new role").await?;
     source.role_add("late").await?;
     mirror
-        .wait("the abort", |it| it.phase() == MirrorPhase::Following)
+        .wait("the abort", |report| {
+            report.phase() == MirrorPhase::Following
+        })
         .await?;
     assert_fails(
         mirror.reach(Finish, "new role").await,
@@ -239,7 +245,7 @@ async fn an_aborted_or_failed_cutover_leaves_the_source_writable() -> Result<()>
     );
     let revision = put(&mut source, "a", "").await?;
     mirror
-        .wait("the write", |it| it.target_revision == revision)
+        .wait("the write", |report| report.target_revision == revision)
         .await?;
     assert!(cluster.fresh_report(0).await?.mirroring);
     Ok(())
@@ -254,14 +260,18 @@ async fn a_cutover_waits_for_a_stopped_side_and_no_lease_runs_meanwhile() -> Res
     cluster.kill(0)?;
     mirror.request(Follow, "").await;
     let stuck = mirror
-        .wait("the outage", |it| it.failure_reason == "TargetUnreachable")
+        .wait("the outage", |report| {
+            report.failure_reason == "TargetUnreachable"
+        })
         .await?;
     assert!(stuck.answer.is_none() && !stuck.thaw_command.is_empty());
     etcd.kill(0).await?;
     cluster.start_node(0).await?;
     take_over(&mut cluster, 1, 0).await;
     let stuck = mirror
-        .wait("the outage", |it| it.failure_reason == "SourceUnreachable")
+        .wait("the outage", |report| {
+            report.failure_reason == "SourceUnreachable"
+        })
         .await?;
     assert!(stuck.answer.is_none() && !stuck.thaw_command.is_empty());
     etcd.restart().await?;
@@ -325,7 +335,7 @@ async fn exactly_one_side_takes_writes_after_a_kill_and_an_abort_at_any_moment()
         }
         mirror.restart().await?;
         let has_finished = mirror
-            .wait("an answer", |it| it.answer.is_some())
+            .wait("an answer", |report| report.answer.is_some())
             .await?
             .phase()
             == MirrorPhase::Finished;

@@ -31,8 +31,8 @@ async fn follow(
 
 /// Waits until the mirror is stuck in `phase` for `reason`, without an answer.
 async fn stuck(mirror: &Mirror, phase: MirrorPhase, reason: &str) -> Result<()> {
-    let report = mirror.wait(reason, |it| {
-        it.failure_reason == reason || it.answer.is_some()
+    let report = mirror.wait(reason, |report| {
+        report.failure_reason == reason || report.answer.is_some()
     });
     let report = report.await?;
     assert_eq!((report.phase(), report.answer), (phase, None));
@@ -48,7 +48,7 @@ async fn force(cluster: &mut LoopbackCluster, mirror: &mut Mirror) -> Result<Str
 
 async fn value(client: &mut Client, key: &str) -> Result<Option<Vec<u8>>> {
     let reply = client.get(key, None).await?;
-    Ok(reply.kvs().first().map(|it| it.value().to_vec()))
+    Ok(reply.kvs().first().map(|pair| pair.value().to_vec()))
 }
 
 #[tokio::test]
@@ -61,7 +61,7 @@ async fn a_forced_cutover_opens_the_copy_of_a_lost_source_and_reuses_no_revision
         .await?;
     let copied = write_mixed(&mut source).await?;
     mirror
-        .wait("the writes", |it| it.target_revision == copied)
+        .wait("the writes", |report| report.target_revision == copied)
         .await?;
     mirror.kill().await?;
     let lost = put(&mut source, "lost", "").await?;
@@ -114,7 +114,9 @@ async fn a_cutover_that_was_aborted_without_its_source_can_be_forced() -> Result
     mirror.reach(Freeze, "aborted").await?;
     etcd.kill(0).await?;
     mirror.request(Follow, "").await;
-    mirror.wait("the abort", |it| it.phase() == Thawing).await?;
+    mirror
+        .wait("the abort", |report| report.phase() == Thawing)
+        .await?;
     force(&mut cluster, &mut mirror).await?;
     let mut target = cluster.client(0).await;
     assert_eq!(value(&mut target, "a").await?, Some(b"1".to_vec()));
@@ -129,7 +131,9 @@ async fn a_source_that_went_back_never_changes_the_copy() -> Result<()> {
     mirror.reach(Freeze, "restored").await?;
     etcd.erase().await?;
     let report = mirror
-        .wait("the change", |it| it.failure_reason == "SourceChanged")
+        .wait("the change", |report| {
+            report.failure_reason == "SourceChanged"
+        })
         .await?;
     assert_eq!(report.phase(), Following);
     assert!(report.failure_message.contains("Keep the cluster"));

@@ -57,7 +57,7 @@ async fn an_etcd_that_was_restored_with_a_bump_is_copied_and_followed() -> Resul
     let mut source = etcd.client().await?;
     let revision = write_mixed(&mut source).await?;
     mirror
-        .wait("the writes", |it| it.target_revision == revision)
+        .wait("the writes", |report| report.target_revision == revision)
         .await?;
     source.compact(revision, None).await?;
     assert!(put(&mut source, "after", "x").await? > 1_000_000_000);
@@ -136,7 +136,9 @@ async fn etcd_3_4_moves_in() -> Result<()> {
         .alarm(AlarmAction::Activate, AlarmType::Nospace, None)
         .await?;
     mirror
-        .wait("the abort", |it| it.phase() == MirrorPhase::Following)
+        .wait("the abort", |report| {
+            report.phase() == MirrorPhase::Following
+        })
         .await?;
     assert_fails(mirror.reach(Finish, "lifted").await, "writes again");
     etcd.client().await?.role_add("late").await?;
@@ -187,17 +189,17 @@ async fn objects(client: &mut Client) -> Result<Vec<String>> {
     let objects = reply
         .kvs()
         .iter()
-        .filter(|it| it.key() != b"compact_rev_key");
-    let objects = objects.map(|it| {
+        .filter(|pair| pair.key() != b"compact_rev_key");
+    let objects = objects.map(|pair| {
         (
-            it.key_str(),
-            it.value_str(),
-            it.create_revision(),
-            it.mod_revision(),
-            it.lease(),
+            pair.key_str(),
+            pair.value_str(),
+            pair.create_revision(),
+            pair.mod_revision(),
+            pair.lease(),
         )
     });
-    Ok(objects.map(|it| format!("{it:?}")).collect())
+    Ok(objects.map(|object| format!("{object:?}")).collect())
 }
 
 #[tokio::test]

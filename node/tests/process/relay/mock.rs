@@ -75,7 +75,11 @@ impl MockNode {
 
 async fn answer_probe(mut stream: TcpStream) -> std::io::Result<()> {
     let mut lines = BufReader::new(&mut stream).lines();
-    while lines.next_line().await?.is_some_and(|it| !it.is_empty()) {}
+    while lines
+        .next_line()
+        .await?
+        .is_some_and(|line| !line.is_empty())
+    {}
     stream.write_all(READY).await
 }
 
@@ -90,7 +94,7 @@ pub async fn greet(relay: &Relay, greeting: u8) -> TcpStream {
 pub async fn assert_reset(stream: &mut TcpStream) {
     let read = timeout(TIMEOUT, stream.read_u8()).await.expect("ends");
     assert_eq!(
-        read.map_err(|it| it.kind()),
+        read.map_err(|error| error.kind()),
         Err(ErrorKind::ConnectionReset)
     );
 }

@@ -25,12 +25,14 @@ fn release_log<W: Workload>(data: &Path, id: &NodeId) -> PathBuf {
 fn damage_text(dir: &Path, text: &[u8]) -> usize {
     let files = fs::read_dir(dir)
         .expect("list")
-        .map(|it| it.expect("list").path());
+        .map(|entry| entry.expect("list").path());
     let damage = |file: PathBuf| {
         let bytes = fs::read(&file).ok()?;
         flip_bits(
             &file,
-            bytes.windows(text.len()).position(|it| it == text)?,
+            bytes
+                .windows(text.len())
+                .position(|window| window == text)?,
             1,
         );
         Some(())

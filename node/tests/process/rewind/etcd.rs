@@ -38,8 +38,12 @@ async fn list(client: &mut Client) -> (Listing, i64) {
         .get("", Some(GetOptions::new().with_all_keys()))
         .await
         .expect("list");
-    let entry =
-        |it: &etcd_client::KeyValue| (it.key().to_vec(), (it.value().to_vec(), it.mod_revision()));
+    let entry = |pair: &etcd_client::KeyValue| {
+        (
+            pair.key().to_vec(),
+            (pair.value().to_vec(), pair.mod_revision()),
+        )
+    };
     (
         reply.kvs().iter().map(entry).collect(),
         reply.header().expect("a header").revision(),
@@ -49,7 +53,9 @@ async fn list(client: &mut Client) -> (Listing, i64) {
 /// The values under the prefix, and the revision.
 async fn values(client: &mut Client) -> (Values, i64) {
     let (listing, revision) = list(client).await;
-    let own = listing.into_iter().filter(|it| it.0.starts_with(PREFIX));
+    let own = listing
+        .into_iter()
+        .filter(|entry| entry.0.starts_with(PREFIX));
     (
         own.map(|(key, (value, _))| (key, value)).collect(),
         revision,
@@ -406,7 +412,7 @@ async fn only_the_selected_keys_without_leases_change() {
     let (listing, _) = list(&mut client).await;
     let found = listing
         .iter()
-        .map(|(key, it)| format!("{}={}", key.escape_ascii(), it.0.escape_ascii()));
+        .map(|(key, entry)| format!("{}={}", key.escape_ascii(), entry.0.escape_ascii()));
     let expected = "changed=old deleted=old deleted-too=old live-lock=new now-leased=new";
     assert_eq!(found.collect::<Vec<_>>().join(" "), expected);
 }

@@ -79,7 +79,7 @@ impl Site {
                 .load(oid)
                 .await
                 .expect("load")
-                .map_or(Tid::ZERO, |it| it.start);
+                .map_or(Tid::ZERO, |record| record.start);
             match blob {
                 Some(blob) => {
                     _ = self
@@ -198,7 +198,7 @@ async fn random_histories_equal_their_target_and_clients_get_one_invalidation() 
             preview
                 .transactions
                 .iter()
-                .any(|it| it.description == r"/site/edit\x1b")
+                .any(|transaction| transaction.description == r"/site/edit\x1b")
         );
         site.0.take_invalidations();
 
@@ -255,7 +255,7 @@ async fn commits_to_other_objects_during_a_rewind_are_rewound_too() {
         assert!(found == wanted, "{request}");
         let next = transaction_after(&mut site.0, last).await.expect("read");
         assert_eq!(
-            (report.before, next.map(|it| it.tid)),
+            (report.before, next.map(|transaction| transaction.tid)),
             (last.to_string(), Some(tid))
         );
     }
@@ -297,7 +297,7 @@ async fn an_interrupted_rewind_commits_once_or_not_at_all() {
             (last.to_string(), Some(tid.to_string()))
         );
         let next = transaction_after(&mut site.0, last).await.expect("read");
-        assert_eq!(next.map(|it| it.tid), Some(tid));
+        assert_eq!(next.map(|transaction| transaction.tid), Some(tid));
     }
 }
 
@@ -472,7 +472,7 @@ async fn a_full_disk_refuses_the_whole_rewind() {
     let bytes = space.f_bavail * space.f_frsize;
     rustix::fs::fallocate(&ballast, flags, 0, bytes - (40 << 20)).expect("fill the disk");
     cluster
-        .wait(0, "a full disk", |it| it.disk_full)
+        .wait(0, "a full disk", |report| report.disk_full)
         .await
         .expect("it is noticed");
     assert_fails(rewind(&link, target).await, "NoSpace", "too full");

@@ -95,7 +95,11 @@ async fn a_pack_removes_a_damaged_old_revision_and_outlives_a_damaged_current_on
             let (mut node, address) = start(&workspace.path("data"), &flags).await;
             let packed = workspace.run(&format!("pack --days 0 --server {address}"));
             assert_eq!(packed.is_ok(), is_old, "{packed:?}");
-            assert!(packed.err().is_none_or(|it| it.contains("--skip-damaged")));
+            assert!(
+                packed
+                    .err()
+                    .is_none_or(|error| error.contains("--skip-damaged"))
+            );
             assert!(node.try_wait().unwrap().is_none());
             node.kill().await.unwrap();
         }

@@ -143,8 +143,8 @@ async fn a_follower_that_cannot_free_inodes_reports_a_full_disk_and_waits() {
     catch_up(&cluster, 2).await;
     let (Zeo(mut writer), ballast) = (client(&cluster, 0).await, exhaust(&disk));
     let tid = commit_blob(&mut writer, 1, CONTENT).await.unwrap();
-    let waiting = cluster.wait(2, "a wait for inodes", |it| {
-        it.disk_full && it.inodes_low && it.applying_ms > 0
+    let waiting = cluster.wait(2, "a wait for inodes", |report| {
+        report.disk_full && report.inodes_low && report.applying_ms > 0
     });
     waiting.await.unwrap();
     drop(ballast);

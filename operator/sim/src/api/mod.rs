@@ -157,7 +157,10 @@ fn resource(profile: &Profile, interface: &str) -> StandbyCluster {
     } else {
         "Automatic"
     };
-    let groups = profile.groups.iter().map(|it| group_spec(it, it.instances));
+    let groups = profile
+        .groups
+        .iter()
+        .map(|group| group_spec(group, group.instances));
     let object = serde_json::json!({
         "apiVersion": "standby.dev/v1alpha1",
         "kind": "StandbyCluster",

@@ -76,7 +76,9 @@ impl<W: Workload> World<W> {
         let Some(view) = self.api.recorded() else {
             return;
         };
-        let members = self.members(group).filter(|(_, it)| it.never_promoted);
+        let members = self
+            .members(group)
+            .filter(|(_, process)| process.never_promoted);
         for proc in members.map(|(proc, _)| proc).collect::<Vec<_>>() {
             self.record_fault(FaultKind::StrayView);
             self.schedule(0, Event::PeerView(proc, Box::new(view.clone())));

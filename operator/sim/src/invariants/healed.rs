@@ -159,7 +159,10 @@ fn missing(world: &World<impl Workload>, scope: Scope) -> Option<String> {
     if running < world.wanted() {
         return Some(format!("{running} of {} nodes are running", world.wanted()));
     }
-    for (_, process) in world.running().filter(|(_, it)| counts(&it.node.name)) {
+    for (_, process) in world
+        .running()
+        .filter(|(_, process)| counts(&process.node.name))
+    {
         let applied = process.applied().index;
         if applied.0 + 200 < world.history.last().0 {
             return Some(format!(

@@ -37,7 +37,11 @@ fn healthy_members(world: &World<impl Workload>, group: usize) -> Option<Vec<Str
     let agree = world.operators.iter().all(|operator| {
         operator.has_pods(&world.api.objects.pods) && operator.leading == (operator.which == leader)
     });
-    let names: Vec<String> = plan.members.iter().map(|it| it.name.clone()).collect();
+    let names: Vec<String> = plan
+        .members
+        .iter()
+        .map(|member| member.name.clone())
+        .collect();
     let healthy = plan.never_promoted
         && plan.state == GroupReason::InSync
         && plan.members.iter().all(|member| member.serving)
@@ -58,7 +62,7 @@ pub fn check(world: &mut World<impl Workload>, Round { observation, plan }: &Rou
             let pod = observation
                 .replicas
                 .get(name)
-                .and_then(|it| it.pod.as_ref());
+                .and_then(|facts| facts.pod.as_ref());
             let is_deleted = plan.actions.iter().any(
                 |planned| matches!(&planned.action, Action::DeletePod { node, .. } if node == name),
             );
@@ -70,7 +74,8 @@ pub fn check(world: &mut World<impl Workload>, Round { observation, plan }: &Rou
         });
         let members = plan.groups.iter().flat_map(|group| &group.members);
         let must_serve = &world.groups[group].must_serve;
-        let mut removed = members.filter(|it| !it.serving && must_serve.contains_key(&it.name));
+        let mut removed =
+            members.filter(|member| !member.serving && must_serve.contains_key(&member.name));
         if let Some(member) = removed.next() {
             let text = format!("a partitioned member leaves its Service: {member:?}");
             world.violated(Invariant::PartitionedGroupServes, text);

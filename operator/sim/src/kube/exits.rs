@@ -54,7 +54,7 @@ impl<W: Workload> World<W> {
             .hosts
             .all
             .iter_mut()
-            .flat_map(|it| it.pods.values_mut());
+            .flat_map(|host| host.pods.values_mut());
         for pod in pods.filter(|pod| pod.proc == Some(proc)) {
             pod.starting = true;
         }

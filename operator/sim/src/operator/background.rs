@@ -59,7 +59,9 @@ impl<W: Workload> World<W> {
         match batch.current() {
             None => {
                 let batch = self.actor(which).and_then(|actor| actor.batch.take());
-                let executed = batch.filter(|batch| !batch.failed).map(|it| it.actions);
+                let executed = batch
+                    .filter(|batch| !batch.failed)
+                    .map(|batch| batch.actions);
                 self.deliver_to_actor(which, Done::Batch(executed));
             }
             // Only an uncached read shows whether the volume is safe to delete.

@@ -66,7 +66,10 @@ impl<W: Workload> World<W> {
         let Response::Lease(Some((name, ..))) = answer else {
             return None;
         };
-        let holder = self.operators.iter().find(|it| it.name == *name)?;
+        let holder = self
+            .operators
+            .iter()
+            .find(|operator| operator.name == *name)?;
         self.profile.early_takeover.then(|| Holder {
             host: format!("h{}", holder.host),
             renew_every: LeaseTimes::default().renew_every,

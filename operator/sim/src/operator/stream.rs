@@ -101,7 +101,10 @@ impl<W: Workload> World<W> {
     /// Starts a connection attempt.
     pub(super) fn dial_node(&mut self, which: usize, pod: &str) {
         let from = self.operators[which].host;
-        let Some(stream) = self.stream(which, pod).filter(|it| it.conn.is_none()) else {
+        let Some(stream) = self
+            .stream(which, pod)
+            .filter(|stream| stream.conn.is_none())
+        else {
             return;
         };
         let ip = stream.ip;
@@ -122,7 +125,8 @@ impl<W: Workload> World<W> {
         let now = self.now;
         let local = self.operator_now(which);
         let stream = self.stream(which, pod);
-        let Some(stream) = stream.filter(|it| it.stamp == stamp && it.conn.is_none()) else {
+        let Some(stream) = stream.filter(|stream| stream.stamp == stamp && stream.conn.is_none())
+        else {
             return;
         };
         let ip = stream.ip;
@@ -217,7 +221,10 @@ impl<W: Workload> World<W> {
     /// Sends a ping, or reconnects if the session has timed out.
     pub(super) fn ping(&mut self, which: usize, pod: &str, stamp: u64) {
         let now = self.operator_now(which);
-        let Some(stream) = self.stream(which, pod).filter(|it| it.stamp == stamp) else {
+        let Some(stream) = self
+            .stream(which, pod)
+            .filter(|stream| stream.stamp == stamp)
+        else {
             return;
         };
         let Some(conn) = stream.conn else { return };

@@ -53,7 +53,7 @@ impl Coverage {
         let mut rows = Vec::new();
         for phase in Phase::ALL
             .into_iter()
-            .filter(|it| !SITE_PHASES.contains(it))
+            .filter(|phase| !SITE_PHASES.contains(phase))
         {
             let count = self.phases.get(&phase).copied().unwrap_or(0);
             rows.push((phase.to_string(), count));

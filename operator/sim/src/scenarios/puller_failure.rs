@@ -36,14 +36,14 @@ pub(super) fn run(world: &mut World<impl Workload>, group: usize) {
     world.run_until(world.now + MEASURED_TIME);
 
     let others = || world.members(group).filter(|(proc, _)| *proc != puller);
-    if let Some((_, member)) = others().find(|(_, it)| it.applied().index < target) {
+    if let Some((_, member)) = others().find(|(_, member)| member.applied().index < target) {
         let text = format!("{} has not reached entry {target}", member.node);
         world.violated(Invariant::Liveness, text);
     }
     let pullers = world
         .pullers(group)
         .into_iter()
-        .filter(|it| *it != puller)
+        .filter(|other| *other != puller)
         .count();
     let committed = world.history.last().0 - committed.0;
     let sent = world.groups[group].entries_from_home - sent;

@@ -123,7 +123,7 @@ impl<W: Workload> World<W> {
         let now = self.now;
         let full = self
             .proc(proc)
-            .is_some_and(|it| self.volumes[it.volume].full);
+            .is_some_and(|process| self.volumes[process.volume].full);
         let Some(process) = self.proc_mut(proc) else {
             return;
         };

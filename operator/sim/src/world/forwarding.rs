@@ -74,7 +74,10 @@ impl<W: Workload> World<W> {
 
     /// Appends the commands that were forwarded to this node, unless too many batches are in flight.
     pub(super) fn append_forwarded(&mut self, proc: ProcRef) {
-        let Some(process) = self.proc(proc).filter(|it| it.replica.has_forwarded()) else {
+        let Some(process) = self
+            .proc(proc)
+            .filter(|process| process.replica.has_forwarded())
+        else {
             return;
         };
         let local = process.clock.at(self.now);

@@ -53,21 +53,22 @@ impl<W: Workload> World<W> {
     /// The size of a group in the current spec.
     pub fn wanted_in(&self, group: usize) -> usize {
         let mut listed = self.api.objects.cluster.spec.replica_groups.iter();
-        let found = listed.find(|it| it.name == self.profile.groups[group].name);
-        found.map_or(0, |it| usize::try_from(it.instances).unwrap_or(0))
+        let found = listed.find(|spec| spec.name == self.profile.groups[group].name);
+        found.map_or(0, |spec| usize::try_from(spec.instances).unwrap_or(0))
     }
 
     /// The leading operator's latest plan for a group.
     pub fn group_plan(&self, group: usize) -> Option<&GroupPlan> {
         let actor = self.operators[self.leading_operator()?].actor.as_ref()?;
         let mut planned = actor.round()?.plan.groups.iter();
-        planned.find(|it| it.name.in_spec() == Some(self.profile.groups[group].name))
+        planned.find(|plan| plan.name.in_spec() == Some(self.profile.groups[group].name))
     }
 
     /// Whether `proc` holds writes that a forced promotion has lost. Only a node that never takes
     /// over keeps them, and the workload's oracle no longer describes it.
     pub fn holds_lost_writes(&self, proc: ProcRef) -> bool {
-        self.proc(proc)
-            .is_some_and(|it| it.never_promoted && self.history.is_lost(it.log.last()))
+        self.proc(proc).is_some_and(|process| {
+            process.never_promoted && self.history.is_lost(process.log.last())
+        })
     }
 }

@@ -188,7 +188,9 @@ impl<W: Workload> World<W> {
                 process.replica.status(now)
             ));
             let subscription = process.replica.subscription(now);
-            lines.extend(subscription.map(|it| format!("{}: {it:?}", process.node)));
+            lines.extend(
+                subscription.map(|subscription| format!("{}: {subscription:?}", process.node)),
+            );
         }
         lines.push(format!("recorded: {:?}", self.api.recorded()));
         for (name, pod) in self.api.objects.pods.iter() {

@@ -96,7 +96,10 @@ impl<W: Workload> World<W> {
             let limit = process.replica.feed_limit();
             let mut subscribers = process.subscribers.iter_mut();
             let Some((conn, sent)) = subscribers.find_map(|(conn, served)| {
-                Some((*conn, served.sent.as_mut().filter(|it| it.index < limit)?))
+                Some((
+                    *conn,
+                    served.sent.as_mut().filter(|sent| sent.index < limit)?,
+                ))
             }) else {
                 return;
             };

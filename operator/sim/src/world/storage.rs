@@ -179,7 +179,10 @@ impl<W: Workload> World<W> {
         };
         let status = process.replica.status(now);
         let connected = status.peers.iter().filter(|peer| peer.session.is_some());
-        let subscribers = process.subscribers.values().filter_map(|it| it.needs_after);
+        let subscribers = process
+            .subscribers
+            .values()
+            .filter_map(|subscriber| subscriber.needs_after);
         let peers = connected.map(|peer| peer.durable).chain(subscribers).min();
         let through = peers.unwrap_or(position.index).min(position.index);
         // Retain the entries that connected peers still need, up to a limit.

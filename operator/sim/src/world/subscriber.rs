@@ -47,7 +47,7 @@ impl<W: Workload> Process<W> {
                 State::Streaming => FeedState::Streaming,
                 State::Resyncing => FeedState::Resyncing,
             },
-            source: current.source.map(|it| it.name).unwrap_or_default(),
+            source: current.source.map(|source| source.name).unwrap_or_default(),
             lag: current.lag,
             lag_unknown: current.lag_unknown,
             attached: current.attached,
@@ -84,12 +84,16 @@ impl<W: Workload> World<W> {
                 self.dial_source(proc, session, from, ip);
             }
             feed::Output::Send(session, request) => {
-                if let Some(conn) = process.feed_links.get(&session).and_then(|it| it.conn) {
+                if let Some(conn) = process.feed_links.get(&session).and_then(|link| link.conn) {
                     self.send_core(proc, conn, Packet::FeedRequest(request));
                 }
             }
             feed::Output::Close(session) => {
-                if let Some(conn) = process.feed_links.remove(&session).and_then(|it| it.conn) {
+                if let Some(conn) = process
+                    .feed_links
+                    .remove(&session)
+                    .and_then(|link| link.conn)
+                {
                     self.close_session(proc, conn);
                 }
             }
@@ -134,7 +138,10 @@ impl<W: Workload> World<W> {
     }
 
     pub(super) fn on_feed_reply(&mut self, proc: ProcRef, conn: ConnId, reply: Reply) {
-        let Some(session) = self.proc(proc).and_then(|it| it.feed_session(conn)) else {
+        let Some(session) = self
+            .proc(proc)
+            .and_then(|process| process.feed_session(conn))
+        else {
             return;
         };
         self.step_feed(proc, feed::Input::Reply(session, reply));
@@ -142,7 +149,10 @@ impl<W: Workload> World<W> {
 
     /// Tells the core about a closed connection, if it led to a source.
     pub(super) fn source_lost(&mut self, proc: ProcRef, conn: ConnId) {
-        if let Some(session) = self.proc(proc).and_then(|it| it.feed_session(conn)) {
+        if let Some(session) = self
+            .proc(proc)
+            .and_then(|process| process.feed_session(conn))
+        {
             let failure = Failure::unreachable("the connection closed");
             self.step_feed(proc, feed::Input::Closed(session, failure));
         }

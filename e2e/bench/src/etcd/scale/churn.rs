@@ -66,8 +66,13 @@ fn state_bytes(path: &Path) -> u64 {
         return 0;
     }
     match std::fs::read_dir(path) {
-        Ok(entries) => entries.flatten().map(|it| state_bytes(&it.path())).sum(),
-        Err(_) => path.metadata().map_or(0, |it| it.blocks() * 512),
+        Ok(entries) => entries
+            .flatten()
+            .map(|entry| state_bytes(&entry.path()))
+            .sum(),
+        Err(_) => path
+            .metadata()
+            .map_or(0, |metadata| metadata.blocks() * 512),
     }
 }
 
@@ -83,7 +88,11 @@ async fn churn(server: &Server, keys: u32) -> Result<(u64, f64)> {
         let granted = client.lease_grant(3_600, None).await?;
         let previous = granted.header().map_or(0, ResponseHeader::revision);
         let numbers = u64::from(round) * per_round..u64::from(round + 1) * per_round;
-        put(server, numbers.map(|it| scramble(it) % u64::from(keys))).await?;
+        put(
+            server,
+            numbers.map(|number| scramble(number) % u64::from(keys)),
+        )
+        .await?;
         let physical = CompactionOptions::new().with_physical();
         client.compact(previous, Some(physical)).await?;
         settle(server).await?;

@@ -7,7 +7,7 @@ fn find_in(module: &str, files: &[&str]) -> Result<Option<usize>> {
     }
     let module = MODULES
         .iter()
-        .find(|it| it.directory == module)
+        .find(|candidate| candidate.directory == module)
         .expect("a module");
     Ok(find(module, &[directory.path().to_owned()])?.map(|found| found.len()))
 }

@@ -115,25 +115,28 @@ fn a_missing_or_renumbered_acknowledged_commit_is_lost() {
         violations_after(lose_last_transfer),
         [Violation::LostCommit]
     );
-    let renumbered = violations_after(|it| change_ledger(it, |ledger| ledger.journal[2].tid = 15));
+    let renumbered =
+        violations_after(|history| change_ledger(history, |ledger| ledger.journal[2].tid = 15));
     assert_eq!(renumbered, [Violation::LostCommit]);
 }
 
 #[test]
 fn a_stored_transfer_must_have_reached_tpc_finish() {
-    let aborted = |it: &mut History| it.commits[1].outcome = CommitOutcome::Aborted(String::new());
+    let aborted =
+        |history: &mut History| history.commits[1].outcome = CommitOutcome::Aborted(String::new());
     assert_eq!(violations_after(aborted), [Violation::PhantomCommit]);
-    let unknown = violations_after(|it| drop(it.commits.remove(1)));
+    let unknown = violations_after(|history| drop(history.commits.remove(1)));
     assert_eq!(unknown, [Violation::PhantomCommit]);
-    let changed = violations_after(|it| it.commits[1].transfer.amount = 4);
+    let changed = violations_after(|history| history.commits[1].transfer.amount = 4);
     assert_eq!(changed, [Violation::PhantomCommit]);
 }
 
 #[test]
 fn transaction_ids_are_unique_and_follow_real_time() {
-    let reused = violations_after(|it| change_ledger(it, |ledger| ledger.journal[1].tid = 11));
+    let reused =
+        violations_after(|history| change_ledger(history, |ledger| ledger.journal[1].tid = 11));
     assert_eq!(reused, [Violation::WrongOrder]);
-    let late = violations_after(|it| it.commits[1].begun_us = 451);
+    let late = violations_after(|history| history.commits[1].begun_us = 451);
     assert_eq!(late, [Violation::WrongOrder]);
 }
 
@@ -147,9 +150,9 @@ fn the_final_state_follows_from_the_journal() {
         |ledger| ledger.state.counter = 2,
     ];
     for change in changes {
-        let found = violations_after(|it| {
-            it.must_catch_up.clear();
-            change_ledger(it, change);
+        let found = violations_after(|history| {
+            history.must_catch_up.clear();
+            change_ledger(history, change);
         });
         assert_eq!(found, [Violation::WrongSums]);
     }
@@ -163,7 +166,7 @@ fn a_read_that_mixes_states_or_sees_a_missing_commit_is_inconsistent() {
         |state| state.counter = 4,
     ];
     for change in changes {
-        let found = violations_after(|it| change(&mut it.observations[2].state));
+        let found = violations_after(|history| change(&mut history.observations[2].state));
         assert_eq!(found, [Violation::InconsistentRead]);
     }
 }
@@ -171,7 +174,7 @@ fn a_read_that_mixes_states_or_sees_a_missing_commit_is_inconsistent() {
 #[test]
 fn a_read_must_not_miss_what_its_client_is_entitled_to() {
     let stale = |reads: &[Observation]| {
-        violations_after(|it| drop(it.observations.splice(..0, reads.iter().cloned())))
+        violations_after(|history| drop(history.observations.splice(..0, reads.iter().cloned())))
     };
     assert_eq!(stale(&[read("synced", 151, 0)]), [Violation::StaleRead]);
     assert_eq!(stale(&[read("synced", 149, 0)]), [], "concurrent");
@@ -183,9 +186,9 @@ fn a_read_must_not_miss_what_its_client_is_entitled_to() {
 #[test]
 fn every_cache_must_reach_the_final_state() {
     let changes: [fn(&mut History); 3] = [
-        |it| it.observations[4].state = state(2),
-        |it| it.observations[4].state.notice.clear(),
-        |it| it.must_catch_up.push("never connected".to_owned()),
+        |history| history.observations[4].state = state(2),
+        |history| history.observations[4].state.notice.clear(),
+        |history| history.must_catch_up.push("never connected".to_owned()),
     ];
     for change in changes {
         assert_eq!(violations_after(change), [Violation::StaleCache]);
@@ -194,22 +197,22 @@ fn every_cache_must_reach_the_final_state() {
 
 #[test]
 fn every_node_must_match_the_primary() {
-    let found = violations_after(|it| it.ledger.journal[1].tid = 13);
+    let found = violations_after(|history| history.ledger.journal[1].tid = 13);
     assert_eq!(found, [Violation::DivergentCopy]);
 }
 
 #[test]
 fn damage_that_a_client_reports_is_a_violation() {
-    let found = violations_after(|it| it.damage.push("POSKeyError".to_owned()));
+    let found = violations_after(|history| history.damage.push("POSKeyError".to_owned()));
     assert_eq!(found, [Violation::Damage]);
 }
 
 #[test]
 fn accepted_loss_excuses_only_commits_in_its_interval() {
     let with_loss = |from_us, to_us| {
-        violations_after(|it| {
-            lose_last_transfer(it);
-            it.accept_loss_between(from_us, to_us);
+        violations_after(|history| {
+            lose_last_transfer(history);
+            history.accept_loss_between(from_us, to_us);
         })
     };
     assert_eq!(with_loss(420, 500), []);

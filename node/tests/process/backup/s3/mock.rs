@@ -188,8 +188,12 @@ impl Contents {
             }
         }
         let mut rest = entries.range(parameter("continuation-token")..);
-        let page: String = rest.by_ref().take(PAGE_KEYS).map(|it| &**it.1).collect();
-        let next = rest.next().map_or("", |it| it.0);
+        let page: String = rest
+            .by_ref()
+            .take(PAGE_KEYS)
+            .map(|entry| &**entry.1)
+            .collect();
+        let next = rest.next().map_or("", |entry| entry.0);
         format!(
             "<ListBucketResult>{page}<NextContinuationToken>{next}</NextContinuationToken>\
              </ListBucketResult>"

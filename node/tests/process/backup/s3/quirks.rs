@@ -78,7 +78,7 @@ async fn stray_keys_and_empty_prefixes_hold_no_log_and_are_not_deleted() {
     let mut strays: Vec<_> = mock
         .keys()
         .iter()
-        .flat_map(|it| strays_around(it))
+        .flat_map(|key| strays_around(key))
         .collect();
     strays.push("db/another-tool/cluster".to_owned());
     for stray in &strays {
@@ -87,7 +87,7 @@ async fn stray_keys_and_empty_prefixes_hold_no_log_and_are_not_deleted() {
     let own = async || {
         mock.keys()
             .into_iter()
-            .filter(|it| !strays.contains(it))
+            .filter(|key| !strays.contains(key))
             .collect()
     };
     assert_retention_deletes_log(&cluster, &mut archiver, &mut writer, own).await;

@@ -186,7 +186,7 @@ impl Server {
         let keys = listing
             .split(tag)
             .skip(1)
-            .filter_map(|it| it.split_once('<'));
+            .filter_map(|element| element.split_once('<'));
         keys.map(|(key, _)| key.to_owned()).collect()
     }
 

@@ -56,7 +56,7 @@ async fn back_up<W: Workload>(vendor: Vendor, flags: &[&str]) -> Server {
     let mut archiver = bucket.archiver(&cluster, &NO_RETENTION).await;
     let assert_fails = async |reason, text| {
         let report = archiver
-            .wait(reason, |it| it.failure_reason == reason)
+            .wait(reason, |report| report.failure_reason == reason)
             .await;
         assert!(report.expect("reported").failure_message.contains(text));
         bucket.run::<W>("restore", &[]).await.assert(reason, text);
@@ -86,6 +86,6 @@ async fn back_up<W: Workload>(vendor: Vendor, flags: &[&str]) -> Server {
     assert_holds::<W>(&bucket.restore::<W>(&[], 1).await, 0, 20).await;
     assert_holds::<W>(&bucket.restore::<W>(&["--time", &time], 1).await, 0, 15).await;
     let keys = server.keys().await;
-    assert_eq!(keys.iter().filter(|it| it.contains("stray")).count(), 3);
+    assert_eq!(keys.iter().filter(|key| key.contains("stray")).count(), 3);
     server
 }
