@@ -4,7 +4,7 @@
 //! cargo run -p standby-node --example write_data_fixture -- BINARY node/tests/released_data/COMMIT
 //! ```
 
-#[path = "../tests/released_data/support.rs"]
+#[path = "../tests/process/released_data/support.rs"]
 mod support;
 
 use std::path::{Path, PathBuf};

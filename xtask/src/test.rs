@@ -38,7 +38,7 @@ const SLOW_PACKAGES: &[&str] = &[
     "xtask",
 ];
 /// The integration tests that `--quick` runs besides the unit tests.
-const QUICK_TESTS: &[&str] = &["api", "decoders", "demo", "integration", "plugin", "server"];
+const QUICK_TESTS: &[&str] = &["api", "demo", "integration", "plugin", "server"];
 
 /// The tests among those that are left to the default tier: they need Helm or Python, or take long.
 const SLOW_TESTS: &[&str] = &[

@@ -1,5 +1,5 @@
 //! Lists the public surface of a checkout: everything that users' manifests, scripts, dashboards
-//! and programs can depend on. `tests/released.rs` compares it with the releases.
+//! and programs can depend on. `tests/compat/released.rs` compares it with the releases.
 //!
 //! The surface is read from files rather than from built binaries, so that a release can be
 //! listed without compiling it.

@@ -37,6 +37,7 @@ mod metrics;
 mod mirror;
 mod pressure;
 mod relay;
+mod released_data;
 mod repair;
 mod resources;
 mod rewind;

@@ -11,7 +11,7 @@
 //! - [`runs`]: the bounds to explore.
 //!
 //! Views and their transition rules are production code. The rest is an abstraction, which
-//! `tests/refinement` checks against the real replica and planner.
+//! `tests/model/refinement.rs` checks against the real replica and planner.
 
 #![forbid(unsafe_code)]
 

@@ -1,5 +1,7 @@
 //! Round trips of peer messages, and rejection of invalid input.
 
+mod decoders;
+
 use super::*;
 use standby_core::forward::{Command, Refusal, Ticket};
 use standby_store::limits::FRAME_PAYLOAD_MAX_BYTES;

@@ -3,8 +3,8 @@
 
 use standby_sim::{Layout, Managed};
 
-use crate::for_each_seed;
-use crate::slow_nodes::THROTTLED_MS;
+use super::for_each_seed;
+use super::slow_nodes::THROTTLED_MS;
 
 const FOUR: Layout = Layout {
     nodes: 4,

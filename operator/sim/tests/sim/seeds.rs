@@ -109,7 +109,8 @@ fn run_seeds(interface: Interface, done: impl Fn(u64, &Report) -> bool + Sync) -
     eprintln!("{report:#?}");
     assert!(
         failures.is_empty(),
-        "replay a seed with `SIM_SEED=N cargo test -p standby-sim -- --nocapture`: {failures:#?}"
+        "replay a seed with `SIM_SEED=N cargo test -p standby-sim seeds::random -- --nocapture`: \
+         {failures:#?}"
     );
     report
 }

@@ -11,8 +11,8 @@ const DEFAULT_SEEDS: u64 = 3;
 
 #[track_caller]
 fn for_each_seed<T>(layout: Layout, steps: impl Fn(&mut Managed) -> T) -> Vec<T> {
-    let seeds =
-        std::env::var("SIM_SEEDS").map_or(DEFAULT_SEEDS, |it| it.parse().expect("a whole number"));
+    let seeds = std::env::var("SIM_SEEDS")
+        .map_or(DEFAULT_SEEDS, |text| text.parse().expect("a whole number"));
     let run =
         |seed| Managed::run(seed, layout, &steps).unwrap_or_else(|failure| panic!("{failure}"));
     (0..seeds).map(run).collect()

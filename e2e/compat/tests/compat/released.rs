@@ -9,7 +9,7 @@ fn the_released_surface_is_intact() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut current = surface(&root).expect("the checkout is readable");
     current.extend(strings(&root).expect("the checkout is readable"));
-    let released = Surface::parse(include_str!("../released.txt"));
+    let released = Surface::parse(include_str!("../../released.txt"));
     assert_ne!(released, Surface::default(), "released.txt lists nothing");
 
     let breaks = current.breaks(&released);

@@ -2,9 +2,8 @@
 //! every event that the model allows the resulting state. Mutant replicas show that the check can
 //! fail.
 
-mod operators;
-
 mod late_grant;
+mod operators;
 mod projection;
 mod tail_loss;
 mod world;

@@ -6,8 +6,8 @@ use standby_core::{Hello, Index, Message};
 use standby_model::state::Id;
 use standby_model::steps::Action;
 
-use crate::Driver;
-use crate::world::outline;
+use super::Driver;
+use super::world::outline;
 
 /// The number of random runs.
 const SEEDS: u64 = 20;
@@ -40,7 +40,7 @@ impl Driver {
         replica.step(now, Input::Accepted(session));
         replica.step(now, Input::Message(session, Message::Hello(hello)));
         replica.step(now, Input::Closed(session));
-        let welcomes = |it: &Output| matches!(it, Output::Send(_, Message::Welcome { .. }));
+        let welcomes = |output: &Output| matches!(output, Output::Send(_, Message::Welcome { .. }));
         replica.drain().iter().any(welcomes)
     }
 

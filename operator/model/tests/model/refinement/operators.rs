@@ -21,7 +21,7 @@ use standby_operator_core::spec::requests::Requests;
 use standby_operator_core::spec::sites::Sites;
 use standby_operator_core::tracker::Tracker;
 
-use crate::world::World;
+use super::world::World;
 
 /// One operator replica.
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@ use standby_core::replica::{Mutant, RoleKind};
 use standby_core::{NodeId, View};
 use standby_model::views::cluster_id;
 
-use crate::world::World;
+use super::world::World;
 
 /// Longer than any lease.
 const SETTLED_MS: u64 = 600;

@@ -9,7 +9,7 @@ use standby_model::state::{Budget, Id, NODES, Node, NodeSet, Presence, State};
 use standby_model::steps::{Bounds, Model};
 use standby_model::views::{PackedView, pack};
 
-use crate::world::World;
+use super::world::World;
 
 /// The maximum number of model steps per real event: adopting a view with three pending standbys,
 /// and the commits that follow.

@@ -2,7 +2,7 @@
 
 use standby_sim::{Layout, Managed};
 
-use crate::for_each_seed;
+use super::for_each_seed;
 
 const THREE: Layout = Layout {
     nodes: 3,
@@ -36,15 +36,15 @@ fn assert_recovers(limit_ms: u64, views: &[usize], fault: impl Fn(&mut Managed))
 
 #[test]
 fn a_standby_with_a_slow_disk_is_replaced_within_10_s() {
-    assert_recovers(10_000, &[1], |it| {
-        it.slow_down_disk(it.standbys()[0], THROTTLED_MS);
+    assert_recovers(10_000, &[1], |cluster| {
+        cluster.slow_down_disk(cluster.standbys()[0], THROTTLED_MS);
     });
 }
 
 #[test]
 fn a_primary_with_a_slow_disk_switches_over_within_30_s() {
-    assert_recovers(30_000, &[0, 1], |it| {
-        it.slow_down_disk(it.primary(), THROTTLED_MS);
+    assert_recovers(30_000, &[0, 1], |cluster| {
+        cluster.slow_down_disk(cluster.primary(), THROTTLED_MS);
     });
 }
 
@@ -52,8 +52,8 @@ fn a_primary_with_a_slow_disk_switches_over_within_30_s() {
 #[test]
 fn a_standby_with_a_lossy_or_slow_link_is_replaced_within_30_s() {
     for (loss_percent, jitter_ms) in [(1, 0), (5, 0), (0, 50)] {
-        assert_recovers(30_000, &[1], |it| {
-            it.degrade_links(it.standbys()[0], loss_percent, jitter_ms);
+        assert_recovers(30_000, &[1], |cluster| {
+            cluster.degrade_links(cluster.standbys()[0], loss_percent, jitter_ms);
         });
     }
 }

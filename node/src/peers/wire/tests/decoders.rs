@@ -11,8 +11,9 @@ use standby_control::v1;
 use standby_core::{
     ClusterId, Entry, Epoch, Hello, Index, LogOutline, Message, Micros, NodeId, Position, View,
 };
-use standby_node::peers::wire::{self, Packet};
 use standby_store::log::{FrameContext, decode_frame, encode_frame};
+
+use crate::peers::wire::{self, Packet};
 
 fn at(epoch: u64, index: u64) -> Position {
     Position::new(Epoch(epoch), Index(index))
