@@ -3,22 +3,22 @@
 use std::fs::File;
 use std::path::Path;
 use std::process::Stdio;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use standby_control::archive::SITE;
 use standby_control::v1;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-use crate::{Certificates, LoopbackCluster, Session, Validity, free_port};
+use crate::{Certificates, LoopbackCluster, Polling, Session, Validity, free_port};
 
 /// The name in the certificate of the control port.
 const NAME: &str = "archiver";
 /// Timeout for anything that an archiver does, including a large base backup.
 const TIMEOUT: Duration = Duration::from_mins(3);
 /// Interval between polls of its report.
-const POLL: Duration = Duration::from_millis(10);
+const POLL_MS: u64 = 10;
 
 /// A running archiver, which is killed on drop.
 pub struct Archiver {
@@ -37,9 +37,11 @@ impl LoopbackCluster {
         self.push(&[]).await
     }
 
-    /// Raises the format level to that of segments, and lets one node or none start to convert.
+    /// Raises the format level to the one that has segments. Only node `at`, if any, may start its
+    /// conversion.
     pub async fn allow_conversion(&mut self, at: Option<usize>) -> anyhow::Result<()> {
-        (self.level, self.may_convert) = (crate::LEVEL_SEGMENTS, at);
+        self.level = crate::LEVEL_SEGMENTS;
+        self.may_convert = at;
         self.push(&[]).await
     }
 
@@ -85,19 +87,16 @@ impl LoopbackCluster {
             .as_ref()
             .map(Certificates::operator)
             .transpose()?;
-        let started = Instant::now();
-        let session = loop {
-            if let Ok(session) = Session::connect(&address, NAME, tls.clone()).await {
-                break session;
-            }
-            let is_starting = child.try_wait()?.is_none() && started.elapsed() < TIMEOUT;
-            ensure!(
-                is_starting,
-                "the archiver did not start: {}",
+        let connected = Polling::new(TIMEOUT, POLL_MS).find("its control port", async || {
+            ensure!(child.try_wait()?.is_none(), "it exited");
+            Ok(Session::connect(&address, NAME, tls.clone()).await.ok())
+        });
+        let session = connected.await.map_err(|error| {
+            anyhow!(
+                "the archiver did not start: {error}; its log: {}",
                 log(dir.path())
-            );
-            tokio::time::sleep(POLL).await;
-        };
+            )
+        })?;
         let source = |at| self.feed_source(at, v1::FeedSourceKind::Home);
         let config = v1::ArchiveConfig {
             sources: (0..self.nodes.len()).map(source).collect(),
@@ -154,22 +153,24 @@ impl Archiver {
         what: &str,
         wanted: impl Fn(&v1::ArchiveReport) -> bool,
     ) -> anyhow::Result<v1::ArchiveReport> {
-        let started = Instant::now();
         let asked = self.session.ping().await;
-        loop {
-            tokio::time::sleep(POLL).await;
+        let found = Polling::new(self.timeout, POLL_MS).find(what, async || {
             let report = self.session.report();
             let archive = report.archive.unwrap_or_default();
             if report.answers >= asked && wanted(&archive) {
-                return Ok(archive);
+                return Ok(Some(archive));
             }
-            ensure!(
-                started.elapsed() < self.timeout && !self.session.is_closed(),
-                "the archiver did not report {what}; its report: {archive:?}; its log: {}",
-                self.log()
-            );
+            ensure!(!self.session.is_closed(), "it exited before {what}");
             self.session.ping().await;
-        }
+            Ok(None)
+        });
+        found.await.map_err(|error| {
+            let report = self.session.report().archive.unwrap_or_default();
+            anyhow!(
+                "the archiver: {error}; its report: {report:?}; its log: {}",
+                self.log()
+            )
+        })
     }
 
     /// Waits until everything that the primary has committed can be restored.

@@ -11,7 +11,9 @@ const ROOT: &str = "/sys/fs/cgroup";
 
 /// A cgroup with one limit. It is removed on drop, so its processes must have exited by then.
 #[derive(Debug)]
-pub struct Cgroup(PathBuf);
+pub struct Cgroup {
+    directory: PathBuf,
+}
 
 impl Cgroup {
     /// A cgroup with `quota_us` of CPU time in every 100 ms.
@@ -24,6 +26,7 @@ impl Cgroup {
         Self::create("memory", ["memory.limit_in_bytes", "memory.max"], bytes)
     }
 
+    /// Creates a cgroup, and writes `limit` to the file `v1` or `v2`, depending on the host's version.
     fn create(controller: &str, [v1, v2]: [&str; 2], limit: u64) -> Result<Self> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let root = Path::new(ROOT);
@@ -33,37 +36,45 @@ impl Cgroup {
             (root.join(controller), v1)
         };
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let group = Self(parent.join(format!("standby-test-{}-{number}", std::process::id())));
-        let created = fs::create_dir(&group.0);
-        created
-            .with_context(|| format!("cannot create {}, which needs root", group.0.display()))?;
+        let group = Self {
+            directory: parent.join(format!("standby-test-{}-{number}", std::process::id())),
+        };
+        fs::create_dir(&group.directory).with_context(|| {
+            format!(
+                "cannot create {}, which needs root",
+                group.directory.display()
+            )
+        })?;
         group.write(file, limit)?;
         Ok(group)
     }
 
     fn write(&self, file: &str, value: u64) -> Result<()> {
-        let file = self.0.join(file);
-        let written = fs::write(&file, value.to_string());
-        written.with_context(|| format!("cannot write {}", file.display()))
+        let file = self.directory.join(file);
+        fs::write(&file, value.to_string())
+            .with_context(|| format!("cannot write {}", file.display()))
     }
 
-    /// Moves a process into it.
+    /// Moves a process into the cgroup.
     pub fn add(&self, pid: u32) -> Result<()> {
         self.write("cgroup.procs", pid.into())
     }
 
-    /// A command that enters it and then runs `program`, so that all its memory counts.
+    /// A command that enters the cgroup and then runs `program`, so that all of the program's memory
+    /// is counted.
     #[must_use]
     pub fn command(&self, program: &Path) -> Command {
         let mut command = Command::new("sh");
         command.args(["-c", r#"echo $$ > "$0" && exec "$@""#]);
-        command.arg(self.0.join("cgroup.procs")).arg(program);
+        command
+            .arg(self.directory.join("cgroup.procs"))
+            .arg(program);
         command
     }
 
     /// One of the amounts in `memory.stat`, in bytes.
     pub fn memory_bytes(&self, name: &str) -> Result<u64> {
-        let stat = fs::read_to_string(self.0.join("memory.stat"))?;
+        let stat = fs::read_to_string(self.directory.join("memory.stat"))?;
         let amount = stat
             .lines()
             .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
@@ -74,7 +85,7 @@ impl Cgroup {
 
     /// The number of its processes that the kernel has killed for lack of memory.
     pub fn oom_kills(&self) -> Result<u64> {
-        let read = |file| fs::read_to_string(self.0.join(file));
+        let read = |file| fs::read_to_string(self.directory.join(file));
         let events = read("memory.events").or_else(|_| read("memory.oom_control"))?;
         let count = events
             .lines()
@@ -85,11 +96,11 @@ impl Cgroup {
 
 impl Drop for Cgroup {
     fn drop(&mut self) {
-        let _ = fs::remove_dir(&self.0);
+        let _ = fs::remove_dir(&self.directory);
     }
 }
 
-/// The most resident memory that a running process has had, without mapped files.
+/// The peak resident memory of a running process, less the files that it has mapped now.
 pub fn peak_mib(pid: u32) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let kib = |name: &str| -> Option<u64> {

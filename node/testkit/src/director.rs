@@ -14,9 +14,12 @@ use anyhow::Context as _;
 use standby_control::v1;
 use standby_control::v1::order::Order;
 use standby_core::{ClusterId, NodeId, View};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use crate::{Certificates, Session, WAIT_MS};
+use crate::{Certificates, Polling, Session};
+
+/// Timeout for a node to open its control port.
+const START_TIMEOUT: Duration = Duration::from_secs(20);
 
 const CLUSTER_ID: &str = "directed";
 /// The first of the nodes' ports, apart from those of etcd's tests and below the ephemeral range.
@@ -42,16 +45,17 @@ struct Member {
 impl Member {
     async fn connect(
         directory: &Path,
-        (at, name): (usize, &String),
+        at: usize,
+        name: &str,
         certificates: &Certificates,
     ) -> anyhow::Result<Self> {
         let control = address(at, "control");
-        let session = loop {
-            match Session::connect(&control, name, Some(certificates.operator()?)).await {
-                Ok(session) => break session,
-                Err(_) => sleep(Duration::from_millis(STEP_MS)).await,
-            }
-        };
+        let session = Polling::new(START_TIMEOUT, STEP_MS)
+            .find("its control port", async || {
+                let tls = certificates.operator()?;
+                Ok(Session::connect(&control, name, Some(tls)).await.ok())
+            })
+            .await?;
         let written = fs::read_to_string(directory.join(format!("{name}.member")))?;
         let (pid, ha_url) = written.trim().split_once(' ').context("expected PID URL")?;
         let (scheme, _) = ha_url.split_once("://").context("expected a URL")?;
@@ -60,7 +64,7 @@ impl Member {
             id: id.try_into()?,
             pid: pid.to_owned(),
             addresses: v1::PeerAddress {
-                name: name.clone(),
+                name: name.to_owned(),
                 peer: address(at, "peer"),
                 client_url: format!("{scheme}://{}", address(at, "client")),
                 ha_url: ha_url.to_owned(),
@@ -92,10 +96,9 @@ pub async fn direct(directory: &Path, names: &[String]) -> anyhow::Result<()> {
         )?;
     }
     let mut members = Vec::new();
-    for member in names.iter().enumerate() {
-        let connected = Member::connect(directory, member, &certificates);
-        let connected = timeout(Duration::from_millis(WAIT_MS), connected).await;
-        members.push(connected.with_context(|| format!("{} did not start", member.1))??);
+    for (at, name) in names.iter().enumerate() {
+        let connected = Member::connect(directory, at, name, &certificates).await;
+        members.push(connected.with_context(|| format!("{name} did not start"))?);
     }
     let first = members.first().context("no node is named")?.id.clone();
     let mut director = Director {

@@ -1,13 +1,12 @@
 //! Replica groups and replica sites: nodes that are never promoted, and their feed (V12).
 
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::Context as _;
 use standby_control::v1;
 use standby_core::View;
 
-use crate::{CLUSTER_ID, Certificates, ClusterSpec, LoopbackCluster, POLL_MS, WAIT_MS};
+use crate::{CLUSTER_ID, Certificates, ClusterSpec, LoopbackCluster, POLLING};
 
 /// The subscription in a report; empty if the node is a candidate.
 #[must_use]
@@ -90,14 +89,11 @@ impl LoopbackCluster {
         text: &str,
         count: usize,
     ) -> anyhow::Result<()> {
-        for _ in 0..WAIT_MS / POLL_MS {
-            if self.nodes[at].log().matches(text).count() >= count {
-                return Ok(());
-            }
-            tokio::time::sleep(Duration::from_millis(POLL_MS)).await;
-        }
-        let log = self.nodes[at].log_tail();
-        anyhow::bail!("node-{at} did not log {text:?} {count} times; its log: {log}")
+        let what = format!("{count} occurrences of {text:?} in its log");
+        let logged = POLLING.until(&what, async || {
+            self.nodes[at].log().matches(text).count() >= count
+        });
+        logged.await.map_err(|error| self.with_log(at, &error))
     }
 
     /// The certificates of a cluster that must have been started with TLS.

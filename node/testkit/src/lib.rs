@@ -12,8 +12,10 @@ mod cgroup;
 mod director;
 mod etcd;
 mod feed;
+pub mod http;
 mod mirror;
 pub mod overload;
+mod polling;
 mod process;
 pub mod programs;
 mod real_etcd;
@@ -27,7 +29,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use standby_control::v1;
 use standby_core::{ClusterId, Index, NodeId, View};
 
@@ -39,6 +41,7 @@ pub use director::direct;
 pub use etcd::connect;
 pub use feed::subscription;
 pub use mirror::Mirror;
+pub use polling::Polling;
 pub use process::{Interface, NodeProcess, free_port};
 pub use real_etcd::RealEtcd;
 pub use relay::Relay;
@@ -46,10 +49,8 @@ pub use session::Session;
 pub use tmpfs::Tmpfs;
 
 const CLUSTER_ID: &str = "loopback";
-/// Timeout for any condition that a test waits for.
-const WAIT_MS: u64 = 20_000;
-/// Interval between polls of a condition.
-const POLL_MS: u64 = 2;
+/// How the testkit waits for a node or another server.
+const POLLING: Polling = Polling::new(Duration::from_secs(40), 2);
 
 /// The nodes that a cluster starts with.
 #[derive(Clone, Copy, Debug, Default)]
@@ -66,7 +67,7 @@ pub struct ClusterSpec<'a> {
     pub client_tls: &'a [&'static str],
     /// A restored data directory, which is moved to become the first node's volume.
     pub restored: Option<&'a Path>,
-    /// A new etcd cluster stays at format level 1, like one that version 0.2.0 created.
+    /// Whether a new etcd cluster stays at format level 1, like one that version 0.2.0 created.
     pub has_tables: bool,
 }
 
@@ -228,30 +229,28 @@ impl LoopbackCluster {
     /// Starts a node that is expected to exit, perhaps before it accepts a control session.
     pub async fn run_until_exit(&mut self, at: usize) -> anyhow::Result<std::process::ExitStatus> {
         self.launch(at)?;
-        for _ in 0..WAIT_MS / POLL_MS {
+        let exited = POLLING.find("its exit", async || {
             if !self.is_running(at)? {
-                return self.wait_for_exit(at);
+                return self.wait_for_exit(at).map(Some);
             }
             if self.sessions[at].is_none() {
                 self.sessions[at] = self.session(at).await.ok();
                 self.push(&[]).await?;
             }
-            tokio::time::sleep(Duration::from_millis(POLL_MS)).await;
-        }
-        bail!("node-{at} did not exit: {}", self.nodes[at].log_tail())
+            Ok(None)
+        });
+        exited.await.map_err(|error| self.with_log(at, &error))
+    }
+
+    /// Adds a node's name and the end of its log to an error.
+    fn with_log(&self, at: usize, error: &anyhow::Error) -> anyhow::Error {
+        let log = self.nodes[at].log_tail();
+        anyhow!("node-{at}: {error:#}; its log: {log}")
     }
 
     async fn connect(&self, at: usize) -> anyhow::Result<Session> {
-        for _ in 0..WAIT_MS / POLL_MS {
-            if let Ok(session) = self.session(at).await {
-                return Ok(session);
-            }
-            tokio::time::sleep(Duration::from_millis(POLL_MS)).await;
-        }
-        bail!(
-            "node-{at} did not open its control port; its log: {}",
-            self.nodes[at].log_tail()
-        )
+        let session = POLLING.find("its control port", async || Ok(self.session(at).await.ok()));
+        session.await.map_err(|error| self.with_log(at, &error))
     }
 
     async fn session(&self, at: usize) -> anyhow::Result<Session> {
@@ -300,19 +299,15 @@ impl LoopbackCluster {
         at: usize,
         text: &str,
     ) -> anyhow::Result<()> {
-        for _ in 0..WAIT_MS / POLL_MS {
+        let what = format!("{text:?} in its log, or its control port");
+        let started = POLLING.find(&what, async || {
             if self.nodes[at].log().contains(text) || self.session(at).await.is_ok() {
-                return Ok(());
+                return Ok(Some(()));
             }
-            if !self.is_running(at)? {
-                bail!("node-{at} exited; its log: {}", self.nodes[at].log_tail());
-            }
-            tokio::time::sleep(Duration::from_millis(POLL_MS)).await;
-        }
-        bail!(
-            "node-{at} neither logged {text:?} nor opened its control port; its log: {}",
-            self.nodes[at].log_tail()
-        )
+            ensure!(self.is_running(at)?, "it exited");
+            Ok(None)
+        });
+        started.await.map_err(|error| self.with_log(at, &error))
     }
 
     /// Starts a node's process without waiting for its ports.
@@ -474,7 +469,7 @@ impl LoopbackCluster {
                         .any(|peer| peer.complete && peer.node.as_ref() == Some(&wire))
         })
         .await?;
-        anyhow::ensure!(
+        ensure!(
             !is_gone(),
             "node-{at} exited; its log: {}",
             self.nodes[at].log_tail()
@@ -514,20 +509,18 @@ impl LoopbackCluster {
         let session = self.sessions[at]
             .as_ref()
             .context("the node is not running")?;
-        for _ in 0..WAIT_MS / POLL_MS {
+        let found = POLLING.find(what, async || {
             let report = session.report();
             if wanted(&report) {
-                return Ok(report);
+                return Ok(Some(report));
             }
             session.ping().await;
-            tokio::time::sleep(Duration::from_millis(POLL_MS)).await;
-        }
-        bail!(
-            "node-{at}: timed out after {WAIT_MS} ms waiting for {what}; its report: {:?}; its \
-             log: {}",
-            session.report(),
-            self.nodes[at].log_tail()
-        )
+            Ok(None)
+        });
+        found.await.map_err(|error| {
+            let error = anyhow!("{error}; its report: {:?}", session.report());
+            self.with_log(at, &error)
+        })
     }
 
     async fn push(&self, await_nodes: &[NodeId]) -> anyhow::Result<()> {

@@ -3,21 +3,19 @@
 use std::fs::File;
 use std::process::Stdio;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use rustls::ClientConfig;
 use standby_control::mirror::IDENTITY;
 use standby_control::v1::{self, MirrorAnswer, MirrorGoal, MirrorReport};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-use crate::{Certificates, LoopbackCluster, Session, free_port};
+use crate::{Certificates, LoopbackCluster, Polling, Session, free_port};
 
-/// Timeout for anything that a mirror does.
-const TIMEOUT: Duration = Duration::from_secs(90);
-/// Interval between polls of its report.
-const POLL: Duration = Duration::from_millis(10);
+/// How to wait for anything that a mirror does.
+const POLLING: Polling = Polling::new(Duration::from_secs(90), 10);
 
 /// A mirror, which is killed on drop.
 pub struct Mirror {
@@ -35,7 +33,7 @@ impl LoopbackCluster {
         self.start_mirror_for(flags, MirrorGoal::Follow, "").await
     }
 
-    /// The same, with `goal` in its first configuration.
+    /// Like [`Self::start_mirror`], with `goal` in the first configuration.
     pub async fn start_mirror_for(
         &self,
         flags: &[String],
@@ -101,15 +99,15 @@ impl Mirror {
     pub async fn restart(&mut self) -> anyhow::Result<()> {
         self.kill().await?;
         let mut child = self.command.spawn()?;
-        let started = Instant::now();
-        let session = loop {
-            if let Ok(session) = Session::connect(&self.address, IDENTITY, self.tls.clone()).await {
-                break session;
-            }
-            let is_starting = child.try_wait()?.is_none() && started.elapsed() < TIMEOUT;
-            ensure!(is_starting, "the mirror did not start: {}", self.log());
-            tokio::time::sleep(POLL).await;
-        };
+        let connected = POLLING.find("its control port", async || {
+            ensure!(child.try_wait()?.is_none(), "it exited");
+            Ok(Session::connect(&self.address, IDENTITY, self.tls.clone())
+                .await
+                .ok())
+        });
+        let session = connected.await.map_err(|error| {
+            anyhow!("the mirror did not start: {error}; its log: {}", self.log())
+        })?;
         self.running = Some((child, session));
         self.request(self.config.goal(), &self.config.request.clone())
             .await;
@@ -124,7 +122,8 @@ impl Mirror {
 
     /// Sets the goal, without waiting.
     pub async fn request(&mut self, goal: MirrorGoal, token: &str) {
-        (self.config.goal, self.config.request) = (goal.into(), token.to_owned());
+        self.config.goal = goal.into();
+        token.clone_into(&mut self.config.request);
         if let Some((_, session)) = &self.running {
             session
                 .send_command(v1::order::Order::Mirror(self.config.clone()))
@@ -151,21 +150,22 @@ impl Mirror {
         wanted: impl Fn(&MirrorReport) -> bool,
     ) -> anyhow::Result<MirrorReport> {
         let (_, session) = self.running.as_ref().context("the mirror was killed")?;
-        let started = Instant::now();
         let asked = session.ping().await;
-        loop {
-            tokio::time::sleep(POLL).await;
+        let found = POLLING.find(what, async || {
             let report = session.report();
             let mirror = report.mirror.unwrap_or_default();
             if report.answers >= asked && wanted(&mirror) {
-                return Ok(mirror);
+                return Ok(Some(mirror));
             }
-            ensure!(
-                started.elapsed() < TIMEOUT && !session.is_closed(),
-                "the mirror crashed or did not report {what}; its report: {mirror:?}; its log: {}",
-                self.log()
-            );
+            ensure!(!session.is_closed(), "it exited before {what}");
             session.ping().await;
-        }
+            Ok(None)
+        });
+        // The lifecycle test never blames an injected fault for an error that says "crashed".
+        found.await.map_err(|error| { let report = session.report().mirror.unwrap_or_default();
+            anyhow!("the mirror crashed or did not report: {error}; its report: {report:?}; its log: {}",
+                self.log()
+            )
+        })
     }
 }

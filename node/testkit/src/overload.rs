@@ -1,4 +1,4 @@
-//! Clients that load a server and cost little themselves. Each sends prepared bytes on a connection
+//! Clients that load a server and use little CPU themselves. Each sends prepared bytes on a connection
 //! of its own, and discards the responses at a given pace.
 
 use std::sync::Arc;
@@ -12,18 +12,20 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 const SLOW_READ_BYTES: usize = 16 << 10;
-const SLOW_PAUSE: Duration = Duration::from_millis(250);
+/// Limits a slow client to 64 KiB per second.
+const SLOW_PAUSE_PER_KIB: Duration = Duration::from_micros(1_000_000 / 64);
 const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const HTTP2_WINDOW: u32 = 65_535;
 const HTTP2_FRAME_BYTES: usize = 16 << 10;
+// The types of HTTP/2 frames, followed by their flags.
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const RST_STREAM: u8 = 3;
 const SETTINGS: u8 = 4;
 const WINDOW_UPDATE: u8 = 8;
-/// On settings, this flag acknowledges them.
+const ACK: u8 = 1;
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 
@@ -47,26 +49,29 @@ pub struct Script {
 
 #[derive(Clone, Copy, Debug)]
 enum End {
-    /// After this many HTTP/2 streams have ended.
+    /// The responses end once this many HTTP/2 streams have ended.
     Streams(usize),
-    /// When the server closes the connection.
+    /// The responses end when the server closes the connection.
     Close,
-    /// When the server does so after the client has closed its side.
+    /// The client closes its side after sending, and reads until the server closes the connection.
     HalfClose,
 }
 
-/// A request for the keys under `prefix`, whose last byte is not 255.
+/// Encodes the key range of `prefix`, whose last byte must not be 255.
 fn prefix_request(prefix: &str) -> Vec<u8> {
     let key = prefix.as_bytes().to_vec();
     let mut end = Vec::from(prefix);
     let mut out = Vec::new();
-    end.last_mut().into_iter().for_each(|last| *last += 1);
+    if let Some(last) = end.last_mut() {
+        *last += 1;
+    }
     bytes::encode(1, &key, &mut out);
     bytes::encode(2, &end, &mut out);
     out
 }
 
-fn frame(out: &mut Vec<u8>, (kind, flags): (u8, u8), stream: u32, payload: &[u8]) {
+/// Appends an HTTP/2 frame, whose length field has three bytes.
+fn frame(out: &mut Vec<u8>, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
     out.extend(&payload.len().to_be_bytes()[size_of::<usize>() - 3..]);
     out.extend([kind, flags]);
     out.extend(stream.to_be_bytes());
@@ -74,7 +79,7 @@ fn frame(out: &mut Vec<u8>, (kind, flags): (u8, u8), stream: u32, payload: &[u8]
 }
 
 impl Script {
-    /// Sends `bytes`, and with `closes` then closes its side.
+    /// Sends `bytes`. If `closes` is set, the client then closes its side of the connection.
     #[must_use]
     pub fn raw(bytes: &[u8], closes: bool) -> Self {
         Self {
@@ -86,15 +91,11 @@ impl Script {
     /// A request to etcd's JSON gateway.
     #[must_use]
     pub fn json(path: &str, body: &str) -> Self {
-        let request = format!(
-            "POST {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
-             Content-Length: {}\r\n\r\n{body}",
-            body.len()
-        );
+        let request = crate::http::request(&format!("POST {path}"), "", body);
         Self::raw(request.as_bytes(), false)
     }
 
-    /// `calls` concurrent ranges over `prefix`, each for `limit` keys, or for all with 0.
+    /// Makes `calls` concurrent range requests over `prefix`. A `limit` of 0 asks for all keys.
     #[must_use]
     pub fn range(prefix: &str, limit: i64, calls: usize) -> Self {
         let mut request = prefix_request(prefix);
@@ -102,7 +103,7 @@ impl Script {
         Self::grpc("KV/Range", &[request], calls)
     }
 
-    /// A stream with `watchers` watchers of `prefix`, from `revision` or with 0 from now on.
+    /// Opens a stream with `watchers` watchers of `prefix`. A `revision` of 0 watches from now on.
     #[must_use]
     pub fn watch(prefix: &str, revision: i64, watchers: usize) -> Self {
         let mut create = prefix_request(prefix);
@@ -112,7 +113,7 @@ impl Script {
         Self::grpc("Watch/Watch", &vec![request; watchers], 1)
     }
 
-    /// A put. Without its last `unsent` bytes, it never completes.
+    /// Sends a put without its last `unsent` bytes. Unless that is 0, the request never completes.
     #[must_use]
     pub fn put(key: &str, value_bytes: usize, unsent: usize) -> Self {
         let mut request = Vec::new();
@@ -123,16 +124,16 @@ impl Script {
         Self { bytes, end }
     }
 
-    /// `calls` concurrent calls, each with `messages`. The windows are as large as possible, so that
-    /// only the socket slows the server down.
+    /// Makes `calls` concurrent calls that each send `messages`. The flow control windows are as large
+    /// as possible, so that only the socket slows the server down.
     fn grpc(method: &str, messages: &[Vec<u8>], calls: usize) -> Self {
         let mut out = HTTP2_PREFACE.to_vec();
         let window = u32::MAX >> 1;
         let initial_window = [&[0, 4][..], &window.to_be_bytes()].concat();
-        frame(&mut out, (SETTINGS, 0), 0, &initial_window);
-        frame(&mut out, (SETTINGS, END_STREAM), 0, &[]);
+        frame(&mut out, SETTINGS, 0, 0, &initial_window);
+        frame(&mut out, SETTINGS, ACK, 0, &[]);
         let increment = (window - HTTP2_WINDOW).to_be_bytes();
-        frame(&mut out, (WINDOW_UPDATE, 0), 0, &increment);
+        frame(&mut out, WINDOW_UPDATE, 0, 0, &increment);
         let path = format!("/etcdserverpb.{method}");
         let mut headers = vec![];
         let mut body = vec![];
@@ -144,7 +145,7 @@ impl Script {
             ("content-type", "application/grpc"),
             ("te", "trailers"),
         ] {
-            // A literal field of HPACK. Both texts are shorter than 127 bytes.
+            // This is a literal HPACK field. Lengths below 127 take one byte.
             headers.push(0);
             for text in [name, value] {
                 headers.push(text.len().to_le_bytes()[0]);
@@ -152,16 +153,17 @@ impl Script {
             }
         }
         for message in messages {
+            // gRPC's prefix is a zero byte for "not compressed" and a length of four bytes.
             body.extend(&message.len().to_be_bytes()[size_of::<usize>() - 5..]);
             body.extend(message);
         }
         for stream in (1..).step_by(2).take(calls) {
-            frame(&mut out, (HEADERS, END_HEADERS), stream, &headers);
+            frame(&mut out, HEADERS, END_HEADERS, stream, &headers);
             for chunk in body.chunks(HTTP2_FRAME_BYTES) {
-                frame(&mut out, (DATA, 0), stream, chunk);
+                frame(&mut out, DATA, 0, stream, chunk);
             }
             if !method.starts_with("Watch") {
-                frame(&mut out, (DATA, END_STREAM), stream, &[]);
+                frame(&mut out, DATA, END_STREAM, stream, &[]);
             }
         }
         Self {
@@ -186,7 +188,7 @@ impl Crowd {
             let script = script.clone();
             let received = Arc::clone(&self.received);
             self.clients.spawn(async move {
-                // A server may refuse or disconnect such a client.
+                // Errors are expected, because an overloaded server refuses or disconnects clients.
                 loop {
                     if session(&address, &script, pace, &received).await.is_err() {
                         sleep(RECONNECT_PAUSE).await;
@@ -196,7 +198,7 @@ impl Crowd {
         }
     }
 
-    /// The bytes that they have read.
+    /// The number of bytes that the clients have read.
     #[must_use]
     pub fn received(&self) -> u64 {
         self.received.load(Ordering::Relaxed)
@@ -246,7 +248,10 @@ async fn read_streams(
         let [a, b, c, kind, flags, ..] = head;
         let length = u32::from_be_bytes([0, a, b, c]);
         skip(&mut reader, length.into(), pace, received).await?;
-        open -= usize::from(kind == RST_STREAM || (kind == HEADERS && flags & END_STREAM != 0));
+        let is_trailers = kind == HEADERS && flags & END_STREAM != 0;
+        if is_trailers || kind == RST_STREAM {
+            open -= 1;
+        }
     }
     Ok(())
 }
@@ -264,8 +269,8 @@ async fn skip(
         buffer.clear();
         received.fetch_add(read as u64, Ordering::Relaxed);
         if pace == Pace::Slow {
-            let share = u32::try_from(read >> 10).unwrap_or(u32::MAX);
-            sleep(SLOW_PAUSE * share / 16).await;
+            let read_kib = u32::try_from(read >> 10).unwrap_or(u32::MAX);
+            sleep(SLOW_PAUSE_PER_KIB * read_kib).await;
         }
     }
     Ok(())

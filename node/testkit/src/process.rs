@@ -52,7 +52,8 @@ pub struct NodeProcess {
 /// connection takes a node's port while it restarts.
 const PORTS: Range<u16> = 10_000..32_000;
 const BLOCK_PORTS: u16 = 50;
-/// A process releases its older blocks, so that a long run leaves ports for others.
+/// A process holds at most this many blocks and releases the oldest, so that a long run leaves ports
+/// for other processes.
 const HELD_BLOCKS_MAX: usize = 20;
 
 /// Hands out ports from blocks that it has reserved against other test processes, which could

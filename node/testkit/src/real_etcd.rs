@@ -2,23 +2,29 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{anyhow, ensure};
 use etcd_client::{Client, ConnectOptions};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-use crate::{Certificates, free_port};
+use crate::{Certificates, Polling, free_port};
 
 const HOST: &str = "127.0.0.1";
 /// Timeout for the members to elect a leader.
 const TIMEOUT: Duration = Duration::from_mins(1);
 
-/// The members, which are killed on drop.
+struct Member {
+    command: Command,
+    /// `None` before the start and after a kill.
+    process: Option<Child>,
+}
+
+/// An etcd cluster, whose members are killed on drop.
 pub struct RealEtcd {
-    members: Vec<(Command, Option<Child>)>,
-    /// Their client URLs.
+    members: Vec<Member>,
+    /// The members' client URLs.
     pub urls: Vec<String>,
     options: ConnectOptions,
     dir: TempDir,
@@ -36,7 +42,7 @@ impl RealEtcd {
     /// directory and its peer URL.
     pub async fn start_unsynced(prepare: impl FnOnce(&Path, &str)) -> anyhow::Result<Self> {
         let (mut etcd, peers) = Self::configure(crate::programs::etcd(), 1, false)?;
-        etcd.members[0].0.arg("--unsafe-no-fsync");
+        etcd.members[0].command.arg("--unsafe-no-fsync");
         prepare(&etcd.dir.path().join("m0.etcd"), &peers[0]);
         etcd.restart().await?;
         Ok(etcd)
@@ -90,22 +96,27 @@ impl RealEtcd {
                 etcd.options =
                     ConnectOptions::new().with_tls(certificates.mutual_client_config(HOST));
             }
-            etcd.members.push((command, None));
+            etcd.members.push(Member {
+                command,
+                process: None,
+            });
         }
         Ok((etcd, peers))
     }
 
     /// Starts the killed members.
     pub async fn restart(&mut self) -> anyhow::Result<()> {
-        for (command, child) in self.members.iter_mut().filter(|member| member.1.is_none()) {
-            *child = Some(command.spawn()?);
+        for member in &mut self.members {
+            if member.process.is_none() {
+                member.process = Some(member.command.spawn()?);
+            }
         }
         self.client().await.map(drop)
     }
 
     /// Kills a member with SIGKILL.
     pub async fn kill(&mut self, at: usize) -> anyhow::Result<()> {
-        if let Some(mut child) = self.members[at].1.take() {
+        if let Some(mut child) = self.members[at].process.take() {
             child.kill().await?;
         }
         Ok(())
@@ -143,21 +154,21 @@ impl RealEtcd {
 
     /// A client of the first member, once that serves linearizable reads.
     pub async fn client(&self) -> anyhow::Result<Client> {
-        let started = Instant::now();
-        loop {
-            let connecting = async {
-                let mut client =
-                    Client::connect(&self.urls[..1], Some(self.options.clone())).await?;
-                client.get("ready", None).await.map(|_| client)
-            };
-            let error = match tokio::time::timeout(TIMEOUT, Box::pin(connecting)).await? {
-                Ok(client) => return Ok(client),
-                Err(error) => error,
-            };
-            let log = std::fs::read_to_string(self.dir.path().join("m0.log"))?;
-            ensure!(started.elapsed() < TIMEOUT, "{error}; etcd's log: {log}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let connect = async || {
+            let mut client = Client::connect(&self.urls[..1], Some(self.options.clone())).await?;
+            client.get("ready", None).await.map(|_| client)
+        };
+        let mut last_error = None;
+        let connected = Polling::new(TIMEOUT, 50).find("etcd", async || {
+            Ok(connect()
+                .await
+                .map_err(|error| last_error = Some(error))
+                .ok())
+        });
+        connected.await.map_err(|error| {
+            let log = std::fs::read_to_string(self.dir.path().join("m0.log")).unwrap_or_default();
+            anyhow!("{error}; the last error: {last_error:?}; etcd's log: {log}")
+        })
     }
 
     /// Enables auth, and adds root's password to the credentials.

@@ -3,20 +3,17 @@
 use std::fs;
 use std::path::Path;
 use std::process::{ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use tempfile::NamedTempFile;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-use crate::{LoopbackCluster, WAIT_MS, free_port};
+use crate::{LoopbackCluster, Polling, free_port, http};
 
-/// Interval between polls of its metrics.
-const POLL: Duration = Duration::from_millis(10);
-const TIMEOUT: Duration = Duration::from_millis(WAIT_MS);
+/// Timeout for anything that a relay does.
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running relay, which is killed on drop.
 pub struct Relay {
@@ -31,7 +28,7 @@ impl LoopbackCluster {
     pub async fn start_relay(&self, flags: &[&str]) -> anyhow::Result<Relay> {
         let nodes = self.nodes.iter().map(|node| {
             let probe_port = node.probe_address().replace("127.0.0.1", "");
-            // A name, so that the relay resolves it as in a pod.
+            // The relay gets a host name, which it must resolve as it does in a pod.
             node.client_address().replace("127.0.0.1", "localhost") + &probe_port
         });
         let nodes = nodes.collect::<Vec<_>>().join(",");
@@ -82,12 +79,7 @@ impl Relay {
 
     /// The whole response to a request on the probe port.
     pub async fn get(&self, path: &str) -> anyhow::Result<String> {
-        let mut stream = TcpStream::connect(&self.probe_address).await?;
-        let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
-        stream.write_all(request.as_bytes()).await?;
-        let mut response = String::new();
-        timeout(TIMEOUT, stream.read_to_string(&mut response)).await??;
-        Ok(response)
+        http::get(&self.probe_address, path).await
     }
 
     /// The sum of the series whose names and labels start with `standby_relay_` and `name`.
@@ -102,19 +94,15 @@ impl Relay {
 
     /// Waits until [`Relay::metric`] has the value.
     pub async fn wait_for(&self, name: &str, value: u64) -> anyhow::Result<()> {
-        let started = Instant::now();
-        loop {
-            let found = self.metric(name).await;
-            if found.as_ref().is_ok_and(|found| *found == value) {
-                return Ok(());
-            }
-            ensure!(
-                started.elapsed() < TIMEOUT,
-                "the relay's {name} is {found:?} instead of {value}; its log: {}",
-                self.log()
-            );
-            sleep(POLL).await;
-        }
+        let what = format!("the relay's {name} to be {value}");
+        let mut last = Err(anyhow!("no response"));
+        let reached = Polling::new(TIMEOUT, 10).until(&what, async || {
+            last = self.metric(name).await;
+            last.as_ref().is_ok_and(|found| *found == value)
+        });
+        reached
+            .await
+            .map_err(|error| anyhow!("{error}; it is {last:?}; its log: {}", self.log()))
     }
 
     /// A field of `/proc/PID/status` in KiB, such as `VmRSS`.

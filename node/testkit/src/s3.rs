@@ -5,14 +5,13 @@ use std::fs::{self, File};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::anyhow;
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
-use crate::{Certificates, POLL_MS, WAIT_MS, free_port};
+use crate::{Certificates, POLLING, free_port};
 
 /// The ID of the server's only key.
 pub const ACCESS_KEY: &str = "standby-test";
@@ -128,16 +127,12 @@ impl S3Process {
             .kill_on_drop(true)
             .spawn()?;
         self.child = Some(child);
-        for _ in 0..WAIT_MS / POLL_MS {
-            if TcpStream::connect(self.address).await.is_ok() {
-                return Ok(());
-            }
-            tokio::time::sleep(Duration::from_millis(POLL_MS)).await;
-        }
-        bail!(
-            "the S3 server did not open {}: {}",
-            self.address,
-            fs::read_to_string(log)?
-        )
+        let address = self.address;
+        let what = format!("the S3 server to open {address}");
+        let opened = POLLING.until(&what, async || TcpStream::connect(address).await.is_ok());
+        opened.await.map_err(|error| {
+            let log = fs::read_to_string(log).unwrap_or_default();
+            anyhow!("{error}; its log: {log}")
+        })
     }
 }

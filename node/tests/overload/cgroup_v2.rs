@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use etcd_client::{Client, GetOptions};
 use standby_testkit::overload::{Crowd, Pace, Script};
-use standby_testkit::{Cgroup, programs};
+use standby_testkit::{Cgroup, Polling, programs};
 use tokio::net::TcpStream;
 use tokio::process::Child;
 use tokio::time::{sleep, timeout};
@@ -114,12 +114,10 @@ impl LimitedNode {
         command.args(["--interface", interface, "--data-dir"]);
         command.arg(PathBuf::from("/data").join(interface));
         let process = command.kill_on_drop(true).spawn()?;
-        let listening = async {
-            while TcpStream::connect(ADDRESS).await.is_err() {
-                sleep(Duration::from_millis(100)).await;
-            }
-        };
-        timeout(TIMEOUT, listening).await?;
+        let listens = async || TcpStream::connect(ADDRESS).await.is_ok();
+        Polling::new(TIMEOUT, 100)
+            .until("the client port", listens)
+            .await?;
         Ok(Self { process, group })
     }
 

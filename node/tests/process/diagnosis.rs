@@ -17,10 +17,10 @@ use standby_diagnosis::endpoint::{Query, TOP, USAGE};
 use standby_diagnosis::limits::{TOP_MAX, TOP_RUNS_MAX};
 use standby_diagnosis::top::Report;
 use standby_diagnosis::usage::{Size, Usage};
-use standby_testkit::LoopbackCluster;
+use standby_testkit::{LoopbackCluster, Polling};
 use tempfile::NamedTempFile;
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::support::{SMALL_SEGMENTS, catch_up, start_with};
 
@@ -51,15 +51,10 @@ fn lasting(duration: Duration) -> Query {
 async fn logged(cluster: &LoopbackCluster, at: usize, fields: Value) -> Value {
     let fields = fields.as_object().expect("an object");
     let matches = |line: &Value| fields.iter().all(|(name, value)| line[name] == *value);
-    let found = timeout(TIMEOUT, async {
-        loop {
-            let log = cluster.node(at).log();
-            let mut lines = log.lines().flat_map(serde_json::from_str::<Value>);
-            match lines.find(|line| line["target"] == "standby::requests" && matches(line)) {
-                Some(line) => return line,
-                None => sleep(Duration::from_millis(10)).await,
-            }
-        }
+    let found = Polling::new(TIMEOUT, 10).find("a request in the log", async || {
+        let log = cluster.node(at).log();
+        let mut lines = log.lines().flat_map(serde_json::from_str::<Value>);
+        Ok(lines.find(|line| line["target"] == "standby::requests" && matches(line)))
     });
     let missing = |_| panic!("no line has {fields:?}: {}", cluster.node(at).log_tail());
     found.await.unwrap_or_else(missing)

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use etcd_client::{
     Client, ConnectOptions, EventType, GetOptions, LockOptions, PutOptions, WatchStream,
 };
-use standby_testkit::LoopbackCluster;
+use standby_testkit::{LoopbackCluster, Polling, http};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::support::{start, take_over};
 
@@ -21,12 +21,11 @@ async fn client(cluster: &LoopbackCluster, at: usize) -> Client {
     cluster.ha_client(at).await.expect("the HA port opens")
 }
 
-async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let started = Instant::now();
-    while !holds().await {
-        assert!(started.elapsed() < TIMEOUT, "timed out waiting for {what}");
-        sleep(Duration::from_millis(5)).await;
-    }
+async fn eventually(what: &str, holds: impl AsyncFnMut() -> bool) {
+    Polling::new(TIMEOUT, 5)
+        .until(what, holds)
+        .await
+        .expect("it holds in time");
 }
 
 async fn watch(client: &mut Client, key: &str) -> WatchStream {
@@ -197,16 +196,10 @@ async fn leases_and_lock_waiters_of_a_follower_survive_a_failover() {
     .await;
 }
 
-async fn http(address: &str, request: &str, body: &str) -> String {
-    let mut stream = TcpStream::connect(address).await.expect("connect");
-    let length = body.len();
-    let headers = format!("Host: node\r\nConnection: close\r\nContent-Length: {length}");
-    let request = format!("{request} HTTP/1.1\r\n{headers}\r\n\r\n{body}");
-    stream.write_all(request.as_bytes()).await.expect("send");
-    let mut response = String::new();
-    let read = timeout(TIMEOUT, stream.read_to_string(&mut response)).await;
-    read.expect("the response ends").expect("receive");
-    response
+async fn send(address: &str, method_and_path: &str, body: &str) -> String {
+    let stream = TcpStream::connect(address).await.expect("connect");
+    let request = http::request(method_and_path, "", body);
+    http::send(stream, &request).await.expect("a response")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -229,9 +222,9 @@ async fn a_follower_is_a_full_member_only_on_the_ha_port() {
         ("POST /v3/kv/put", r#"{"key":"aw=="}"#),
         ("GET /readyz", ""),
     ] {
-        let response = http(&node.ha_address(), request, body).await;
+        let response = send(&node.ha_address(), request, body).await;
         assert!(response.starts_with("HTTP/1.1 200"), "{response}");
-        let response = http(&node.client_address(), request, body).await;
+        let response = send(&node.client_address(), request, body).await;
         assert!(response.starts_with("HTTP/1.1 503"), "{response}");
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use standby_testkit::LoopbackCluster;
+use standby_testkit::{LoopbackCluster, Polling};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -19,7 +19,7 @@ const SWITCHOVERS: usize = 4;
 const WRITES_PER_ROUND: usize = 20;
 /// Timeout for one write attempt.
 const ATTEMPT: Duration = Duration::from_secs(1);
-const POLL: Duration = Duration::from_millis(2);
+const RECONNECT_PAUSE: Duration = Duration::from_millis(2);
 
 for_each_interface!(
     twenty_primary_kills_lose_and_duplicate_nothing,
@@ -47,7 +47,7 @@ async fn write<W: Workload>(shared: Arc<Shared>) -> Vec<u64> {
             _ => timeout(ATTEMPT, W::connect_to(&shared.addresses[primary])).await,
         };
         let Ok(Ok(mut client)) = client else {
-            sleep(POLL).await;
+            sleep(RECONNECT_PAUSE).await;
             continue;
         };
         let key = shared.next_key.fetch_add(1, Ordering::SeqCst);
@@ -86,13 +86,9 @@ impl Writers {
     async fn progress(&self) {
         let acknowledged = || self.shared.acknowledged.load(Ordering::SeqCst);
         let goal = acknowledged() + WRITES_PER_ROUND;
-        let reached = async {
-            while acknowledged() < goal {
-                sleep(POLL).await;
-            }
-        };
-        let reached = timeout(Duration::from_secs(30), reached).await;
-        reached.expect("writers make progress");
+        let reached = Polling::new(Duration::from_secs(30), 2)
+            .until("a round of writes", async || acknowledged() >= goal);
+        reached.await.expect("writers make progress");
     }
 
     /// Stops after one more round, and asserts that every node has every acknowledged write.

@@ -2,13 +2,13 @@
 
 use std::fs::File;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use etcd_client::Client;
 use standby_core::ClusterId;
 use standby_node::disk_watch::reserve_bytes;
 use standby_store::disk::disk_space;
-use standby_testkit::{LoopbackCluster, NodeProcess, Tmpfs};
+use standby_testkit::{LoopbackCluster, NodeProcess, Polling, Tmpfs};
 
 use crate::support::{assert_holds, binary, client, create_all, start, take_over};
 use crate::workload::Workload;
@@ -109,18 +109,11 @@ fn fill(disk: &Tmpfs, leave_bytes: u64) {
 
 /// Repeats a put until its result satisfies `wanted`.
 async fn until(client: &mut Client, what: &str, wanted: impl Fn(Result<(), String>) -> bool) {
-    let begun = Instant::now();
-    loop {
+    let noticed = Polling::new(Duration::from_millis(NOTICED_MS), 50).until(what, async || {
         let put = client.put("probe", "value", None).await;
-        if wanted(put.map(drop).map_err(|error| error.to_string())) {
-            return;
-        }
-        assert!(
-            begun.elapsed().as_millis() < u128::from(NOTICED_MS),
-            "timed out waiting for {what}"
-        );
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        wanted(put.map(drop).map_err(|error| error.to_string()))
+    });
+    noticed.await.expect("the node notices the change");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -7,10 +7,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use standby_core::Position;
 use standby_store::log::Log;
+use standby_testkit::Polling;
 use standby_zeo_protocol::{Oid, Tid};
 use tokio::process::Child;
 
@@ -155,25 +156,25 @@ impl Volume {
             .stdout(Stdio::null())
             .stderr(fs::File::create(&log).expect("create the log"));
         let mut node = command.kill_on_drop(true).spawn().expect("start");
-        let started = Instant::now();
         let read_log = || fs::read_to_string(&log).expect("read the log");
-        loop {
-            if node.try_wait().expect("poll the node").is_some() {
-                return Err(read_log().lines().last().unwrap_or_default().to_owned());
-            }
-            // A read of a key that was never written does not meet damaged values.
-            if let Ok(mut client) = W::connect_to(&address).await
-                && client.read(KEYS).await.is_ok()
-            {
-                return Ok((node, client));
-            }
-            assert!(
-                started.elapsed() < START_TIMEOUT,
-                "the node neither serves nor exits: {}",
-                read_log()
-            );
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        let outcome =
+            Polling::new(START_TIMEOUT, 10).find("the node to serve or exit", async || {
+                if node.try_wait()?.is_some() {
+                    let error = read_log().lines().last().unwrap_or_default().to_owned();
+                    return Ok(Some(Err(error)));
+                }
+                // A read of a key that was never written does not meet damaged values.
+                if let Ok(mut client) = W::connect_to(&address).await
+                    && client.read(KEYS).await.is_ok()
+                {
+                    return Ok(Some(Ok(client)));
+                }
+                Ok(None)
+            });
+        let client = outcome
+            .await
+            .unwrap_or_else(|error| panic!("{error}: {}", read_log()))?;
+        Ok((node, client))
     }
 
     async fn write<W: Contents>(&self, keys: std::ops::Range<u64>) -> Child {
@@ -250,11 +251,10 @@ fn list_files(root: &Path, dir: &Path, files: &mut Vec<PathBuf>) {
 /// Returns a killed volume whose log cannot rebuild its state, and an older copy of it.
 async fn killed_volume<W: Contents>(volume: Volume) -> (Volume, Volume) {
     let mut node = volume.write::<W>(0..FIRST_KEYS).await;
-    let started = Instant::now();
-    while Log::inspect(&volume.data.join("log")).map_or(true, |log| log.base == Position::START) {
-        assert!(started.elapsed() < START_TIMEOUT, "the log is not released");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+    let released = Polling::new(START_TIMEOUT, 200).until("a released log", async || {
+        Log::inspect(&volume.data.join("log")).is_ok_and(|log| log.base != Position::START)
+    });
+    released.await.expect("the log is released");
     node.kill().await.expect("end the node");
     volume
         .write::<W>(FIRST_KEYS..OLDER_KEYS)

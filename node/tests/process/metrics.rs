@@ -1,24 +1,17 @@
 //! The node's metrics, as scraped by Prometheus.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use etcd_client::Client;
-use standby_testkit::{LoopbackCluster, NodeProcess};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use standby_testkit::{LoopbackCluster, NodeProcess, Polling, http};
 
 use crate::support::{binary, client, create_all, start, take_over};
 use crate::workload::Zeo;
 
 /// The whole response, with its status line.
 pub async fn http_get(address: &str, path: &str) -> String {
-    let mut stream = TcpStream::connect(address).await.expect("connect");
-    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await.expect("taken");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.expect("answered");
-    answer
+    http::get(address, path).await.expect("a response")
 }
 
 #[tokio::test]
@@ -77,15 +70,13 @@ fn sum(scrape: &str, series: &str) -> u64 {
 
 /// Scrapes a node until `series` is at least `minimum`.
 async fn scrape_until(node: &NodeProcess, series: &str, minimum: u64) -> String {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    loop {
-        let scrape = http_get(&node.probe_address(), "/metrics").await;
-        if sum(&scrape, series) >= minimum {
-            return scrape;
-        }
-        assert!(Instant::now() < deadline, "{series} < {minimum}: {scrape}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let mut scrape = String::new();
+    let reached = Polling::new(Duration::from_secs(30), 20).until(series, async || {
+        scrape = http_get(&node.probe_address(), "/metrics").await;
+        sum(&scrape, series) >= minimum
+    });
+    assert!(reached.await.is_ok(), "{series} < {minimum}: {scrape}");
+    scrape
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

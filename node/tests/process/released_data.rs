@@ -1,17 +1,18 @@
 //! Every build must read the data directories and archives that released builds wrote, whole.
 //!
-//! The fixtures come from the `write_data_fixture` example and are never regenerated.
+//! The fixtures in `tests/released_data` come from the `write_data_fixture` example, and are never
+//! regenerated.
 
 mod support;
 
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
 use etcd_client::{Client, ConnectOptions};
 use standby_store::engine::FjallEngine;
-use standby_testkit::Interface;
+use standby_testkit::{Interface, Polling};
 use support::{Build, FOLLOWER, Node, PASSWORD, STANDALONE, output};
 use tempfile::TempDir;
 
@@ -97,11 +98,10 @@ impl Fixture {
     async fn check_conversion(&self) -> Result<()> {
         let volume = self.unpack("data.tar.gz")?;
         let node = Node::start_with(self.build(), volume.path(), &["--format-level=5"])?;
-        let started = Instant::now();
-        while !FjallEngine::has_segments(&volume.path().join("engine")) {
-            assert!(started.elapsed() < Duration::from_mins(1), "no conversion");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        let is_converted = async || FjallEngine::has_segments(&volume.path().join("engine"));
+        Polling::new(Duration::from_mins(1), 20)
+            .until("the conversion", is_converted)
+            .await?;
         drop(node.process);
         let node = Node::start(self.build(), volume.path())?;
         assert_eq!(node.contents().await?, self.contents()?);

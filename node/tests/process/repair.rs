@@ -7,10 +7,11 @@ use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use standby_core::{NodeId, VolumeId};
 use standby_store::volume::{Identity, Volume};
-use standby_testkit::{Interface, LoopbackCluster};
+use standby_testkit::{Interface, LoopbackCluster, Polling};
 
 use crate::damage::{damage_log, serve_alone};
 use crate::support::{
@@ -264,17 +265,12 @@ async fn standalone_node_needs_no_flags<W: Workload>() {
             "--data-dir",
         ]);
         let mut node = node.arg(&data).kill_on_drop(true).spawn().expect("start");
-        let serving = async {
-            loop {
-                if let Ok(mut client) = W::connect_to(&address).await
-                    && client.read(0).await.is_ok()
-                {
-                    return client;
-                }
-                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-            }
-        };
-        let serving = tokio::time::timeout(std::time::Duration::from_secs(20), serving);
+        let serving = Polling::new(Duration::from_secs(20), 20).find("a read", async || {
+            let Ok(mut client) = W::connect_to(&address).await else {
+                return Ok(None);
+            };
+            Ok(client.read(0).await.is_ok().then_some(client))
+        });
         let mut client = serving.await.expect("the node serves");
         create_all(&mut client, key..key + 1).await;
         assert_eq!(client.read(0).await.expect("readable"), Some(value(0)));

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, CompactionOptions, DeleteOptions, GetOptions, Txn, TxnOp, WatchOptions};
-use standby_testkit::{Cgroup, Interface, RealEtcd};
+use standby_testkit::{Cgroup, Interface, Polling, RealEtcd, http};
 use standby_zeo_protocol::{Oid, Tid};
 use tokio::net::TcpStream;
 
@@ -44,19 +44,19 @@ impl Standalone {
 
     /// Waits for a whole line of the log that contains `text`.
     async fn logged(&mut self, text: &str) -> String {
-        let start = Instant::now();
-        loop {
-            let log = std::fs::read_to_string(self.log.path()).expect("read the log");
-            if let Some(line) = log
-                .lines()
-                .find(|line| line.contains(text) && line.ends_with('}'))
-            {
-                return line.to_owned();
+        let mut log = String::new();
+        let found = Polling::new(TIMEOUT, 20).find("a line in the log", async || {
+            log = std::fs::read_to_string(self.log.path())?;
+            let is_wanted = |line: &&str| line.contains(text) && line.ends_with('}');
+            if let Some(line) = log.lines().find(is_wanted) {
+                return Ok(Some(line.to_owned()));
             }
-            let exit = self.process.try_wait().expect("poll the process");
-            assert!(exit.is_none() && start.elapsed() < TIMEOUT, "{text}: {log}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+            anyhow::ensure!(self.process.try_wait()?.is_none(), "the node exited");
+            Ok(None)
+        });
+        found
+            .await
+            .unwrap_or_else(|error| panic!("{text}: {error}: {log}"))
     }
 
     fn peak_mib(&self) -> u64 {
@@ -419,9 +419,9 @@ async fn a_node_works_and_stops_whatever_becomes_of_standard_error() {
         let mut node = command.kill_on_drop(true).spawn().expect("start");
         let _unread = node.stderr.take().filter(|_| !is_closed);
         let work = async {
-            while TcpStream::connect(&address).await.is_err() {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
+            let listens = async || TcpStream::connect(&address).await.is_ok();
+            let opened = Polling::new(Duration::from_mins(1), 20).until("the client port", listens);
+            opened.await.expect("the node starts");
             let mut client = Client::connect_to(&address).await.expect("connect");
             while metric(&address, "standby_node_log_dropped_total").await == "0" {
                 let put = client.put("key", "value", None).await.expect("put");
@@ -449,12 +449,7 @@ async fn a_node_works_and_stops_whatever_becomes_of_standard_error() {
 
 /// The value of a metric without labels.
 async fn metric(address: &str, name: &str) -> String {
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    let mut stream = TcpStream::connect(address).await.expect("connect");
-    let request = b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
-    stream.write_all(request).await.expect("send");
-    let mut page = String::new();
-    stream.read_to_string(&mut page).await.expect("read");
+    let page = http::get(address, "/metrics").await.expect("a response");
     let value = page.lines().find_map(|line| line.strip_prefix(name));
     value.expect("the metric exists").trim().to_owned()
 }

@@ -8,10 +8,10 @@ use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
-use standby_testkit::{ClusterSpec, Interface, LoopbackCluster};
+use standby_testkit::{ClusterSpec, Interface, LoopbackCluster, Polling};
 use standby_zeo_protocol::datafs::{Magic, Reader, Record, Transaction, Writer};
 use standby_zeo_protocol::{Oid, Tid};
 use standby_zeo_transfer::client::Tls;
@@ -261,14 +261,12 @@ async fn a_killed_import_into_a_cluster_resumes_and_reaches_the_standby() {
     first.wait().unwrap();
 
     assert!(workspace.run(&import).unwrap().contains("already present"));
-    let started = Instant::now();
-    while observer.last_transaction().await.unwrap() < history[history.len() - 1].0.tid {
-        assert!(
-            started.elapsed() < Duration::from_secs(20),
-            "the standby stays behind"
-        );
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let (last, _) = &history[history.len() - 1];
+    let caught_up = Polling::new(Duration::from_secs(20), 10)
+        .until("the last transaction", async || {
+            observer.last_transaction().await.unwrap() >= last.tid
+        });
+    caught_up.await.expect("the standby catches up");
     let server = standby.read_only_address();
     workspace
         .run(&format!(
@@ -357,16 +355,10 @@ async fn an_import_stays_in_progress_through_a_failover() {
 
 /// Waits until `text` occurs `count` times in the file.
 async fn await_output(log: &Path, text: &str, count: usize) {
-    let started = Instant::now();
-    loop {
-        let output = fs::read_to_string(log).expect("a file");
-        if output.matches(text).count() >= count {
-            return;
-        }
-        let is_late = started.elapsed() > Duration::from_mins(1);
-        assert!(!is_late, "no `{text}` in: {output}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let output = || fs::read_to_string(log).expect("a file");
+    let found = Polling::new(Duration::from_mins(1), 20)
+        .until(text, async || output().matches(text).count() >= count);
+    assert!(found.await.is_ok(), "no `{text}` in: {}", output());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

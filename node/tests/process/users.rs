@@ -10,9 +10,8 @@ use etcd_client::{
     UserAddOptions, WatchOptions,
 };
 use serde_json::Value;
-use standby_testkit::{ClusterSpec, LoopbackCluster};
+use standby_testkit::{ClusterSpec, LoopbackCluster, http};
 use tempfile::NamedTempFile;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -109,18 +108,10 @@ async fn post(cluster: &LoopbackCluster, path: &str, token: Option<&str>, body: 
     let stream = TcpStream::connect(cluster.node(0).client_address()).await;
     let name = "node-0".try_into().expect("a valid DNS name");
     let stream = tls.connect(name, stream.expect("connect")).await;
-    let mut stream = stream.expect("the handshake succeeds");
+    let stream = stream.expect("the handshake succeeds");
     let token = token.map_or_else(String::new, |token| format!("Authorization: {token}\r\n"));
-    let request = format!(
-        "POST /v3/{path} HTTP/1.1\r\nHost: node-0\r\nConnection: close\r\n{token}\
-         Content-Length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    stream.write_all(request.as_bytes()).await.expect("send");
-    let mut response = String::new();
-    let read = timeout(TIMEOUT, stream.read_to_string(&mut response)).await;
-    read.expect("the response ends").expect("receive");
-    response
+    let request = http::request(&format!("POST /v3/{path}"), &token, body);
+    http::send(stream, &request).await.expect("a response")
 }
 
 async fn assert_gateway_enforces(cluster: &LoopbackCluster) {

@@ -7,13 +7,12 @@ use std::time::{Duration, Instant};
 use etcd_client::{Client, GetOptions, PutOptions};
 use jiff::{SignedDuration, Timestamp};
 use rustix::process::{Pid, Signal, kill_process};
-use standby_testkit::{connect, free_port};
+use standby_testkit::{Polling, connect, free_port};
 use tokio::process::{Child, Command};
 
 use crate::support::{SMALL_SEGMENTS, binary};
 
 const TIMEOUT: Duration = Duration::from_mins(2);
-const POLL: Duration = Duration::from_millis(20);
 
 fn libfaketime() -> PathBuf {
     let dirs = fs::read_dir("/usr/lib").expect("list").flatten();
@@ -28,13 +27,11 @@ fn set_clock(dir: &Path, offset_hours: i64) {
     fs::rename(dir.join("next"), dir.join("clock")).expect("rename");
 }
 
-async fn wait_until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let polling = async {
-        while !holds().await {
-            tokio::time::sleep(POLL).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, polling).await.expect(what);
+async fn wait_until(what: &str, holds: impl AsyncFnMut() -> bool) {
+    Polling::new(TIMEOUT, 20)
+        .until(what, holds)
+        .await
+        .expect(what);
 }
 
 async fn start(dir: &Path, retention: &str) -> (Child, Client) {

@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use standby_control::archive::{NO_ARCHIVE, RESTORED, VERIFIED};
 use standby_node::replication::unix_ms;
-use standby_testkit::{Archiver, ClusterSpec, LoopbackCluster};
+use standby_testkit::{Archiver, ClusterSpec, LoopbackCluster, Polling};
 use tempfile::TempDir;
 use tokio::process::Command;
 
@@ -195,12 +195,6 @@ pub async fn time_between_writes(archiver: &Archiver) -> String {
 
 /// Polls until `check` finds something.
 pub async fn eventually<T>(what: &str, check: impl AsyncFn() -> Option<T>) -> T {
-    let started = Instant::now();
-    loop {
-        if let Some(found) = check().await {
-            return found;
-        }
-        assert!(started.elapsed() < TIMEOUT, "timed out waiting for {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let found = Polling::new(TIMEOUT, 20).find(what, async || Ok(check().await));
+    found.await.expect("found in time")
 }

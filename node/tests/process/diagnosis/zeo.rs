@@ -95,7 +95,7 @@ async fn conflicts_and_holders_of_the_lock_are_logged_and_counted() {
             }
             writer.call("vote", (id,)).await.expect("merge requests");
             writer.store(id, (Oid(1), second, &page));
-            sleep(Duration::from_millis(110)).await;
+            tokio::time::sleep(Duration::from_millis(110)).await;
             writer.abort(id).await.expect("aborted");
             writer.load(Oid(1)).await.expect("load");
         }

@@ -10,7 +10,7 @@ use etcd_client::{
 };
 use standby_control::v1::MirrorGoal::{Check, Finish, Follow, Freeze};
 use standby_control::v1::MirrorPhase;
-use standby_testkit::{LoopbackCluster, Mirror, RealEtcd, programs};
+use standby_testkit::{LoopbackCluster, Mirror, Polling, RealEtcd, programs};
 use tokio::time::{sleep, timeout};
 
 use super::{assert_fails, contents, follow, one_member, put, restore, start_on, write_mixed};
@@ -292,13 +292,12 @@ async fn a_cutover_waits_for_a_stopped_side_and_no_lease_runs_meanwhile() -> Res
     let mut target = cluster.client(0).await;
     let finished = Instant::now();
     assert_eq!(contents(&mut target).await?, frozen);
-    while target.get("held", None).await?.count() == 1 {
-        assert!(
-            finished.elapsed() < Duration::from_mins(1),
-            "the lease never expires"
-        );
-        sleep(Duration::from_millis(200)).await;
-    }
+    let remaining = Duration::from_mins(1).saturating_sub(finished.elapsed());
+    Polling::new(remaining, 200)
+        .find("the lease to expire", async || {
+            Ok((target.get("held", None).await?.count() == 0).then_some(()))
+        })
+        .await?;
     assert!(
         finished.elapsed() > Duration::from_secs(5),
         "the lease expired early"

@@ -1,6 +1,6 @@
 //! Each kind of source: the versions of etcd, kine, and another cluster.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use etcd_client::{
@@ -8,7 +8,7 @@ use etcd_client::{
 };
 use standby_control::v1::MirrorGoal::{Finish, Freeze};
 use standby_control::v1::MirrorPhase;
-use standby_testkit::{RealEtcd, connect, free_port, programs};
+use standby_testkit::{Polling, RealEtcd, connect, free_port, programs};
 use tokio::process::Command;
 
 use super::cutover::moves_under_load;
@@ -218,14 +218,10 @@ async fn kine_is_copied_with_its_resource_versions_and_leases() -> Result<()> {
         .kill_on_drop(true)
         .spawn()?;
     let url = format!("http://{address}");
-    let started = Instant::now();
-    while tokio::net::TcpStream::connect(&address).await.is_err() {
-        ensure!(
-            started.elapsed() < Duration::from_mins(1),
-            "kine did not start"
-        );
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let listens = async || tokio::net::TcpStream::connect(&address).await.is_ok();
+    Polling::new(Duration::from_mins(1), 50)
+        .until("kine to start", listens)
+        .await?;
     let mut source = connect(&url).await.context("no client")?;
     let lease = source.lease_grant(3_600, None).await?.id();
     let created = write_object(&mut source, "outside", 0, 0).await?;

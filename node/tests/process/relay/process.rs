@@ -2,11 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::process::Command;
-use std::time::Duration;
 
-use standby_testkit::{Relay, free_port};
+use standby_testkit::{Polling, Relay, free_port};
 use tokio::io::AsyncReadExt as _;
-use tokio::time::{sleep, timeout};
 
 use super::mock::{MockNode, assert_rejected, assert_relays};
 use crate::support::binary;
@@ -33,12 +31,11 @@ async fn a_terminating_relay_is_not_ready_and_serves_until_its_clients_leave() {
     let (node, mut relay) = MockNode::with_relay(&["--shutdown-timeout-ms=600000"]).await;
     let (mut client, mut server) = node.connect(&relay).await;
     relay.terminate().await.expect("running");
-    let not_ready = async {
-        while !(relay.get("/readyz").await.expect("answered")).starts_with("HTTP/1.1 503") {
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    timeout(TIMEOUT, not_ready).await.expect("readiness ends");
+    let not_ready = Polling::new(TIMEOUT, 10).until("a 503", async || {
+        let response = relay.get("/readyz").await.expect("answered");
+        response.starts_with("HTTP/1.1 503")
+    });
+    not_ready.await.expect("readiness ends");
     let live = relay.get("/livez").await.expect("answered");
     assert!(live.starts_with("HTTP/1.1 200"), "{live}");
     assert_relays(&mut client, &mut server).await;

@@ -4,16 +4,16 @@
 use std::fmt::Write as _;
 use std::path::Path;
 use std::process::{Child, Command};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use etcd_client::{Client, GetOptions, KeyValue, LeaseTimeToLiveOptions, WatchOptions};
-use standby_testkit::{Interface, free_port};
+use standby_testkit::{Interface, Polling, free_port};
 use standby_venv::Venv;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 const TIMEOUT: Duration = Duration::from_mins(1);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const POLLING: Polling = Polling::new(TIMEOUT, 20);
 
 /// The password of the etcd user `root`, where a fixture has one.
 pub const PASSWORD: &str = "fixture";
@@ -82,17 +82,17 @@ impl Build<'_> {
                 .args(["--interval=50ms", "--source", &node.feed])
                 .spawn()?,
         );
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            match self.restored_contents(backups).await {
-                Ok(restored) if restored == expected => return archiver.stop(),
-                other => ensure!(
-                    Instant::now() < deadline,
-                    "restored {other:?} for {expected:?}"
-                ),
-            }
-            sleep(POLL_INTERVAL).await;
-        }
+        let mut last = None;
+        let caught_up = POLLING.until("the archive", async || {
+            let restored = last.insert(self.restored_contents(backups).await);
+            restored
+                .as_ref()
+                .is_ok_and(|restored| *restored == expected)
+        });
+        caught_up
+            .await
+            .with_context(|| format!("restored {last:?} for {expected:?}"))?;
+        archiver.stop()
     }
 }
 
@@ -149,19 +149,14 @@ impl Node {
 
     /// Waits until the node serves linearizable reads.
     pub async fn client(&self) -> Result<Client> {
-        let connect = async {
-            loop {
-                if let Ok(mut client) = Client::connect([&self.address], None).await
-                    && client.get("probe", None).await.is_ok()
-                {
-                    return client;
-                }
-                sleep(POLL_INTERVAL).await;
-            }
-        };
-        timeout(TIMEOUT, connect)
+        POLLING
+            .find("the node to serve", async || {
+                let Ok(mut client) = Client::connect([&self.address], None).await else {
+                    return Ok(None);
+                };
+                Ok(client.get("probe", None).await.is_ok().then_some(client))
+            })
             .await
-            .context("the node did not start serving")
     }
 }
 

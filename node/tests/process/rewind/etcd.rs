@@ -55,7 +55,7 @@ async fn values(client: &mut Client) -> (Values, i64) {
     let (listing, revision) = list(client).await;
     let own = listing
         .into_iter()
-        .filter(|entry| entry.0.starts_with(PREFIX));
+        .filter(|(key, _)| key.starts_with(PREFIX));
     (
         own.map(|(key, (value, _))| (key, value)).collect(),
         revision,
@@ -412,7 +412,7 @@ async fn only_the_selected_keys_without_leases_change() {
     let (listing, _) = list(&mut client).await;
     let found = listing
         .iter()
-        .map(|(key, entry)| format!("{}={}", key.escape_ascii(), entry.0.escape_ascii()));
+        .map(|(key, (value, _))| format!("{}={}", key.escape_ascii(), value.escape_ascii()));
     let expected = "changed=old deleted=old deleted-too=old live-lock=new now-leased=new";
     assert_eq!(found.collect::<Vec<_>>().join(" "), expected);
 }

@@ -1,12 +1,11 @@
 //! What each role serves on the read-write and the read-only port.
 
 use std::io::ErrorKind;
-use std::time::Duration;
 
-use standby_testkit::{ClusterSpec, Interface, LoopbackCluster};
+use standby_testkit::{ClusterSpec, Interface, LoopbackCluster, Polling};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::client::{TIMEOUT, Zeo};
@@ -110,12 +109,9 @@ async fn former_primary_closes_connections_before_the_greeting_and_then_refuses_
         reader.invalidation().await.expect("invalidated"),
         (tid, vec![1])
     );
-    let refused = async {
-        while !refuses_tcp(&address).await {
-            sleep(Duration::from_millis(50)).await;
-        }
-    };
-    timeout(TIMEOUT, refused).await.expect("the port closes");
+    let refused =
+        Polling::new(TIMEOUT, 50).until("a refusal", async || refuses_tcp(&address).await);
+    refused.await.expect("the port closes");
 
     cluster.step_down(1).await.expect("step down");
     take_over(&mut cluster, 0, 1).await;

@@ -191,9 +191,9 @@ impl Contents {
         let page: String = rest
             .by_ref()
             .take(PAGE_KEYS)
-            .map(|entry| &**entry.1)
+            .map(|(_, xml)| &**xml)
             .collect();
-        let next = rest.next().map_or("", |entry| entry.0);
+        let next = rest.next().map_or("", |(key, _)| key);
         format!(
             "<ListBucketResult>{page}<NextContinuationToken>{next}</NextContinuationToken>\
              </ListBucketResult>"
