@@ -1,4 +1,4 @@
-//! Compares what a node serves, or an operation gave, with the oracle.
+//! Compares what a node serves, or what an operation produced, with the oracle.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -11,12 +11,12 @@ use crate::history::{Expected, Fault};
 use crate::operations::Shared;
 use crate::process::{SMALL_SEGMENTS, in_time, node, until};
 
-/// The data that an operation gave.
+/// The data that an operation produced.
 pub struct Output {
     pub origin: String,
     pub source: Source,
     pub expected: Expected,
-    /// It must also hold the earlier states from this mark on.
+    /// The data must also hold the earlier states from this mark on.
     pub kept_from: u64,
 }
 
@@ -33,17 +33,17 @@ impl<D: Database> Shared<D> {
         let found = in_time(self.database.read(&source, &[None])).await?;
         let (states, marks): (Vec<_>, Vec<_>) = {
             let history = self.history.borrow();
-            let earlier = history
-                .lineage(history.identify(&found[0], output.expected)?)
-                .skip(1);
-            let earlier = earlier.map(|at| (at, Some(history.states[at].mark)));
-            let kept: Vec<_> = earlier
-                .filter(|entry| entry.1 >= Some(output.kept_from))
+            let current = history.identify(&found[0], output.expected)?;
+            let mut kept: Vec<_> = history
+                .lineage(current)
+                .skip(1)
+                .filter(|&at| history.states[at].mark >= output.kept_from)
                 .collect();
-            kept.iter()
-                .rev()
-                .step_by(kept.len() / 3 + 1)
-                .copied()
+            kept.reverse();
+            // The sample has up to three states, and starts with the oldest.
+            let sample = kept.iter().step_by(kept.len() / 3 + 1);
+            sample
+                .map(|&at| (at, Some(history.states[at].mark)))
                 .unzip()
         };
         let found = in_time(self.database.read(&source, &marks)).await?;
@@ -62,12 +62,14 @@ impl<D: Database> Shared<D> {
     pub async fn read_intact(
         &self,
         address: &str,
-        (state, mark): (usize, Option<u64>),
+        state: usize,
+        mark: Option<u64>,
         faults: &[Fault],
     ) -> Result<Vec<String>> {
         let keys = self.history.borrow().keys(state);
         let read = in_time(async { Ok(D::read_each(address, &keys, mark).await) });
-        let ((found, errors), mut history) = (read.await?, self.history.borrow_mut());
+        let (found, errors) = read.await?;
+        let mut history = self.history.borrow_mut();
         for error in errors.values() {
             history.explain("Read", error, faults)?;
         }
@@ -96,8 +98,8 @@ impl<D: Database> Shared<D> {
             let log = fs::read_to_string(&log)?;
             let logged = log
                 .split_once("node started")
-                .and_then(|parts| parts.1.split_once(" address="))
-                .and_then(|parts| parts.1.split_once(' '));
+                .and_then(|(_, fields)| fields.split_once(" address="))
+                .and_then(|(_, rest)| rest.split_once(' '));
             let Some((address, _)) = logged else {
                 return Ok(None);
             };

@@ -65,7 +65,7 @@ enum Change {
 
 pub struct Damage {
     pub part: Part,
-    /// Relative to the volume.
+    /// The path relative to the volume.
     pub file: PathBuf,
     change: Change,
 }
@@ -77,12 +77,13 @@ impl fmt::Display for Damage {
 }
 
 impl Damage {
-    /// Whether the storage engine's own files are damaged, which no copy can pass over.
+    /// Whether the storage engine's own files are damaged. A backup, a resync or an export cannot skip
+    /// such damage.
     pub fn is_in_engine(&self) -> bool {
         matches!(self.part, Part::Table | Part::Segment | Part::Engine)
     }
 
-    /// The most keys or objects that it can make unreadable.
+    /// The most keys or objects that this damage can make unreadable.
     pub fn entries_max(&self) -> usize {
         match (self.part, self.change) {
             (Part::Records, Change::Flip { .. }) | (Part::Blob, _) => 1,
@@ -91,6 +92,7 @@ impl Damage {
         }
     }
 
+    /// Deletes or truncates a random file that has data, or flips bits in it.
     pub fn inflict(volume: &Path, rng: &mut StdRng) -> Result<Self> {
         let mut parts = Part::ALL;
         parts.shuffle(rng);

@@ -48,7 +48,7 @@ pub trait Database: 'static {
     async fn send(address: &str, write: &Self::Write) -> Result<u64>;
     /// Applies an acknowledged write to the oracle.
     fn apply(&self, write: Self::Write, mark: u64) -> Result<Contents>;
-    /// The write that puts the oracle's contents back as they were at `mark`, if they differ.
+    /// The write that restores the oracle's contents to what they were at `mark`, if they differ.
     fn rewind_write(&self, mark: u64) -> Result<Option<Self::Write>>;
     /// Rewinds to `mark`, or resumes that if `file` exists. Returns the new mark, if there is one.
     async fn rewind(primary: Address<'_>, mark: u64, file: &Path) -> Result<Option<u64>>;

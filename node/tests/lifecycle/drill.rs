@@ -1,4 +1,4 @@
-//! Restore drills: a restored node archives beside its source, which goes on.
+//! Restore drills: a restored node archives into the same bucket as its source, which keeps running.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -41,7 +41,8 @@ impl<D: Database> Shared<D> {
         Ok(restored)
     }
 
-    /// Names the archive only if a refusal asks for it. Either way, the data must be the newest.
+    /// Restores without naming an archive. If that is refused because a drill has added a second one,
+    /// restores again with the name of the cluster's own.
     pub async fn restore_latest(&self, dir: &Path, rng: &mut StdRng) -> Result<Source> {
         match self.restore(dir, &[], rng).await {
             Err(error) if self.history.borrow().is_active(Fault::Drill) => {

@@ -17,7 +17,7 @@ use crate::rewind::{Address, DISPLAY};
 
 /// Every write changes this key, which guards it against being applied twice.
 const GUARD: &str = "guard";
-/// Makes the guard so large that tables get hint files.
+/// The padding of the guard's value, which makes tables large enough to get hint files.
 const PADDING_BYTES: usize = 4_000;
 
 #[derive(Clone, Debug, Default)]
@@ -28,9 +28,11 @@ struct Key {
     version: i64,
 }
 
-/// The keys at each revision, from 1.
 #[derive(Default)]
-pub struct Etcd(RefCell<Vec<BTreeMap<String, Key>>>);
+pub struct Etcd {
+    /// The keys at each revision, starting with revision 1.
+    revisions: RefCell<Vec<BTreeMap<String, Key>>>,
+}
 
 pub struct Write {
     guard_version: i64,
@@ -52,7 +54,7 @@ impl Database for Etcd {
     }
 
     fn reset(&self, _: &Path, _: u64) -> Result<Vec<(u64, Contents)>> {
-        self.0.replace(vec![BTreeMap::new()]);
+        self.revisions.replace(vec![BTreeMap::new()]);
         Ok(vec![(1, Contents::new())])
     }
 
@@ -64,7 +66,7 @@ impl Database for Etcd {
             let key = format!("key-{}", rng.random_range(0..100));
             changes.insert(key, rng.random_bool(0.8).then(|| value.clone()));
         }
-        let guard_version = i64::try_from(self.0.borrow().len())? - 1;
+        let guard_version = i64::try_from(self.revisions.borrow().len())? - 1;
         Ok(Write {
             guard_version,
             changes,
@@ -89,7 +91,7 @@ impl Database for Etcd {
     }
 
     fn apply(&self, write: Write, mark: u64) -> Result<Contents> {
-        let mut revisions = self.0.borrow_mut();
+        let mut revisions = self.revisions.borrow_mut();
         let revision = i64::try_from(revisions.len())? + 1;
         ensure!(
             mark.try_into() == Ok(revision),
@@ -116,7 +118,7 @@ impl Database for Etcd {
     }
 
     fn rewind_write(&self, mark: u64) -> Result<Option<Write>> {
-        let revisions = self.0.borrow();
+        let revisions = self.revisions.borrow();
         let then = &revisions[usize::try_from(mark)? - 1];
         let now = &revisions[revisions.len() - 1];
         let value =
@@ -154,7 +156,7 @@ impl Database for Etcd {
     }
 
     fn roll_back(&self, mark: u64) -> Result<()> {
-        self.0.borrow_mut().truncate(mark.try_into()?);
+        self.revisions.borrow_mut().truncate(mark.try_into()?);
         Ok(())
     }
 
@@ -170,6 +172,7 @@ impl Database for Etcd {
         Ok(())
     }
 
+    /// A transaction takes its full size in the log even if its condition fails.
     async fn flood(address: &str) -> Result<()> {
         let never = Compare::version("absent", CompareOp::Equal, 1);
         let put = TxnOp::put("absent", vec![0; 1 << 20], None);
@@ -214,7 +217,8 @@ impl Database for Etcd {
         Ok(found)
     }
 
-    /// Only a listing shows keys that must not exist, but it fails as a whole.
+    /// Tries a listing first, because only that shows keys that must not exist. If one damaged key
+    /// fails the listing, reads each key by itself.
     async fn read_each(address: &str, keys: &[String], mark: Option<u64>) -> (Contents, Errors) {
         let mut found = Contents::new();
         let mut errors = Errors::new();
@@ -232,7 +236,7 @@ impl Database for Etcd {
         (found, errors)
     }
 
-    /// A snapshot is whole or fails. What is intact is read key by key.
+    /// etcd has no partial export: a snapshot is complete or fails.
     async fn export_intact(
         &self,
         _: &str,

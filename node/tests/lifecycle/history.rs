@@ -10,7 +10,7 @@ use standby_node::replication::unix_ms;
 
 use crate::database::Contents;
 
-/// Something that entitles an operation to fail.
+/// A condition that can explain why an operation failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     Outage,
@@ -32,12 +32,13 @@ pub enum Fault {
 }
 
 impl Fault {
+    /// Whether `error` describes this fault. No fault explains a crash.
     pub fn is_named_by(self, error: &anyhow::Error) -> bool {
         let text = format!("{error:#}").to_lowercase();
         self.names().iter().any(|name| text.contains(name)) && !text.contains("crashed")
     }
 
-    /// An error names the fault if it has one of these, in lower case.
+    /// The texts, in lower case, of which an error must contain one to name this fault.
     fn names(self) -> &'static [&'static str] {
         match self {
             Self::Outage => &[
@@ -84,9 +85,14 @@ impl Fault {
     }
 }
 
+/// The [`State::acknowledged_ms`] of a write that is part of an import. The cluster acknowledges only
+/// the import as a whole, so such a state is later than any time to which a restore can go.
+pub const NEVER_ACKNOWLEDGED: u64 = u64::MAX;
+
 /// The oracle's contents after one write. States form a tree, because a rollback starts a branch.
 pub struct State {
     pub parent: Option<usize>,
+    /// The revision or transaction ID of the write.
     pub mark: u64,
     pub contents: Contents,
     pub sent_ms: u64,
@@ -96,10 +102,26 @@ pub struct State {
 /// The states that an operation may give.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Expected {
-    /// This state or a descendant.
+    /// The result must be this state or a descendant of it.
     pub from: usize,
+    /// If set, the write that made the result must have been sent by this time.
     pub sent_by_ms: Option<u64>,
+    /// If set, the result must have exactly this mark.
     pub mark: Option<u64>,
+}
+
+/// The states that the archiver has reported as restorable without a gap.
+#[derive(Clone, Copy)]
+pub struct Archived {
+    pub first: usize,
+    pub last: usize,
+}
+
+/// The time during which a fault was injected.
+struct FaultPeriod {
+    fault: Fault,
+    began_ms: u64,
+    ended_ms: Option<u64>,
 }
 
 pub struct Event {
@@ -115,10 +137,8 @@ pub struct History {
     pub head: usize,
     /// No pack was asked to discard the states from this mark on.
     pub kept_from: u64,
-    /// The first and the last state that the archiver has reported as restorable without a gap.
-    pub archived: Option<(usize, usize)>,
-    /// Each fault, with the times at which it began and ended.
-    faults: Vec<(Fault, u64, Option<u64>)>,
+    pub archived: Option<Archived>,
+    faults: Vec<FaultPeriod>,
     pub events: Vec<Event>,
 }
 
@@ -134,36 +154,60 @@ impl History {
     }
 
     pub fn begin(&mut self, fault: Fault) {
-        self.faults.push((fault, unix_ms(), None));
+        self.faults.push(FaultPeriod {
+            fault,
+            began_ms: unix_ms(),
+            ended_ms: None,
+        });
     }
 
     pub fn end(&mut self, fault: Fault) {
-        for (_, _, end) in self.faults.iter_mut().filter(|period| period.0 == fault) {
-            end.get_or_insert(unix_ms());
+        for period in &mut self.faults {
+            if period.fault == fault {
+                period.ended_ms.get_or_insert(unix_ms());
+            }
         }
+    }
+
+    /// Records that an import has succeeded, which acknowledges its last state.
+    pub fn finish_import(&mut self) {
+        self.head = self.states.len() - 1;
+        self.states[self.head].acknowledged_ms = unix_ms();
+        self.end(Fault::Import);
     }
 
     pub fn is_active(&self, fault: Fault) -> bool {
         self.faults
             .iter()
-            .any(|period| period.0 == fault && period.2.is_none())
+            .any(|period| period.fault == fault && period.ended_ms.is_none())
     }
 
     /// The faults that were in effect between two times. An effect lasts until a later write has
     /// succeeded, which does not depend on the machine's speed.
     pub fn faults_between(&self, from_ms: u64, until_ms: u64) -> Vec<Fault> {
-        let overlapping = self.faults.iter().filter(|(fault, begin, end)| {
-            let unnoticed_ms = if *fault == Fault::FullDisk {
-                2 * DISK_CHECK_MS
-            } else {
-                0
-            };
-            let is_later =
-                |state: &&State| end.is_some_and(|end| state.sent_ms > end + unnoticed_ms);
-            let write = self.states.iter().find(is_later);
-            *begin <= until_ms && write.is_none_or(|write| write.acknowledged_ms >= from_ms)
-        });
-        overlapping.map(|period| period.0).collect()
+        self.faults
+            .iter()
+            .filter(|period| period.began_ms <= until_ms)
+            .filter(|period| {
+                self.effect_end_ms(period)
+                    .is_none_or(|end_ms| end_ms >= from_ms)
+            })
+            .map(|period| period.fault)
+            .collect()
+    }
+
+    /// When the first write that was sent after a fault had ended was acknowledged, if there is one.
+    fn effect_end_ms(&self, period: &FaultPeriod) -> Option<u64> {
+        let mut noticed_ms = period.ended_ms?;
+        if period.fault == Fault::FullDisk {
+            // A node sees the free space only at its next check.
+            noticed_ms += 2 * DISK_CHECK_MS;
+        }
+        let write = self
+            .states
+            .iter()
+            .find(|state| state.sent_ms > noticed_ms)?;
+        Some(write.acknowledged_ms)
     }
 
     /// Records a failure, which must name one of `faults`.
@@ -188,6 +232,8 @@ impl History {
                 && expected.sent_by_ms.is_none_or(|ms| state.sent_ms <= ms)
                 && expected.mark.is_none_or(|mark| state.mark == mark)
         };
+        // Comparing with the closest state gives the most useful error. Of equal states, an expected one
+        // is preferred.
         let distance = |&at: &usize| (self.differences(at, found).count(), !is_expected(at));
         let closest = (0..self.states.len()).min_by_key(distance).unwrap_or(0);
         self.compare(closest, found)?;
@@ -211,7 +257,7 @@ impl History {
         Ok(())
     }
 
-    /// Compares all entries but those of `excepted`.
+    /// Like [`Self::compare`], but ignores the keys in `excepted` that the state has.
     pub fn compare_except(
         &self,
         state: usize,
@@ -219,16 +265,12 @@ impl History {
         excepted: &[String],
     ) -> Result<()> {
         let wanted = self.states[state].contents.clone();
-        found.extend(
-            wanted
-                .into_iter()
-                .filter(|finding| excepted.contains(&finding.0)),
-        );
+        found.extend(wanted.into_iter().filter(|(key, _)| excepted.contains(key)));
         self.compare(state, &found)
     }
 
-    /// Whether `found` is a state without some changes at the marks `lost`. An entry whose last
-    /// change is among those may be missing, or have an earlier value.
+    /// Whether `found` equals `state`, except for entries whose last change has a mark in `lost`.
+    /// Such an entry may be missing, or have one of its earlier values.
     pub fn lacks_only(&self, state: usize, found: &Contents, lost: &[RangeInclusive<u64>]) -> bool {
         self.differences(state, found).all(|key| {
             let value = |at: usize| self.states[at].contents.get(key);
@@ -236,8 +278,9 @@ impl History {
                 .lineage(state)
                 .take_while(|&at| value(at) == value(state));
             let changed = self.states[unchanged.last().unwrap_or(state)].mark;
-            let was = |found| self.lineage(state).any(|at| value(at) == Some(found));
-            lost.iter().any(|line| line.contains(&changed)) && found.get(key).is_none_or(was)
+            let is_earlier_value = |found| self.lineage(state).any(|at| value(at) == Some(found));
+            lost.iter().any(|marks| marks.contains(&changed))
+                && found.get(key).is_none_or(is_earlier_value)
         })
     }
 
@@ -260,6 +303,7 @@ impl History {
 
 impl fmt::Display for History {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Consecutive writes or reads with the same outcome take one line.
         for run in self.events.chunk_by(|a, b| {
             a.kind == b.kind && (a.kind.starts_with("Write") || a.kind.starts_with("Read"))
         }) {

@@ -36,7 +36,7 @@ use tokio::task::LocalSet;
 use crate::database::Database;
 use crate::world::{Setup, World};
 
-/// Together they have one to three nodes and take every step.
+/// Together, these seeds cover clusters of one to three nodes and take every step.
 const DEFAULT_SEEDS: &str = "82,350,357";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -6,11 +6,10 @@ use anyhow::{Result, ensure};
 use rand::Rng as _;
 use rand::rngs::StdRng;
 use standby_control::v1::MirrorGoal::{Check, Finish, Follow, Freeze};
-use standby_node::replication::unix_ms;
 use standby_testkit::{ClusterSpec, LoopbackCluster, Mirror};
 
 use crate::database::Database;
-use crate::history::{Fault, State};
+use crate::history::{NEVER_ACKNOWLEDGED, State};
 use crate::operations::Shared;
 use crate::process::{SMALL_SEGMENTS, binary, node, pause, run};
 
@@ -86,10 +85,7 @@ impl<D: Database> Shared<D> {
         }
         let late = self.write_to_source(&address, rng).await;
         ensure!(late.is_err(), "the source takes writes after the cutover");
-        let mut history = self.history.borrow_mut();
-        let last = history.states.len() - 1;
-        (history.head, history.states[last].acknowledged_ms) = (last, unix_ms());
-        history.end(Fault::Import);
+        self.history.borrow_mut().finish_import();
         Ok(())
     }
 
@@ -104,7 +100,7 @@ impl<D: Database> Shared<D> {
             mark,
             contents,
             sent_ms: states[0].sent_ms,
-            acknowledged_ms: u64::MAX,
+            acknowledged_ms: NEVER_ACKNOWLEDGED,
         });
         Ok(())
     }

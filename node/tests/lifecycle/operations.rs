@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use crate::compare::Output;
 use crate::database::{Database, Source};
 use crate::drill::SOURCE_FLAG;
-use crate::history::{Expected, Fault, History, State};
+use crate::history::{Archived, Expected, Fault, History, State};
 use crate::migration::Migration;
 use crate::process::{in_time, node, pause, run};
 use crate::world::{DELETION_DELAY_MS, Setup};
@@ -55,7 +55,7 @@ pub struct Shared<D> {
     pub writing: Mutex<()>,
     /// Results to compare at the end, when the oracle knows the outcome of every write.
     pub outputs: RefCell<Vec<Output>>,
-    /// Taken by the writer.
+    /// The migration that the seed starts with, until the writer takes it and runs it.
     pub migration: RefCell<Option<Migration>>,
 }
 
@@ -108,9 +108,8 @@ impl<D: Database> Shared<D> {
                 import().await??;
             }
             let mut history = self.history.borrow_mut();
-            let last = history.states.len() - 1;
-            (history.head, history.states[last].acknowledged_ms) = (last, unix_ms());
-            history.end(Fault::Import);
+            history.finish_import();
+            let last = history.head;
             let kind = if follows { "Follow" } else { "Import" };
             history.note(format!("{kind} succeeded"), format!("state {last}"));
         }
@@ -146,8 +145,8 @@ impl<D: Database> Shared<D> {
         }
     }
 
-    /// Imports over a slow link, so that a small file overlaps many steps. No fault excuses the
-    /// inner error.
+    /// Imports over a slow link, so that a small file overlaps many steps. A fault may explain the
+    /// outer error, after which the import is retried. The inner error fails the test.
     async fn import(&self, follows: bool) -> Result<Result<()>> {
         let sent = RefCell::new(Vec::new());
         let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -155,27 +154,28 @@ impl<D: Database> Shared<D> {
             let mut server = TcpStream::connect(self.primary()).await?;
             server.set_nodelay(true)?;
             client.set_nodelay(true)?;
-            let ((mut requests, mut back), (mut replies, mut on)) =
-                (client.split(), server.split());
+            let (mut requests, mut to_client) = client.split();
+            let (mut replies, mut to_server) = server.split();
             let upload = async {
                 let mut bytes = [0; 256];
                 while let Ok(count @ 1..) = requests.read(&mut bytes).await {
                     sent.borrow_mut().extend_from_slice(&bytes[..count]);
-                    let _ = on.write_all(&bytes[..count]).await;
+                    let _ = to_server.write_all(&bytes[..count]).await;
                     pause(count as u64 / 6).await;
                 }
-                let _ = on.shutdown().await;
+                let _ = to_server.shutdown().await;
                 std::future::pending().await
             };
-            // The server's end frees the link, because an import keeps a lost connection open.
+            // The link ends when the server closes its side, because an import keeps a lost
+            // connection open.
             tokio::select! {
                 result = upload => result,
-                result = tokio::io::copy(&mut replies, &mut back) => result,
+                result = tokio::io::copy(&mut replies, &mut to_client) => result,
             }
         };
         let link = async {
             loop {
-                // The import reports a broken connection.
+                // The error is ignored, because the import itself reports a broken connection.
                 let _ = forward(listener.accept().await?.0).await;
             }
         };
@@ -289,7 +289,7 @@ impl<D: Database> Shared<D> {
         command
     }
 
-    /// An error starts with its reason, in brackets.
+    /// Runs a command on the archive. An error starts with its reason, in brackets.
     async fn read_archive(&self, dir: &Path, flags: &[&str]) -> Result<()> {
         run(&mut self.archive_command(dir, flags))
             .await
@@ -307,7 +307,7 @@ struct Attempt {
     operation: Operation,
     started_ms: u64,
     head: usize,
-    archived: Option<(usize, usize)>,
+    archived: Option<Archived>,
     target: usize,
     mark: u64,
     /// The earliest time to which a restore must include the target.
@@ -327,7 +327,7 @@ impl Attempt {
         }
     }
 
-    /// What it may have given, now that it has succeeded.
+    /// The states that the operation may have produced, now that it has succeeded.
     fn expected(&self, history: &History) -> Expected {
         let meanwhile = history.faults_between(self.started_ms, unix_ms());
         let at_target = history.faults_between(history.states[self.target].sent_ms, self.time_ms);
@@ -337,10 +337,11 @@ impl Attempt {
             Operation::RestoreLatest | Operation::Drill
                 if !meanwhile.contains(&Fault::LostObject) =>
             {
-                expected.from = self.archived.map_or(0, |(_, last)| last);
+                expected.from = self.archived.map_or(0, |archived| archived.last);
             }
             Operation::RestoreTime if !at_target.contains(&Fault::WrongClock) => {
-                (expected.from, expected.sent_by_ms) = (self.target, Some(self.time_ms));
+                expected.from = self.target;
+                expected.sent_by_ms = Some(self.time_ms);
             }
             Operation::RestoreMark => expected.mark = Some(self.mark),
             Operation::Export if !meanwhile.contains(&Fault::Rollback) => expected.from = self.head,
@@ -349,7 +350,7 @@ impl Attempt {
         expected
     }
 
-    /// What it may name, now that it has failed.
+    /// The faults that the operation may name, now that it has failed.
     fn faults(&self, history: &History, retention_ms: u64) -> Vec<Fault> {
         let now_ms = unix_ms();
         let mut faults = history.faults_between(self.started_ms, now_ms);
@@ -369,7 +370,7 @@ impl Attempt {
                 self.archived.is_some()
             }
             Operation::RestoreTime | Operation::RestoreMark => {
-                self.archived.is_some_and(|(first, last)| {
+                self.archived.is_some_and(|Archived { first, last }| {
                     // With a wrong clock, the last write does not date the archive's end.
                     let State {
                         sent_ms,
@@ -385,8 +386,9 @@ impl Attempt {
                 })
             }
         };
+        // The remaining operations read only the archive, so of the current faults only a full disk affects
+        // them. Some past faults do too, because they leave traces in the archive.
         faults.retain(|fault| *fault == Fault::FullDisk);
-        // These leave their traces in the archive.
         faults.extend(
             history
                 .faults_between(0, now_ms)
@@ -396,11 +398,13 @@ impl Attempt {
                     fault => [Fault::LostObject, Fault::LostKey].contains(fault),
                 }),
         );
-        faults.extend((!is_archived).then_some(Fault::NotArchived));
+        if !is_archived {
+            faults.push(Fault::NotArchived);
+        }
         let may_expire = history.states[0].sent_ms + retention_ms < now_ms;
-        faults.extend(
-            (may_expire && now_ms > self.started_ms + DELETION_DELAY_MS).then_some(Fault::Expired),
-        );
+        if may_expire && now_ms > self.started_ms + DELETION_DELAY_MS {
+            faults.push(Fault::Expired);
+        }
         faults
     }
 }

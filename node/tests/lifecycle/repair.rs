@@ -17,7 +17,8 @@ use crate::history::Fault;
 use crate::process::{pause, until};
 use crate::world::{PROCESSES, World};
 
-/// A node may exit to quarantine its state, and again to discard its volume.
+/// Maximum number of starts of a damaged node. It may exit once to quarantine its state, and again
+/// to discard its volume.
 pub const STARTS_MAX: usize = 4;
 /// An error with this text has a procedure in the manual.
 pub const REPAIR_ADVICE: &str = "`standby-node repair`";
@@ -41,6 +42,7 @@ impl DamagedNode<'_> {
         let cluster = &mut *self.cluster;
         let at = self.at;
         let mut last = None;
+        // The outer `Some` ends the polling, and the inner `None` means that the node has exited.
         let found = until(what, async || {
             if !cluster.is_running(at)? {
                 return Ok(Some(None));
@@ -145,7 +147,7 @@ impl<D: Database> World<D> {
         self.shared
             .address
             .replace(self.cluster.node(self.primary).client_address());
-        self.repair(at, state).await.context(detail)?;
+        self.restart_until_whole(at, state).await.context(detail)?;
         self.history().end(Fault::Damage);
         self.recover(self.primary).await
     }
@@ -156,7 +158,7 @@ impl<D: Database> World<D> {
         let address = read_address(self.cluster.node(at));
         let faults = [Fault::Damage, Fault::Outage, Fault::Pack];
         let mark = self.history().states[state].mark;
-        let read = shared.read_intact(&address, (state, Some(mark)), &faults);
+        let read = shared.read_intact(&address, state, Some(mark), &faults);
         let read = read.await;
         // A pack may have removed that state meanwhile.
         if self.history().kept_from > mark {
@@ -171,9 +173,9 @@ impl<D: Database> World<D> {
         Ok(error)
     }
 
-    /// Restarts the node until it is whole. Its volume is replaced only where the operator or the
-    /// manual does that: after a finding of the scrub, or if its error advises a repair.
-    async fn repair(&mut self, at: usize, state: usize) -> Result<()> {
+    /// Restarts the node until it is whole. The node is rebuilt only where the operator or the manual
+    /// would do that: after a finding of the scrub, or if its error advises a salvage.
+    async fn restart_until_whole(&mut self, at: usize, state: usize) -> Result<()> {
         let commit = self.cluster.fresh_report(self.primary).await?.commit_index;
         let mut is_replaced = false;
         for _ in 0..STARTS_MAX {
@@ -183,7 +185,7 @@ impl<D: Database> World<D> {
             let mut findings = None;
             if self
                 .damaged(at)
-                .wait("a repair", caught_up)
+                .wait("the node to catch up", caught_up)
                 .await?
                 .is_some()
             {

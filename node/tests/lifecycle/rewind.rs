@@ -1,4 +1,5 @@
-//! Rewinds, which take the writer's turn: the oracle computes the one write that each must make.
+//! Rewinds to an earlier state. A rewind runs in place of one of the writer's writes, and the oracle
+//! computes the single write that it must make.
 
 use std::cell::RefCell;
 use std::io;
@@ -65,7 +66,8 @@ impl<D: Database> Shared<D> {
                     faults.push(Fault::Pack);
                     history.explain("Rewind", &error, &faults)?;
                 }
-                // If it wrote although it saved no file, the next write or comparison fails.
+                // Without a saved file, the rewind must not have written anything. If it did, the next write
+                // or comparison fails.
                 if !file.exists() {
                     return Ok(None);
                 }

@@ -15,7 +15,7 @@ use standby_testkit::Interface;
 
 use crate::compare::Output;
 use crate::database::{Database, Source};
-use crate::history::{Expected, Fault};
+use crate::history::{Expected, Fault, NEVER_ACKNOWLEDGED};
 use crate::operations::Operation;
 use crate::process::{in_time, pause, until};
 use crate::repair::read_address;
@@ -47,40 +47,58 @@ pub enum Step {
     DamageSoleCopy,
 }
 
-/// Each step's weight, and the share of the seeds that use it. Seeds with few kinds of faults
-/// excuse few failures, and repeat each kind.
-const STEPS: &[(Step, u32, f64)] = &[
-    (Step::Run(Operation::RestoreLatest), 2, 1.0),
-    (Step::Run(Operation::RestoreTime), 4, 1.0),
-    (Step::Run(Operation::RestoreMark), 2, 1.0),
-    (Step::Run(Operation::Drill), 2, 0.4),
-    (Step::Run(Operation::Verify), 1, 1.0),
-    (Step::Run(Operation::Export), 2, 1.0),
-    (Step::Run(Operation::Pack), 5, 0.7),
-    (Step::Run(Operation::Flood), 1, 0.3),
-    (Step::BaseBackup, 3, 0.7),
-    (Step::RotateKey, 1, 0.7),
-    (Step::Heal, 7, 1.0),
-    (Step::SetClock, 3, 1.0),
-    (Step::Failover, 2, 0.5),
-    (Step::Switchover, 1, 0.4),
-    (Step::KillAll, 1, 0.3),
-    (Step::KillFollower, 1, 0.5),
-    (Step::Resync, 2, 0.5),
-    (Step::StopArchiver, 2, 0.5),
-    (Step::FillDisk, 1, 0.3),
-    (Step::LoseObject, 2, 0.3),
-    (Step::LoseKey, 1, 0.15),
-    (Step::CopyVolumes, 3, 0.3),
-    (Step::DamageNode, 3, 0.7),
-    (Step::DamageSoleCopy, 2, 0.7),
+/// How likely a step is.
+#[derive(Clone, Copy)]
+struct Odds {
+    step: Step,
+    /// The weight among the steps that a seed uses.
+    weight: u32,
+    /// The share of the seeds that use the step at all.
+    share: f64,
+}
+
+const fn odds(step: Step, weight: u32, share: f64) -> Odds {
+    Odds {
+        step,
+        weight,
+        share,
+    }
+}
+
+/// Each seed uses only some of the faults. It then repeats each of them more often, and has fewer
+/// ways to explain a failure.
+const STEPS: &[Odds] = &[
+    odds(Step::Run(Operation::RestoreLatest), 2, 1.0),
+    odds(Step::Run(Operation::RestoreTime), 4, 1.0),
+    odds(Step::Run(Operation::RestoreMark), 2, 1.0),
+    odds(Step::Run(Operation::Drill), 2, 0.4),
+    odds(Step::Run(Operation::Verify), 1, 1.0),
+    odds(Step::Run(Operation::Export), 2, 1.0),
+    odds(Step::Run(Operation::Pack), 5, 0.7),
+    odds(Step::Run(Operation::Flood), 1, 0.3),
+    odds(Step::BaseBackup, 3, 0.7),
+    odds(Step::RotateKey, 1, 0.7),
+    odds(Step::Heal, 7, 1.0),
+    odds(Step::SetClock, 3, 1.0),
+    odds(Step::Failover, 2, 0.5),
+    odds(Step::Switchover, 1, 0.4),
+    odds(Step::KillAll, 1, 0.3),
+    odds(Step::KillFollower, 1, 0.5),
+    odds(Step::Resync, 2, 0.5),
+    odds(Step::StopArchiver, 2, 0.5),
+    odds(Step::FillDisk, 1, 0.3),
+    odds(Step::LoseObject, 2, 0.3),
+    odds(Step::LoseKey, 1, 0.15),
+    odds(Step::CopyVolumes, 3, 0.3),
+    odds(Step::DamageNode, 3, 0.7),
+    odds(Step::DamageSoleCopy, 2, 0.7),
 ];
 
 fn draw_steps(seed: u64) -> Vec<Step> {
     let mut rng = StdRng::seed_from_u64(seed);
     let setup = Setup::draw(seed);
     let mut steps = STEPS.to_vec();
-    steps.retain(|&(step, _, share)| {
+    steps.retain(|&Odds { step, share, .. }| {
         rng.random_bool(share)
             && match step {
                 Step::SetClock => setup.steps_clocks,
@@ -94,9 +112,9 @@ fn draw_steps(seed: u64) -> Vec<Step> {
     });
     let draw = |_| {
         steps
-            .choose_weighted(&mut rng, |step| step.1)
+            .choose_weighted(&mut rng, |odds| odds.weight)
             .expect("a step")
-            .0
+            .step
     };
     (0..STEPS_PER_SEED).map(draw).collect()
 }
@@ -104,7 +122,7 @@ fn draw_steps(seed: u64) -> Vec<Step> {
 /// The steps that none of `seeds` takes.
 pub fn missing_steps(seeds: impl Iterator<Item = u64>) -> Vec<Step> {
     let taken: Vec<_> = seeds.flat_map(draw_steps).collect();
-    let all = STEPS.iter().map(|step| step.0);
+    let all = STEPS.iter().map(|odds| odds.step);
     all.filter(|step| !taken.contains(step)).collect()
 }
 
@@ -148,9 +166,9 @@ impl<D: Database> World<D> {
             self.observe().await?;
             // With a generator of its own, a step's timing does not change the later steps.
             postponed.push((step, StdRng::from_rng(&mut rng)));
-            // The oracle must know which state a sole copy has.
+            // A sole copy waits for the end of an import, because the oracle must know its state.
             let imports = self.history().is_active(Fault::Import);
-            let is_due = |step: &mut (Step, _)| !imports || step.0 != Step::DamageSoleCopy;
+            let is_due = |(step, _): &mut (Step, _)| !imports || *step != Step::DamageSoleCopy;
             for (step, rng) in postponed.extract_if(.., is_due) {
                 let taken = Box::pin(self.take(step, rng)).await;
                 taken.with_context(|| format!("{step:?}"))?;
@@ -247,7 +265,7 @@ impl<D: Database> World<D> {
                 let history = shared.history.borrow();
                 let known = history
                     .lineage(history.head)
-                    .filter(|&at| history.states[at].acknowledged_ms < u64::MAX);
+                    .filter(|&at| history.states[at].acknowledged_ms != NEVER_ACKNOWLEDGED);
                 *known
                     .take(60)
                     .collect::<Vec<_>>()
@@ -322,7 +340,7 @@ impl<D: Database> World<D> {
             let history = world.history();
             history
                 .archived
-                .map(|archived| archived.1)
+                .map(|archived| archived.last)
                 .filter(|&at| history.states[at].sent_ms > unix_ms)
         };
         self.wait("a new write in the archive", |world, _| {
@@ -332,10 +350,12 @@ impl<D: Database> World<D> {
         found(self).context("no state")
     }
 
+    /// Heals every fault for good, and requires that each operation then succeeds.
     async fn require_success(&mut self, rng: &mut StdRng) -> Result<()> {
         self.history().note("Heal", "for good");
         let healed = self.history().events.len();
         self.heal().await?;
+        // Only the writer's task remains.
         self.wait("the operations", |world, _| world.tasks.len() == 1)
             .await?;
         if self.history().is_active(Fault::Rollback) {
@@ -359,7 +379,7 @@ impl<D: Database> World<D> {
         }
         self.history().end(Fault::LostObject);
         self.archived_after(unix_ms()).await?;
-        // The archiver must repair the archive without a request.
+        // The archiver must replace what the archive has lost without a request.
         self.until_success(Operation::RestoreLatest, 0, rng).await?;
         let old = self.observe().await?.bases;
         if !self.shared.setup.schedules_bases {
@@ -371,8 +391,8 @@ impl<D: Database> World<D> {
         let target = self.new_target().await?;
         // The restore to a time comes last, because it may replace the archive.
         let mut steps = STEPS.to_vec();
-        steps.sort_by_key(|step| step.0 == Step::Run(Operation::RestoreTime));
-        for (step, ..) in &steps {
+        steps.sort_by_key(|odds| odds.step == Step::Run(Operation::RestoreTime));
+        for Odds { step, .. } in &steps {
             if let Step::Run(operation) = *step
                 && !matches!(operation, Operation::Flood | Operation::Drill)
             {
@@ -388,6 +408,7 @@ impl<D: Database> World<D> {
         self.wait("a rewind", has_rewound).await.map(drop)
     }
 
+    /// Waits for a new state that the archive can restore by its time as well as by its mark.
     async fn new_target(&mut self) -> Result<usize> {
         let target = self.archived_after(unix_ms()).await?;
         let acknowledged_ms = self.history().states[target].acknowledged_ms;

@@ -1,8 +1,8 @@
 //! Damages a sole copy. A copy of the primary's volume becomes a cluster of one node, so that the
-//! seed goes on whatever becomes of it.
+//! seed can continue whatever happens to that node.
 //!
-//! The node must serve what is intact, and its background jobs must not end it. It may exit only
-//! to come back whole. If it does not start, the manual's procedure must bring it back.
+//! The node must serve what is intact, and its background jobs must not make it exit, unless it has
+//! all its data after the next start. If it does not start, the manual's salvage must bring it back.
 
 use std::fs;
 use std::ops::RangeInclusive;
@@ -31,7 +31,7 @@ use crate::world::World;
 
 /// Maximum number of sole copies that are tested at once.
 const SOLE_COPIES_MAX: usize = 2;
-/// In the losses of a repair that may have dropped the latest writes.
+/// A salvage lists this text among its losses if it may have dropped the latest writes.
 const POSITION_LOST: &str = "position is lost";
 
 #[derive(Clone, Copy, Debug)]
@@ -48,16 +48,17 @@ struct SoleCopy<'a, D> {
     shared: &'a Shared<D>,
     dir: PathBuf,
     cluster: LoopbackCluster,
-    /// The state that it must hold.
+    /// The oracle's state that the node must hold.
     state: usize,
     /// The commit index that the operator has seen.
     commit: u64,
     damage: Damage,
-    /// Its state was rebuilt after an exit or by a repair, so nothing may fail any more.
-    is_rebuilt: bool,
-    /// The losses that an approved repair has named since the node last served.
+    /// Whether the node's state was recreated, after an exit or by a salvage. From then on, the damage
+    /// explains no failure.
+    is_recreated: bool,
+    /// The losses that an approved salvage has named since the node last served.
     approved: Option<String>,
-    /// It had applied every entry before the damage.
+    /// Whether the node had applied every entry before the damage.
     had_applied: bool,
 }
 
@@ -80,7 +81,7 @@ impl<D: Database> World<D> {
         let state = self.history().head;
         drop(writing);
         self.sole_copies.spawn_local(async move {
-            let tested = Box::pin(SoleCopy::test(&shared, dir.clone(), (view, state), rng)).await;
+            let tested = Box::pin(SoleCopy::test(&shared, dir.clone(), view, state, rng)).await;
             tested.with_context(|| format!("the sole copy in {}", dir.display()))
         });
         Ok(())
@@ -95,7 +96,7 @@ fn forget_peers(path: &Path, name: &str, interface: Interface) -> Result<()> {
     Ok(volume.store_view(&stored)?)
 }
 
-/// The revisions whose changes a repair names as possibly lost.
+/// The revisions whose changes a salvage names as possibly lost.
 fn lost_revisions(losses: &str) -> Vec<RangeInclusive<u64>> {
     let (_, rest) = losses
         .split_once("changes of revisions ")
@@ -112,7 +113,8 @@ impl<'a, D: Database> SoleCopy<'a, D> {
     async fn test(
         shared: &'a Shared<D>,
         dir: PathBuf,
-        (view, state): (View, usize),
+        view: View,
+        state: usize,
         mut rng: StdRng,
     ) -> Result<()> {
         let spec = ClusterSpec {
@@ -153,7 +155,7 @@ impl<'a, D: Database> SoleCopy<'a, D> {
             state,
             commit: report.commit_index,
             damage,
-            is_rebuilt: false,
+            is_recreated: false,
             approved: None,
             had_applied: report.applied_index >= report.commit_index,
         };
@@ -216,7 +218,7 @@ impl<'a, D: Database> SoleCopy<'a, D> {
             self.explain("job", &error, &[Fault::Damage, Fault::Outage])?;
         }
         let state = self.state;
-        self.is_rebuilt = true;
+        self.is_recreated = true;
         ensure!(
             self.start().await? && self.state == state,
             "a node that served has exited, and is not whole again: {error}"
@@ -224,10 +226,14 @@ impl<'a, D: Database> SoleCopy<'a, D> {
         Box::pin(self.attempt(Job::Read)).await.context(error)
     }
 
-    /// What a job may name when it fails.
+    /// The faults that a job may name when it fails.
     fn faults(&self) -> &'static [Fault] {
-        // A state that has lost writes may be within the import.
-        &[Fault::Pack, Fault::Import, Fault::Damage][..if self.is_rebuilt { 2 } else { 3 }]
+        // A node that has lost writes may be back in the middle of the import.
+        if self.is_recreated {
+            &[Fault::Pack, Fault::Import]
+        } else {
+            &[Fault::Pack, Fault::Import, Fault::Damage]
+        }
     }
 
     async fn attempt(&mut self, job: Job) -> Result<()> {
@@ -256,8 +262,12 @@ impl<'a, D: Database> SoleCopy<'a, D> {
 
     /// Reads the node or a copy of it. Only what the damage touched may fail.
     async fn read(&self, address: &str) -> Result<Vec<String>> {
-        let faults = &self.faults()[2..];
-        let read = self.shared.read_intact(address, (self.state, None), faults);
+        let faults: &[Fault] = if self.is_recreated {
+            &[]
+        } else {
+            &[Fault::Damage]
+        };
+        let read = self.shared.read_intact(address, self.state, None, faults);
         let failed = read.await?;
         let is_explained = failed.len() <= self.damage.entries_max();
         ensure!(is_explained, "it cannot read intact entries: {failed:?}");
@@ -270,6 +280,7 @@ impl<'a, D: Database> SoleCopy<'a, D> {
         self.require_unreadable(lacks).await
     }
 
+    /// Fails if the node itself can read any of `keys`, which a copy lacks.
     async fn require_unreadable(&self, mut keys: Vec<String>) -> Result<()> {
         if !keys.is_empty() {
             let failed = self.read(&self.cluster.node(0).client_address()).await?;
@@ -305,7 +316,8 @@ impl<'a, D: Database> SoleCopy<'a, D> {
             failure = report.failure_message;
             ensure!(self.cluster.is_running(0)?, "the primary exited");
             let has_failed = !failure.is_empty() && self.damage.is_in_engine();
-            Ok((!report.bases.is_empty() || has_failed).then_some(!report.bases.is_empty()))
+            let has_base = !report.bases.is_empty();
+            Ok((has_base || has_failed).then_some(has_base))
         });
         let has_base = has_base.await.context(failure.clone())?;
         drop(archiver);
@@ -318,7 +330,7 @@ impl<'a, D: Database> SoleCopy<'a, D> {
         self.compare_copy(&address).await
     }
 
-    /// Gives a new node a copy.
+    /// Resyncs a new node from the damaged one, and compares the two.
     async fn resync(&mut self) -> Result<()> {
         if self.damage.is_in_engine() {
             return Ok(());
@@ -380,13 +392,14 @@ impl<'a, D: Database> SoleCopy<'a, D> {
             };
             self.explain("start", &error, &[Fault::Damage])?;
             if is_doubt || error.to_string().contains(REPAIR_ADVICE) {
-                self.repair().await.context("the repair")?;
+                self.salvage().await.context("the salvage")?;
             }
         }
         bail!("no documented procedure starts the node")
     }
 
-    async fn repair(&mut self) -> Result<()> {
+    /// Runs `standby-node repair`, and approves the losses that it names if the damage justifies any.
+    async fn salvage(&mut self) -> Result<()> {
         let mut command = node(&self.dir);
         command.args(["repair", "--name=node-0", "--volume"]);
         command.arg(&self.cluster.view()?.primary.volume.0);
@@ -405,10 +418,10 @@ impl<'a, D: Database> SoleCopy<'a, D> {
             }
             result => result?,
         }
-        self.is_rebuilt |= is_in_engine;
+        self.is_recreated |= is_in_engine;
         let part = self.damage.part;
         let is_approved = self.approved.is_some();
-        let kind = format!("Sole repair of {part:?}, approved: {is_approved}");
+        let kind = format!("Sole salvage of {part:?}, approved: {is_approved}");
         self.shared.history.borrow_mut().note(kind, &self.damage);
         Ok(())
     }
@@ -426,14 +439,14 @@ impl<'a, D: Database> SoleCopy<'a, D> {
         Ok(true)
     }
 
-    /// A salvaged state must be intact, and lack only what the repair has named.
+    /// A salvaged state must be intact, and lack only what the salvage has named.
     async fn check_salvage(&mut self, losses: &str) -> Result<bool> {
         self.commit = self.cluster.fresh_report(0).await?.commit_index;
         let findings = self.node().scrub().await?.context("the node exited")?;
         ensure!(findings.is_empty(), "it is still damaged: {findings:?}");
         let source = Source::Server(self.cluster.node(0).client_address());
         let found = in_time(self.shared.database.read(&source, &[None])).await?;
-        // ZEO's record files have every applied transaction.
+        // ZEO's record files have every applied transaction, so a salvage cannot drop the latest.
         let has_records = D::INTERFACE == Interface::Zeo && self.had_applied;
         let may_be_earlier = losses.contains(POSITION_LOST) && !has_records;
         let mut history = self.shared.history.borrow_mut();
@@ -446,10 +459,14 @@ impl<'a, D: Database> SoleCopy<'a, D> {
         let compared = history.compare(self.state, &found[0]);
         let is_whole = compared.is_ok();
         history.note(format!("Sole salvage, whole: {is_whole}"), losses);
-        state.map_or(compared, |_| Ok(())).map(|()| is_whole)
+        if state.is_none() {
+            // The named losses do not explain the differences, which the comparison describes.
+            compared?;
+        }
+        Ok(is_whole)
     }
 
-    /// Returns whether the node serves, or has exited.
+    /// Promotes the node. Returns true once it serves, and false if it has exited.
     async fn promote(&mut self, is_forced: bool) -> Result<bool> {
         if is_forced {
             self.cluster.promote_with_loss(0, self.commit).await?;
@@ -457,9 +474,9 @@ impl<'a, D: Database> SoleCopy<'a, D> {
             self.cluster.promote(0, true).await?;
         }
         let epoch = self.cluster.view()?.epoch.0;
-        let has =
+        let has_epoch =
             |report: &Report, epoch| report.view.as_ref().is_some_and(|view| view.epoch == epoch);
-        let leads = |report: &Report| has(report, epoch) && report.role() == Role::Primary;
+        let leads = |report: &Report| has_epoch(report, epoch) && report.role() == Role::Primary;
         if self.node().wait("a primary", leads).await?.is_none() {
             return Ok(false);
         }
@@ -467,8 +484,9 @@ impl<'a, D: Database> SoleCopy<'a, D> {
         self.cluster.record(alone, &[]).await?;
         // The test's reads are serializable, so they would not wait for the log to be replayed.
         let has_replayed = |report: &Report| report.applied_index >= report.log_last_index;
-        let serves =
-            |report: &Report| has(report, epoch + 1) && report.serving && has_replayed(report);
+        let serves = |report: &Report| {
+            has_epoch(report, epoch + 1) && report.serving && has_replayed(report)
+        };
         let report = self.node().wait("serving", serves).await?;
         Ok(report.is_some())
     }

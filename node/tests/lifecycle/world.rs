@@ -1,4 +1,4 @@
-//! One seed's cluster, archiver, disk, keys and clocks, and the ways to break and repair them.
+//! One seed's cluster, archiver, disk, keys and clocks, and the ways to break and heal them.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -21,7 +21,7 @@ use tempfile::TempDir;
 use tokio::task::JoinSet;
 
 use crate::database::Database;
-use crate::history::{Fault, History, State};
+use crate::history::{Archived, Fault, History, NEVER_ACKNOWLEDGED, State};
 use crate::migration::{Migration, start_source};
 use crate::operations::Shared;
 use crate::process::{SMALL_SEGMENTS, binary, copy, files_below, in_time, node, run, wrapper};
@@ -36,12 +36,12 @@ pub const PROCESSES: [&str; 4] = ["node-0", "node-1", "node-2", "archiver"];
 pub struct Setup {
     pub nodes: usize,
     pub retention_ms: u64,
-    /// The archiver takes base backups without a request.
+    /// Whether the archiver takes base backups without a request.
     pub schedules_bases: bool,
     pub steps_clocks: bool,
-    /// The cluster starts from a restored volume, so that an empty node needs a snapshot.
+    /// Whether the cluster starts from a restored volume, so that an empty node needs a snapshot.
     is_restored: bool,
-    /// A restored etcd cluster follows another etcd at first.
+    /// Whether a restored etcd cluster follows another etcd at first.
     follows: bool,
     /// The step from which etcd nodes convert their tables to segments.
     pub converts_from: usize,
@@ -200,7 +200,7 @@ impl<D: Database> World<D> {
         for (at, (mark, contents)) in states.into_iter().enumerate() {
             let parent = at.checked_sub(1);
             let sent_ms = unix_ms();
-            let acknowledged_ms = if at == 0 { sent_ms } else { u64::MAX };
+            let acknowledged_ms = if at == 0 { sent_ms } else { NEVER_ACKNOWLEDGED };
             history.states.push(State {
                 parent,
                 mark,
@@ -217,6 +217,7 @@ impl<D: Database> World<D> {
         Ok(())
     }
 
+    /// Stops all processes, and returns a directory with their logs, volumes and archive.
     pub async fn keep_evidence(mut self, steps: &str) -> Result<PathBuf> {
         self.stop_archiver(Signal::KILL).await?;
         self.kill_all()?;
@@ -268,7 +269,8 @@ impl<D: Database> World<D> {
         Ok(())
     }
 
-    /// Stops the cluster, and copies its volumes away, or `back`.
+    /// Stops the cluster and saves a copy of its volumes. With `back`, rolls them back to the saved copy
+    /// instead.
     pub async fn copy_volumes(&mut self, back: bool) -> Result<()> {
         self.free_disk()?;
         let shared = Rc::clone(&self.shared);
@@ -328,7 +330,7 @@ impl<D: Database> World<D> {
             .append(true)
             .open(self.disk.path().join("ballast"))?;
         let mut size = ballast.metadata()?.len();
-        // In halves, because other processes take space meanwhile.
+        // Each round takes half of the remaining space, because other processes allocate some too.
         loop {
             let space = rustix::fs::fstatvfs(&ballast)?;
             let pages = space.f_bavail.saturating_sub(leave_bytes / space.f_frsize);
@@ -371,7 +373,7 @@ impl<D: Database> World<D> {
         let mut objects = files_below(self.shared.bucket.borrow().clone());
         objects.retain(|path| path.to_string_lossy().contains(kind));
         objects.sort();
-        // Retention may delete it first.
+        // Retention may delete the object first, and then nothing is lost.
         if let Some(path) = objects
             .choose(rng)
             .filter(|path| fs::remove_file(path).is_ok())
@@ -461,11 +463,14 @@ impl<D: Database> World<D> {
         self.unarchived.push((head, commit));
         for (state, index) in self
             .unarchived
-            .extract_if(.., |entry| entry.1 <= range.until_index)
+            .extract_if(.., |(_, index)| *index <= range.until_index)
         {
             if index >= range.from_index {
-                // The next write may have been committed before the base backup too.
-                history.archived.get_or_insert((state + 1, state)).1 = state;
+                // A new range starts at the next state, which the base backup may already include.
+                let first = history
+                    .archived
+                    .map_or(state + 1, |archived| archived.first);
+                history.archived = Some(Archived { first, last: state });
             }
         }
         Ok(report)

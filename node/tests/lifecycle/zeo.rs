@@ -24,8 +24,10 @@ use crate::database::{Contents, Database, Errors, FLOOD_MIB, Source};
 use crate::process::{copy, in_time, node, outcome, pause, run};
 use crate::rewind::{Address, DISPLAY};
 
-/// The oracle's process, which exits when its input closes.
-pub struct Zeo(RefCell<Child>);
+pub struct Zeo {
+    /// The process of `oracle.py`, which exits when its input closes.
+    oracle: RefCell<Child>,
+}
 
 impl Zeo {
     pub fn start() -> Result<Self> {
@@ -35,12 +37,14 @@ impl Zeo {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()?;
-        Ok(Self(RefCell::new(child)))
+        Ok(Self {
+            oracle: RefCell::new(child),
+        })
     }
 
-    /// The oracle limits the duration of each call.
+    /// Calls the oracle. This needs no timeout, because the oracle limits the duration of each call.
     fn call<T: DeserializeOwned>(&self, call: &Value) -> Result<T> {
-        let mut child = self.0.borrow_mut();
+        let mut child = self.oracle.borrow_mut();
         let mut reply = String::new();
         let input = child.stdin.as_mut().context("no pipe")?;
         input.write_all(format!("{call}\n").as_bytes())?;
@@ -54,7 +58,8 @@ async fn connect(address: &str) -> Result<Client> {
     Ok(Client::connect(address, &ClientOptions::default()).await?)
 }
 
-/// Describes an object as the oracle does. A stock client would wait for a node that has exited.
+/// Describes an object as the oracle does. The oracle's own stock client cannot be used here, because
+/// it would wait for a node that has exited.
 async fn describe(
     address: &str,
     client: &mut Option<Client>,
@@ -164,6 +169,7 @@ impl Database for Zeo {
 
     async fn send(address: &str, write: &Self::Write) -> Result<u64> {
         let mut client = connect(address).await?;
+        // If the first object already has its new record, an earlier attempt has committed.
         let (guard, _, written, _) = &write[0];
         if let Some(current) = client
             .load(Oid(*guard))
@@ -271,7 +277,11 @@ impl Database for Zeo {
         for key in keys {
             match describe(address, &mut client, key, mark).await {
                 Ok(value) => _ = found.insert(key.clone(), value),
-                Err(error) => _ = (errors.insert(key.clone(), error), client.take()),
+                Err(error) => {
+                    errors.insert(key.clone(), error);
+                    // The error may have closed the connection.
+                    client = None;
+                }
             }
         }
         (found, errors)

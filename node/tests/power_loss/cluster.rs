@@ -12,7 +12,7 @@ use futures::future::{join_all, try_join_all};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use standby_store::engine::FjallEngine;
-use standby_testkit::{ClusterSpec, Interface, LoopbackCluster, NodeProcess};
+use standby_testkit::{ClusterSpec, Interface, LoopbackCluster, NodeProcess, Polling};
 use tokio::time::{sleep, timeout};
 
 use crate::client::{Client, KEYS};
@@ -27,7 +27,7 @@ const FLAGS: [&str; 3] = [
     "--memory-limit=128Mi",
 ];
 const WRITERS: usize = 3;
-const POLL: Duration = Duration::from_millis(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Marks an error as the node's failure to recover, as opposed to the test's failure to run.
@@ -49,7 +49,7 @@ pub struct Cluster {
     pub nodes: LoopbackCluster,
     pub mounts: [Mount; 2],
     pub primary: usize,
-    /// The stopped node shares no later entry with the primary.
+    /// The highest log index that the stopped node can share with the primary.
     pub stopped_last: u64,
     pub writers: Vec<Writer>,
     /// The highest revision to which a pack was requested.
@@ -59,13 +59,8 @@ pub struct Cluster {
 }
 
 /// Waits for a condition.
-pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) -> Result<()> {
-    let polled = timeout(TIMEOUT, async {
-        while !holds().await {
-            sleep(POLL).await;
-        }
-    });
-    polled.await.with_context(|| format!("waiting for {what}"))
+pub async fn until(what: &str, holds: impl AsyncFnMut() -> bool) -> Result<()> {
+    Polling::new(TIMEOUT, 10).until(what, holds).await
 }
 
 impl Load {
@@ -74,7 +69,8 @@ impl Load {
     pub async fn run<T>(
         &self,
         writers: &mut [Writer],
-        (node, mount): (&NodeProcess, &Mount),
+        node: &NodeProcess,
+        mount: &Mount,
         stop: impl Future<Output = Result<T>>,
     ) -> Result<T> {
         let is_stopped = Cell::new(false);
@@ -100,7 +96,7 @@ impl Load {
                 && let Err(error) = write(writer).await
             {
                 last_error.set(Some(error));
-                sleep(5 * POLL).await;
+                sleep(RETRY_PAUSE).await;
             }
         }));
         let while_powered = async {
@@ -169,7 +165,7 @@ impl Cluster {
         FjallEngine::has_segments(&self.nodes.node(at).data_dir().join("engine"))
     }
 
-    /// Gives an etcd cluster the layout of a new one.
+    /// Converts an etcd cluster's tables to segments, which is the layout of a new cluster.
     pub async fn convert(&mut self) -> Result<()> {
         self.nodes.allow_conversion(Some(self.primary)).await?;
         until("the conversion", async || self.has_segments(self.primary)).await
@@ -191,12 +187,13 @@ impl Cluster {
         let nodes = &mut self.nodes;
         nodes.launch(at)?;
         until("the start", async || {
-            starts(nodes) > before || !nodes.is_running(at).is_ok_and(|is_running| is_running)
+            starts(nodes) > before || !nodes.is_running(at).unwrap_or(false)
         })
         .await
     }
 
-    /// Starts a node, which must find no damage. A rebuilt state would hide it from the checks.
+    /// Starts a node, which must find no damage. A node that found some would recreate its state
+    /// from the log, which would hide the damage from the checks.
     pub async fn restart(&mut self, at: usize) -> Result<()> {
         self.launch(at).await?;
         let log = self.nodes.node(at).log();

@@ -368,7 +368,10 @@ impl Filesystem for Server {
             let hasher = BuildHasherDefault::<DefaultHasher>::default();
             let entries = disk.tree.inode(id).visible.entries.clone().into_iter();
             let entries: BTreeMap<_, _> = entries
-                .map(|entry| (hasher.hash_one(&entry.0) >> 1, entry))
+                .map(|entry| {
+                    let (name, ..) = &entry;
+                    (hasher.hash_one(name) >> 1, entry)
+                })
                 .collect();
             for (offset, (name, id)) in entries.range(offset + 1..) {
                 let FileAttr { ino, kind, .. } = disk.attributes(*id);

@@ -28,7 +28,7 @@ const RELEASING: Load = Load {
     checkpoints: 0.2,
     ..BULK
 };
-/// So many blobs between two checkpoints that ZEO syncs the whole file system.
+/// Writes so many blobs between two checkpoints that ZEO syncs the whole file system.
 const SMALL: Load = Load {
     value_bytes: 1..=2_000,
     checkpoints: 0.02,
@@ -37,6 +37,10 @@ const SMALL: Load = Load {
 
 const ANY: Filter = |_, _| true;
 const NONE: Filter = |_, _| false;
+const CREATE_RECORDS: Filter = |operation, path| operation == Create && path.contains(".records");
+const CREATE_TABLE: Filter = |operation, path| operation == Create && path.contains("/tables/");
+const START_CONVERSION: Filter = |operation, path| operation == Create && path.contains(".filling");
+const REMOVE_BLOB: Filter = |operation, path| operation == Remove && path.contains("/blobs/");
 const JOURNAL_SYNC: Filter = |operation, path| operation == Sync && path.contains(".jnl");
 
 /// What a node is doing when its power fails.
@@ -78,9 +82,7 @@ impl Cluster {
                 self.write_until_failure(&RELEASING, renamed, 30).await?;
             }
             Phase::Seal => {
-                let created: Filter =
-                    |operation, path| operation == Create && path.contains(".records");
-                self.write_until_failure(&BULK, created, 40).await?;
+                self.write_until_failure(&BULK, CREATE_RECORDS, 40).await?;
             }
             Phase::Conversion => self.fail_in_conversion().await?,
             Phase::ManyBlobs => {
@@ -111,7 +113,8 @@ impl Cluster {
         Ok(landed)
     }
 
-    /// Makes the power fail at one of the first `within` operations that begin with `from`.
+    /// Makes the power fail at a random one of `within` operations, counted from the first that matches
+    /// `from`. An operation that matches `until` makes it fail earlier.
     fn arm(&mut self, at: usize, from: Filter, within: u32, until: Filter) {
         let after = self.random.random_range(..within);
         self.mounts[at].disk().arm(Trigger { from, after, until });
@@ -126,7 +129,7 @@ impl Cluster {
         let node = self.nodes.node(self.primary);
         let mount = &self.mounts[at];
         let failed = until("the power to fail", async || mount.has_failed());
-        load.run(&mut self.writers, (node, mount), failed).await
+        load.run(&mut self.writers, node, mount, failed).await
     }
 
     async fn fail_in_conversion(&mut self) -> Result<()> {
@@ -134,19 +137,14 @@ impl Cluster {
         if self.has_segments(at) {
             return self.write_until_failure(&MIXED, ANY, 150).await;
         }
-        self.arm(
-            at,
-            |operation, path| operation == Create && path.contains(".filling"),
-            400,
-            NONE,
-        );
+        self.arm(at, START_CONVERSION, 400, NONE);
         self.nodes.allow_conversion(Some(at)).await?;
         let load = Load {
             checkpoints: 0.0,
             ..MIXED
         };
         self.write_while_powered(&load, at).await?;
-        // The next start must show what the cut has left.
+        // The next start must not convert again, so that the check sees what the cut has left.
         self.nodes.allow_conversion(None).await
     }
 
@@ -163,23 +161,11 @@ impl Cluster {
             .map(Writer::last_revision)
             .min()
             .unwrap_or(0);
-        let (from, within): (Filter, _) = match self.nodes.node(at).interface() {
-            Interface::Etcd if self.has_segments(at) => (
-                |operation, path| operation == Create && path.contains(".records"),
-                12,
-            ),
-            Interface::Etcd => (
-                |operation, path| operation == Create && path.contains("/tables/"),
-                90,
-            ),
-            Interface::Zeo if self.random.random() => (
-                |operation, path| operation == Create && path.contains(".records"),
-                25,
-            ),
-            Interface::Zeo => (
-                |operation, path| operation == Remove && path.contains("/blobs/"),
-                60,
-            ),
+        let (from, within) = match self.nodes.node(at).interface() {
+            Interface::Etcd if self.has_segments(at) => (CREATE_RECORDS, 12),
+            Interface::Etcd => (CREATE_TABLE, 90),
+            Interface::Zeo if self.random.random() => (CREATE_RECORDS, 25),
+            Interface::Zeo => (REMOVE_BLOB, 60),
         };
         self.arm(at, from, within, NONE);
         let node = self.nodes.node(at);
@@ -200,7 +186,7 @@ impl Cluster {
             ..SMALL
         };
         let writers = &mut self.writers[..self.random.random_range(0..=1)];
-        load.run(writers, (node, mount), pack).await
+        load.run(writers, node, mount, pack).await
     }
 
     /// Writes until the primary has released the entries that the stopped node needs.
@@ -216,13 +202,15 @@ impl Cluster {
         RELEASING
             .run(
                 &mut self.writers,
-                (nodes.node(at), &self.mounts[at]),
+                nodes.node(at),
+                &self.mounts[at],
                 released,
             )
             .await
     }
 
-    /// Fails unless the power fails between the first data of a snapshot and the reset of the log.
+    /// Cuts the stopped node's power in a resync, between the first data of the snapshot and the reset
+    /// of the log.
     async fn cut_in_resync(&mut self) -> Result<()> {
         let at = 1 - self.primary;
         if self.random.random_bool(0.3) {

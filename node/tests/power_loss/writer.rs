@@ -13,7 +13,7 @@ use crate::client::{Client, Put};
 /// The number of keys in a transaction.
 const TRANSACTION_KEYS: usize = 3;
 
-/// Stands for a unique value.
+/// A unique value, kept as the seed and the size from which it can be generated again.
 #[derive(Clone, Copy)]
 struct Value {
     seed: u64,
@@ -21,7 +21,7 @@ struct Value {
 }
 
 impl Value {
-    /// The period is odd, so that neighboring blocks differ.
+    /// Repeats a pattern of odd length, so that neighboring disk blocks differ.
     fn expand(self) -> Vec<u8> {
         let pattern = format!("{:016x}.", self.seed).into_bytes();
         pattern.repeat(self.bytes.div_ceil(pattern.len()))
@@ -93,7 +93,8 @@ impl Writer {
         }
     }
 
-    /// Lets one key decide whether the transaction in doubt took effect. The others must agree.
+    /// Reads one key to decide whether the transaction in doubt took effect. [`Self::check`] then
+    /// requires that its other keys agree.
     async fn settle(&mut self, client: &mut Client) -> Result<()> {
         if let Some(&(key, value)) = self.in_doubt.first() {
             match client.read(key, None).await? {
@@ -104,17 +105,17 @@ impl Writer {
         Ok(())
     }
 
-    /// Checks every revision that a pack to `packed` keeps, and that there is no later one. Returns
-    /// their number.
+    /// Checks every value that survives a pack to `packed`, and that no key has a later one. Returns
+    /// the number of values checked.
     pub async fn check(&mut self, client: &mut Client, packed: u64) -> Result<usize> {
         self.settle(client).await?;
         let mut count = 0;
         for (key, values) in &self.history {
             for (age, (&revision, value)) in values.iter().rev().enumerate() {
                 let subject = || format!("key {key} of revision {revision}");
-                let found = client
-                    .read(*key, (age > 0).then_some(revision.max(packed)))
-                    .await;
+                // The newest value is read as the current one, which shows that there is no later one.
+                let at_revision = (age > 0).then_some(revision.max(packed));
+                let found = client.read(*key, at_revision).await;
                 let (at, bytes) = found.with_context(subject)?.unwrap_or_default();
                 ensure!(at == revision, "{}: found revision {at}", subject());
                 ensure!(
