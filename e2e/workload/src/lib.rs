@@ -41,6 +41,11 @@ pub trait Load {
     /// The longest write gap that ends after `since_us`.
     fn longest_gap(&self, since_us: i64) -> Option<Gap>;
 
+    /// What the reports of a gap call this load's requests.
+    fn request_kind(&self) -> &'static str {
+        "writes"
+    }
+
     /// Text to append to the report of a write gap.
     fn gap_details(&self, _since_us: i64) -> String {
         String::new()
@@ -54,11 +59,12 @@ pub trait Load {
 
     /// Prints the longest write gap that ends after `since_us`, and returns it in milliseconds.
     fn report_gap(&self, title: &str, since_us: i64) -> Result<f64> {
+        let requests = self.request_kind();
         let gap = self.longest_gap(since_us);
-        let gap = gap.ok_or_else(|| Error::Unexpected("nothing was written".to_owned()))?;
+        let gap = gap.ok_or_else(|| Error::Unexpected(format!("no {requests} succeeded")))?;
         let millis = gap.millis();
         let details = self.gap_details(since_us);
-        eprintln!("       {title}: writes paused for {millis:.0} ms{details}");
+        eprintln!("       {title}: {requests} paused for {millis:.0} ms{details}");
         Ok(millis)
     }
 
@@ -68,7 +74,7 @@ pub trait Load {
         let since_us = now_us();
         Box::pin(async move {
             poll_until(
-                &format!("{count} more acknowledged writes"),
+                &format!("{count} more acknowledged {}", self.request_kind()),
                 FAILOVER_TIMEOUT,
                 async || match self.acknowledged() {
                     enough if enough >= wanted => Ok(()),

@@ -11,40 +11,44 @@ use crate::database::Database;
 use crate::error::Result;
 use standby_workload::{Gap, Load};
 
-/// The time of each attempt, with the number that it wrote or read if it succeeded.
-type Attempts = Vec<(i64, Option<u64>)>;
+/// One transaction of the client.
+struct Attempt {
+    at_us: i64,
+    /// The number that it wrote or read, or `None` if it failed.
+    number: Option<u64>,
+}
+
+#[derive(Clone, Copy)]
+enum Role {
+    Writer,
+    Reader,
+}
 
 /// A client that increments a number, or follows it. Dropping it kills its process.
 pub struct Counter {
     _child: Child,
-    attempts: Arc<Mutex<Attempts>>,
+    role: Role,
+    attempts: Arc<Mutex<Vec<Attempt>>>,
 }
 
 impl Counter {
     /// Starts the client on the host with the Node name `host`. It connects without TLS to the
     /// Service `kind`.
     pub async fn start(db: &Database<'_>, kind: &str, host: &str) -> Result<Self> {
-        Self::run(
-            "writer.py",
-            db,
-            (kind, db.interface.read_write_port()),
-            host,
-        )
-        .await
+        Self::run(Role::Writer, db, kind, host).await
     }
 
     /// Like [`Self::start`], for a read-only client. Each new number that it reads counts as an
     /// acknowledgement.
     pub async fn start_reader(db: &Database<'_>, kind: &str, host: &str) -> Result<Self> {
-        Self::run("reader.py", db, (kind, db.interface.read_only_port()), host).await
+        Self::run(Role::Reader, db, kind, host).await
     }
 
-    async fn run(
-        script: &str,
-        db: &Database<'_>,
-        (kind, port): (&str, u16),
-        host: &str,
-    ) -> Result<Self> {
+    async fn run(role: Role, db: &Database<'_>, kind: &str, host: &str) -> Result<Self> {
+        let (script, port) = match role {
+            Role::Writer => ("writer.py", db.interface.read_write_port()),
+            Role::Reader => ("reader.py", db.interface.read_only_port()),
+        };
         let address = db.service_address(kind).await?;
         let python = Python::zeo(db.cluster.layout)?.on_host(host);
         let log = python.create_directory(script)?.join("client.log");
@@ -53,13 +57,16 @@ impl Counter {
         command.stdin(Stdio::null()).stdout(Stdio::piped());
         let mut child = spawn_logged(&mut command, &log)?;
         let mut lines = BufReader::new(child.stdout.take().expect("stdout is piped")).lines();
-        let attempts = Arc::new(Mutex::new(Attempts::new()));
+        let attempts = Arc::new(Mutex::new(Vec::new()));
         let shared = attempts.clone();
         tokio::spawn(async move {
             while let Ok(Some(line)) = lines.next_line().await {
-                let attempt = line
-                    .split_once(' ')
-                    .and_then(|(at, number)| Some((at.parse().ok()?, number.parse().ok())));
+                let attempt = line.split_once(' ').and_then(|(at, number)| {
+                    Some(Attempt {
+                        at_us: at.parse().ok()?,
+                        number: number.parse().ok(),
+                    })
+                });
                 shared
                     .lock()
                     .unwrap_or_else(PoisonError::into_inner)
@@ -68,23 +75,24 @@ impl Counter {
         });
         Ok(Self {
             _child: child,
+            role,
             attempts,
         })
     }
 
-    fn attempts(&self) -> MutexGuard<'_, Attempts> {
+    fn attempts(&self) -> MutexGuard<'_, Vec<Attempt>> {
         self.attempts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn commit_times_us(&self) -> Vec<i64> {
         let attempts = self.attempts();
-        let commits = attempts.iter().filter(|(_, number)| number.is_some());
-        commits.map(|(at_us, _)| *at_us).collect()
+        let commits = attempts.iter().filter(|attempt| attempt.number.is_some());
+        commits.map(|attempt| attempt.at_us).collect()
     }
 
     /// The number of transactions that failed after `since_us`.
     pub fn failures(&self, since_us: i64) -> usize {
-        let failed = |(at_us, number): &&(i64, Option<u64>)| *at_us > since_us && number.is_none();
+        let failed = |attempt: &&Attempt| attempt.at_us > since_us && attempt.number.is_none();
         self.attempts().iter().filter(failed).count()
     }
 
@@ -93,8 +101,10 @@ impl Counter {
     pub fn lost(&self) -> usize {
         let mut highest = 0;
         let mut lost = 0;
-        for number in self.attempts().iter().filter_map(|(_, number)| *number) {
-            lost += usize::from(number <= highest);
+        for number in self.attempts().iter().filter_map(|attempt| attempt.number) {
+            if number <= highest {
+                lost += 1;
+            }
             highest = highest.max(number);
         }
         lost
@@ -102,6 +112,13 @@ impl Counter {
 }
 
 impl Load for Counter {
+    fn request_kind(&self) -> &'static str {
+        match self.role {
+            Role::Writer => "writes",
+            Role::Reader => "reads",
+        }
+    }
+
     fn acknowledged(&self) -> usize {
         self.commit_times_us().len()
     }
