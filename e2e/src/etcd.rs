@@ -34,8 +34,10 @@ pub async fn start(programs: &Programs, directory: &Path, count: usize) -> Resul
     start_with(
         programs,
         &programs.path("etcd"),
-        (directory, count),
-        (None, false),
+        directory,
+        count,
+        None,
+        false,
     )
     .await
 }
@@ -66,10 +68,13 @@ pub fn client_flags(tls: &Path) -> [String; 3] {
 pub async fn start_with(
     programs: &Programs,
     program: &Path,
-    (directory, count): (&Path, usize),
-    (tls, splits_http): (Option<&Path>, bool),
+    directory: &Path,
+    count: usize,
+    tls: Option<&Path>,
+    splits_http: bool,
 ) -> Result<Vec<Member>> {
     let scheme = if tls.is_some() { "https" } else { "http" };
+    // The client ports of all members come first, then the peer ports, and then the HTTP ports.
     let ports = (0..3 * count).map(|_| standby_testkit::free_port());
     let ports = ports
         .collect::<anyhow::Result<Vec<_>>>()
@@ -135,8 +140,10 @@ pub async fn start_with(
 pub fn on_host(
     programs: &Programs,
     directory: &Path,
-    (layout, host): (Layout, HostName),
-    (tls, peer_tls): (&Path, &Path),
+    layout: Layout,
+    host: HostName,
+    tls: &Path,
+    peer_tls: &Path,
 ) -> Member {
     let peer = |host| format!("https://{}:2380", layout.host_address(host));
     let peers = HOSTS.map(|host| format!("{host}={}", peer(host))).join(",");
@@ -154,7 +161,7 @@ pub fn on_host(
             format!("--listen-peer-urls={peer}"),
             format!("--initial-advertise-peer-urls={peer}"),
             format!("--initial-cluster={peers}"),
-            // This makes gRPC cheaper for etcd.
+            // With a separate port for HTTP, etcd serves gRPC with less CPU.
             "--listen-client-http-urls=https://127.0.0.1:2381".to_owned(),
             "--log-level=warn".to_owned(),
         ]
@@ -197,7 +204,7 @@ impl Member {
         Ok(())
     }
 
-    /// Stops the member with SIGTERM, on which a leader hands over, and waits for it to exit.
+    /// Stops the member with SIGTERM, on which a leader transfers its leadership, and waits for it to exit.
     pub async fn stop(&mut self) -> Result<()> {
         if let Some((pid, child)) = self.pid().zip(self.child.as_mut()) {
             cgroup::signal(pid.cast_signed(), Signal::TERM);

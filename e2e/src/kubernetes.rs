@@ -230,7 +230,7 @@ impl Kubernetes {
             Err(error) if is_not_found(&error) => return Ok(()),
             listed => listed?,
         };
-        // Removing the field also suits the CRD of a release that lacks it.
+        // The field is removed instead of set to false, because the CRD of an older release lacks it.
         let patch = Patch::Merge(serde_json::json!({"spec": {"deletionProtection": null}}));
         for cluster in listed {
             let name = cluster.name_any();
@@ -347,7 +347,7 @@ impl TestNamespace {
     pub async fn delete(&self) -> Result<()> {
         let namespaces: Api<Namespace> = Api::all(self.api.client.clone());
         self.api.unprotect(&self.name).await?;
-        // The admission policy reads the clusters from a cache.
+        // The admission policy reads the clusters from a cache, so it may still refuse for a moment.
         let what = format!("the deletion of namespace {} to be accepted", self.name);
         poll_until(&what, COMMAND_TIMEOUT, async || {
             match namespaces

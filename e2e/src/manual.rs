@@ -19,7 +19,7 @@ pub fn example(file: &str, heading: &str) -> Result<String> {
     first.ok_or_else(|| Error::Unexpected(format!("docs/{file} has no code below `## {heading}`")))
 }
 
-/// Every code block below such a heading.
+/// Every code block in the section `## heading` of a page of the manual.
 pub fn examples(file: &str, heading: &str) -> Result<Vec<String>> {
     let section = section(file, heading)?;
     let blocks = section.split("```").skip(1).step_by(2);
@@ -27,7 +27,7 @@ pub fn examples(file: &str, heading: &str) -> Result<Vec<String>> {
     Ok(code.collect())
 }
 
-/// The first inline code below such a heading that begins with `start`.
+/// The first inline code that begins with `start`, in the section `## heading` of a page.
 pub fn command(file: &str, heading: &str, start: &str) -> Result<String> {
     let section = section(file, heading)?;
     let found = section.split('`').find(|code| code.starts_with(start));

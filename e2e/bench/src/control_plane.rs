@@ -25,7 +25,8 @@ use standby_e2e::operator;
 use standby_e2e::progress::Progress;
 
 const OPERATORS: u8 = 2;
-/// A host stays silent for at least this long. A controller gives up its lease after 10 s.
+/// A host stays silent for at least this long, which is beyond the 10 s after which a controller
+/// gives up its lease.
 const SILENCE: Duration = Duration::from_secs(12);
 
 /// The options of `bench control-plane`.
@@ -179,7 +180,8 @@ async fn inject(
     if fault.silences_a_host() {
         sleep_until((began + SILENCE).into()).await;
     }
-    // The host's return would end the requests that still wait for it.
+    // The clients must recover before the host returns, which would end the requests that still wait
+    // for it.
     clients.wait_until_served().await?;
     store.heal().await?;
     clients.wait_until_served().await?;

@@ -53,7 +53,7 @@ struct Fault {
 enum Victims {
     Follower,
     Primary,
-    /// No node would do better, so the primary must stay.
+    /// Every node is slow. None would do better than the primary, so that must keep its role.
     All,
 }
 
@@ -116,14 +116,15 @@ struct Results {
 
 /// A cluster of either system.
 struct Subject {
-    /// Leads to the primary or leader.
+    /// The endpoint of the primary or leader.
     target: Target,
     primary: Pod,
-    /// The standby comes first.
+    /// The other pods. In Standby's case, the synchronous standby comes first.
     followers: Vec<Pod>,
 }
 
-/// Runs the benchmark. Each case gets a new cluster, so that no earlier move limits the next.
+/// Runs the benchmark. Each case gets a new cluster, so that the rate limit on role changes does
+/// not carry over from an earlier case.
 pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<()> {
     let faults = select_by_name(&FAULTS, |fault| fault.names[0], &options.only)?;
     let progress = Progress::new();

@@ -105,7 +105,7 @@ pub async fn run(
     let names = select_by_name(&names, |name| *name, only)?;
     let loads: Vec<_> = LOADS
         .iter()
-        .filter(|load| names.contains(&&load.0))
+        .filter(|(name, _)| names.contains(&name))
         .collect();
     let at_scale = scale::LOADS
         .iter()
@@ -120,8 +120,17 @@ pub async fn run(
         let mut results = if loads.is_empty() {
             Results::default()
         } else {
-            let setup = (&*node, &*directory, !options.etcd_shared_port);
-            measure(&programs, setup, (&loads, rounds), &progress).await?
+            let splits_http = !options.etcd_shared_port;
+            measure(
+                &programs,
+                &node,
+                &directory,
+                splits_http,
+                &loads,
+                rounds,
+                &progress,
+            )
+            .await?
         };
         let bench = deployed::Bench {
             options,
@@ -156,12 +165,15 @@ pub async fn run(
 
 async fn measure(
     programs: &Programs,
-    (node, directory, splits_http): (&Path, &Path, bool),
-    (loads, rounds): (&[&(&'static str, &str)], usize),
+    node: &Path,
+    directory: &Path,
+    splits_http: bool,
+    loads: &[&(&'static str, &str)],
+    rounds: usize,
     progress: &Progress,
 ) -> Result<Results> {
     let program = programs.path("etcd");
-    let members = etcd::start_with(programs, &program, (directory, 3), (None, splits_http)).await?;
+    let members = etcd::start_with(programs, &program, directory, 3, None, splits_http).await?;
     let gateways: Vec<&str> = members
         .iter()
         .map(|member| member.http_url.as_str())

@@ -95,7 +95,8 @@ struct Bench<'a> {
     results: Results,
 }
 
-/// The most objects of which `copies` fit in `free_bytes`, with a tenth more for keys, summaries and dead records.
+/// The largest number of objects for which `copies` copies fit in `free_bytes`. Each copy needs a
+/// tenth more for keys, summaries and dead records.
 fn fitting_objects(free_bytes: u64, copies: u64) -> u64 {
     let each = free_bytes.saturating_sub(DISK_RESERVE_BYTES) / copies;
     each.saturating_sub(NODE_OVERHEAD_BYTES) / (OBJECT_BYTES + OBJECT_BYTES / 10)

@@ -20,7 +20,7 @@ use standby_workload::{Target, Tls};
 /// The running members. The caller removes their network.
 pub(crate) struct Members {
     layout: Layout,
-    /// In the order of [`HOSTS`].
+    /// The members, in the order of [`HOSTS`].
     pub processes: Vec<Member>,
     client_tls: Tls,
     _certificates: Certificates,
@@ -44,8 +44,7 @@ impl Members {
             certificates
                 .for_peer(&layout.host_address(host), &peer_tls)
                 .map_err(failed)?;
-            let mut member =
-                etcd::on_host(&programs, data.path(), (layout, host), (&tls, &peer_tls));
+            let mut member = etcd::on_host(&programs, data.path(), layout, host, &tls, &peer_tls);
             member.start()?;
             processes.push(member);
         }
@@ -113,7 +112,7 @@ impl Members {
         self.processes[index].kill().await
     }
 
-    /// Starts the members that are down, and continues as [`Members::leader`].
+    /// Starts the members that are down, waits until all are healthy, and returns the leader's index.
     pub async fn heal(&mut self) -> Result<usize> {
         for (member, host) in self.processes.iter_mut().zip(HOSTS) {
             if member.pid().is_none() {

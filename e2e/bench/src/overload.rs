@@ -51,39 +51,35 @@ struct Load {
 }
 
 fn loads() -> [Load; 3] {
-    let load = |name, title, script, pace, clients| Load {
-        name,
-        title,
-        script,
-        pace,
-        clients,
-    };
-    let watch = Script::watch(PREFIX, 1, 1);
-    let page = Script::range(PREFIX, 500, 1);
-    let scan = Script::range(PREFIX, 0, 1);
     [
-        load(
-            "watchers",
-            "200 slow watchers resume",
-            watch,
-            Pace::Slow,
-            200,
-        ),
-        load(
-            "pages",
-            "200 slow clients read pages of 4 MB",
-            page,
-            Pace::Slow,
-            200,
-        ),
-        load(
-            "scans",
-            "100 clients scan all keys",
-            scan,
-            Pace::Greedy,
-            100,
-        ),
+        Load {
+            name: "watchers",
+            title: "200 slow watchers resume",
+            script: Script::watch(PREFIX, 1, 1),
+            pace: Pace::Slow,
+            clients: 200,
+        },
+        Load {
+            name: "pages",
+            title: "200 slow clients read pages of 4 MB",
+            script: Script::range(PREFIX, 500, 1),
+            pace: Pace::Slow,
+            clients: 200,
+        },
+        Load {
+            name: "scans",
+            title: "100 clients scan all keys",
+            script: Script::range(PREFIX, 0, 1),
+            pace: Pace::Greedy,
+            clients: 100,
+        },
     ]
+}
+
+/// A running member of either system.
+struct Server {
+    url: String,
+    pid: Option<u32>,
 }
 
 #[derive(Serialize)]
@@ -91,7 +87,7 @@ fn loads() -> [Load; 3] {
 struct Case {
     name: String,
     kills: u64,
-    /// Of the largest member, without mapped files. A killed one counts as the limit.
+    /// The peak memory of the largest member, without mapped files. A killed member counts as the limit.
     #[serde(rename = "peakMiB")]
     peak_mib: u64,
     p99_ms: f64,
@@ -158,9 +154,10 @@ async fn start_and_measure(
     let groups = groups.collect::<Result<Vec<_>>>()?;
     let Some(node) = node else {
         let mut members = etcd::start(programs, directory.path(), 3).await?;
-        let running = members
-            .iter()
-            .map(|member| (member.url.clone(), member.pid()));
+        let running = members.iter().map(|member| Server {
+            url: member.url.clone(),
+            pid: member.pid(),
+        });
         let case = measure("etcd", running.collect(), &groups, load, options).await;
         for member in &mut members {
             member.kill().await?;
@@ -174,30 +171,36 @@ async fn start_and_measure(
         ..ClusterSpec::default()
     };
     let cluster = LoopbackCluster::start_with(node, spec).await?;
-    let mut running = vec![(cluster.client_url(0), cluster.node(0).pid())];
+    let mut running = vec![Server {
+        url: cluster.client_url(0),
+        pid: cluster.node(0).pid(),
+    }];
     for at in 1..3 {
         cluster.ha_client(at).await?;
-        running.push((cluster.node(at).ha_url(), cluster.node(at).pid()));
+        running.push(Server {
+            url: cluster.node(at).ha_url(),
+            pid: cluster.node(at).pid(),
+        });
     }
     measure("standby", running, &groups, load, options).await
 }
 
-/// The load goes to the last two members, as through `NAME-ha`, and the timed client shares one.
+/// Sends the load to the last two members, as `NAME-ha` would. The timed client uses one of those too.
 async fn measure(
     system: &str,
-    members: Vec<(String, Option<u32>)>,
+    members: Vec<Server>,
     groups: &[Cgroup],
     load: &Load,
     options: &Options,
 ) -> Result<Case> {
     let pids = members
         .iter()
-        .map(|member| member.1.context("a member has exited"));
+        .map(|member| member.pid.context("a member has exited"));
     let pids = pids.collect::<Result<Vec<_>>>()?;
     for (group, pid) in groups.iter().zip(&pids) {
         group.add(*pid)?;
     }
-    let mut client = connect(&members[1].0).await.context("cannot connect")?;
+    let mut client = connect(&members[1].url).await.context("cannot connect")?;
     for key in 0..KEYS {
         let put = client.put(format!("{PREFIX}{key}"), vec![7; VALUE_BYTES], None);
         put.await?;
@@ -205,7 +208,7 @@ async fn measure(
     let lease = client.lease_grant(LEASE_TTL_S, None).await?.id();
     let (mut keeper, mut renewals) = client.lease_keep_alive(lease).await?;
     let mut crowd = Crowd::default();
-    for (url, _) in &members[1..] {
+    for Server { url, .. } in &members[1..] {
         let address = url.trim_start_matches("http://");
         crowd.add(address, &load.script, load.pace, load.clients / 2);
     }
@@ -229,10 +232,10 @@ async fn measure(
         let succeeded = timeout(CALL_TIMEOUT, call)
             .await
             .is_ok_and(|result| result.is_ok());
-        failed_calls += usize::from(!succeeded);
         let time = if succeeded {
             began.elapsed()
         } else {
+            failed_calls += 1;
             CALL_TIMEOUT
         };
         times_ms.push(time.as_secs_f64() * 1e3);

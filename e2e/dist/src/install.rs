@@ -213,17 +213,17 @@ async fn push(
 /// Adds the remedy to skopeo's error, if it names a known cause. Registries also answer `denied` for
 /// a missing repository.
 fn push_failure(error: &str, registry: &str) -> String {
-    let has = |words: &[&str]| words.iter().any(|word| error.to_lowercase().contains(word));
+    let mentions = |words: &[&str]| words.iter().any(|word| error.to_lowercase().contains(word));
     let create = format!(
         "Some registries, such as ECR, need the repositories {registry}/{OPERATOR} and {registry}/{NODE} to be created first."
     );
-    if has(&["http response to https client", "x509:", "tls:"]) {
+    if mentions(&["http response to https client", "x509:", "tls:"]) {
         format!(
             "{error}\nA registry without TLS, or with an untrusted certificate, needs --insecure-registry."
         )
-    } else if has(&["name unknown", "does not exist"]) {
+    } else if mentions(&["name unknown", "does not exist"]) {
         format!("{error}\n{create}")
-    } else if has(&[
+    } else if mentions(&[
         "unauthorized",
         "authentication required",
         "denied",

@@ -88,7 +88,7 @@ pub async fn run(options: &Options, progress: &Progress) -> Result<Vec<PathBuf>>
         binaries::read(&options.binaries)?
     };
     let helm = programs::helm(progress).await?;
-    let sbom_tool = programs::prebuilt::crates_io(sbom::TOOL, progress).await?;
+    let sbom_tool = programs::prebuilt::crates_io(sbom::TOOL, sbom::TOOL_VERSION, progress).await?;
     std::fs::create_dir_all(out).map_err(Error::file("create", out))?;
     let mut files = chart::write(options, &platforms, &helm).await?;
     for platform in &platforms {

@@ -4,7 +4,7 @@ use super::layout::Layout;
 
 /// The default storage class. Each volume is an ext4 image of the PVC's size on its pod's host.
 pub const STORAGE_CLASS: &str = "standby-local";
-/// The storage class whose volumes can be expanded while mounted. They have XFS.
+/// The storage class whose volumes can be expanded while mounted. They use XFS.
 pub const EXPANDABLE_CLASS: &str = "standby-expandable";
 
 const DOCUMENTS: &str = include_str!("../../manifests/cluster.yaml");

@@ -18,7 +18,8 @@ use crate::command::{poll_until, run_unchecked};
 use crate::error::{Error, Result, ensure};
 use crate::limits::{COMMAND_TIMEOUT, NODE_READY_TIMEOUT};
 
-/// kube-proxy has applied a change by then, so a forgotten connection goes to another endpoint.
+/// The time that kube-proxy needs to apply a change. A connection that is broken after that goes to
+/// another endpoint.
 const PROXY_SYNC: Duration = Duration::from_millis(1_200);
 /// What kube-proxy logs when it has started.
 const PROXY_STARTED: &str = "Starting endpoint slice config controller";
@@ -52,7 +53,7 @@ pub async fn forget_vanished_endpoints(
     )))
 }
 
-/// Deletes each host's translations from a Service to `address`.
+/// Deletes each host's conntrack entries that translate a Service's address to `address`.
 async fn forget_connections_to(cluster: &Cluster, address: &str) -> Result<()> {
     for host in HOSTS {
         let mut command = Command::new("ip");
@@ -63,7 +64,7 @@ async fn forget_connections_to(cluster: &Cluster, address: &str) -> Result<()> {
             "conntrack",
         ]);
         command.args(["--delete", "--reply-src", address, "--dst-nat"]);
-        // The exit code is 1 also if there was nothing to delete.
+        // The exit code is also 1 if there was nothing to delete, so only the message shows success.
         let stderr = run_unchecked(&mut command, COMMAND_TIMEOUT).await?.stderr;
         let stderr = String::from_utf8_lossy(&stderr);
         ensure(stderr.contains("have been deleted"), || {
@@ -74,7 +75,7 @@ async fn forget_connections_to(cluster: &Cluster, address: &str) -> Result<()> {
 }
 
 /// Lets the kube-proxy that serves the test machine apply changes only once per `period`, as GKE's
-/// does. It restarts when its configuration changes.
+/// does. kube-proxy restarts when its configuration changes.
 pub async fn slow_service_updates(cluster: &Cluster, period: Duration) -> Result<FaultGuard> {
     let directory = cluster.layout.control();
     let file = directory.join("switch-proxy.json");
@@ -91,7 +92,7 @@ pub async fn slow_service_updates(cluster: &Cluster, period: Duration) -> Result
     config["nftables"] = json!({"minSyncPeriod": format!("{}s", period.as_secs())});
     std::fs::write(&file, config.to_string()).map_err(Error::file("write", &file))?;
     let guard = FaultGuard::new(move || {
-        // The file is gone if the cluster is.
+        // This fails if the cluster has been removed, and then there is nothing to restore.
         let _ = std::fs::write(&file, &original);
     });
     poll_until("kube-proxy to restart", NODE_READY_TIMEOUT, async || {

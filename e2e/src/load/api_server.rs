@@ -34,7 +34,8 @@ const WRITES: usize = 50;
 /// The name of the log in the application's directory.
 pub const LOG: &str = "kube-apiserver.log";
 
-/// Reuses the certificates of the local Kubernetes, on another port. `storage` has one flag a line.
+/// Starts an API server with the certificates of the local Kubernetes, on another port. `storage`
+/// holds the flags for its store, one on each line.
 pub fn start_api_server(
     cluster: &Cluster,
     application: &Application,
@@ -93,7 +94,7 @@ pub async fn connect(cluster: &Cluster, application: &Application) -> Result<Kub
     Ok(api)
 }
 
-/// Waits until the writer of each history has succeeded many more times.
+/// Waits until the writer of each history has had a further batch of writes acknowledged.
 pub async fn wait_for_writes(histories: [&History; 2]) -> Result<()> {
     for history in histories {
         let count = || history.acknowledged.borrow().len();
@@ -111,7 +112,7 @@ pub async fn wait_for_writes(histories: [&History; 2]) -> Result<()> {
 /// The resource versions that one writer and one informer saw for a kind of object.
 #[derive(Default)]
 pub struct History {
-    /// The writes.
+    /// The writer's requests.
     pub requests: Requests,
     acknowledged: RefCell<Vec<u64>>,
     informed: RefCell<Vec<u64>>,
@@ -135,7 +136,7 @@ impl Object for Lease {}
 impl Object for Secret {}
 
 impl History {
-    /// Runs until it is dropped.
+    /// Writes and watches objects until the future is dropped.
     pub async fn record<K: Object>(&self, api: Api<K>) {
         tokio::join!(self.write(&api), self.inform(&api));
     }
@@ -144,6 +145,7 @@ impl History {
         let params = PatchParams::apply("e2e");
         for number in 0_usize.. {
             sleep(PINNED_PAUSE).await;
+            // The informer would get no event for a write that precedes its first list.
             if *self.lists.borrow() == 0 {
                 continue;
             }

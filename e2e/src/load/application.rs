@@ -111,7 +111,7 @@ impl Application {
         self
     }
 
-    /// The IP address at which others reach it.
+    /// The IP address at which the application is reachable.
     pub fn address(&self, layout: Layout) -> String {
         let host = self
             .node

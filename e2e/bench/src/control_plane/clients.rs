@@ -20,14 +20,14 @@ use standby_e2e::load::requests::{Request, Requests};
 const NAMESPACE: &str = "default";
 const PODS_PER_DEPLOYMENT: u32 = 100;
 const POPULATE_TIMEOUT: Duration = Duration::from_mins(15);
-/// Several times the API server's own timeout for a request.
+/// Timeout for every client to succeed again. It is several times the API server's request timeout.
 const SERVED_TIMEOUT: Duration = Duration::from_mins(3);
 
 pub(super) struct Clients {
     api: Kubernetes,
     deployments: u32,
     churn: Requests,
-    /// Of `ConfigMap`s, Secrets and Leases.
+    /// The histories of `ConfigMap`s, Secrets and Leases, in that order.
     histories: [History; 3],
 }
 
@@ -65,9 +65,11 @@ impl Clients {
                 .filter_map(|deployment| deployment.status?.ready_replicas)
                 .sum();
             let is_complete = ready.cast_unsigned() == count * PODS_PER_DEPLOYMENT;
-            is_complete
-                .then_some(())
-                .ok_or(format!("{ready} are ready"))
+            if is_complete {
+                Ok(())
+            } else {
+                Err(format!("{ready} are ready"))
+            }
         })
         .await?;
         Ok(Self {
@@ -78,7 +80,7 @@ impl Clients {
         })
     }
 
-    /// Runs until it is dropped.
+    /// Runs all clients until the future is dropped.
     pub async fn run(&self, replaced_per_second: u32) {
         let [config_maps, secrets, leases] = &self.histories;
         tokio::join!(
@@ -119,7 +121,7 @@ impl Clients {
             .collect()
     }
 
-    /// Waits until every client has succeeded with a new request, and so has none from before.
+    /// Waits until every client has succeeded with a new request, so that no earlier one is still pending.
     pub async fn wait_until_served(&self) -> Result<()> {
         let since = Instant::now();
         poll_until("every client to succeed", SERVED_TIMEOUT, async || {

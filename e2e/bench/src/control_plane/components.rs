@@ -26,7 +26,7 @@ const COMMON_FLAGS: [&str; 3] = [
     "--kube-api-qps=200",
     "--kube-api-burst=400",
 ];
-/// What a component logs before it exits for want of its lease.
+/// What a component logs before it exits because it could not renew its lease.
 const LEADERSHIP_LOST: &str = "leaderelection lost";
 
 /// A running control plane. Dropping it kills its processes.

@@ -22,7 +22,7 @@ use crate::{percentile, rounded};
 pub(super) struct Cost {
     /// The CPU time of the store's processes, in percent of one CPU.
     pub cpu_percent: f64,
-    /// The peak of their own memory (`RssAnon`), which leaves out the file that etcd maps.
+    /// The peak of the processes' anonymous memory (`RssAnon`), which leaves out the file that etcd maps.
     pub peak_mib: f64,
     /// The 99th percentile of the clients' requests.
     pub p99_ms: f64,
@@ -35,11 +35,9 @@ pub(super) async fn measure(
     clients: &Clients,
     duration: Duration,
 ) -> Result<Cost> {
-    let (began, meter, (busy_before, total_before)) = (
-        Instant::now(),
-        GroupMeter::begin(processes, false)?,
-        machine_ticks()?,
-    );
+    let began = Instant::now();
+    let meter = GroupMeter::begin(processes, false)?;
+    let before = machine_ticks()?;
     let mut peak_kib = 0;
     while began.elapsed() < duration {
         sleep(Duration::from_secs(1)).await;
@@ -51,7 +49,8 @@ pub(super) async fn measure(
         };
         peak_kib = peak_kib.max(processes.iter().map(own_kib).sum::<Result<u64>>()?);
     }
-    let (usage, (busy, total)) = (meter.end()?, machine_ticks()?);
+    let usage = meter.end()?;
+    let after = machine_ticks()?;
     let requests = clients.requests_since(began);
     let times_ms: Vec<f64> = requests
         .iter()
@@ -62,15 +61,21 @@ pub(super) async fn measure(
         peak_mib: rounded(peak_kib as f64 / 1024.0),
         p99_ms: rounded(percentile(&times_ms, 99).unwrap_or_default()),
         machine_busy_percent: rounded(
-            100.0 * (busy - busy_before) as f64 / (total - total_before) as f64,
+            100.0 * (after.busy - before.busy) as f64 / (after.total - before.total) as f64,
         ),
     })
 }
 
-/// The time of all CPUs since the boot: busy, and in total.
-fn machine_ticks() -> Result<(u64, u64)> {
+/// The time of all CPUs since the boot.
+struct Ticks {
+    busy: u64,
+    total: u64,
+}
+
+fn machine_ticks() -> Result<Ticks> {
     let cpu = KernelStats::current()?.total;
     let interrupts = cpu.irq.unwrap_or(0) + cpu.softirq.unwrap_or(0);
     let busy = cpu.user + cpu.nice + cpu.system + interrupts;
-    Ok((busy, busy + cpu.idle + cpu.iowait.unwrap_or(0)))
+    let total = busy + cpu.idle + cpu.iowait.unwrap_or(0);
+    Ok(Ticks { busy, total })
 }

@@ -34,7 +34,7 @@ pub(super) struct Outcome {
 struct Case {
     store: StoreName,
     fault: Fault,
-    /// The slowest request, and the sums, of all runs.
+    /// The slowest request of all runs, and the sums of their counts.
     #[serde(flatten)]
     total: Outcome,
     runs: Vec<Outcome>,

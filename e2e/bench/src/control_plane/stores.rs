@@ -22,7 +22,7 @@ use standby_e2e::{faults, operator};
 
 /// The API server's host, which no fault takes down.
 const SPARED: HostName = HOSTS[0];
-/// After a switchover, the clients have moved by then.
+/// The time that clients need to move to the new primary after a switchover.
 const CLIENTS_MOVED: Duration = Duration::from_secs(6);
 
 /// A store, and the address at which the API server reaches it.

@@ -1,5 +1,6 @@
 //! The loads of `bench etcd` on the default deployment: three nodes with mutual TLS, addressed at the
-//! followers' HA ports or through a relay. etcd has three members with mutual TLS, and clients use all, as with a Service.
+//! followers' HA ports or through a relay. etcd has three members with mutual TLS, and clients use
+//! all of them, as they would through a Service.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -19,7 +20,9 @@ use standby_e2e::progress::Progress;
 const ETCD: &str = "etcd";
 const SYNC_DELAY: &str = "1ms";
 const OBJECTS: u64 = 10_000;
-/// A fixed rate counts as held down to this share of it.
+/// The rate at which the load generators do not pause.
+const UNLIMITED: u32 = 0;
+/// A load at a fixed rate fails if the system serves less than this share of the rate.
 const RATE_MIN_SHARE: f64 = 0.9;
 
 /// The options of the loads on the default deployment.
@@ -42,13 +45,29 @@ pub struct Options {
 
 #[derive(Clone, Copy)]
 enum Kind {
-    /// Puts without a pause: the connections, the clients, and the puts for each of `--seconds`.
-    Puts(u32, u32, u32),
-    /// Puts of 100 clients at `--rate`. It is compared by the ratio with this suffix.
+    /// Puts without a pause.
+    Puts(Puts),
+    /// Puts of 100 clients at `--rate`. The suffix names the ratio that becomes the load's main result.
     FixedRate(&'static str),
     Kubernetes,
-    /// The Kubernetes mix at `--rate`. It is compared by p99.
+    /// The Kubernetes mix at `--rate`. Its main result is the ratio of the 99th percentiles.
     KubernetesRate,
+}
+
+#[derive(Clone, Copy)]
+struct Puts {
+    connections: u32,
+    clients: u32,
+    /// A round makes this many puts for each of `--seconds`, however long they take.
+    count: u32,
+}
+
+const fn puts(connections: u32, clients: u32, count: u32) -> Kind {
+    Kind::Puts(Puts {
+        connections,
+        clients,
+        count,
+    })
 }
 
 pub(super) struct Load {
@@ -75,15 +94,15 @@ const fn relayed(name: &'static str, kind: Kind) -> Load {
 }
 
 pub(super) const LOADS: &[Load] = &[
-    load("default-put-1", Kind::Puts(1, 1, 500), false),
-    load("default-put-100", Kind::Puts(100, 100, 6_000), false),
-    load("default-put-shared", Kind::Puts(6, 100, 6_000), false),
+    load("default-put-1", puts(1, 1, 500), false),
+    load("default-put-100", puts(100, 100, 6_000), false),
+    load("default-put-shared", puts(6, 100, 6_000), false),
     load("default-cpu", Kind::FixedRate("-cpu"), false),
     load("slow-sync", Kind::FixedRate("-p99"), true),
-    load("slow-sync-put-100", Kind::Puts(100, 100, 6_000), true),
+    load("slow-sync-put-100", puts(100, 100, 6_000), true),
     load("kubernetes", Kind::Kubernetes, false),
     load("kubernetes-rate", Kind::KubernetesRate, false),
-    relayed("relay-put-100", Kind::Puts(100, 100, 6_000)),
+    relayed("relay-put-100", puts(100, 100, 6_000)),
     relayed("relay-kubernetes", Kind::Kubernetes),
 ];
 
@@ -95,7 +114,10 @@ impl Load {
             Kind::KubernetesRate => "-p99",
             Kind::Puts(..) | Kind::Kubernetes => "",
         };
-        ratios.extend(ratios.get(suffix).map(|ratio| ("", *ratio)));
+        // The load's main result has no suffix.
+        if let Some(&main) = ratios.get(suffix) {
+            ratios.insert("", main);
+        }
         ratios
             .into_iter()
             .map(|(suffix, ratio)| (format!("{}{suffix}", self.name), ratio))
@@ -156,9 +178,16 @@ impl Bench<'_> {
         let members;
         if !self.options.standby_only {
             let program = self.launcher(load, &self.programs.path(ETCD))?;
-            let ports = (Some(&*tls), !self.options.etcd_shared_port);
-            members =
-                etcd::start_with(self.programs, &program, (directory.path(), 3), ports).await?;
+            let splits_http = !self.options.etcd_shared_port;
+            members = etcd::start_with(
+                self.programs,
+                &program,
+                directory.path(),
+                3,
+                Some(&tls),
+                splits_http,
+            )
+            .await?;
             systems.push(System {
                 name: ETCD,
                 urls: members.iter().map(|member| member.url.clone()).collect(),
@@ -183,12 +212,16 @@ impl Bench<'_> {
     async fn round(&self, kind: Kind, system: &System, tls: &Path) -> Result<Round> {
         let rate = self.options.rate;
         match kind {
-            Kind::Puts(connections, clients, puts) => {
-                self.puts(system, tls, [connections, clients, puts, 0])
-                    .await
+            Kind::Puts(puts) => self.puts(system, tls, puts, UNLIMITED).await,
+            Kind::FixedRate(_) => {
+                let puts = Puts {
+                    connections: 100,
+                    clients: 100,
+                    count: rate,
+                };
+                self.puts(system, tls, puts, rate).await
             }
-            Kind::FixedRate(_) => self.puts(system, tls, [100, 100, rate, rate]).await,
-            Kind::Kubernetes => self.kubernetes(system, tls, 0).await,
+            Kind::Kubernetes => self.kubernetes(system, tls, UNLIMITED).await,
             Kind::KubernetesRate => self.kubernetes(system, tls, rate).await,
         }
     }
@@ -211,14 +244,13 @@ impl Bench<'_> {
         Ok(script)
     }
 
-    /// A `rate` of 0 is unlimited.
-    async fn puts(
-        &self,
-        system: &System,
-        tls: &Path,
-        [connections, clients, puts, rate]: [u32; 4],
-    ) -> Result<Round> {
-        let total = puts * self.options.seconds;
+    async fn puts(&self, system: &System, tls: &Path, puts: Puts, rate: u32) -> Result<Round> {
+        let Puts {
+            connections,
+            clients,
+            count,
+        } = puts;
+        let total = count * self.options.seconds;
         let mut command = Command::new(self.programs.path("benchmark"));
         command
             .args(["--endpoints", &system.urls.join(",")])
@@ -240,7 +272,6 @@ impl Bench<'_> {
         ))
     }
 
-    /// A `rate` of 0 is unlimited.
     async fn kubernetes(&self, system: &System, tls: &Path, rate: u32) -> Result<Round> {
         let duration = Duration::from_secs(self.options.seconds.into());
         let flags = [

@@ -14,7 +14,7 @@ use standby_e2e::error::{Error, Result};
 const CHUNK_BYTES: usize = 64 << 10;
 /// The reads in flight in one direction. Beyond that, the sender sees a full TCP window.
 const CHUNKS_IN_FLIGHT: usize = 16_384;
-/// A shorter delay takes a thread, because the runtime's timers add up to 2 ms.
+/// A delay below this sleeps on a blocking thread, because the runtime's timers are up to 2 ms late.
 const COARSE_DELAY: Duration = Duration::from_millis(2);
 
 /// A running proxy. Dropping it closes its connections.

@@ -17,7 +17,8 @@ const ROUND_TRIP: Duration = Duration::from_millis(1);
 /// A round is this much longer than others, so that the buckets have time to split.
 const ROUND_FACTOR: u32 = 3;
 const REBUILT_SETS: u64 = 11_000;
-/// For a round's setup and checks, and for a rebuild that the client has to merge.
+/// The time that a round may take beyond its duration, for its setup and checks and for a catalog
+/// rebuild that the client has to merge.
 const SCRIPT_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// A load of `catalog.py`.

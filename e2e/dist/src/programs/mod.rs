@@ -124,7 +124,8 @@ pub fn build_conformance(with_users: bool, progress: &Progress) -> Result<Progra
 
 /// The directory with the certificates of etcd's tests, in Go's module cache.
 pub fn etcd_fixtures() -> Result<PathBuf> {
-    Ok(upstream_source(&ETCD_TESTS, ETCD_TESTS.programs[1].1)?.join("fixtures"))
+    let (_, package) = ETCD_TESTS.programs[1];
+    Ok(upstream_source(&ETCD_TESTS, package)?.join("fixtures"))
 }
 
 /// Builds local-path-provisioner unless it is cached, and returns its path and that of its manifest.
@@ -155,7 +156,8 @@ pub fn build_cert_manager(progress: &Progress) -> Result<(PathBuf, PathBuf)> {
     let directory = CERT_MANAGER.build(progress)?;
     let package = "github.com/cert-manager/cert-manager/pkg/controller";
     let crds = upstream_source(&CERT_MANAGER, package)?.join("deploy/crds");
-    Ok((directory.join(CERT_MANAGER.programs[0].0), crds))
+    let (name, _) = CERT_MANAGER.programs[0];
+    Ok((directory.join(name), crds))
 }
 
 /// Builds kwok unless it is cached, and returns its path and the directory of its stages.

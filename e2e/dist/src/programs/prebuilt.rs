@@ -107,7 +107,8 @@ pub fn postgresql() -> Result<PathBuf> {
     newest.ok_or_else(|| Error::Machine("PostgreSQL: run `apt-get install postgresql`".to_owned()))
 }
 
-/// The path of Vault. It is downloaded whatever the [`Origin`], because it has no module here.
+/// The path of Vault. It is downloaded whatever the [`Origin`], because no Go module of this
+/// repository builds it.
 pub async fn vault(progress: &Progress) -> Result<PathBuf> {
     Ok(conda(&["vault=2.0.1"], progress).await?.join("bin/vault"))
 }
@@ -208,10 +209,7 @@ pub async fn debian(packages: &[&str], progress: &Progress) -> Result<PathBuf> {
 }
 
 /// Compiles a crate's program of the same name into the cache, and returns its path.
-pub(crate) async fn crates_io(
-    (name, version): (&str, &str),
-    progress: &Progress,
-) -> Result<PathBuf> {
+pub(crate) async fn crates_io(name: &str, version: &str, progress: &Progress) -> Result<PathBuf> {
     let package = format!("{name}@{version}");
     let root = cached(&[&package], progress, async |root| {
         let mut install = Command::from(cargo::command());

@@ -10,8 +10,9 @@ use crate::programs::prebuilt::DOWNLOAD_TIMEOUT;
 use standby_e2e_base::error::{Error, Result};
 use standby_e2e_base::{command, paths};
 
-/// The crate of the `CycloneDX` project that writes them.
-pub(super) const TOOL: (&str, &str) = ("cargo-cyclonedx", "0.5.10");
+/// The crate of the `CycloneDX` project that writes the files.
+pub(super) const TOOL: &str = "cargo-cyclonedx";
+pub(super) const TOOL_VERSION: &str = "0.5.10";
 /// What Cargo reads to resolve the workspace.
 const WORKSPACE: [&str; 6] = [
     "Cargo.toml",
@@ -54,9 +55,9 @@ pub(super) async fn write(
             .arg(format!("--target={machine}-unknown-linux-gnu"))
             .arg("--manifest-path")
             .arg(scratch.path().join("Cargo.toml"))
-            // Selects the repository's toolchain.
+            // In this directory, rustup selects the repository's toolchain.
             .current_dir(paths::repository());
-        // Cargo downloads the crates that it lacks.
+        // The timeout is long, because Cargo downloads the crates that it lacks.
         command::output(generate, DOWNLOAD_TIMEOUT).await?;
         for (name, directory) in PACKAGES {
             let written = scratch.path().join(directory);

@@ -37,7 +37,7 @@ pub fn plaintext_manifest(name: &str) -> String {
 /// A running mix. Dropping it kills its process.
 pub struct RobustnessLoad {
     child: Child,
-    /// When each revision was first seen by a watch, which stands for its acknowledgment.
+    /// The time at which a watch first saw each revision. It is used as the time of the acknowledgment.
     commits_us: Arc<Mutex<Vec<i64>>>,
     /// Holds the log and the verdict, and the history if it is not clean.
     directory: PathBuf,

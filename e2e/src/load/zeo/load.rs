@@ -49,9 +49,9 @@ impl BankLoad {
         let all_writers = clients
             .iter_mut()
             .filter(|client| client.role == Role::Writer);
-        all_writers
-            .take(writers)
-            .for_each(|writer| writer.pauses = false);
+        for writer in all_writers.take(writers) {
+            writer.pauses = false;
+        }
         clients.retain(|client| client.role != Role::Writer || !client.pauses);
         let mut load = Self::start_clients(&python, &db.namespace, service, clients).await?;
         load.nodes = Some(db.node_lookup());

@@ -49,7 +49,7 @@ impl Source {
         let directory = application.directory();
         let mut source = Self {
             members: HOSTS.map(|host| {
-                etcd::on_host(&programs, directory, (layout, host), (directory, directory))
+                etcd::on_host(&programs, directory, layout, host, directory, directory)
             }),
             tls,
             application,

@@ -14,10 +14,10 @@ use standby_e2e::error::{Error, Result};
 
 const KEY_BYTES: u32 = 32;
 const VALUE_BYTES: u32 = 8_192;
-/// A turn has as many puts as there are keys, in this many rounds.
-const ROUNDS_PER_TURN: u32 = 10;
-/// The first turn is a warm-up.
-const TURNS: u32 = 4;
+/// A pass makes as many puts as there are keys, and is divided into this many rounds.
+const ROUNDS_PER_PASS: u32 = 10;
+/// The number of passes, of which the first is a warm-up.
+const PASSES: u32 = 4;
 const QUOTA_MIN_BYTES: u64 = 2 << 30;
 const SPACE_POLL: Duration = Duration::from_millis(100);
 /// A server has settled once it writes less than [`SETTLED_BYTES`] in this time.
@@ -76,14 +76,16 @@ fn state_bytes(path: &Path) -> u64 {
     }
 }
 
-/// Runs all turns. Returns the bytes written and the CPU milliseconds after the first.
+/// Runs all passes. Returns the bytes written and the CPU milliseconds used after the warm-up.
 async fn churn(server: &Server, keys: u32) -> Result<(u64, f64)> {
     let mut client = server.client().await?;
-    let mut began = (0, 0.0);
-    let per_round = u64::from(keys / ROUNDS_PER_TURN);
-    for round in 0..TURNS * ROUNDS_PER_TURN {
-        if round == ROUNDS_PER_TURN {
-            began = (written_bytes(server)?, server.cpu_ms()?);
+    let mut warm_up_bytes = 0;
+    let mut warm_up_cpu_ms = 0.0;
+    let per_round = u64::from(keys / ROUNDS_PER_PASS);
+    for round in 0..PASSES * ROUNDS_PER_PASS {
+        if round == ROUNDS_PER_PASS {
+            warm_up_bytes = written_bytes(server)?;
+            warm_up_cpu_ms = server.cpu_ms()?;
         }
         let granted = client.lease_grant(3_600, None).await?;
         let previous = granted.header().map_or(0, ResponseHeader::revision);
@@ -97,7 +99,10 @@ async fn churn(server: &Server, keys: u32) -> Result<(u64, f64)> {
         client.compact(previous, Some(physical)).await?;
         settle(server).await?;
     }
-    Ok((written_bytes(server)? - began.0, server.cpu_ms()? - began.1))
+    Ok((
+        written_bytes(server)? - warm_up_bytes,
+        server.cpu_ms()? - warm_up_cpu_ms,
+    ))
 }
 
 /// The bytes written for each byte put, the peak disk space for each live byte, and the CPU time.
@@ -125,7 +130,7 @@ pub(super) async fn run(side: &Launcher<'_>, keys: u32) -> Result<Figures> {
     };
     let (peak_bytes, churned) = tokio::join!(watch_space, churned);
     let (written, cpu_ms) = churned?;
-    let puts = f64::from(keys / ROUNDS_PER_TURN) * f64::from((TURNS - 1) * ROUNDS_PER_TURN);
+    let puts = f64::from(keys / ROUNDS_PER_PASS) * f64::from((PASSES - 1) * ROUNDS_PER_PASS);
     Ok(vec![
         (
             "writtenPerByte",
