@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use standby_store::disk::sync_directory;
 use standby_store::engine::{
-    Batch, Engine, EngineError, EngineSnapshot, FjallEngine, Pair, PairIter, Reclaimed,
+    Batch, Engine, EngineError, EngineSnapshot, FjallEngine, Layout, Pair, PairIter, Reclaimed,
 };
 use standby_store::limits::ENGINE_RESYNC_RESERVE_BYTES;
 use standby_store::scrub::Scrubbable;
@@ -235,8 +235,8 @@ impl Engine for Checked {
         self.engine.disk_bytes()
     }
 
-    fn retained_bytes(&self) -> Option<u64> {
-        self.engine.retained_bytes()
+    fn layout(&self) -> Layout {
+        self.engine.layout()
     }
 
     fn free_bytes(&self) -> u64 {

@@ -67,13 +67,14 @@ pub const ENGINE_WORKERS: usize = 3;
 /// A database keeps as many tables open as the open file limit divided by this.
 pub const ENGINE_FILES_DIVISOR: u64 = 64;
 
-/// The bounds of that number.
+/// The lowest and highest number of tables or segments that a database keeps open.
 pub const ENGINE_FILES: std::ops::RangeInclusive<usize> = 256..=8_192;
 
 /// Size at which a segment of records is sealed.
 pub const RECORD_SEGMENT_BYTES: u64 = 16 * 1024 * 1024;
 
-/// Number of records at which it is sealed earlier, which keeps its index cheap to copy.
+/// Number of records at which a segment is sealed regardless of its size. This keeps its index cheap
+/// to copy.
 pub const RECORDS_PER_SEGMENT_MAX: u32 = 65_536;
 
 /// A lookup in a segment's index decodes at most this many entries.
@@ -85,7 +86,8 @@ pub const RECORD_READ_MIN_BYTES: usize = 4 * 1024;
 /// A segment's summaries take at most its size divided by this, or are omitted.
 pub const SUMMARIES_DIVISOR: u64 = 8;
 
-/// Summaries of up to this size are kept regardless, in case larger values follow.
+/// While a segment is written, its summaries may reach this size even if that exceeds their share,
+/// because larger values may follow.
 pub const SUMMARIES_TRIAL_BYTES: u64 = 64 * 1024;
 
 /// A database of segments has only their list and the hot keys in fjall, with memtables smaller by
@@ -95,28 +97,30 @@ pub const SEGMENT_LIST_MEMTABLE_DIVISOR: u64 = 4;
 /// The unsealed segment is synced in the background after this many bytes.
 pub const CHECKPOINT_SYNC_BYTES: u64 = 4 << 20;
 
-/// A write waits for a checkpoint once this many are overdue.
+/// A write waits for a checkpoint once the pending changes are enough for this many checkpoints.
 pub const CHECKPOINT_BACKLOG_FACTOR: u64 = 4;
 
 /// Segments are collected while their dead bytes exceed their size divided by this.
 pub const COLLECT_DEAD_DIVISOR: u64 = 4;
 
-/// The divisor on a disk with less than [`COLLECT_LOW_FREE_BYTES`] free.
+/// Replaces [`COLLECT_DEAD_DIVISOR`] on a disk with less than [`COLLECT_LOW_FREE_BYTES`] free.
 pub const COLLECT_LOW_DEAD_DIVISOR: u64 = 32;
 
-/// A little more than the free space at which a node refuses writes.
+/// Below this free space, collections work harder. It is a little more than the free space at which a
+/// node refuses writes.
 pub const COLLECT_LOW_FREE_BYTES: u64 = 4 * SEGMENT_BYTES;
 
 /// A collection includes neighbors whose live bytes are below the segment size divided by this.
 pub const COLLECT_SMALL_DIVISOR: u64 = 4;
 
-/// An image's segments are collected until it pins this many segments of replaced files.
+/// Collections leave an image's segments alone once the retired files that cannot be removed yet are
+/// as large as this many segments.
 pub const COLLECT_PINNED_SEGMENTS: u64 = 4;
 
 /// Interval between checks for dead records while nothing is written.
 pub const COLLECT_POLL_MS: u64 = 1_000;
 
-/// Delay after a failed collection, unless writes come first.
+/// Delay after a failed collection. A write that wakes the background thread ends it early.
 pub const COLLECT_RETRY_MS: u64 = 30_000;
 
 /// A conversion copies this many bytes from one snapshot, which pins new writes in memory.
@@ -146,10 +150,10 @@ pub const ENGINE_MERGE_SYNC_BYTES: usize = 2 << 20;
 /// After deleting a file, a full merge or a collection pauses for this multiple of the time that it took.
 pub const ENGINE_DELETE_PAUSE_FACTOR: u32 = 3;
 
-/// Upper bound of that pause.
+/// Upper bound of the pause after deleting a file.
 pub const ENGINE_DELETE_PAUSE_MAX_MS: u64 = 100;
 
-/// Runs in level 0 from which deletions that can wait should.
+/// Runs in level 0 at which the engine asks its user to postpone deletions.
 pub const ENGINE_BACKLOG_RUNS: usize = 16;
 
 /// Runs in level 0 at which fjall halts writes.
@@ -158,11 +162,12 @@ pub const ENGINE_HALT_RUNS: usize = 30;
 /// Runs in level 0 at which a writer merges the hot keyspace itself. fjall stalls writes from 20.
 pub const ENGINE_HOT_RUNS_MAX: usize = 16;
 
-/// An image flushes the memtables only if that leaves this much disk space free. It can do without,
-/// so it takes no risk on a disk that is filling up.
+/// An image flushes the memtables only if that leaves this much disk space free. It also works
+/// without a flush, so it takes no risk on a disk that is filling up.
 pub const ENGINE_IMAGE_FREE_BYTES: u64 = SEGMENT_BYTES;
 
-/// A full merge flushes the memtables only if that leaves this much disk space free.
+/// The free disk space that a flush needs beyond its own output. Full merges, checkpoints and
+/// collections leave it free.
 pub const ENGINE_FLUSH_FREE_BYTES: u64 = 8 << 20;
 
 /// A full merge leaves the disk's size divided by this free, which matches the node's own reserve.

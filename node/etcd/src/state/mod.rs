@@ -25,6 +25,7 @@ mod read_ahead;
 mod read_txn;
 mod rebase;
 mod rebuild;
+mod reclaim;
 mod record_cache;
 mod records;
 mod responses;

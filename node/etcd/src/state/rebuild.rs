@@ -7,7 +7,7 @@ use std::thread;
 use prost::Message;
 use standby_core::Position;
 use standby_interface::MachineError;
-use standby_store::engine::{Engine, PairIter};
+use standby_store::engine::{Engine, Layout, PairIter};
 
 use super::core::Core;
 use super::index::{Change, KeyIndex, LoadBatch};
@@ -23,7 +23,7 @@ pub(super) fn index(engine: &dyn Engine, core: &mut Core) -> Result<(), MachineE
     let to = &[records::RECORD + 1][..];
     let from = Bound::Included(from);
     let to = Bound::Excluded(to);
-    let pairs = if engine.retained_bytes().is_some() {
+    let pairs = if matches!(engine.layout(), Layout::Segments { .. }) {
         core.sizes = None;
         engine.summaries(from, to)
     } else {

@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use parking_lot::RwLockReadGuard;
 use standby_core::Position;
-use standby_store::engine::Reclaimed;
+use standby_store::engine::{Layout, Reclaimed};
 use tokio::sync::oneshot;
 
 use super::core::{Core, Shared, decode, fetch_from};
@@ -114,7 +114,7 @@ impl ReadView {
     /// Whether the records are in segments, as opposed to tables.
     #[must_use]
     pub fn has_segments(&self) -> bool {
-        self.shared.engine.retained_bytes().is_some()
+        matches!(self.shared.engine.layout(), Layout::Segments { .. })
     }
 
     /// How the process's memory is divided and used.

@@ -7,9 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
-use super::{
-    Batch, Engine, EngineError, EngineSnapshot, Pair, PairIter, Reclaimed, is_empty_range,
-};
+use super::error::EngineError;
+use super::interface::{Batch, Engine, EngineSnapshot, Pair, PairIter, Reclaimed, is_empty_range};
 
 /// The contents of a [`MemoryEngine`]. Shared through an `Arc` and copied on write.
 pub type Content = BTreeMap<Bytes, Bytes>;

@@ -1,208 +1,38 @@
-//! The ordered key-value engine under the state machine: fjall and [segments] in production, a
-//! `BTreeMap` in tests.
+//! The ordered key-value engine under the state machine.
 //!
 //! An engine is a materialized view of the log. Writes are atomic, but durable only after
 //! [`Engine::persist`]. Writes lost in a crash are replayed from the log.
+//!
+//! [`FjallEngine`] is the production engine. Its modules form layers, and each imports only from
+//! those below it:
+//! 1. `fjall_engine` holds the current database, which `resync` and `convert` replace. `salvage`
+//!    reads a damaged one.
+//! 2. `database` passes each call to the [`Layout`] that its records have.
+//! 3. `tables` and `segments` are the two layouts. Neither knows the other.
+//! 4. `fjall` wraps one database of the fjall LSM tree. Both layouts keep their hot keys in it.
 
+mod convert;
+mod damage;
+mod database;
+mod directory;
+mod error;
 mod fjall;
+mod fjall_engine;
+mod interface;
 #[cfg(feature = "memory-engine")]
 mod memory;
+mod options;
+mod resync;
+mod salvage;
 mod segments;
+mod tables;
 
-pub use self::fjall::{AfterBreak, DamageHook, FjallEngine, FjallOptions, Gap, Remains};
+pub use self::damage::Gap;
+pub use self::error::EngineError;
+pub use self::fjall::AfterBreak;
+pub use self::fjall_engine::FjallEngine;
+pub use self::interface::{Batch, Engine, EngineSnapshot, Layout, Pair, PairIter, Reclaimed};
 #[cfg(feature = "memory-engine")]
-pub use memory::{Content, MemoryEngine};
-
-use std::ops::Bound;
-
-use bytes::Bytes;
-
-use crate::scrub::Scrubbable;
-
-/// An engine failure. The caller must restart the process or rebuild the engine.
-#[derive(Debug, thiserror::Error)]
-#[error("engine: {}{}", if self.is_corruption() { "damaged data: " } else { "" }, .0)]
-pub struct EngineError(#[source] pub Box<dyn std::error::Error + Send + Sync>);
-
-impl EngineError {
-    /// Whether stored data is corrupt. Retrying will not help; the engine must be rebuilt.
-    #[must_use]
-    pub fn is_corruption(&self) -> bool {
-        self.0.is::<segments::Damaged>() || fjall::is_corruption(&*self.0)
-    }
-
-    /// Whether an earlier write failed, perhaps in the background, and damage is not known as its cause.
-    #[must_use]
-    pub fn is_poisoned(&self) -> bool {
-        matches!(self.0.downcast_ref(), Some(::fjall::Error::Poisoned))
-            || (self.0.is::<fjall::WorkerFailure>() && !self.is_corruption())
-    }
-}
-
-/// A key and its value.
-pub type Pair = (Bytes, Bytes);
-
-/// An iterator over pairs in ascending key order.
-pub type PairIter<'a> = Box<dyn Iterator<Item = Result<Pair, EngineError>> + Send + 'a>;
-
-/// Reduces a value to the part that a start needs. Summaries are stored, so a change of the result
-/// needs a new version of the segments' format.
-pub type Summarize = fn(&[u8]) -> Vec<u8>;
-
-/// Changes that are applied atomically.
-#[derive(Debug, Default, Clone)]
-pub struct Batch {
-    /// The changes in order; the last change to a key wins. `None` deletes the key.
-    pub changes: Vec<(Bytes, Option<Bytes>)>,
-}
-
-impl Batch {
-    /// Sets `key` to `value`.
-    pub fn put(&mut self, key: impl Into<Bytes>, value: impl Into<Bytes>) {
-        self.changes.push((key.into(), Some(value.into())));
-    }
-
-    /// Removes `key`.
-    pub fn remove(&mut self, key: impl Into<Bytes>) {
-        self.changes.push((key.into(), None));
-    }
-}
-
-/// The result of [`Engine::reclaim`] or [`Engine::convert`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reclaimed {
-    /// The space of deleted pairs was freed.
-    Done,
-    /// The disk has too little free space to rewrite the live data.
-    InsufficientSpace {
-        /// The bytes that the rewrite needs.
-        needed_bytes: u64,
-        /// Free bytes that the rewrite may use.
-        free_bytes: u64,
-    },
-}
-
-/// A consistent view of an engine, unaffected by later writes.
-pub trait EngineSnapshot: Send {
-    /// Returns the pairs between the bounds in ascending key order.
-    fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_>;
-}
-
-/// An ordered key-value store with atomic batches and explicit syncs. It supports one writer and
-/// many readers.
-pub trait Engine: Send + Sync + 'static {
-    /// Returns the value of `key`.
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
-
-    /// Returns the size of the value of `key`. Segments know it without reading the value.
-    fn value_bytes(&self, key: &[u8]) -> Result<Option<usize>, EngineError> {
-        Ok(self.get(key)?.map(|value| value.len()))
-    }
-
-    /// Returns the pairs between the bounds in ascending key order, consistent as of the call.
-    fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_>;
-
-    /// Like [`Engine::range`], but any value may be replaced by its [summary](FjallOptions::summarize),
-    /// which spares reading and verifying it.
-    fn summaries(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
-        self.range(from, to)
-    }
-
-    /// Returns the pair with the greatest key between the bounds.
-    fn last(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<Pair>, EngineError>;
-
-    /// Applies the batch atomically. It is visible at once and durable after [`Engine::persist`].
-    /// After a crash the engine holds a prefix of the batches written.
-    fn write(&self, batch: Batch) -> Result<(), EngineError>;
-
-    /// Makes everything written so far durable.
-    fn persist(&self) -> Result<(), EngineError>;
-
-    /// Whether deletions that can wait should, because more of them would soon block all writes.
-    fn is_backlogged(&self) -> bool {
-        false
-    }
-
-    /// A value that a hot key has had, and whose batch is known to be durable. It costs no I/O.
-    fn durable_position(&self, _key: &[u8]) -> Option<Bytes> {
-        None
-    }
-
-    /// Takes a snapshot for a short read. It may pin later writes in memory until it is dropped.
-    fn snapshot(&self) -> Box<dyn EngineSnapshot>;
-
-    /// Takes an image: a snapshot that may be held for as long as it takes to resync another node.
-    fn image(&self) -> Box<dyn EngineSnapshot> {
-        self.snapshot()
-    }
-
-    /// The files of the current contents, if there are any. Holding them delays the removal of
-    /// contents that a resync has replaced.
-    fn files(&self) -> Option<Box<dyn Scrubbable>> {
-        None
-    }
-
-    /// Starts a resync, which builds new contents alongside the current ones. Discards any
-    /// unfinished resync.
-    fn begin_resync(&self) -> Result<(), EngineError>;
-
-    /// Adds a batch to the resync in progress. Readers do not see it yet.
-    fn write_resync(&self, batch: Batch) -> Result<(), EngineError>;
-
-    /// Like [`Engine::range`], for the unfinished resync; empty if there is none. A resync that was
-    /// written to survives a restart with a prefix of its batches, and can be continued.
-    fn resync_range(&self, _from: Bound<&[u8]>, _to: Bound<&[u8]>) -> PairIter<'_> {
-        Box::new(std::iter::empty())
-    }
-
-    /// Discards the unfinished resync, if there is one.
-    fn abort_resync(&self) {}
-
-    /// Frees the disk space of the current contents during a resync. Reads return arbitrary results
-    /// until the resync finishes, and a restart before that may find the engine empty.
-    fn discard_current(&self) {}
-
-    /// Durably replaces the current contents with the resynced ones. A crash before this leaves the
-    /// old contents; a crash after it leaves the new ones.
-    fn finish_resync(&self) -> Result<(), EngineError>;
-
-    /// Bytes used on disk, including deleted pairs whose space has not been reclaimed.
-    fn disk_bytes(&self) -> u64;
-
-    /// The size of the records that are not deleted, if the engine knows it. Such an engine reclaims
-    /// the space of the others by itself.
-    fn retained_bytes(&self) -> Option<u64> {
-        None
-    }
-
-    /// Free bytes on the disk.
-    fn free_bytes(&self) -> u64;
-
-    /// Reclaims the space of deleted pairs. This is slow, and tables need free space equal to the
-    /// live data. Reads and writes continue. Calls must not overlap.
-    fn reclaim(&self) -> Result<Reclaimed, EngineError>;
-
-    /// Makes later resyncs write segments, which versions up to 0.2.0 cannot read. Returns whether
-    /// the current contents still need [`Engine::convert`].
-    fn use_segments(&self) -> bool {
-        false
-    }
-
-    /// Copies the current contents from tables to segments, and switches to those. It runs like
-    /// [`Engine::reclaim`], and must not overlap with it. A failure or a crash leaves the tables.
-    fn convert(&self) -> Result<Reclaimed, EngineError> {
-        Ok(Reclaimed::Done)
-    }
-}
-
-/// Whether no key can lie between the bounds, including when they are reversed.
-fn is_empty_range(from: Bound<&[u8]>, to: Bound<&[u8]>) -> bool {
-    match (from, to) {
-        (Bound::Unbounded, _) | (_, Bound::Unbounded) => false,
-        (Bound::Included(from), Bound::Included(to)) => from > to,
-        (
-            Bound::Included(from) | Bound::Excluded(from),
-            Bound::Included(to) | Bound::Excluded(to),
-        ) => from >= to,
-    }
-}
+pub use self::memory::{Content, MemoryEngine};
+pub use self::options::{DamageHook, FjallOptions, Summarize};
+pub use self::salvage::Remains;

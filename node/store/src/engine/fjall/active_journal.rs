@@ -13,12 +13,10 @@ use bytes::{Buf as _, BufMut as _};
 use fjall::{Database, OwnedWriteBatch, PersistMode, SeqNo};
 use parking_lot::Mutex;
 
-use super::{batches, journals};
+use super::batches;
+use super::journals::{self, MARK_FILE};
 use crate::disk::{evict, sync_directory};
 
-/// Version 0.1.0 takes this name for a length link and removes it (see [`journals`]). A rollback
-/// therefore leaves no outdated mark.
-pub(super) const MARK_FILE: &str = "synced-0.sealed";
 const MARK_VERSION: u32 = 1;
 const MARK_BYTES: usize = 24;
 
@@ -39,7 +37,7 @@ impl Mark {
         bytes
     }
 
-    /// Whether batches up to `end` in `journal` include all that were synced.
+    /// Whether the batches up to `end` in `journal` include every batch that was synced.
     pub fn is_reached(self, journal: u64, end: SeqNo) -> bool {
         self.end == 0 || (Self { journal, end }) >= self
     }
@@ -142,7 +140,7 @@ impl ActiveJournal {
         Ok(())
     }
 
-    /// Has the kernel write the journal in the background. The next sync reports any error.
+    /// Asks the kernel to write the journal in the background. The next sync reports any error.
     pub fn start_writeback(&self) {
         if let Ok(Some((_, path))) = journals::active(&self.dir)
             && let Ok(file) = File::open(path)
@@ -157,7 +155,7 @@ impl ActiveJournal {
         database.persist(PersistMode::SyncAll)?;
         if let Some(end) = *unmarked {
             let mark = match journals::active(&self.dir)? {
-                Some((journal, path)) if first_bytes(&path)?.is_some_and(|it| it != [0]) => {
+                Some((journal, path)) if first_bytes(&path)?.is_some_and(|first| first != [0]) => {
                     Mark { journal, end }
                 }
                 // fjall has sealed the journal that has the last batch.

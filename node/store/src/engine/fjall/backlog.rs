@@ -8,8 +8,10 @@ use std::time::Duration;
 use fjall::{AbstractTree, Keyspace, PersistMode};
 
 use super::store::Store;
+use crate::engine::error::EngineError;
 use crate::limits::{
-    ENGINE_BACKLOG_RUNS, ENGINE_FLUSH_POLL_MS, ENGINE_HALT_RUNS, ENGINE_SEALED_MAX,
+    ENGINE_BACKLOG_RUNS, ENGINE_FLUSH_POLL_MS, ENGINE_HALT_RUNS, ENGINE_HOT_RUNS_MAX,
+    ENGINE_SEALED_MAX,
 };
 
 /// The most runs that level 0 can have after the pending flushes.
@@ -23,9 +25,20 @@ impl Store {
         self.merging.load(Ordering::Relaxed) || self.database.active_compactions() > 0
     }
 
-    /// Whether runs pile up behind a merge. Without one, waiting is useless: only a flush starts it.
-    pub(super) fn is_backlogged(&self) -> bool {
+    /// Whether runs pile up behind a running merge. If none is running, waiting would not help,
+    /// because only a flush starts one.
+    pub fn is_backlogged(&self) -> bool {
         self.is_merging() && runs(&self.keyspaces.main) >= ENGINE_BACKLOG_RUNS
+    }
+
+    /// Merges the hot keyspace if it has too many runs. A full merge blocks fjall's workers, while each
+    /// flush adds a run to that keyspace. Too many would stop all writes until the merge ends.
+    pub(super) fn limit_hot_runs(&self) -> Result<(), EngineError> {
+        let hot = &self.keyspaces.hot;
+        if self.merging.load(Ordering::Relaxed) && hot.tree.l0_run_count() >= ENGINE_HOT_RUNS_MAX {
+            self.merge(hot)?;
+        }
+        Ok(())
     }
 
     /// Waits until fjall accepts a write to the keyspace. Its own wait would never end after a failed

@@ -12,13 +12,15 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use super::active_journal::MARK_FILE;
 use crate::disk::sync_directory;
 
 /// Suffix of journals, as in `7.jnl`. The highest number is active and the others are sealed.
 pub(super) const JOURNAL: &str = ".jnl";
 /// Suffix of length links: `7-64012345.sealed` records that journal 7 had 64,012,345 bytes.
 pub(super) const LENGTH_LINK: &str = ".sealed";
+/// The active journal's sync mark. Version 0.1.0 takes this name for a length link and removes it,
+/// so a rollback leaves no outdated mark.
+pub(super) const MARK_FILE: &str = "synced-0.sealed";
 const READ_BYTES: u16 = 1 << 15;
 
 /// The number and path of the active journal.

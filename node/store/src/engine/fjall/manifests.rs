@@ -12,15 +12,18 @@ use std::path::Path;
 use bytes::Buf as _;
 use xxhash_rust::xxh3::xxh3_128;
 
-/// The file `version` of fjall 3, and that of its successor, which fjall refuses by itself.
-const VERSIONS: [&[u8]; 2] = [b"FJL\x03", b"FJL\x04"];
-/// fjall's list of keyspaces, the main one and the hot one. A missing one would be created empty.
+/// The content of the file `version` in a database of fjall 3.
+const VERSION: &[u8] = b"FJL\x03";
+/// The content that the next format would have. It is not damage, and fjall refuses it by itself.
+const NEXT_VERSION: &[u8] = b"FJL\x04";
+/// A database has fjall's list of keyspaces, the main keyspace and the hot one. fjall would create a
+/// missing keyspace again, empty.
 const KEYSPACES: usize = 3;
-/// If this many bytes of a checksum match, the manifest is intact and `current` is not.
+/// If this many bytes of a checksum match, the manifest is intact and the damage is in `current`.
 const MATCHING_BYTES_MIN: usize = 12;
 
 /// Fails with [`ErrorKind::InvalidData`], and changes nothing, if one of these files is damaged. A
-/// partly created database is never opened (see [`super::resync`]), so none may be missing.
+/// partly created database is never opened (see [`crate::engine::directory`]), so none may be missing.
 pub(super) fn verify(dir: &Path) -> io::Result<()> {
     let parent = dir.join("keyspaces");
     let version = dir.join("version");
@@ -32,8 +35,8 @@ pub(super) fn verify(dir: &Path) -> io::Result<()> {
         listed => listed?,
     };
     match &read(&version)?[..] {
-        found if found == VERSIONS[0] => {}
-        found if found == VERSIONS[1] => return Ok(()),
+        VERSION => {}
+        NEXT_VERSION => return Ok(()),
         _ => return Err(damaged(&version, "is corrupt")),
     }
     let mut found = 0;

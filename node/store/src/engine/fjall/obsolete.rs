@@ -1,17 +1,28 @@
 //! Moves the deletion of merged tables off the writer's thread. A table's last owner deletes it, which
 //! takes tens of milliseconds, and fjall gives up its own references during a rotation.
 
+use std::sync::Arc;
 use std::thread::{Builder, JoinHandle, sleep};
 use std::time::{Duration, Instant};
 
+use fjall::{AbstractTree as _, Keyspace};
 use lsm_tree::Table;
 
-use super::image::Run;
 use crate::limits::{ENGINE_DELETE_PAUSE_FACTOR, ENGINE_DELETE_PAUSE_MAX_MS};
+
+/// A sorted run: SST files with disjoint key ranges, in key order.
+pub(in crate::engine) type Run = Arc<[Table]>;
+
+/// The current tables of a keyspace. Their files are not deleted while the result exists.
+pub(in crate::engine) fn files_of(keyspace: &Keyspace) -> Vec<Run> {
+    let version = keyspace.tree.current_version();
+    let runs = version.iter_levels().flat_map(|level| level.iter());
+    runs.map(|run| Arc::from(run.to_vec())).collect()
+}
 
 /// Releases tables with pauses for the log's syncs. On a file system that discards freed blocks at
 /// once, each deletion occupies the disk.
-pub(super) fn release_gradually(tables: Vec<Table>) {
+pub(in crate::engine) fn release_gradually(tables: Vec<Table>) {
     for table in tables {
         let start = Instant::now();
         drop(table);

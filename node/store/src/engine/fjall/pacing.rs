@@ -41,7 +41,7 @@ impl CompactionFilter for Pacing {
             && let Some(keyspace) = self.keyspace.get()
         {
             self.unsynced_bytes = 0;
-            // A table that cannot be opened is left to its writer.
+            // A table that cannot be opened here is still synced by the merge that writes it.
             for file in newest(keyspace).flat_map(File::open) {
                 file.sync_data()?;
             }
@@ -55,7 +55,7 @@ pub(super) fn newest(keyspace: &Path) -> impl Iterator<Item = PathBuf> {
     let tables = keyspace.join("tables");
     let entries = fs::read_dir(&tables).into_iter().flatten().flatten();
     let mut ids: Vec<u64> = entries
-        .filter_map(|it| it.file_name().to_str()?.parse().ok())
+        .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
         .collect();
     ids.sort_unstable();
     let newest = ids.into_iter().rev().take(ENGINE_WORKERS);

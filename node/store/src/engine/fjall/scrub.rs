@@ -13,7 +13,9 @@ use super::store::{Keyspaces, Store};
 use crate::scrub::{Scan, ScrubReader, Scrubbable, check_file, damage};
 
 /// The SST files of one database.
-pub(super) struct Tables(pub Arc<Store>);
+pub(in crate::engine) struct TableFiles {
+    pub store: Arc<Store>,
+}
 
 /// Describes a file without pinning it, so that a compaction can free its space.
 struct TableFile {
@@ -22,10 +24,11 @@ struct TableFile {
     checksum: u128,
 }
 
-impl Tables {
-    /// The current files. Each keyspace numbers its own, so the keys interleave them.
+impl TableFiles {
+    /// The current files by their scrub keys. Each keyspace numbers its own files, so the main
+    /// keyspace gets the even keys and the hot one the odd keys.
     fn list(&self) -> BTreeMap<u64, TableFile> {
-        let Keyspaces { main, hot, .. } = &self.0.keyspaces;
+        let Keyspaces { main, hot, .. } = &self.store.keyspaces;
         let mut files = BTreeMap::new();
         for (keyspace, parity) in [(main, 0), (hot, 1)] {
             for table in keyspace.tree.current_version().iter_tables() {
@@ -50,22 +53,28 @@ fn verify(file: &mut ScrubReader<'_>, checksum: u128) -> io::Result<()> {
     Ok(())
 }
 
-impl Scrubbable for Tables {
+impl Scrubbable for TableFiles {
     fn bytes(&self) -> u64 {
         self.list().values().map(|table| table.bytes).sum()
     }
 
     fn scrub(&self, keys: RangeInclusive<u64>, scan: &mut dyn Scan) -> io::Result<()> {
         for (key, table) in self.list().range(keys) {
-            // The caller must let go of these files, so that their space is freed.
-            if self.0.is_removed() {
+            // This database has been replaced. Its space is freed only once the caller drops `self`.
+            if self.store.is_removed() {
                 return Err(io::ErrorKind::Interrupted.into());
             }
             scan.reached(*key);
             // A compaction verifies the blocks of a file that it replaces.
             let is_live = || Ok(self.list().contains_key(key));
             let path = || table.path.clone();
-            check_file(scan, *key, path, |it| verify(it, table.checksum), is_live)?;
+            check_file(
+                scan,
+                *key,
+                path,
+                |file| verify(file, table.checksum),
+                is_live,
+            )?;
         }
         Ok(())
     }

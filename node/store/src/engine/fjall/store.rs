@@ -8,20 +8,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use fjall::{Database, Guard, Keyspace, KeyspaceCreateOptions, Readable, Snapshot, UserValue};
+use fjall::{
+    AbstractTree as _, Database, Guard, Keyspace, KeyspaceCreateOptions, Readable, Snapshot,
+    UserValue,
+};
 use parking_lot::Mutex;
-use rustix::process::{Resource, getrlimit};
 
 use super::active_journal::ActiveJournal;
-use super::image::files_of;
-use super::obsolete::PinnedTables;
+use super::obsolete::{PinnedTables, files_of};
 use super::pacing::Pacing;
-use super::{FjallEngine, FjallOptions, engine_error, io_error, journals, manifests};
+use super::{journals, manifests};
 use crate::disk::{DiskSpace, create_directory, disk_space, sync_directory};
-use crate::engine::{Batch, EngineError, Pair, PairIter, is_empty_range};
+use crate::engine::directory;
+use crate::engine::error::{EngineError, engine_error, io_error};
+use crate::engine::interface::{Batch, Bounds, Pair, PairIter, is_empty_range};
+use crate::engine::options::{FjallOptions, open_files_max};
 use crate::limits::{
-    ENGINE_CHANGE_OVERHEAD_BYTES, ENGINE_FILES, ENGINE_FILES_DIVISOR, ENGINE_FLUSH_FREE_BYTES,
-    ENGINE_IMAGE_FREE_BYTES, ENGINE_MERGE_MEMTABLE_FACTOR, ENGINE_WRITEBACK_BYTES,
+    ENGINE_CHANGE_OVERHEAD_BYTES, ENGINE_FLUSH_FREE_BYTES, ENGINE_IMAGE_FREE_BYTES,
+    ENGINE_MERGE_MEMTABLE_FACTOR, ENGINE_WRITEBACK_BYTES,
 };
 
 const KEYSPACE: &str = "state";
@@ -31,22 +35,13 @@ const HINT_DIRECTORIES: [&str; 2] = ["hints", "hints.discarded"];
 /// Disables a size limit in fjall.
 const UNLIMITED_BYTES: u64 = u64::MAX;
 
-pub(in crate::engine) type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
-
-pub(super) fn bytes_of(value: &UserValue) -> Bytes {
+pub(in crate::engine) fn bytes_of(value: &UserValue) -> Bytes {
     Bytes::copy_from_slice(value)
 }
 
 fn pair_of(guard: Guard) -> Result<Pair, EngineError> {
     let (key, value) = guard.into_inner().map_err(engine_error)?;
     Ok((bytes_of(&key), bytes_of(&value)))
-}
-
-/// The number of tables or segments to keep open.
-pub(in crate::engine) fn open_files_max() -> usize {
-    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    let share = usize::try_from(limit / ENGINE_FILES_DIVISOR).unwrap_or(usize::MAX);
-    share.clamp(*ENGINE_FILES.start(), *ENGINE_FILES.end())
 }
 
 /// Options shared by both keyspaces.
@@ -58,7 +53,7 @@ fn keyspace_options() -> KeyspaceCreateOptions {
 
 /// The two keyspaces and the key at which they split.
 #[derive(Clone)]
-pub(super) struct Keyspaces {
+pub(in crate::engine) struct Keyspaces {
     /// Keys below `hot_keys_from`.
     pub main: Keyspace,
     /// Keys from `hot_keys_from` on.
@@ -87,8 +82,8 @@ impl Keyspaces {
         }
     }
 
-    /// The part of a range that lies in the main keyspace. Beyond it, that keyspace may have
-    /// undo records.
+    /// The part of a range that is below the hot keys. Reads of the main keyspace must stop there,
+    /// because it may hold undo records for hot keys.
     fn main_part<'a>(&self, (from, to): Bounds<'a>) -> Option<Bounds<'a>> {
         let to = match (to, self.hot_keys_from) {
             (Bound::Included(key) | Bound::Excluded(key), Some(hot)) if key < hot => to,
@@ -102,7 +97,7 @@ impl Keyspaces {
     /// because they are an undo record (see [`FjallOptions::undo_keys`]).
     fn migrate_keys(&self, database: &Database, journal: &ActiveJournal) -> fjall::Result<()> {
         let nothing = (Bound::Excluded(&[][..]), Bound::Included(&[][..]));
-        let (in_main, in_apart) = match self.hot_keys_from {
+        let (in_main, in_hot) = match self.hot_keys_from {
             Some(from) => (
                 (Bound::Included(from), Bound::Unbounded),
                 (Bound::Unbounded, Bound::Excluded(from)),
@@ -113,13 +108,13 @@ impl Keyspaces {
         let mut batch = database.batch();
         let moves = [
             (&self.main, in_main, &self.hot),
-            (&self.hot, in_apart, &self.main),
+            (&self.hot, in_hot, &self.main),
         ];
-        for (from, keys, to) in moves {
-            if is_empty_range(keys.0, keys.1) {
+        for (from, (first, last), to) in moves {
+            if is_empty_range(first, last) {
                 continue;
             }
-            for guard in snapshot.range::<&[u8], _>(from, keys) {
+            for guard in snapshot.range::<&[u8], _>(from, (first, last)) {
                 let (key, value) = guard.into_inner()?;
                 batch.insert(to, key.clone(), value);
                 batch.remove(from, key);
@@ -169,7 +164,7 @@ impl Drop for DirCleanup {
         if !*self.remove.get_mut() {
             return;
         }
-        if let Err(error) = FjallEngine::destroy(&self.dir) {
+        if let Err(error) = directory::remove(&self.dir) {
             tracing::warn!(%error, "cannot remove the replaced state; it will be removed at the next start");
         }
     }
@@ -186,7 +181,7 @@ struct Writer {
 /// An open database.
 pub(in crate::engine) struct Store {
     pinned: Mutex<PinnedTables>,
-    pub(super) keyspaces: Keyspaces,
+    pub keyspaces: Keyspaces,
     pub database: Database,
     journal: ActiveJournal,
     pub memtable_bytes: u64,
@@ -199,7 +194,7 @@ pub(in crate::engine) struct Store {
     pub merging_alone: AtomicBool,
     /// Number of images waiting for their data to be flushed.
     pub awaiting_flush: AtomicUsize,
-    /// Whether the engine has ever served reads from it.
+    /// Whether the engine has ever served reads from this store.
     was_current: AtomicBool,
     /// Declared last, so that the database is closed before its directory is removed.
     cleanup: DirCleanup,
@@ -274,23 +269,23 @@ impl Store {
         self.was_current.store(true, Ordering::Relaxed);
     }
 
-    /// Whether it holds the state, as opposed to an unfinished copy or a replaced state.
+    /// Whether this store holds the current state, as opposed to an unfinished copy or a replaced state.
     pub fn is_current(&self) -> bool {
         self.was_current.load(Ordering::Relaxed) && !self.is_removed()
     }
 
-    /// Frees the space of version 0.2.0's summaries of tables. A start must not: if it fails at a
-    /// damaged table, they let that version start.
+    /// Removes the hint files in which version 0.2.0 summarized its tables. Opening the store must
+    /// keep them: if this version cannot start because of a damaged table, 0.2.0 still can with them.
     pub fn remove_hints(&self) {
         for name in HINT_DIRECTORIES {
-            // Usually there are none.
+            // The directory usually does not exist.
             let _ = std::fs::remove_dir_all(self.cleanup.dir.join(name));
         }
     }
 
-    /// Whether a rotation is unwelcome: during a full merge, when the first flush makes a fjall worker
-    /// requeue its request in a busy loop, and while an image waits for a flush, when it would keep
-    /// the image from pinning its files.
+    /// Whether the next rotation should wait. During a full merge, the first flush makes a fjall
+    /// worker requeue its request in a busy loop. While an image waits for a flush, a rotation would
+    /// keep it from pinning its files.
     fn postpones_rotation(&self) -> bool {
         self.awaiting_flush.load(Ordering::Relaxed) > 0
             || self.merging_alone.load(Ordering::Relaxed)
@@ -320,12 +315,13 @@ impl Store {
     pub fn rotate_now(&self) -> Result<(), EngineError> {
         self.rotate_memtables(&mut self.writer.lock())
             .map_err(engine_error)?;
-        // The caller counts on the space. Writes go on while it waits.
+        // The caller needs the space of obsolete tables, so they are deleted before this returns.
+        // That happens after the write lock is released, so writes continue.
         let _released = std::mem::take(&mut *self.pinned.lock());
         Ok(())
     }
 
-    /// Must precede writes to the journal, which fjall may otherwise block forever.
+    /// Call this before each write to the journal, because fjall may otherwise block it forever.
     fn await_journal(&self) -> fjall::Result<()> {
         self.await_capacity(&self.keyspaces.main)?;
         self.await_capacity(&self.keyspaces.hot)
@@ -349,7 +345,7 @@ impl Store {
         self.writer.lock().unflushed > 0
     }
 
-    /// Whether the disk has space for a flush. One that fails makes every later write fail.
+    /// Whether the disk has space for a flush. A failed flush makes every later write fail.
     pub fn can_flush(&self) -> bool {
         self.fits(self.writer.lock().unflushed + ENGINE_FLUSH_FREE_BYTES)
     }
@@ -429,7 +425,8 @@ impl Store {
                 inner.remove(keyspace, &**key);
             }
         }
-        // fjall would replay an undo record once a merge has dropped all later changes.
+        // fjall would replay an undo record once a merge has dropped all later changes. That takes a
+        // deletion, so the first batch with one also cancels the undo records.
         if deletes {
             for key in std::mem::take(&mut writer.undo_keys) {
                 inner.remove(&self.keyspaces.main, *key);
@@ -437,6 +434,16 @@ impl Store {
         }
         self.await_journal()?;
         self.journal.commit(&self.database, inner)
+    }
+
+    /// Merges all tables of a keyspace. This is like `Keyspace::major_compact`, but with smaller
+    /// output files, because reads and writes block while the last one is synced.
+    pub fn merge(&self, keyspace: &Keyspace) -> Result<(), EngineError> {
+        let snapshots = &self.database.supervisor.snapshot_tracker;
+        keyspace
+            .tree
+            .major_compact(self.memtable_bytes, snapshots.get_seqno_safe_to_gc())
+            .map_err(|error| engine_error(error.into()))
     }
 
     pub fn persist(&self) -> Result<(), EngineError> {
@@ -458,7 +465,7 @@ impl Store {
 }
 
 impl Drop for Store {
-    /// Closing loses nothing.
+    /// Syncs the journal, so that a clean shutdown loses no write.
     fn drop(&mut self) {
         if !*self.cleanup.remove.get_mut()
             && let Err(error) = self.persist()

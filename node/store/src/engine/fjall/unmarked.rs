@@ -8,49 +8,39 @@ use std::path::Path;
 use fjall::{AbstractTree as _, Database, KeyspaceCreateOptions, SeqNo};
 
 use super::active_journal::{Mark, truncate};
-use super::{FjallEngine, batches, engine_error, io_error, journals, resync};
-use crate::engine::EngineError;
+use super::{batches, journals};
+use crate::engine::directory;
+use crate::engine::error::{EngineError, engine_error, io_error};
 
-impl FjallEngine {
-    /// Truncates an unmarked journal before its first broken batch, and returns whether it did.
-    ///
-    /// That requires that no later change was flushed, and that `accepts` returns true for the
-    /// directory of a truncated copy. It must check that the dropped batches can be written again,
-    /// and that nothing outside the engine depends on them.
-    pub fn truncate_unmarked_journal(
-        dir: &Path,
-        accepts: impl FnOnce(&Path) -> bool,
-    ) -> Result<bool, EngineError> {
-        let Some(number) = resync::current(dir).map_err(io_error)? else {
-            return Ok(false);
-        };
-        let database = dir.join(number.to_string());
-        // Version 0.1.0 had no segments, and opening a copy of them would take as much space.
-        if super::database::has_segments(&database) {
-            return Ok(false);
-        }
-        let mark = Mark::read(&database).map_err(io_error)?;
-        let active = journals::active(&database).map_err(io_error)?;
-        let (None, Some((_, journal))) = (mark, active) else {
-            return Ok(false);
-        };
-        let intact = batches::scan(&journal).map_err(io_error)?;
-        let Some(broken) = intact.broken else {
-            return Ok(false);
-        };
-        // Inside `dir`, where the next open removes what an interruption leaves.
-        let trial = super::removal_path(&dir.join("trial"));
-        let flushed = flushed_in_copy(&database, &trial.join("1"), intact.bytes);
-        let is_safe = flushed.map(|flushed| flushed < Some(broken) && accepts(&trial));
-        Self::destroy(&trial)?;
-        if !is_safe.map_err(engine_error)? {
-            return Ok(false);
-        }
-        truncate(&journal, intact.bytes).map_err(io_error)?;
-        tracing::warn!(file = %journal.display(), bytes = intact.bytes,
-            "truncated the engine's journal before a broken batch; the log has the rest");
-        Ok(true)
+/// Truncates the journal of `database`, the current database of the engine in `dir`, before its first
+/// broken batch. Returns whether it did. `accepts` gets the directory of an engine with a truncated
+/// copy, and can refuse.
+pub(in crate::engine) fn truncate_unmarked_journal(
+    dir: &Path,
+    database: &Path,
+    accepts: impl FnOnce(&Path) -> bool,
+) -> Result<bool, EngineError> {
+    let mark = Mark::read(database).map_err(io_error)?;
+    let active = journals::active(database).map_err(io_error)?;
+    let (None, Some((_, journal))) = (mark, active) else {
+        return Ok(false);
+    };
+    let intact = batches::scan(&journal).map_err(io_error)?;
+    let Some(broken) = intact.broken else {
+        return Ok(false);
+    };
+    // The copy is named like a removed database, so the next open cleans up after an interruption.
+    let trial = directory::removal_path(&dir.join("trial"));
+    let flushed = flushed_in_copy(database, &trial.join("1"), intact.bytes);
+    let is_safe = flushed.map(|flushed| flushed < Some(broken) && accepts(&trial));
+    directory::remove(&trial)?;
+    if !is_safe.map_err(engine_error)? {
+        return Ok(false);
     }
+    truncate(&journal, intact.bytes).map_err(io_error)?;
+    tracing::warn!(file = %journal.display(), bytes = intact.bytes,
+            "truncated the engine's journal before a broken batch; the log has the rest");
+    Ok(true)
 }
 
 /// Copies a database with the first `journal_bytes` of its active journal, and returns the highest

@@ -1,22 +1,44 @@
-//! Writes one segment: its records, and at last its footer.
+//! Writes one segment: first its records, and then the footer that seals it.
 
 use std::sync::Arc;
 
 use super::file::{Directory, SegmentFile};
 use super::format::{self, CHECKSUM_BYTES, Footer};
-use super::index::{Index, Key};
-use crate::engine::{EngineError, Summarize};
+use super::index::Index;
+use super::key::Key;
+use crate::engine::error::EngineError;
+use crate::engine::options::Summarize;
 use crate::limits::{SUMMARIES_DIVISOR, SUMMARIES_TRIAL_BYTES, WRITE_BUFFER_RETAINED_BYTES};
+
+/// The summaries of a segment's records so far.
+struct Summaries {
+    summarize: Summarize,
+    /// Each record's summary, preceded by its size.
+    encoded: Vec<u8>,
+}
+
+impl Summaries {
+    fn push(&mut self, value: &[u8]) {
+        let summary = (self.summarize)(value);
+        format::put_varint(&mut self.encoded, summary.len() as u128);
+        self.encoded.extend_from_slice(&summary);
+    }
+
+    fn bytes(&self) -> u64 {
+        self.encoded.len() as u64
+    }
+}
 
 pub(super) struct Appender {
     file: Arc<SegmentFile>,
-    /// The bytes after `written`.
+    /// The bytes that are not written to the file yet.
     buffer: Vec<u8>,
+    /// The number of bytes that the file has.
     written: u64,
     count: u32,
     last: Option<Key>,
-    /// The summary of each record, behind its size. `None` once they are too large to be of use.
-    summaries: Option<(Summarize, Vec<u8>)>,
+    /// `None` if summaries are not wanted, or have grown too large to be of use.
+    summaries: Option<Summaries>,
 }
 
 impl Appender {
@@ -32,7 +54,10 @@ impl Appender {
             written: 0,
             count: 0,
             last: None,
-            summaries: summarize.map(|it| (it, Vec::new())),
+            summaries: summarize.map(|summarize| Summaries {
+                summarize,
+                encoded: Vec::new(),
+            }),
         }
     }
 
@@ -52,32 +77,33 @@ impl Appender {
         self.last < Some(key)
     }
 
-    /// Passes over a record that the file already has.
+    /// Accounts for a record that is already in the file.
     pub fn skip(&mut self, key: Key, value: &[u8]) {
         self.written += (format::HEADER_BYTES + value.len()) as u64;
-        self.note(key, value);
+        self.count_record(key, value);
     }
 
     pub fn append(&mut self, key: Key, value: &[u8]) -> Result<(), EngineError> {
         let address = (self.file.id, self.bytes());
         format::put_record(&mut self.buffer, address, key, value);
-        self.note(key, value);
+        self.count_record(key, value);
         if self.buffer.len() >= WRITE_BUFFER_RETAINED_BYTES / 2 {
             return self.flush();
         }
         Ok(())
     }
 
-    fn note(&mut self, key: Key, value: &[u8]) {
+    fn count_record(&mut self, key: Key, value: &[u8]) {
         assert!(self.accepts(key), "a segment's keys ascend");
-        (self.last, self.count) = (Some(key), self.count + 1);
+        self.last = Some(key);
+        self.count += 1;
         let bytes_max = SUMMARIES_TRIAL_BYTES.max(self.bytes() / SUMMARIES_DIVISOR);
-        self.summaries.take_if(|(summarize, summaries)| {
-            let summary = summarize(value);
-            format::put_varint(summaries, summary.len() as u128);
-            summaries.extend_from_slice(&summary);
-            summaries.len() as u64 > bytes_max
-        });
+        if let Some(summaries) = &mut self.summaries {
+            summaries.push(value);
+            if summaries.bytes() > bytes_max {
+                self.summaries = None;
+            }
+        }
     }
 
     /// Makes the appended records readable.
@@ -94,8 +120,9 @@ impl Appender {
     /// Writes the footer. `index` must list the appended records.
     pub fn seal(mut self, index: &Index) -> Result<Footer, EngineError> {
         assert_eq!(index.bytes(), self.bytes(), "the index lists the records");
-        let summaries = self.summaries.take().map(|(_, summaries)| summaries);
-        let summaries = summaries.filter(|it| it.len() as u64 <= index.bytes() / SUMMARIES_DIVISOR);
+        let summaries = self.summaries.take();
+        let summaries =
+            summaries.filter(|summaries| summaries.bytes() <= index.bytes() / SUMMARIES_DIVISOR);
         let mut put = |payload: &[u8]| {
             let address = (self.file.id, self.bytes());
             format::put_block(&mut self.buffer, address, &[payload]);
@@ -103,8 +130,9 @@ impl Appender {
         };
         let footer = Footer {
             index_bytes: put(index.encoded()),
-            summaries_bytes: summaries.as_deref().map_or(0, put),
+            summaries_bytes: summaries.map_or(0, |summaries| put(&summaries.encoded)),
         };
-        self.flush().map(|()| footer)
+        self.flush()?;
+        Ok(footer)
     }
 }

@@ -1,66 +1,21 @@
 //! Makes the state durable: first the segments and their names, then one batch that lists them.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 
 use super::file::write_error;
 use super::format::{LIST_KEY, Listed, list_header};
-use super::list::{List, Segment};
-use super::{Changes, Shared};
+use super::list::List;
+use super::shared::Shared;
+use super::state::{Changes, Extent, Stored};
 use crate::disk::sync_directory;
-use crate::engine::{Batch, EngineError};
-use crate::limits::{CHECKPOINT_BACKLOG_FACTOR, CHECKPOINT_SYNC_BYTES, ENGINE_FLUSH_FREE_BYTES};
-
-/// A segment's file size and dead bytes. Every change increases one of them.
-type Extent = (u64, u64);
-
-fn extent(segment: &Segment) -> Extent {
-    (segment.file_bytes(), segment.dead_bytes())
-}
-
-/// The segments of the last checkpoint.
-struct Stored {
-    extents: HashMap<u64, Extent>,
-    /// How much of what was appended since has been synced.
-    synced_bytes: u64,
-}
-
-impl Stored {
-    fn of(list: &List) -> Self {
-        Self {
-            extents: list.iter().map(|it| (it.file.id, extent(it))).collect(),
-            synced_bytes: 0,
-        }
-    }
-}
-
-pub(super) struct Checkpoints {
-    /// Held during each sync of a listed segment, because only one of two would see an error.
-    stored: Mutex<Stored>,
-    /// The hot changes of the last finished checkpoint.
-    durable: Mutex<Arc<Changes>>,
-}
-
-impl Checkpoints {
-    pub fn after(list: &List) -> Self {
-        Self {
-            stored: Mutex::new(Stored::of(list)),
-            durable: Mutex::default(),
-        }
-    }
-}
+use crate::engine::error::EngineError;
+use crate::engine::interface::Batch;
+use crate::limits::{CHECKPOINT_SYNC_BYTES, ENGINE_FLUSH_FREE_BYTES};
 
 impl Shared {
-    /// Whether `factor` times as much is waiting as a checkpoint should take.
-    pub(super) fn is_behind(&self, factor: u64) -> bool {
-        let state = self.state.read();
-        state.appended_bytes >= self.options.segment_bytes * factor
-            || state.changes_bytes >= self.store.memtable_bytes / CHECKPOINT_BACKLOG_FACTOR * factor
-    }
-
+    /// The value that the last finished checkpoint stored for a hot key, if it changed that key.
     pub fn durable_position(&self, key: &[u8]) -> Option<Bytes> {
         self.checkpoints.durable.lock().get(key)?.clone()
     }
@@ -69,20 +24,23 @@ impl Shared {
         self.store.disk().map_or(u64::MAX, |disk| disk.free_bytes)
     }
 
-    /// Between checkpoints, this syncs in steps, so that the log's syncs never queue behind a whole
-    /// segment.
+    /// Takes a checkpoint if one is due. Between checkpoints, this syncs the unsealed segment in
+    /// steps, so that the log's syncs never queue behind a whole segment.
     pub(super) fn checkpoint_if_due(&self) -> Result<(), EngineError> {
         if self.is_poisoned() {
             return Ok(());
         }
-        // A failure would take a restart, and waiting loses nothing.
-        if self.is_behind(1) && self.free_bytes() >= ENGINE_FLUSH_FREE_BYTES {
+        // On a full disk the checkpoint waits. That loses nothing, while a failure would need a restart.
+        if self.is_behind_by(1) && self.free_bytes() >= ENGINE_FLUSH_FREE_BYTES {
             return self.checkpoint();
         }
         let mut stored = self.checkpoints.stored.lock();
         let state = self.state.read();
         let appended_bytes = state.appended_bytes;
-        let file = state.list.unsealed().map(|it| Arc::clone(&it.file));
+        let file = state
+            .list
+            .unsealed()
+            .map(|segment| Arc::clone(&segment.file));
         drop(state);
         let is_due =
             appended_bytes / CHECKPOINT_SYNC_BYTES > stored.synced_bytes / CHECKPOINT_SYNC_BYTES;
@@ -95,43 +53,50 @@ impl Shared {
 
     pub fn checkpoint(&self) -> Result<(), EngineError> {
         let mut stored = self.checkpoints.stored.lock();
-        self.check()?;
+        self.check_not_poisoned()?;
         let (list, changes) = {
             let mut state = self.state.write();
-            state.taken = Arc::new(std::mem::take(&mut state.changes));
-            (state.appended_bytes, state.changes_bytes) = (0, 0);
-            (Arc::clone(&state.list), Arc::clone(&state.taken))
+            state.checkpointed = Arc::new(std::mem::take(&mut state.changes));
+            state.appended_bytes = 0;
+            state.changes_bytes = 0;
+            (Arc::clone(&state.list), Arc::clone(&state.checkpointed))
         };
         let next = Stored::of(&list);
         if changes.is_empty() && next.extents == stored.extents {
             return Ok(());
         }
-        self.or_poison(self.store_checkpoint(&stored, (&list, &next), &changes))?;
+        self.or_poison(self.store_checkpoint(&stored, &next, &list, &changes))?;
         *stored = next;
         *self.checkpoints.durable.lock() = changes;
         Ok(())
     }
 
+    /// Syncs the segments that differ between `stored` and `next`, and then writes those differences
+    /// and the `changes` to the store.
     fn store_checkpoint(
         &self,
         stored: &Stored,
-        (list, next): (&List, &Stored),
+        next: &Stored,
+        list: &List,
         changes: &Changes,
     ) -> Result<(), EngineError> {
-        let changes = changes.iter().map(|(key, it)| (key.clone(), it.clone()));
+        let changes = changes
+            .iter()
+            .map(|(key, value)| (key.clone(), value.clone()));
         let mut batch = Batch {
             changes: changes.collect(),
         };
         let mut has_new_file = false;
         for segment in list.iter() {
             let before = stored.extents.get(&segment.file.id).copied();
-            if before.map(|(file_bytes, _)| file_bytes) != Some(segment.file_bytes()) {
+            let now = Extent::of(segment);
+            if before.is_none_or(|before| before.file_bytes != now.file_bytes) {
                 segment.file.sync()?;
                 if segment.footer.is_some() {
                     segment.file.allow_closing();
                 }
             }
-            if before != Some(extent(segment)) {
+            if before != Some(now) {
                 batch.put(Listed::key(segment.file.id), segment.listed().encode());
             }
             has_new_file |= before.is_none();

@@ -1,303 +1,238 @@
-//! Reclaims the space of dead records, by copying the live ones of the emptiest segment to a new one.
+//! Reclaims the space of dead records.
 //!
-//! While at most a quarter of the bytes are dead, nothing is copied. Beyond that, the emptiest
-//! segment is at least a quarter dead, which bounds the copying that a freed byte costs.
+//! A collection copies the live records of the [chosen](super::choose) segments to a new one, while
+//! reads and writes continue. It then puts the copy in their place, takes a checkpoint, and
+//! [retires](super::retired) their files. The background thread collects while too much is dead, and
+//! [`Shared::reclaim`] collects until nothing is.
 
 use std::collections::HashSet;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
-
-use super::Shared;
 use super::append::Appender;
-use super::file::SegmentFile;
+use super::choose::{Choice, Group, Limits, choose};
 use super::format::Dead;
-use super::index::{Index, Key};
+use super::index::Index;
+use super::key::Key;
 use super::list::{List, Segment};
 use super::read::Records;
-use crate::engine::{EngineError, Reclaimed};
+use super::shared::Shared;
+use crate::engine::error::EngineError;
+use crate::engine::interface::Reclaimed;
 use crate::limits::{
     COLLECT_DEAD_DIVISOR, COLLECT_LOW_DEAD_DIVISOR, COLLECT_LOW_FREE_BYTES,
-    COLLECT_PINNED_SEGMENTS, COLLECT_SMALL_DIVISOR, ENGINE_DELETE_PAUSE_FACTOR,
-    ENGINE_DELETE_PAUSE_MAX_MS, ENGINE_FLUSH_FREE_BYTES, ENGINE_MERGE_SYNC_BYTES,
-    RECORDS_PER_SEGMENT_MAX,
+    COLLECT_PINNED_SEGMENTS, ENGINE_FLUSH_FREE_BYTES, ENGINE_MERGE_SYNC_BYTES,
 };
 
-pub(super) type Group = Vec<Arc<Segment>>;
-
-#[derive(Default)]
-pub(super) struct Collections {
-    running: Mutex<()>,
-    /// The files that no checkpoint lists any more, with their sizes.
-    retired: Mutex<Vec<(Arc<SegmentFile>, u64)>>,
-    /// For each image, a number above those of its segments.
-    images: Mutex<Vec<Weak<u64>>>,
-}
-
-impl Collections {
-    /// Records an image of the segments below `id`, until the result is dropped. Collecting those
-    /// takes space and frees none, so only a few are collected meanwhile.
-    pub fn pin_below(&self, id: u64) -> Arc<u64> {
-        let pin = Arc::new(id);
-        let mut images = self.images.lock();
-        images.retain(|it| it.strong_count() > 0);
-        images.push(Arc::downgrade(&pin));
-        pin
-    }
-
-    /// The lowest number of a segment that may be collected.
-    fn first_id(&self, pinned_bytes_max: u64) -> u64 {
-        let pinned_bytes: u64 = self.retired.lock().iter().map(|(_, bytes)| bytes).sum();
-        let images = self.images.lock();
-        let pins = images.iter().filter_map(|it| Some(*it.upgrade()?));
-        pins.max()
-            .filter(|_| pinned_bytes >= pinned_bytes_max)
-            .unwrap_or(0)
-    }
-
-    /// Removes one retired file that no reader has, and returns whether there was one. It then pauses
-    /// for the log's syncs: where freed blocks are discarded at once, a removal occupies the disk.
-    fn remove_one(&self) -> bool {
-        let mut retired = self.retired.lock();
-        let unused = |(file, _): &(Arc<SegmentFile>, u64)| Arc::strong_count(file) == 1;
-        let Some(at) = retired.iter().position(unused) else {
-            return false;
-        };
-        let (file, _) = retired.swap_remove(at);
-        drop(retired);
-        let start = Instant::now();
-        file.remove();
-        drop(file);
-        let pause = start.elapsed() * ENGINE_DELETE_PAUSE_FACTOR;
-        sleep(pause.min(Duration::from_millis(ENGINE_DELETE_PAUSE_MAX_MS)));
-        true
-    }
-}
-
-/// What one collection may do.
-struct Limits {
-    /// The numbers of the segments that it may take.
-    ids: Range<u64>,
-    /// It copies only if the dead bytes exceed all bytes divided by this.
-    dead_divisor: u64,
-    /// The disk space for the copy.
-    free_bytes: u64,
-    segment_bytes: u64,
-}
-
-/// Chooses the segments to replace by one. The error is the space that the smallest copy needs.
-fn choose(list: &List, limits: &Limits) -> Result<Group, u64> {
-    let is_allowed = |it: &Segment| it.footer.is_some() && limits.ids.contains(&it.file.id);
-    let empty = list
-        .iter()
-        .filter(|it| is_allowed(it) && it.live_bytes() == 0);
-    let empty: Group = empty.cloned().collect();
-    let can_copy = |it: &Segment| is_allowed(it) && !it.is_unreadable();
-    let candidates = || list.iter().enumerate().filter(|(_, it)| can_copy(it));
-    let dead: u64 = candidates().map(|(_, it)| it.dead_bytes()).sum();
-    let all: u64 = candidates().map(|(_, it)| it.index.bytes()).sum();
-    if !empty.is_empty() || dead <= all / limits.dead_divisor {
-        return Ok(empty);
-    }
-    // A footer takes less than the records' headers and an eighth of their values.
-    let needs = |it: &Segment| it.live_bytes() + it.live_bytes() / 4;
-    let useful = || candidates().filter(|(_, it)| it.dead_bytes() > 0);
-    let dead_share =
-        |it: &Segment| (u128::from(it.dead_bytes()) << 64) / u128::from(it.index.bytes());
-    let fitting = useful().filter(|(_, it)| needs(it) <= limits.free_bytes);
-    let Some((at, emptiest)) = fitting.max_by_key(|(_, it)| dead_share(it)) else {
-        return Err(useful().map(|(_, it)| needs(it)).min().unwrap_or(0));
-    };
-    // Small neighbors join it, or the segments would get ever smaller and more.
-    let mut bytes = needs(emptiest);
-    let mut count = emptiest.live_count();
-    let mut joins = |it: &&Arc<Segment>| {
-        let fits = can_copy(it)
-            && it.live_bytes() < limits.segment_bytes / COLLECT_SMALL_DIVISOR
-            && bytes + needs(it) <= limits.free_bytes.min(limits.segment_bytes)
-            && count + it.live_count() <= RECORDS_PER_SEGMENT_MAX;
-        if fits {
-            (bytes, count) = (bytes + needs(it), count + it.live_count());
-        }
-        fits
-    };
-    let before = list[..at].iter().rev().take_while(&mut joins).count();
-    let after = list[at + 1..].iter().take_while(&mut joins).count();
-    Ok(list[at - before..=at + after].to_vec())
-}
+/// The free space that a collection leaves for its checkpoint.
+const RESERVE_BYTES: u64 = ENGINE_FLUSH_FREE_BYTES;
+/// No collection runs unless the free space exceeds the reserve, even if it would copy nothing.
+const FREE_BYTES_MIN: u64 = RESERVE_BYTES + 1;
 
 impl Shared {
-    /// Does one step of reclaiming space, and returns whether there was one to do.
+    /// Does one step of reclaiming space in the background, and returns whether there was one to do.
     pub(super) fn collect_if_due(&self) -> Result<bool, EngineError> {
-        if self.collections.remove_one() {
+        if self.retired.remove_one() {
             return Ok(true);
         }
-        // Otherwise checkpoints would wait for a defragmentation.
-        let running = self.collections.running.try_lock();
-        if running.is_none() || self.is_poisoned() {
+        // This thread also takes the checkpoints, so it must not wait for a running `reclaim`.
+        let Some(_collecting) = self.collecting.try_lock() else {
+            return Ok(false);
+        };
+        if self.is_poisoned() {
             return Ok(false);
         }
         self.collect_if_wasteful(0)
     }
 
-    /// Does one collection from `first_id` on, if too much is dead there. The caller has `running`.
+    /// Does one collection among the segments from `first_id` on, if too much of them is dead. Returns
+    /// whether it did. The caller holds the lock `collecting`.
     fn collect_if_wasteful(&self, first_id: u64) -> Result<bool, EngineError> {
         let mut limits = self.limits(first_id..u64::MAX);
         limits.dead_divisor = match limits.free_bytes {
             0 => return Ok(false),
-            1..COLLECT_LOW_FREE_BYTES => COLLECT_LOW_DEAD_DIVISOR,
-            _ => COLLECT_DEAD_DIVISOR,
+            1..COLLECT_LOW_FREE_BYTES => Some(COLLECT_LOW_DEAD_DIVISOR),
+            _ => Some(COLLECT_DEAD_DIVISOR),
         };
-        let group = choose(&self.list(), &limits).unwrap_or_default();
-        Ok(!group.is_empty() && self.collect(group)?)
+        let choice = choose(&self.list(), &limits);
+        match choice {
+            Choice::Collect(group) => self.collect(group),
+            Choice::Nothing | Choice::NoSpace { .. } => Ok(false),
+        }
     }
 
-    /// Reclaims the space of all records that are dead now, unless an image has them.
+    /// Reclaims the space of all records that are dead now, unless an image still reads them.
     pub fn reclaim(&self) -> Result<Reclaimed, EngineError> {
-        let _running = self.collections.running.lock();
+        let _collecting = self.collecting.lock();
         let mut appender = self.appender.lock();
-        self.check()?;
-        let has_dead = self.list().unsealed().is_some_and(|it| it.dead_bytes() > 0);
-        if has_dead {
+        self.check_not_poisoned()?;
+        // Only sealed segments are collected.
+        let must_seal = self
+            .list()
+            .unsealed()
+            .is_some_and(|segment| segment.dead_bytes() > 0);
+        if must_seal {
             let free_bytes = self.free_bytes();
-            if free_bytes <= ENGINE_FLUSH_FREE_BYTES {
+            if free_bytes < FREE_BYTES_MIN {
                 return Ok(Reclaimed::InsufficientSpace {
-                    needed_bytes: ENGINE_FLUSH_FREE_BYTES + 1,
+                    needed_bytes: FREE_BYTES_MIN,
                     free_bytes,
                 });
             }
             self.or_poison(self.seal(&mut appender))?;
         }
-        // Later segments are left out, so that this ends under any load.
+        // Segments that are created from now on are left out, so that this ends under any load.
         let end_id = self.dir.next_id();
         drop(appender);
         self.reclaim_below(end_id)
     }
 
+    /// Collects the segments below `end_id` until none has a dead record.
     pub(super) fn reclaim_below(&self, end_id: u64) -> Result<Reclaimed, EngineError> {
+        let insufficient_space = |needed_bytes| Reclaimed::InsufficientSpace {
+            needed_bytes,
+            free_bytes: self.free_bytes(),
+        };
         loop {
-            while self.collections.remove_one() {}
+            while self.retired.remove_one() {}
             let limits = self.limits(0..end_id);
-            let chosen = choose(&self.list(), &limits);
-            let needed_bytes = match chosen {
-                Ok(group) if group.is_empty() => return Ok(Reclaimed::Done),
-                Ok(group) if limits.free_bytes > 0 => {
-                    self.collect(group)?;
-                    // The background thread cannot, and later writes would fill the disk.
-                    self.collect_if_wasteful(end_id)?;
-                    continue;
+            let group = match choose(&self.list(), &limits) {
+                Choice::Collect(group) => group,
+                Choice::Nothing => return Ok(Reclaimed::Done),
+                Choice::NoSpace {
+                    smallest_copy_bytes,
+                } => {
+                    return Ok(insufficient_space(RESERVE_BYTES + smallest_copy_bytes));
                 }
-                Ok(_) => 1,
-                Err(needed_bytes) => needed_bytes,
             };
-            return Ok(Reclaimed::InsufficientSpace {
-                needed_bytes: needed_bytes + ENGINE_FLUSH_FREE_BYTES,
-                free_bytes: self.free_bytes(),
-            });
+            if limits.free_bytes == 0 {
+                return Ok(insufficient_space(FREE_BYTES_MIN));
+            }
+            self.collect(group)?;
+            // The background thread cannot collect until this loop ends. Do its work here, or the
+            // records that die in newer segments could fill the disk.
+            self.collect_if_wasteful(end_id)?;
         }
     }
 
-    /// The limits for collecting every dead byte in `ids`. They leave space for a checkpoint.
+    /// The limits for collecting every dead byte in the segments `ids`.
     fn limits(&self, ids: Range<u64>) -> Limits {
         let segment_bytes = self.options.segment_bytes;
-        let free_bytes = self.free_bytes().saturating_sub(ENGINE_FLUSH_FREE_BYTES);
-        // A nearly full disk has no space for files that an image keeps.
-        let pinned_bytes_max = if free_bytes < COLLECT_LOW_FREE_BYTES {
+        let free_bytes = self.free_bytes().saturating_sub(RESERVE_BYTES);
+        // A nearly full disk has no space for retired files that an image keeps.
+        let retired_bytes_max = if free_bytes < COLLECT_LOW_FREE_BYTES {
             0
         } else {
             segment_bytes * COLLECT_PINNED_SEGMENTS
         };
+        let first_id = self.retired.first_collectable_id(retired_bytes_max);
         Limits {
-            ids: ids.start.max(self.collections.first_id(pinned_bytes_max))..ids.end,
-            dead_divisor: u64::MAX,
+            ids: ids.start.max(first_id)..ids.end,
+            dead_divisor: None,
             free_bytes,
             segment_bytes,
         }
     }
 
-    /// Replaces the segments by a copy of their live records. Returns `false` if it was stopped.
+    /// Replaces the segments by a copy of their live records. Returns whether it finished, which it
+    /// does not if the database is closed meanwhile.
     fn collect(&self, group: Group) -> Result<bool, EngineError> {
-        let mut copy = None;
-        if group.iter().any(|it| it.live_bytes() > 0) {
-            copy = self.copy(&group)?;
-            if copy.is_none() {
-                return Ok(false);
-            }
+        if group.iter().all(|segment| segment.live_bytes() == 0) {
+            self.replace(group, None)?;
+            return Ok(true);
         }
-        self.replace(group, copy).map(|()| true)
+        let Some(copy) = self.copy(&group)? else {
+            return Ok(false);
+        };
+        self.replace(group, Some(copy))?;
+        Ok(true)
     }
 
-    /// Returns `None` if it was stopped. A failure leaves no trace, so later writes can go on.
+    /// Copies the live records of `group` to a new segment, which is sealed and synced. Returns `None`
+    /// if the database is closed meanwhile. An unfinished copy is removed, so a failure here does not
+    /// affect later writes.
     pub(super) fn copy(&self, group: &Group) -> Result<Option<Segment>, EngineError> {
-        let mut appender = Appender::create(&self.dir, self.options.summarize)?;
+        let appender = Appender::create(&self.dir, self.options.summarize)?;
+        let file = Arc::clone(appender.file());
+        let copied = self.copy_to(appender, group);
+        if !matches!(copied, Ok(Some(_))) {
+            file.remove();
+        }
+        copied
+    }
+
+    fn copy_to(
+        &self,
+        mut appender: Appender,
+        group: &Group,
+    ) -> Result<Option<Segment>, EngineError> {
         let file = Arc::clone(appender.file());
         let mut records = Records::new(Arc::new(List::new(group.clone())), 0..Key::MAX, false);
         let mut index = Index::default();
         let mut synced_bytes = 0;
-        let copied = loop {
+        loop {
             let step = records.next_with(|key, value| {
                 index.push(key, value.len());
-                appender.append(key, value)?;
-                if appender.bytes() - synced_bytes < ENGINE_MERGE_SYNC_BYTES as u64 {
-                    return Ok(());
-                }
-                synced_bytes = appender.bytes();
-                appender.flush().and_then(|()| file.sync())
+                appender.append(key, value)
             });
-            match step {
-                _ if self.is_stopped.load(Ordering::Relaxed) => break Ok(None),
-                Some(Ok(())) => {}
-                Some(Err(error)) => break Err(error),
-                None => {
-                    break appender
-                        .seal(&index)
-                        .and_then(|it| file.sync().map(|()| Some(it)));
-                }
+            if self.is_stopped.load(Ordering::Relaxed) {
+                return Ok(None);
             }
-        };
-        if !matches!(copied, Ok(Some(_))) {
-            file.remove();
+            match step {
+                Some(result) => result?,
+                None => break,
+            }
+            // Syncing in steps keeps the log's syncs from queuing behind a whole segment.
+            if appender.bytes() - synced_bytes >= ENGINE_MERGE_SYNC_BYTES as u64 {
+                synced_bytes = appender.bytes();
+                appender.flush()?;
+                file.sync()?;
+            }
         }
+        let footer = appender.seal(&index)?;
+        file.sync()?;
         index.shrink_to_fit();
-        Ok(copied?.map(|footer| Segment::new(file, index, Some(footer), Dead::default())))
+        Ok(Some(Segment::new(
+            file,
+            index,
+            Some(footer),
+            Dead::default(),
+        )))
     }
 
-    /// Durably puts `copy` in the place of `group`, without the records that have died since.
-    pub(super) fn replace(
-        &self,
-        group: Group,
-        mut copy: Option<Segment>,
-    ) -> Result<(), EngineError> {
-        let ids: HashSet<u64> = group.iter().map(|it| it.file.id).collect();
+    /// Durably puts `copy` in the place of `group`, which holds the segments as they were copied.
+    pub(super) fn replace(&self, group: Group, copy: Option<Segment>) -> Result<(), EngineError> {
+        let ids: HashSet<u64> = group.iter().map(|segment| segment.file.id).collect();
         Arc::make_mut(&mut self.state.write().list).edit(|segments| {
-            let replaced: Group = segments
-                .extract_if(.., |it| ids.contains(&it.file.id))
-                .collect();
+            let replaced = segments.extract_if(.., |segment| ids.contains(&segment.file.id));
+            let replaced: Group = replaced.collect();
             assert_eq!(replaced.len(), group.len(), "collections do not overlap");
-            let Some(mut copy) = copy.take() else { return };
-            for now in replaced {
-                let before = group.iter().find(|it| it.file.id == now.file.id);
-                let Some(before) = before.filter(|it| it.dead_bytes() != now.dead_bytes()) else {
-                    continue;
-                };
-                for entry in now.index.entries() {
-                    if before.is_live(entry) && !now.is_live(entry) {
-                        let copied = copy.index.find(entry.key);
-                        copy.kill(copied.expect("every live record was copied"));
-                    }
-                }
+            if let Some(mut copy) = copy {
+                repeat_deletions(&mut copy, &group, &replaced);
+                segments.push(Arc::new(copy));
             }
-            segments.push(Arc::new(copy));
         });
         self.checkpoint()?;
-        let files = group
-            .into_iter()
-            .map(|it| (Arc::clone(&it.file), it.file_bytes()));
-        self.collections.retired.lock().extend(files);
+        self.retired.add(group);
         Ok(())
+    }
+}
+
+/// Marks the records in `copy` as dead that have died in its sources since they were copied. `copied`
+/// and `current` are the same segments at those two times.
+fn repeat_deletions(copy: &mut Segment, copied: &Group, current: &Group) {
+    for now in current {
+        let before = copied.iter().find(|segment| segment.file.id == now.file.id);
+        let before = before.expect("both groups have the same segments");
+        if before.dead_bytes() == now.dead_bytes() {
+            continue;
+        }
+        for entry in now.index.entries() {
+            if before.is_live(entry) && !now.is_live(entry) {
+                let in_copy = copy.index.find(entry.key);
+                copy.kill(in_copy.expect("every live record was copied"));
+            }
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! The segments' files, of which a bounded number are open.
+//! The segments' files. Only a bounded number stay open, and the others are reopened when read.
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -11,23 +11,11 @@ use parking_lot::Mutex;
 use rustix::io::Errno;
 
 use crate::disk::DiskFile as _;
-use crate::engine::EngineError;
-use crate::engine::fjall::{CORRUPT_KINDS, io_error};
+use crate::engine::error::{CORRUPT_KINDS, Damaged, EngineError, io_error};
 
 /// The segments' directory, inside that of their database.
 pub(in crate::engine) const DIRECTORY: &str = "segments";
 const SUFFIX: &str = ".records";
-
-/// A segment or the list of them is not what was written.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(in crate::engine) struct Damaged(pub String);
-
-impl From<Damaged> for EngineError {
-    fn from(damaged: Damaged) -> Self {
-        Self(Box::new(damaged))
-    }
-}
 
 pub(super) fn path_of(dir: &Path, id: u64) -> PathBuf {
     dir.join(format!("{id:010}{SUFFIX}"))
@@ -38,13 +26,13 @@ pub(super) fn ids_in(dir: &Path) -> io::Result<Vec<u64>> {
     let mut ids = Vec::new();
     for entry in fs::read_dir(dir)? {
         let name = entry?.file_name();
-        let number = name.to_str().and_then(|it| it.strip_suffix(SUFFIX));
-        ids.extend(number.and_then(|it| it.parse::<u64>().ok()));
+        let number = name.to_str().and_then(|name| name.strip_suffix(SUFFIX));
+        ids.extend(number.and_then(|digits| digits.parse::<u64>().ok()));
     }
     Ok(ids)
 }
 
-/// An error in reading `path`, which is damage if the data is wrong or missing.
+/// Wraps an error from reading `path`. It counts as damage if the data is wrong or missing.
 pub(super) fn read_error(path: &Path, error: &io::Error) -> EngineError {
     if CORRUPT_KINDS.contains(&error.kind()) {
         return Damaged(format!("{}: {error}", path.display())).into();
@@ -99,7 +87,7 @@ impl Directory {
     }
 }
 
-/// A segment's file. It is not removed while it has more than one owner.
+/// A segment's file. A reader that holds a reference to it keeps it from being removed.
 pub(super) struct SegmentFile {
     pub id: u64,
     pub path: PathBuf,
@@ -122,9 +110,9 @@ impl SegmentFile {
         let mut closable = self.dir.closable.lock();
         closable.push_back(Arc::downgrade(self));
         if closable.len() > self.dir.open_max {
-            let oldest = closable.pop_front().and_then(|it| it.upgrade());
+            let oldest = closable.pop_front().and_then(|file| file.upgrade());
             drop(closable);
-            drop(oldest.and_then(|it| it.handle.lock().take()));
+            drop(oldest.and_then(|file| file.handle.lock().take()));
         }
     }
 
@@ -152,7 +140,8 @@ impl SegmentFile {
         read.map(drop)
     }
 
-    /// Resizes `buffer` to `bytes` from the record at `offset`, or to the end of the file.
+    /// Reads `bytes` from `offset` into `buffer`, or fewer if the file ends first. A lasting failure
+    /// marks the record at `offset` as unreadable.
     pub fn read(
         self: &Arc<Self>,
         buffer: &mut Vec<u8>,
@@ -169,7 +158,7 @@ impl SegmentFile {
         })
     }
 
-    /// The error for a record that fails its checksum.
+    /// Marks the record at `offset` as unreadable because it fails its checksum, and returns the error.
     pub fn damaged(&self, offset: u64) -> EngineError {
         *self.unreadable_at.lock() = Some(offset);
         let path = self.path.display();
@@ -186,7 +175,7 @@ impl SegmentFile {
         synced.map_err(|error| write_error(&self.path, &error))
     }
 
-    /// Removes a file that no checkpoint lists. If that fails, the next start does it.
+    /// Removes a file that no checkpoint lists. If that fails, the next start removes it.
     pub fn remove(&self) {
         if let Err(error) = fs::remove_file(&self.path) {
             tracing::warn!(%error, file = %self.path.display(), "cannot remove an unused segment");

@@ -2,14 +2,15 @@
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 
-use super::index::{KEY_BYTES, Key, key_bytes, key_of};
+use super::key::{KEY_BYTES, Key, key_bytes, key_of};
 
 pub(super) const VERSION: u32 = 1;
 pub(super) const CHECKSUM_BYTES: usize = 4;
-/// A record's checksum, the size of its value, and its key.
+/// The size of a record's header: its checksum, the size of its value, and its key.
 pub(super) const HEADER_BYTES: usize = CHECKSUM_BYTES + 4 + KEY_BYTES;
 
-/// The key of the list's header. Each segment's key is this and its number.
+/// The store's key for the list's header. The key of each listed segment is this prefix followed by
+/// the segment's number.
 pub(in crate::engine) const LIST_KEY: &[u8] = b"\0segments";
 /// The first key after the list.
 pub(super) const LIST_END: &[u8] = b"\0segmentt";
@@ -48,8 +49,8 @@ fn take_long_varint(bytes: &mut &[u8]) -> Option<u128> {
     }
 }
 
-/// The segment's number and an offset in it. A checksum covers them, so that data in the wrong place
-/// does not verify.
+/// A segment's number and an offset in it. Each checksum covers its block's address, so that data
+/// in the wrong place does not verify.
 pub(super) type Address = (u64, u64);
 
 fn checksum((id, offset): Address, payload: &[u8]) -> [u8; CHECKSUM_BYTES] {
@@ -57,7 +58,7 @@ fn checksum((id, offset): Address, payload: &[u8]) -> [u8; CHECKSUM_BYTES] {
     crc32c::crc32c_append(crc32c::crc32c(&address.to_le_bytes()), payload).to_le_bytes()
 }
 
-/// Appends a checksum and `parts`.
+/// Appends a block: a checksum, followed by the `parts` that it covers.
 pub(super) fn put_block(out: &mut Vec<u8>, address: Address, parts: &[&[u8]]) {
     let start = out.len();
     out.put_bytes(0, CHECKSUM_BYTES);
@@ -68,7 +69,7 @@ pub(super) fn put_block(out: &mut Vec<u8>, address: Address, parts: &[&[u8]]) {
     stored.copy_from_slice(&checksum(address, payload));
 }
 
-/// Returns what follows the block's checksum, if that is right.
+/// Returns the block's payload if its checksum is correct.
 pub(super) fn verify_block(address: Address, block: &[u8]) -> Option<&[u8]> {
     let (stored, payload) = block.split_first_chunk()?;
     (*stored == checksum(address, payload)).then_some(payload)
@@ -79,7 +80,7 @@ pub(super) fn put_record(out: &mut Vec<u8>, address: Address, key: Key, value: &
     put_block(out, address, &[&size.to_le_bytes(), &key_bytes(key), value]);
 }
 
-/// The key and the size of the value that an unverified record states.
+/// Reads the key and the value's size from a record's header, without verifying them.
 pub(super) fn header(record: &[u8]) -> Option<(Key, u32)> {
     let mut fields = record.get(CHECKSUM_BYTES..HEADER_BYTES)?;
     let value_bytes = fields.get_u32_le();
@@ -103,7 +104,7 @@ pub(super) struct Footer {
 }
 
 impl Footer {
-    /// The offset and size of each block, after `records_bytes` of records.
+    /// The offset and size of the index block, and then of the summaries if there are any.
     pub fn blocks(self, records_bytes: u64) -> impl Iterator<Item = (u64, usize)> {
         let summaries = records_bytes + u64::from(self.index_bytes);
         let blocks = [
@@ -116,22 +117,24 @@ impl Footer {
 
 /// One bit for each dead record, by its ordinal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Dead(Vec<u8>);
+pub(super) struct Dead {
+    bits: Vec<u8>,
+}
 
 impl Dead {
     pub fn has(&self, ordinal: u32) -> bool {
-        let byte = self.0.get(ordinal as usize / 8);
+        let byte = self.bits.get(ordinal as usize / 8);
         byte.is_some_and(|byte| byte & (1 << (ordinal % 8)) != 0)
     }
 
     pub fn count(&self) -> u32 {
-        self.0.iter().map(|byte| byte.count_ones()).sum()
+        self.bits.iter().map(|byte| byte.count_ones()).sum()
     }
 
     pub fn add(&mut self, ordinal: u32) {
         let at = ordinal as usize / 8;
-        self.0.resize(self.0.len().max(at + 1), 0);
-        self.0[at] |= 1 << (ordinal % 8);
+        self.bits.resize(self.bits.len().max(at + 1), 0);
+        self.bits[at] |= 1 << (ordinal % 8);
     }
 }
 
@@ -155,11 +158,11 @@ impl Listed {
         let mut out = Vec::new();
         out.put_u64_le(self.records_bytes);
         out.put_u32_le(self.count);
-        out.put_u32_le(self.footer.map_or(0, |it| it.index_bytes));
-        out.put_u32_le(self.footer.map_or(0, |it| it.summaries_bytes));
+        out.put_u32_le(self.footer.map_or(0, |footer| footer.index_bytes));
+        out.put_u32_le(self.footer.map_or(0, |footer| footer.summaries_bytes));
         out.put_slice(&key_bytes(self.first));
         out.put_slice(&key_bytes(self.last));
-        out.put_slice(&self.dead.0);
+        out.put_slice(&self.dead.bits);
         out
     }
 
@@ -178,7 +181,9 @@ impl Listed {
             footer: (footer.index_bytes > 0).then_some(footer),
             first: key_of(value.split_off(..KEY_BYTES)?)?,
             last: key_of(value.split_off(..KEY_BYTES)?)?,
-            dead: Dead(value.to_vec()),
+            dead: Dead {
+                bits: value.to_vec(),
+            },
         };
         Some((id, listed))
     }

@@ -1,49 +1,13 @@
 //! The keys and offsets of one segment's records, delta-encoded at about four bytes each.
 
-use std::ops::{Bound, Range};
-
 use super::format::{HEADER_BYTES, put_varint, take_varint};
+use super::key::Key;
 use crate::limits::RECORDS_PER_RESTART;
 
-/// A record's key, as a big-endian number. Its last four bytes count changes within a revision.
-pub(super) type Key = u128;
-
-pub(super) const KEY_BYTES: usize = 13;
-const PADDING: usize = size_of::<Key>() - KEY_BYTES;
+/// The encoding splits a key into its low bits, which count the changes within a revision, and the
+/// rest. Both parts usually differ little from those of the previous key.
 const LOW_BITS: u32 = 32;
 const LOW_MASK: Key = (1 << LOW_BITS) - 1;
-
-fn padded(bytes: &[u8]) -> Key {
-    let mut number = [0; size_of::<Key>()];
-    let count = bytes.len().min(KEY_BYTES);
-    number[PADDING..][..count].copy_from_slice(&bytes[..count]);
-    Key::from_be_bytes(number)
-}
-
-pub(super) fn key_of(bytes: &[u8]) -> Option<Key> {
-    (bytes.len() == KEY_BYTES).then(|| padded(bytes))
-}
-
-pub(super) fn key_bytes(key: Key) -> [u8; KEY_BYTES] {
-    *key.to_be_bytes().last_chunk().expect("a number is longer")
-}
-
-/// The keys between two bounds of any length.
-pub(super) fn keys_between(from: Bound<&[u8]>, to: Bound<&[u8]>) -> Range<Key> {
-    let at_least = |bytes: &[u8]| padded(bytes) + Key::from(bytes.len() > KEY_BYTES);
-    let above = |bytes: &[u8]| padded(bytes) + Key::from(bytes.len() >= KEY_BYTES);
-    let start = match from {
-        Bound::Included(key) => at_least(key),
-        Bound::Excluded(key) => above(key),
-        Bound::Unbounded => 0,
-    };
-    let end = match to {
-        Bound::Included(key) => above(key),
-        Bound::Excluded(key) => at_least(key),
-        Bound::Unbounded => Key::MAX,
-    };
-    start..end
-}
 
 /// Where a record is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,10 +33,12 @@ impl Entry {
 /// A place between two entries, from which the next one can be decoded.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Place {
+    /// The key of the entry before this place.
     previous: Key,
+    /// The offset of the next record in its segment.
     offset: u64,
     ordinal: u32,
-    /// The offset in the encoding.
+    /// The offset in the encoded index.
     at: u32,
 }
 
@@ -111,7 +77,7 @@ impl Place {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Index {
     encoded: Vec<u8>,
-    /// The place before every few entries.
+    /// The place before every [`RECORDS_PER_RESTART`]th entry. A lookup starts decoding at one of them.
     restarts: Vec<Place>,
     first: Key,
     end: Place,
@@ -147,7 +113,8 @@ impl Index {
         entry.expect("keys ascend, and a value is smaller than 4 GiB")
     }
 
-    /// Takes in the next encoded entry.
+    /// Decodes the entry after `end`, and adds it to the index. Returns `None` if it is malformed or
+    /// its key does not ascend.
     fn extend_by_one(&mut self) -> Option<Entry> {
         let before = self.end;
         let entry = self.end.advance(&self.encoded)?;
@@ -201,7 +168,9 @@ impl Index {
         if key > self.last() {
             return None;
         }
-        let after = self.restarts.partition_point(|it| it.previous < key);
+        let after = self
+            .restarts
+            .partition_point(|restart| restart.previous < key);
         let mut place = *self.restarts.get(after.saturating_sub(1))?;
         loop {
             let entry = place.advance(&self.encoded)?;

@@ -1,16 +1,17 @@
-//! The segments as memory knows them. Readers share a list, and a writer copies what it changes.
+//! The list of segments in memory. It is copied on write, so a reader's list never changes.
 
 use std::sync::Arc;
 
 use super::file::SegmentFile;
 use super::format::{Dead, Footer, Listed};
-use super::index::{Entry, Index, Key};
+use super::index::{Entry, Index};
+use super::key::Key;
 
 #[derive(Clone)]
 pub(super) struct Segment {
     pub file: Arc<SegmentFile>,
     pub index: Arc<Index>,
-    /// `None` while records are appended.
+    /// `None` until the segment is sealed.
     pub footer: Option<Footer>,
     dead: Dead,
     dead_bytes: u64,
@@ -23,7 +24,7 @@ impl Segment {
             0
         } else {
             let entries = index.entries().filter(is_dead);
-            entries.map(|it| it.bytes() as u64).sum()
+            entries.map(|entry| entry.bytes() as u64).sum()
         };
         Self {
             file,
@@ -69,13 +70,16 @@ impl Segment {
 
     /// Whether a live record is known to be unreadable, so that a copy would fail.
     pub fn is_unreadable(&self) -> bool {
-        let offset = *self.file.unreadable_at.lock();
-        let entry = offset.and_then(|at| self.index.entries().find(|it| it.offset == at));
-        entry.is_some_and(|it| self.is_live(it))
+        let Some(offset) = *self.file.unreadable_at.lock() else {
+            return false;
+        };
+        let entry = self.index.entries().find(|entry| entry.offset == offset);
+        entry.is_some_and(|entry| self.is_live(entry))
     }
 
     pub fn file_bytes(&self) -> u64 {
-        let footer = |it: Footer| u64::from(it.index_bytes) + u64::from(it.summaries_bytes);
+        let footer =
+            |footer: Footer| u64::from(footer.index_bytes) + u64::from(footer.summaries_bytes);
         self.index.bytes() + self.footer.map_or(0, footer)
     }
 }
@@ -84,7 +88,8 @@ impl Segment {
 #[derive(Clone, Default)]
 pub(super) struct List {
     segments: Vec<Arc<Segment>>,
-    /// For each segment, the highest key that it or an earlier one has or may get.
+    /// For each segment, the highest key in it or in an earlier one. The unsealed segment may get any
+    /// higher key, so from there on this is `Key::MAX`. It ascends, which allows a binary search.
     reach: Vec<Key>,
 }
 
@@ -98,15 +103,26 @@ impl std::ops::Deref for List {
 
 impl List {
     pub fn new(mut segments: Vec<Arc<Segment>>) -> Self {
-        segments.sort_by_key(|it| it.index.first());
-        let reach = segments.iter().scan(0, |reach: &mut Key, it| {
-            *reach = (*reach).max(it.footer.map_or(Key::MAX, |_| it.index.last()));
+        segments.sort_by_key(|segment| segment.index.first());
+        let reach = segments.iter().scan(0, |reach: &mut Key, segment| {
+            let is_sealed = segment.footer.is_some();
+            let last = if is_sealed {
+                segment.index.last()
+            } else {
+                Key::MAX
+            };
+            *reach = last.max(*reach);
             Some(*reach)
         });
         Self {
             reach: reach.collect(),
             segments,
         }
+    }
+
+    /// The size of all segments' files.
+    pub fn file_bytes(&self) -> u64 {
+        self.iter().map(|segment| segment.file_bytes()).sum()
     }
 
     /// Changes the set of segments.
@@ -125,13 +141,14 @@ impl List {
     /// The live record of `key`, and the position of its segment.
     pub fn find(&self, key: Key) -> Option<(usize, Entry)> {
         let rest = self.iter().enumerate().skip(self.first_reaching(key));
-        let mut candidates = rest.take_while(|(_, it)| it.index.first() <= key);
+        let mut candidates = rest.take_while(|(_, segment)| segment.index.first() <= key);
         candidates.find_map(|(at, segment)| {
             let entry = segment.index.find(key)?;
             segment.is_live(entry).then_some((at, entry))
         })
     }
 
+    /// Marks the live record of `key` as dead, if there is one.
     pub fn kill(&mut self, key: Key) {
         if let Some((at, entry)) = self.find(key) {
             Arc::make_mut(&mut self.segments[at]).kill(entry);
@@ -142,7 +159,8 @@ impl List {
         self.get(self.first_reaching(Key::MAX))
     }
 
-    /// Adds a record to the unsealed segment, or starts that with `file`. Returns the record's size.
+    /// Adds a record to the unsealed segment, whose file is `file`. Lists that segment if this is its
+    /// first record. Returns the record's size.
     pub fn push(&mut self, file: &Arc<SegmentFile>, key: Key, value_bytes: usize) -> u64 {
         let at = self.first_reaching(Key::MAX);
         if let Some(segment) = self.segments.get_mut(at) {

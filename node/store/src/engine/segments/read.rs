@@ -7,9 +7,11 @@ use bytes::{Buf as _, Bytes};
 
 use super::file::SegmentFile;
 use super::format::{self, HEADER_BYTES};
-use super::index::{Entry, Key, Place, key_bytes};
+use super::index::{Entry, Place};
+use super::key::{Key, key_bytes};
 use super::list::{List, Segment};
-use crate::engine::{EngineError, Pair};
+use crate::engine::error::EngineError;
+use crate::engine::interface::Pair;
 use crate::limits::{READ_CHUNK_BYTES, RECORD_READ_MIN_BYTES};
 
 /// The value of the record at the start of `bytes`.
@@ -35,7 +37,8 @@ pub(super) fn value(file: &Arc<SegmentFile>, entry: Entry) -> Result<Bytes, Engi
     Ok(value)
 }
 
-/// Reads a block of a footer. Without it, the records give the same result more slowly.
+/// Reads a block of a footer. Returns `None` if it is unusable; the caller then gets the same result
+/// from the records, more slowly.
 pub(super) fn footer_block(
     file: &Arc<SegmentFile>,
     (offset, bytes): (u64, usize),
@@ -50,10 +53,10 @@ pub(super) fn footer_block(
     if payload.is_none() {
         tracing::warn!(file = %file.path.display(), "a segment's footer is unusable; reading its records instead");
     }
-    payload.map(|it| block.slice_ref(it))
+    payload.map(|payload| block.slice_ref(payload))
 }
 
-/// A part of a file. It grows while the reads are sequential.
+/// A read-ahead buffer for one file. It grows while the reads are sequential.
 #[derive(Default)]
 pub(super) struct Window {
     offset: u64,
@@ -61,7 +64,7 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// What the file has from `offset` on. It is at least `bytes`, unless the file ends before.
+    /// Returns at least `bytes` of the file from `offset` on, or fewer if the file ends first.
     pub fn at(
         &mut self,
         file: &Arc<SegmentFile>,
@@ -69,12 +72,12 @@ impl Window {
         bytes: usize,
     ) -> Result<&[u8], EngineError> {
         let skipped = offset.checked_sub(self.offset);
-        let skipped = skipped.and_then(|it| usize::try_from(it).ok());
+        let skipped = skipped.and_then(|distance| usize::try_from(distance).ok());
         let held = self.buffer.len();
-        if let Some(skipped) = skipped.filter(|it| it + bytes <= held) {
+        if let Some(skipped) = skipped.filter(|distance| distance + bytes <= held) {
             return Ok(&self.buffer[skipped..]);
         }
-        let is_sequential = skipped.is_some_and(|it| it <= 2 * held);
+        let is_sequential = skipped.is_some_and(|distance| distance <= 2 * held);
         let ahead = if is_sequential { 4 * held } else { 0 };
         let ahead = ahead.clamp(RECORD_READ_MIN_BYTES, READ_CHUNK_BYTES);
         self.offset = offset;
@@ -92,7 +95,7 @@ struct Cursor {
     entry: Entry,
     after: Place,
     window: Window,
-    /// The rest of the summaries, and the ordinal of its first one.
+    /// The summaries that have not been passed yet, and the ordinal of the first of them.
     summaries: Option<(Bytes, u32)>,
 }
 
@@ -111,9 +114,9 @@ impl Cursor {
             cursor.advance()?;
         }
         let footer = segment.footer.filter(|_| summarized);
-        let block = footer.and_then(|it| it.blocks(segment.index.bytes()).nth(1));
-        let summaries = block.and_then(|it| footer_block(&segment.file, it));
-        cursor.summaries = summaries.map(|it| (it, 0));
+        let block = footer.and_then(|footer| footer.blocks(segment.index.bytes()).nth(1));
+        let summaries = block.and_then(|block| footer_block(&segment.file, block));
+        cursor.summaries = summaries.map(|summaries| (summaries, 0));
         Some(cursor)
     }
 
@@ -154,7 +157,7 @@ pub(super) struct Records {
     summarized: bool,
     /// The position of the first segment that has had no cursor.
     unopened: usize,
-    /// More than one only where segments overlap.
+    /// The open cursors. There is more than one only where segments overlap.
     cursors: Vec<Cursor>,
 }
 
@@ -172,8 +175,11 @@ impl Records {
     /// Calls `read` with the cursor of the next record.
     fn step<T>(&mut self, read: impl FnOnce(&mut Cursor) -> T) -> Option<T> {
         let at = loop {
-            let keys = self.cursors.iter().map(|it| it.entry.key);
-            let lowest = keys.zip(0_usize..).min().filter(|it| it.0 < self.keys.end);
+            let keys = self.cursors.iter().map(|cursor| cursor.entry.key);
+            let lowest = keys
+                .zip(0_usize..)
+                .min()
+                .filter(|&(key, _)| key < self.keys.end);
             let limit = lowest.map_or(self.keys.end, |(key, _)| key);
             match self.list.get(self.unopened) {
                 Some(segment) if segment.index.first() < limit => {

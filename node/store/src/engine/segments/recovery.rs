@@ -3,24 +3,29 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 
+use super::Segments;
 use super::append::Appender;
-use super::checkpoint::Checkpoints;
-use super::file::{self, DIRECTORY, Damaged, Directory, SegmentFile, read_error, write_error};
-use super::format::{self, HEADER_BYTES, LIST_END, LIST_KEY, Listed};
-use super::index::{Index, Key};
+use super::file::{self, DIRECTORY, Directory, SegmentFile, read_error, write_error};
+use super::format::{self, Footer, HEADER_BYTES, LIST_END, LIST_KEY, Listed};
+use super::index::Index;
+use super::key::Key;
 use super::list::{List, Segment};
 use super::read::{Window, footer_block};
-use super::{Segments, Shared, State};
+use super::retired::RetiredFiles;
+use super::shared::Shared;
+use super::state::{Checkpoints, State};
 use crate::disk::create_directory;
-use crate::engine::fjall::{Store, io_error, open_files_max};
-use crate::engine::{Batch, EngineError, FjallOptions};
+use crate::engine::error::{Damaged, EngineError, io_error};
+use crate::engine::fjall::Store;
+use crate::engine::interface::Batch;
+use crate::engine::options::{FjallOptions, open_files_max};
 
 impl Segments {
-    /// Durably makes the empty `store` in `database` one of segments.
+    /// Durably gives a new database, whose `store` is empty, the layout of segments.
     pub fn create(database: &Path, store: &Store) -> Result<(), EngineError> {
         create_directory(&database.join(DIRECTORY)).map_err(io_error)?;
         let mut batch = Batch::default();
@@ -45,16 +50,17 @@ impl Segments {
             .iter()
             .chain(listed.keys())
             .max()
-            .map_or(0, |it| it + 1);
+            .map_or(0, |highest| highest + 1);
         let dir = Directory::new(path, next_id, open_files_max());
         let mut segments = Vec::new();
         let mut appender = None;
         for (id, listed) in &listed {
             let file = dir.file(*id);
             let index = if let Some(footer) = listed.footer {
-                let block = footer.blocks(listed.records_bytes).next();
-                let index = block.and_then(|it| Index::decode(&footer_block(&file, it)?));
-                index.map_or_else(|| scan(&file, listed, |_, _| {}), Ok)?
+                match index_in_footer(&file, footer, listed) {
+                    Some(index) => index,
+                    None => scan(&file, listed, |_, _| {})?,
+                }
             } else {
                 let opened = file.open_for_writing(false);
                 opened.map_err(|error| read_error(&file.path, &error))?;
@@ -69,9 +75,12 @@ impl Segments {
             segments.push(Arc::new(segment));
         }
 
+        // Everything listed is intact, so discard what was written after the last checkpoint.
         if let Some(appender) = &appender {
             let file = appender.file();
-            let truncated = file.handle().and_then(|it| it.set_len(appender.bytes()));
+            let truncated = file
+                .handle()
+                .and_then(|handle| handle.set_len(appender.bytes()));
             truncated.map_err(|error| write_error(&file.path, &error))?;
         }
         for id in found.into_iter().filter(|id| !listed.contains_key(id)) {
@@ -79,13 +88,14 @@ impl Segments {
         }
         let list = List::new(segments);
         let shared = Shared {
-            collections: super::Collections::default(),
+            collecting: Mutex::default(),
+            retired: RetiredFiles::default(),
             appender: Mutex::new(appender),
             checkpoints: Checkpoints::after(&list),
             state: RwLock::new(State::of(list)),
-            failure: std::sync::OnceLock::new(),
+            failure: OnceLock::new(),
             is_stopped: false.into(),
-            thread: std::sync::OnceLock::new(),
+            thread: OnceLock::new(),
             hot_keys_from,
             options: options.clone(),
             dir,
@@ -95,22 +105,17 @@ impl Segments {
     }
 }
 
-impl State {
-    fn of(list: List) -> Self {
-        Self {
-            list: Arc::new(list),
-            changes: BTreeMap::new(),
-            taken: Arc::default(),
-            changes_bytes: 0,
-            appended_bytes: 0,
-        }
-    }
+/// Returns `None` if the index is damaged.
+fn index_in_footer(file: &Arc<SegmentFile>, footer: Footer, listed: &Listed) -> Option<Index> {
+    let block = footer.blocks(listed.records_bytes).next()?;
+    Index::decode(&footer_block(file, block)?)
 }
 
+/// Reads the list of the segments in `dir`. Returns `None` if the database has its records in tables.
 fn read_list(store: &Store, dir: &Path) -> Result<Option<BTreeMap<u64, Listed>>, EngineError> {
     let damaged = || Damaged(format!("the list of {} is incomplete", dir.display())).into();
     let Some(header) = store.get(LIST_KEY)? else {
-        // Opening this as tables would find no record.
+        // If segments exist, their list is lost. Opening the database as tables would hide all records.
         return if dir.exists() {
             Err(damaged())
         } else {
@@ -139,14 +144,19 @@ fn scan(
     let mut window = Window::default();
     while index.bytes() < listed.records_bytes {
         let offset = index.bytes();
+        let damaged = || file.damaged(offset);
         let header = format::header(window.at(file, offset, HEADER_BYTES)?);
-        let bytes = header.map(|(_, value_bytes)| HEADER_BYTES + value_bytes as usize);
-        // A damaged size must not become that of a buffer.
-        let bytes = bytes.filter(|it| offset + *it as u64 <= listed.records_bytes);
-        let bytes = window.at(file, offset, bytes.ok_or_else(|| file.damaged(offset))?)?;
-        let record = format::record((file.id, offset), bytes);
-        let record = record.filter(|(key, _)| offset == 0 || *key > index.last());
-        let (key, value) = record.ok_or_else(|| file.damaged(offset))?;
+        let (_, value_bytes) = header.ok_or_else(damaged)?;
+        let size = HEADER_BYTES + value_bytes as usize;
+        // The size is not verified yet, so it must be bounded before a buffer gets that large.
+        if offset + size as u64 > listed.records_bytes {
+            return Err(damaged());
+        }
+        let record = format::record((file.id, offset), window.at(file, offset, size)?);
+        let (key, value) = record.ok_or_else(damaged)?;
+        if offset > 0 && key <= index.last() {
+            return Err(damaged());
+        }
         index.push(key, value.len());
         visit(key, value);
     }

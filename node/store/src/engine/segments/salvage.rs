@@ -1,9 +1,10 @@
-//! Reads what is left of damaged segments, for `standby-node repair`.
+//! Reads what is left of damaged segments.
 //!
-//! Each record has its key, its size and a checksum, so it is found without the footer. The list says
-//! which records are dead, by their ordinals. Those are known before the first damage in a segment and
-//! after the last, and between those from an intact footer. If the list itself is in doubt, every file
-//! counts, and deleted records may be back.
+//! Each record has its key, its size and a checksum, so it can be found without the footer. The list
+//! says which records are dead, but by their ordinals. Before the first damage in a segment, ordinals
+//! can be counted from its start, and after the last damage from its end. In between, only an intact
+//! footer gives them. If the list itself is in doubt, every file is read, and deleted records may come
+//! back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -13,18 +14,26 @@ use bytes::Bytes;
 
 use super::file::{DIRECTORY, ids_in, path_of};
 use super::format::{self, LIST_KEY, Listed};
-use super::index::{Entry, Index, Key, key_bytes};
-use crate::engine::fjall::{read_at, read_file};
-use crate::engine::{Gap, Pair};
+use super::index::{Entry, Index};
+use super::key::{Key, key_bytes};
+use crate::engine::damage::{Gap, read_at, read_file};
+use crate::engine::interface::Pair;
 
-/// After damage, a key must match its neighbors above this bit. That spares most checksums.
+/// The search for a record after damage only considers keys that equal the previous key above this
+/// bit. That avoids computing a checksum at nearly every offset.
 const NEIGHBOR_SHIFT: u32 = 88;
 
+/// An intact record.
+struct Record {
+    segment_id: u64,
+    entry: Entry,
+}
+
 /// The readable records of a database of segments.
-pub(in crate::engine) struct Salvaged {
+pub(in crate::engine) struct SalvagedSegments {
     dir: PathBuf,
-    /// With their segments' numbers, in ascending order.
-    records: Vec<(Entry, u64)>,
+    /// The records that may be live, in ascending order.
+    records: Vec<Record>,
     pub gaps: Vec<Gap>,
     /// Whether any file is damaged, even if nothing is lost.
     pub is_damaged: bool,
@@ -32,16 +41,27 @@ pub(in crate::engine) struct Salvaged {
     pub lacks_file: bool,
 }
 
-impl Salvaged {
-    /// Reads the segments in `database`, given the readable pairs of their list. `doubt` is the gap
-    /// to report if the list is incomplete, and whether that is known already.
-    pub fn read(database: &Path, list: &[Pair], doubt: (Gap, bool)) -> io::Result<Self> {
+impl SalvagedSegments {
+    /// Reads the segments in `database`, given the readable pairs of their `list`. `list_has_gap` says
+    /// that the store may have lost changes to the list.
+    pub fn read(
+        database: &Path,
+        list: &[Pair],
+        list_has_gap: bool,
+        hot_keys_from: &'static [u8],
+    ) -> io::Result<Self> {
         let header = list.iter().find(|(key, _)| key == LIST_KEY);
-        header.map_or(Ok(()), |(_, it)| format::check_version(it))?;
-        let listed = list.iter().filter_map(|(key, it)| Listed::decode(key, it));
+        let header = header.map(|(_, value)| value);
+        if let Some(header) = header {
+            format::check_version(header)?;
+        }
+        let listed = list
+            .iter()
+            .filter_map(|(key, value)| Listed::decode(key, value));
         let listed: BTreeMap<u64, Listed> = listed.collect();
-        let is_doubtful =
-            doubt.1 || header.is_none_or(|(_, it)| *it != format::list_header(listed.len()));
+        let is_complete = header.is_some_and(|header| *header == format::list_header(listed.len()));
+        let is_list_doubtful = list_has_gap || !is_complete;
+
         let dir = database.join(DIRECTORY);
         let found = match ids_in(&dir) {
             Err(error) if error.kind() == ErrorKind::NotFound => None,
@@ -50,87 +70,90 @@ impl Salvaged {
         let mut salvaged = Self {
             dir,
             records: Vec::new(),
-            gaps: Vec::from_iter(is_doubtful.then_some(doubt.0)),
-            is_damaged: is_doubtful || found.is_none(),
+            gaps: Vec::new(),
+            is_damaged: is_list_doubtful || found.is_none(),
             lacks_file: false,
         };
+        if is_list_doubtful {
+            salvaged.gaps.push(Gap {
+                cause: "the list of segments is damaged".to_owned(),
+                from: Bytes::new(),
+                through: Some(Bytes::from_static(hot_keys_from)),
+            });
+        }
         let found = found.unwrap_or_default();
         for (id, listed) in &listed {
             salvaged.lacks_file |= !found.contains(id);
-            salvaged.read_listed(*id, listed, is_doubtful)?;
+            salvaged.read_listed(*id, listed, is_list_doubtful)?;
         }
-        for id in found
-            .iter()
-            .filter(|id| is_doubtful && !listed.contains_key(id))
-        {
-            let bytes = read_file(&path_of(&salvaged.dir, *id))?;
-            let records = intact_records(*id, &bytes, None).into_iter();
-            salvaged.records.extend(records.map(|it| (it, *id)));
+        if is_list_doubtful {
+            for id in found.into_iter().filter(|id| !listed.contains_key(id)) {
+                let bytes = read_file(&path_of(&salvaged.dir, id))?;
+                salvaged.add(id, &intact_records(id, &bytes, None));
+            }
         }
-        // A collection leaves two copies for a while.
-        salvaged.records.sort_by_key(|(entry, _)| entry.key);
-        salvaged.records.dedup_by_key(|(entry, _)| entry.key);
+        // A record exists twice from its collection until the old segment is removed.
+        salvaged.records.sort_by_key(|record| record.entry.key);
+        salvaged.records.dedup_by_key(|record| record.entry.key);
         Ok(salvaged)
     }
 
-    /// With `may_be_outdated`, this also takes the records beyond the listed length.
+    fn add<'a>(&mut self, segment_id: u64, entries: impl IntoIterator<Item = &'a Entry>) {
+        let records = entries
+            .into_iter()
+            .map(|&entry| Record { segment_id, entry });
+        self.records.extend(records);
+    }
+
+    /// Adds the records of a listed segment that may be live. If the listing `may_be_outdated`, that
+    /// includes the records beyond the listed length.
     fn read_listed(&mut self, id: u64, listed: &Listed, may_be_outdated: bool) -> io::Result<()> {
         let path = path_of(&self.dir, id);
         let bytes = read_file(&path)?;
-        let mut records = intact_records(id, &bytes, Some(listed.first));
-        let later =
-            records.split_off(records.partition_point(|it| it.end() <= listed.records_bytes));
-        let footer = listed.footer.iter();
-        let blocks = footer.flat_map(|it| it.blocks(listed.records_bytes));
-        let blocks = blocks.map(|(offset, size)| {
-            let block = bytes.get(usize::try_from(offset).ok()?..)?.get(..size)?;
-            format::verify_block((id, offset), block)
-        });
-        let blocks: Vec<_> = blocks.collect();
-        self.is_damaged |= blocks.contains(&None);
+        let records = intact_records(id, &bytes, Some(listed.first));
+        let listed_count = records.partition_point(|entry| entry.end() <= listed.records_bytes);
+        let (records, unlisted) = records.split_at(listed_count);
+        let footer = footer_blocks(id, &bytes, listed);
+        self.is_damaged |= footer.contains(&None);
 
-        let mut start = 0;
-        let mut end = listed.records_bytes;
-        let follows = |it: &&Entry| std::mem::replace(&mut start, it.end()) == it.offset;
-        let before = records.iter().take_while(follows).count();
-        let precedes = |it: &&Entry| std::mem::replace(&mut end, it.offset) == it.end();
-        let after = records[before..].iter().rev().take_while(precedes).count();
-        let (before, rest) = records.split_at(before);
-        let (between, after) = rest.split_at(rest.len() - after);
+        let Parts { head, middle, tail } = Parts::of(records, listed.records_bytes);
         let count = |part: &[Entry]| u32::try_from(part.len()).unwrap_or(u32::MAX);
-        let unknown = count(before)..listed.count.saturating_sub(count(after));
-        self.is_damaged |= !unknown.is_empty();
+        // These are the ordinals from the first damage to the last.
+        let mut uncertain = count(head)..listed.count.saturating_sub(count(tail));
+        self.is_damaged |= !uncertain.is_empty();
 
-        let known = before
-            .iter()
-            .zip(0..)
-            .chain(after.iter().zip(unknown.end..));
-        let live = known.filter(|(_, ordinal)| !listed.dead.has(*ordinal));
-        self.records.extend(live.map(|(it, _)| (*it, id)));
-        if unknown.clone().any(|ordinal| !listed.dead.has(ordinal)) {
-            let index = blocks.first().and_then(|it| Index::decode((*it)?));
-            let ordinal = |key| Some(index.as_ref()?.find(key)?.ordinal);
-            let may_live = |it: &&Entry| ordinal(it.key).is_none_or(|it| !listed.dead.has(it));
-            let between = between.iter().filter(may_live);
-            self.records.extend(between.map(|it| (*it, id)));
-            let key = |key| Bytes::copy_from_slice(&key_bytes(key));
+        let numbered = head.iter().zip(0..).chain(tail.iter().zip(uncertain.end..));
+        let live = numbered.filter(|(_, ordinal)| !listed.dead.has(*ordinal));
+        self.add(id, live.map(|(entry, _)| entry));
+
+        // Damage among dead records loses nothing.
+        if uncertain.any(|ordinal| !listed.dead.has(ordinal)) {
+            let index = footer.first().copied().flatten().and_then(Index::decode);
+            let is_known_dead = |entry: &Entry| {
+                let indexed = index.as_ref().and_then(|index| index.find(entry.key));
+                indexed.is_some_and(|indexed| listed.dead.has(indexed.ordinal))
+            };
+            self.add(id, middle.iter().filter(|entry| !is_known_dead(entry)));
+            let from = head.last().map_or(listed.first, |entry| entry.key + 1);
+            let through = tail.first().map_or(listed.last, |entry| entry.key - 1);
             self.gaps.push(Gap {
                 cause: format!("{} is damaged or missing", path.display()),
-                from: key(before.last().map_or(listed.first, |it| it.key + 1)),
-                through: Some(key(after.first().map_or(listed.last, |it| it.key - 1))),
+                from: Bytes::copy_from_slice(&key_bytes(from)),
+                through: Some(Bytes::copy_from_slice(&key_bytes(through))),
             });
         }
         if may_be_outdated {
-            self.records.extend(later.into_iter().map(|it| (it, id)));
+            self.add(id, unlisted);
         }
         Ok(())
     }
 
+    /// Reads the records' values, in the order of their keys.
     pub fn pairs(&self) -> impl Iterator<Item = io::Result<Pair>> {
-        self.records.iter().map(|&(entry, id)| {
-            let path = path_of(&self.dir, id);
+        self.records.iter().map(|&Record { segment_id, entry }| {
+            let path = path_of(&self.dir, segment_id);
             let bytes = read_at(&path, entry.offset, entry.bytes())?;
-            let Some((key, value)) = format::record((id, entry.offset), &bytes) else {
+            let Some((key, value)) = format::record((segment_id, entry.offset), &bytes) else {
                 let problem =
                     "returns different data for each read; copy the volume to another disk";
                 return Err(io::Error::other(format!("{} {problem}", path.display())));
@@ -143,15 +166,67 @@ impl Salvaged {
     }
 }
 
-/// Finds the intact records in a segment's bytes. Their ordinals are not set.
+/// The intact records of a segment, divided by where they are relative to its damage.
+struct Parts<'a> {
+    /// The records before the first damage. Without damage, these are all.
+    head: &'a [Entry],
+    /// The records between the first damage and the last.
+    middle: &'a [Entry],
+    /// The records after the last damage.
+    tail: &'a [Entry],
+}
+
+impl<'a> Parts<'a> {
+    fn of(records: &'a [Entry], records_bytes: u64) -> Self {
+        let mut head_count = 0;
+        let mut head_end = 0;
+        for entry in records {
+            if entry.offset != head_end {
+                break;
+            }
+            head_count += 1;
+            head_end = entry.end();
+        }
+        let (head, rest) = records.split_at(head_count);
+
+        let mut tail_count = 0;
+        let mut tail_start = records_bytes;
+        for entry in rest.iter().rev() {
+            if entry.end() != tail_start {
+                break;
+            }
+            tail_count += 1;
+            tail_start = entry.offset;
+        }
+        let (middle, tail) = rest.split_at(rest.len() - tail_count);
+        Self { head, middle, tail }
+    }
+}
+
+/// The payload of each block of a segment's footer, the index first. A damaged block is `None`.
+fn footer_blocks<'a>(id: u64, bytes: &'a [u8], listed: &Listed) -> Vec<Option<&'a [u8]>> {
+    let Some(footer) = listed.footer else {
+        return Vec::new();
+    };
+    let blocks = footer.blocks(listed.records_bytes).map(|(offset, size)| {
+        let block = bytes.get(usize::try_from(offset).ok()?..)?.get(..size)?;
+        format::verify_block((id, offset), block)
+    });
+    blocks.collect()
+}
+
+/// Finds the intact records in a segment's bytes. Their ordinals are not set. `neighbor` is the
+/// segment's first key, if it is known.
 fn intact_records(id: u64, bytes: &[u8], mut neighbor: Option<Key>) -> Vec<Entry> {
     let mut records = Vec::<Entry>::new();
     let mut at = 0;
     while let Some((key, value_bytes)) = format::header(&bytes[at..]) {
         let offset = at as u64;
-        let is_plausible = records.last().map_or(0, |it| it.end()) == offset
-            || neighbor.is_none_or(|it| it >> NEIGHBOR_SHIFT == key >> NEIGHBOR_SHIFT);
-        let ascends = records.last().is_none_or(|it| it.key < key);
+        let previous = records.last();
+        let follows_previous = previous.map_or(0, |entry| entry.end()) == offset;
+        let is_plausible = follows_previous
+            || neighbor.is_none_or(|neighbor| neighbor >> NEIGHBOR_SHIFT == key >> NEIGHBOR_SHIFT);
+        let ascends = previous.is_none_or(|entry| entry.key < key);
         if is_plausible && ascends && format::record((id, offset), &bytes[at..]).is_some() {
             let entry = Entry {
                 key,
@@ -160,7 +235,8 @@ fn intact_records(id: u64, bytes: &[u8], mut neighbor: Option<Key>) -> Vec<Entry
                 value_bytes,
             };
             records.push(entry);
-            (at, neighbor) = (at + entry.bytes(), Some(key));
+            at += entry.bytes();
+            neighbor = Some(key);
         } else {
             at += 1;
         }

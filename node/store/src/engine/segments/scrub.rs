@@ -8,7 +8,7 @@ use super::list::Segment;
 use super::{Segments, format};
 use crate::scrub::{Scan, ScrubReader, Scrubbable, check_file, damage};
 
-/// The key of segment 0. The tables' keys are below it.
+/// The scrub key of segment 0. The keys of the store's tables are below it.
 const FIRST_KEY: u64 = 1 << 48;
 
 /// The files of a database of segments.
@@ -18,7 +18,7 @@ struct Files {
 }
 
 impl Segments {
-    /// The segments, after the `tables` of their list and the hot keys.
+    /// The files to scrub: first the store's `tables`, and then the segments.
     pub fn files(self: Arc<Self>, tables: Box<dyn Scrubbable>) -> Box<dyn Scrubbable> {
         Box::new(Files {
             segments: self,
@@ -28,21 +28,27 @@ impl Segments {
 }
 
 impl Files {
-    /// The segment with the lowest of these keys. Only it is pinned, so that others can be collected.
+    /// The segment with the lowest scrub key in `keys`. The scrub holds one segment at a time, so that
+    /// the files of the others can be removed.
     fn first(&self, keys: &RangeInclusive<u64>) -> Option<Arc<Segment>> {
         let list = self.segments.list();
         let within = list
             .iter()
-            .filter(|it| keys.contains(&(FIRST_KEY + it.file.id)));
-        within.min_by_key(|it| it.file.id).cloned()
+            .filter(|segment| keys.contains(&(FIRST_KEY + segment.file.id)));
+        within.min_by_key(|segment| segment.file.id).cloned()
     }
 }
 
 fn verify(segment: &Segment, file: &mut ScrubReader<'_>) -> io::Result<()> {
-    let records = segment.index.entries().map(|it| (it.offset, it.bytes()));
+    let records = segment
+        .index
+        .entries()
+        .map(|entry| (entry.offset, entry.bytes()));
     let footer = segment.footer.into_iter();
     let mut block = Vec::new();
-    for (offset, bytes) in records.chain(footer.flat_map(|it| it.blocks(segment.index.bytes()))) {
+    for (offset, bytes) in
+        records.chain(footer.flat_map(|footer| footer.blocks(segment.index.bytes())))
+    {
         block.clear();
         file.fill(&mut block, bytes)?;
         if format::verify_block((segment.file.id, offset), &block).is_none() {
@@ -56,22 +62,22 @@ fn verify(segment: &Segment, file: &mut ScrubReader<'_>) -> io::Result<()> {
 
 impl Scrubbable for Files {
     fn bytes(&self) -> u64 {
-        let segments: u64 = self.segments.list().iter().map(|it| it.file_bytes()).sum();
-        self.tables.bytes() + segments
+        self.tables.bytes() + self.segments.list().file_bytes()
     }
 
     fn scrub(&self, keys: RangeInclusive<u64>, scan: &mut dyn Scan) -> io::Result<()> {
         self.tables.scrub(keys.clone(), scan)?;
-        // Later segments are left out, so that a pass ends under any load.
+        // Segments that are created from now on are left out, so that a pass ends under any load.
         let last = (*keys.end()).min(FIRST_KEY + self.segments.dir.next_id());
         let mut next = *keys.start();
         while let Some(segment) = self.first(&(next..=last)) {
             let key = FIRST_KEY + segment.file.id;
             scan.reached(key);
-            // A collection verifies the records that it keeps.
+            // Damage in a segment that was collected meanwhile does not matter, because a collection
+            // verifies the records that it copies.
             let is_live = || Ok(self.first(&(key..=key)).is_some());
             let path = || segment.file.path.clone();
-            check_file(scan, key, path, |it| verify(&segment, it), is_live)?;
+            check_file(scan, key, path, |file| verify(&segment, file), is_live)?;
             next = key + 1;
         }
         Ok(())

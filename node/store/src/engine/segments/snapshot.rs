@@ -1,8 +1,9 @@
-//! The contents of a range at one time.
+//! A snapshot of a range of a database of segments.
 //!
-//! A snapshot of the hot keys' database pins all later checkpoints in memory. So the first read that
-//! reaches the hot keys copies them, and releases it. There can be millions, one for each lease, so the
-//! copy is compact. The thread that takes the snapshot does not make it, because it may block writes.
+//! The records are in an immutable list of segments. The hot keys need a snapshot of the store, which
+//! pins all later checkpoints in memory. So the first read that reaches the hot keys copies them, and
+//! releases the store's snapshot. The copy is compact, because there can be millions of hot keys, one
+//! for each lease. It is not made when the snapshot is taken, because that thread may be blocking writes.
 
 use std::cell::LazyCell;
 use std::ops::Bound;
@@ -10,70 +11,88 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::key::keys_between;
 use super::list::List;
 use super::read::Records;
-use super::{Changes, Failure, Shared, index};
-use crate::engine::fjall::{Bounds, TablesSnapshot};
-use crate::engine::{EngineError, EngineSnapshot as _, Pair, PairIter, is_empty_range};
+use super::retired::ImagePin;
+use super::shared::{Failure, Shared};
+use super::state::{Changes, State};
+use crate::engine::error::EngineError;
+use crate::engine::fjall::StoreSnapshot;
+use crate::engine::interface::{Bounds, EngineSnapshot as _, Pair, PairIter, is_empty_range};
+
+/// Where a pair is in a [`Packed`] buffer. Its value ends where the next key starts.
+#[derive(Clone, Copy)]
+struct Offsets {
+    key: usize,
+    value: usize,
+}
 
 /// Ascending pairs in one buffer.
 #[derive(Default)]
 struct Packed {
     bytes: Vec<u8>,
-    /// The offsets of each key and its value.
-    starts: Vec<(usize, usize)>,
+    offsets: Vec<Offsets>,
 }
 
 impl Packed {
-    /// The `stored` pairs after the `changes`.
+    /// Packs the `stored` pairs with the `changes` applied to them.
     fn merge(stored: PairIter<'_>, changes: Changes) -> Result<Self, EngineError> {
         let mut packed = Self::default();
         let mut changes = changes.into_iter().peekable();
         for pair in stored {
             let (key, value) = pair?;
-            while let Some(change) = changes.next_if(|it| it.0 < key) {
+            while let Some(change) = changes.next_if(|(changed, _)| *changed < key) {
                 packed.push(change);
             }
-            let change = changes.next_if(|it| it.0 == key);
+            let change = changes.next_if(|(changed, _)| *changed == key);
             packed.push(change.unwrap_or((key, Some(value))));
         }
         changes.for_each(|change| packed.push(change));
         packed.bytes.shrink_to_fit();
-        packed.starts.shrink_to_fit();
+        packed.offsets.shrink_to_fit();
         Ok(packed)
     }
 
     fn push(&mut self, (key, value): (Bytes, Option<Bytes>)) {
         let Some(value) = value else { return };
         let start = self.bytes.len();
-        self.starts.push((start, start + key.len()));
+        self.offsets.push(Offsets {
+            key: start,
+            value: start + key.len(),
+        });
         self.bytes.extend_from_slice(&key);
         self.bytes.extend_from_slice(&value);
     }
 
-    /// The number of leading keys for which `holds` does.
+    /// The number of leading keys that satisfy `holds`.
     fn count_while(&self, holds: impl Fn(&[u8]) -> bool) -> usize {
-        (self.starts).partition_point(|&(key, value)| holds(&self.bytes[key..value]))
+        self.offsets
+            .partition_point(|&Offsets { key, value }| holds(&self.bytes[key..value]))
     }
 
     fn pair(&self, at: usize) -> Pair {
-        let (key, value) = self.starts[at];
-        let end = self.starts.get(at + 1).map_or(self.bytes.len(), |it| it.0);
+        let Offsets { key, value } = self.offsets[at];
+        let end = self
+            .offsets
+            .get(at + 1)
+            .map_or(self.bytes.len(), |next| next.key);
         let copy = |from, to| Bytes::copy_from_slice(&self.bytes[from..to]);
         (copy(key, value), copy(value, end))
     }
 }
 
+/// The copy of the hot keys, or the error that every read of them returns.
 type Copied = Result<Arc<Packed>, Failure>;
 type CopyHot = Box<dyn FnOnce() -> Copied + Send>;
 
-/// It keeps its segments' files from being removed.
+/// A snapshot keeps the files of its segments from being removed.
 pub(in crate::engine) struct Snapshot {
     list: Arc<List>,
     hot_keys_from: &'static [u8],
     hot: LazyCell<Copied, CopyHot>,
-    /// See [`super::Collections::pin_below`].
-    image: Option<Arc<u64>>,
+    /// Set if this snapshot is an image.
+    pin: Option<Arc<ImagePin>>,
 }
 
 /// The part of a range that has hot keys.
@@ -88,33 +107,49 @@ fn hot_part<'a>((from, to): Bounds<'a>, hot_keys_from: &'a [u8]) -> Option<Bound
 impl Shared {
     pub fn snapshot(&self, bounds: Bounds<'_>) -> Snapshot {
         let state = self.state.read();
-        let mut copy: CopyHot = Box::new(|| Ok(Arc::default()));
-        if let Some(bounds) = hot_part(bounds, self.hot_keys_from) {
-            let changes = [&*state.taken, &state.changes].map(|it| it.range::<[u8], _>(bounds));
-            let changes = changes.into_iter().flatten();
-            let changes: Vec<_> = changes.map(|(key, it)| (key.clone(), it.clone())).collect();
-            let stored = TablesSnapshot::of(Arc::clone(&self.store));
-            let [from, to] = [bounds.0, bounds.1].map(|it| it.map(<[u8]>::to_vec));
-            copy = Box::new(move || {
-                let [from, to] = [&from, &to].map(|it| it.as_ref().map(Vec::as_slice));
-                let mut latest = Changes::new();
-                latest.extend(changes);
-                let packed = Packed::merge(stored.range(from, to), latest);
-                packed.map(Arc::new).map_err(|error| Failure::of(&error))
-            });
-        }
+        let copy: CopyHot = match hot_part(bounds, self.hot_keys_from) {
+            Some(bounds) => self.prepare_hot_copy(&state, bounds),
+            None => Box::new(|| Ok(Arc::default())),
+        };
         Snapshot {
             list: Arc::clone(&state.list),
             hot_keys_from: self.hot_keys_from,
             hot: LazyCell::new(copy),
-            image: None,
+            pin: None,
         }
     }
 
-    /// Takes a snapshot of everything, whose segments a collection spares if they take much space.
+    /// Captures the hot keys within `bounds`, and returns the function that copies them later.
+    fn prepare_hot_copy(&self, state: &State, bounds: Bounds<'_>) -> CopyHot {
+        let older = state.checkpointed.range::<[u8], _>(bounds);
+        let newer = state.changes.range::<[u8], _>(bounds);
+        let changes = older
+            .chain(newer)
+            .map(|(key, value)| (key.clone(), value.clone()));
+        let changes: Vec<_> = changes.collect();
+        let stored = StoreSnapshot::of(Arc::clone(&self.store));
+        let (from, to) = bounds;
+        let from = from.map(<[u8]>::to_vec);
+        let to = to.map(<[u8]>::to_vec);
+        Box::new(move || {
+            // The newer change of a key comes later, and replaces the older one.
+            let mut latest = Changes::new();
+            latest.extend(changes);
+            let stored = stored.range(
+                from.as_ref().map(Vec::as_slice),
+                to.as_ref().map(Vec::as_slice),
+            );
+            match Packed::merge(stored, latest) {
+                Ok(packed) => Ok(Arc::new(packed)),
+                Err(error) => Err(Failure::of(&error)),
+            }
+        })
+    }
+
+    /// Takes a long-lived snapshot of everything. Collections limit the disk space that it pins.
     pub fn image(&self) -> Snapshot {
         let mut snapshot = self.snapshot((Bound::Unbounded, Bound::Unbounded));
-        snapshot.image = Some(self.collections.pin_below(self.dir.next_id()));
+        snapshot.pin = Some(self.retired.pin_below(self.dir.next_id()));
         snapshot
     }
 }
@@ -122,7 +157,8 @@ impl Shared {
 impl Snapshot {
     /// The pairs of a range. With `summarized`, a summary may replace any value.
     pub fn pairs(&self, bounds: Bounds<'_>, summarized: bool) -> PairIter<'static> {
-        let keys = index::keys_between(bounds.0, bounds.1);
+        let (from, to) = bounds;
+        let keys = keys_between(from, to);
         let records = Records::new(Arc::clone(&self.list), keys, summarized);
         let Some((from, to)) = hot_part(bounds, self.hot_keys_from) else {
             return Box::new(records);
@@ -141,7 +177,7 @@ impl Snapshot {
         let end = match to {
             Bound::Included(key) => through(key),
             Bound::Excluded(key) => below(key),
-            Bound::Unbounded => hot.starts.len(),
+            Bound::Unbounded => hot.offsets.len(),
         };
         Box::new(records.chain((first..end).map(move |at| Ok(hot.pair(at)))))
     }

@@ -8,25 +8,36 @@ use bytes::Buf as _;
 use lsm_tree::{InternalValue, SeqNo, ValueType};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::super::active_journal::Mark;
-use super::super::batches::{TAG_END, TAG_ITEM, TAG_START, TRAILER};
-use super::super::journals::{JOURNAL, LENGTH_LINK, numbered};
-use super::read_file;
+use crate::engine::damage::read_file;
+use crate::engine::fjall::active_journal::Mark;
+use crate::engine::fjall::batches::{TAG_END, TAG_ITEM, TAG_START, TRAILER};
+use crate::engine::fjall::journals::{JOURNAL, LENGTH_LINK, numbered};
 
-/// A change, after the number of its keyspace.
-type Item = (u64, InternalValue);
+/// A journaled change of one key.
+pub(super) struct Change {
+    /// fjall's number for the keyspace.
+    pub keyspace: u64,
+    pub item: InternalValue,
+}
 
-/// One or more unreadable batches.
+/// An intact batch.
+struct Batch {
+    seqno: SeqNo,
+    changes: Vec<Change>,
+}
+
+/// One or more consecutive batches that are unreadable.
 pub(super) struct Break {
     pub cause: String,
-    /// The sequence numbers that they may have had.
+    /// The sequence numbers that they may have had. The range ends at `SeqNo::MAX` until an intact
+    /// batch follows.
     pub seqnos: Range<SeqNo>,
 }
 
 #[derive(Default)]
 pub(super) struct Journals {
-    /// In the order in which they were written.
-    pub items: Vec<Item>,
+    /// The changes of the intact batches, in the order in which they were written.
+    pub changes: Vec<Change>,
     pub breaks: Vec<Break>,
     /// One more than the last batch's sequence number.
     end: SeqNo,
@@ -39,24 +50,24 @@ impl Journals {
         let mark = Mark::read(database)?;
         let mut journals = Self::default();
         if files.is_empty() {
-            journals.broke(database);
+            journals.record_break(database);
         }
         for (at, (number, path)) in files.iter().enumerate() {
             let is_active = at + 1 == files.len();
             let is_synced = |end| mark.is_some_and(|mark| mark.is_reached(*number, end));
             let bytes = read_file(path)?;
-            let used = bytes.iter().rposition(|it| *it != 0);
+            let used = bytes.iter().rposition(|byte| *byte != 0);
             let mut rest = &bytes[..used.map_or(0, |last| last + 1)];
             while !rest.is_empty() {
-                if let Some((seqno, items, after)) = batch(rest) {
-                    journals.add(seqno, items);
+                if let Some((batch, after)) = parse_batch(rest) {
+                    journals.add(batch);
                     rest = after;
                 } else if is_active && is_synced(journals.end) {
-                    // A torn tail.
+                    // Everything that was synced has been read, so this is a torn tail.
                     break;
                 } else {
-                    journals.broke(path);
-                    let next = rest[1..].iter().position(|it| *it == TAG_START);
+                    journals.record_break(path);
+                    let next = rest[1..].iter().position(|byte| *byte == TAG_START);
                     rest = next.map_or(&[], |next| &rest[next + 1..]);
                 }
             }
@@ -65,21 +76,24 @@ impl Journals {
                 let name = link.file_name().unwrap_or_default().to_string_lossy();
                 name.starts_with(&format!("{number}-"))
             };
-            let mut own = lengths.iter().filter(|(_, link)| is_own(link));
-            if own.any(|(length, _)| *length > bytes.len() as u64)
-                || (is_active && mark.is_some() && !is_synced(journals.end))
-            {
-                journals.broke(path);
+            let mut own_links = lengths.iter().filter(|(_, link)| is_own(link));
+            let is_truncated = own_links.any(|(length, _)| *length > bytes.len() as u64);
+            let lacks_synced_batches = is_active && mark.is_some() && !is_synced(journals.end);
+            if is_truncated || lacks_synced_batches {
+                journals.record_break(path);
             }
         }
         Ok(journals)
     }
 
+    /// The last break, if no intact batch has followed it yet.
     fn open_break(&mut self) -> Option<&mut Break> {
-        (self.breaks.last_mut()).filter(|it| it.seqnos.end == SeqNo::MAX)
+        self.breaks
+            .last_mut()
+            .filter(|last| last.seqnos.end == SeqNo::MAX)
     }
 
-    fn broke(&mut self, path: &Path) {
+    fn record_break(&mut self, path: &Path) {
         if self.open_break().is_none() {
             self.breaks.push(Break {
                 cause: format!("the journal in {} is damaged", path.display()),
@@ -88,27 +102,27 @@ impl Journals {
         }
     }
 
-    fn add(&mut self, seqno: SeqNo, items: Vec<Item>) {
+    fn add(&mut self, batch: Batch) {
         // No checksum covers the sequence number, so the order in the file overrules it.
-        let seqno = seqno.max(self.end).min(SeqNo::MAX - 1);
+        let seqno = batch.seqno.max(self.end).min(SeqNo::MAX - 1);
         if let Some(open) = self.open_break() {
             open.seqnos.end = seqno;
         }
         self.end = seqno + 1;
-        for (keyspace, mut item) in items {
-            item.key.seqno = seqno;
-            self.items.push((keyspace, item));
+        for mut change in batch.changes {
+            change.item.key.seqno = seqno;
+            self.changes.push(change);
         }
     }
 }
 
 /// Parses the batch at the start of `bytes` (fjall 3.1, `journal/entry.rs`), and returns the rest.
-fn batch(bytes: &[u8]) -> Option<(SeqNo, Vec<Item>, &[u8])> {
+fn parse_batch(bytes: &[u8]) -> Option<(Batch, &[u8])> {
     let mut rest = bytes.strip_prefix(&[TAG_START])?;
     let count = rest.try_get_u32_le().ok()?;
     let seqno = rest.try_get_u64_le().ok()?;
     let covered = rest;
-    let mut items = Vec::new();
+    let mut changes = Vec::new();
     for _ in 0..count {
         rest = rest.strip_prefix(&[TAG_ITEM])?;
         let kind = ValueType::try_from(rest.try_get_u8().ok()?).ok()?;
@@ -119,12 +133,10 @@ fn batch(bytes: &[u8]) -> Option<(SeqNo, Vec<Item>, &[u8])> {
         let value_bytes = rest.try_get_u32_le().ok()? as usize;
         let key = rest.split_off(..key_bytes).filter(|key| !key.is_empty())?;
         let value = rest.split_off(..value_bytes)?;
-        items.push((
-            keyspace,
-            InternalValue::from_components(key, value, 0, kind),
-        ));
+        let item = InternalValue::from_components(key, value, 0, kind);
+        changes.push(Change { keyspace, item });
     }
     let checksum = xxh3_64(&covered[..covered.len() - rest.len()]).to_le_bytes();
     let rest = rest.strip_prefix(&[TAG_END])?.strip_prefix(&checksum)?;
-    Some((seqno, items, rest.strip_prefix(&TRAILER)?))
+    Some((Batch { seqno, changes }, rest.strip_prefix(&TRAILER)?))
 }

@@ -1,5 +1,5 @@
 //! Reads the intact blocks of a keyspace's tables. A table begins with its data blocks, in key
-//! order. The index and the rest that follow them are not needed.
+//! order. The blocks after them, such as the index, are not needed.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -14,7 +14,8 @@ use lsm_tree::table::{Block, DataBlock};
 use lsm_tree::{CompressionType, InternalValue, SeqNo};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::{Gap, SECTOR_BYTES, bytes_of, read_at, read_file};
+use crate::engine::damage::{Gap, SECTOR_BYTES, read_at, read_file};
+use crate::engine::fjall::store::bytes_of;
 
 /// The tables of one keyspace.
 #[derive(Default)]
@@ -27,13 +28,19 @@ pub(super) struct Tables {
 }
 
 impl Tables {
-    /// Reads every table of a keyspace, whose keys are in the range `keys`.
-    pub fn survey(database: &Path, id: u64, keys: &(Bytes, Option<Bytes>)) -> io::Result<Self> {
+    /// Reads every table of the keyspace `id` to find its gaps. All of its keys are between `from` and
+    /// `through`.
+    pub fn survey(
+        database: &Path,
+        id: u64,
+        from: &Bytes,
+        through: Option<&Bytes>,
+    ) -> io::Result<Self> {
         let dir = database.join(format!("keyspaces/{id}"));
         let gap = |cause: String| Gap {
             cause,
-            from: keys.0.clone(),
-            through: keys.1.clone(),
+            from: from.clone(),
+            through: through.cloned(),
         };
         let mut tables = Self::default();
         let listed = if let Some(listed) = manifest(&dir)? {
@@ -43,7 +50,7 @@ impl Tables {
             tables.gaps.push(gap(cause));
             files(&dir.join("tables"))?
         };
-        for (path, checksum) in listed {
+        for TableFile { path, checksum } in listed {
             if !path.try_exists()? {
                 tables
                     .gaps
@@ -51,7 +58,8 @@ impl Tables {
                 continue;
             }
             tables.is_damaged |= Some(xxh3_128(&read_file(&path)?)) != checksum;
-            let mut open = gap(format!("{} is damaged", path.display()));
+            // The next gap in this table begins at the last key that was read.
+            let mut next_gap = gap(format!("{} is damaged", path.display()));
             let mut blocks = Blocks::of(&path);
             while let Some(items) = blocks.next()? {
                 let key = |item: &InternalValue| bytes_of(&item.key.user_key);
@@ -59,14 +67,14 @@ impl Tables {
                     let through = items.first().map(key);
                     tables.gaps.push(Gap {
                         through,
-                        ..open.clone()
+                        ..next_gap.clone()
                     });
                 }
-                open.from = items.last().map_or(open.from, key);
-                let ends = items.iter().map(|it| it.key.seqno.saturating_add(1));
+                next_gap.from = items.last().map_or(next_gap.from, key);
+                let ends = items.iter().map(|item| item.key.seqno.saturating_add(1));
                 tables.end = ends.fold(tables.end, SeqNo::max);
             }
-            tables.gaps.extend(blocks.has_skipped.then_some(open));
+            tables.gaps.extend(blocks.has_skipped.then_some(next_gap));
             tables.paths.push(path);
         }
         tables.is_damaged |= !tables.gaps.is_empty();
@@ -88,11 +96,15 @@ impl Tables {
     }
 }
 
-/// Tables with their checksums.
-type Listed = Vec<(PathBuf, Option<u128>)>;
+struct TableFile {
+    path: PathBuf,
+    /// The checksum from the manifest, or `None` if the manifest is damaged.
+    checksum: Option<u128>,
+}
 
-/// The tables that an intact manifest lists (lsm-tree 3.1, `version/recovery.rs`).
-fn manifest(dir: &Path) -> io::Result<Option<Listed>> {
+/// Returns the tables that the manifest lists (lsm-tree 3.1, `version/recovery.rs`), or `None` if it
+/// is damaged.
+fn manifest(dir: &Path) -> io::Result<Option<Vec<TableFile>>> {
     let current = read_file(&dir.join("current"))?;
     let mut current = &current[..];
     let (Ok(number), Ok(checksum)) = (current.try_get_u64_le(), current.try_get_u128_le()) else {
@@ -105,7 +117,7 @@ fn manifest(dir: &Path) -> io::Result<Option<Listed>> {
     }
     let sections = sfa::Reader::new(&path).map_err(io::Error::other)?;
     let section = sections.toc().section(b"tables");
-    let fields = section.and_then(|it| bytes.get(usize::try_from(it.pos()).ok()?..));
+    let fields = section.and_then(|section| bytes.get(usize::try_from(section.pos()).ok()?..));
     let mut fields = fields.ok_or(ErrorKind::InvalidData)?;
     let mut listed = Vec::new();
     for _level in 0..fields.try_get_u8()? {
@@ -113,7 +125,8 @@ fn manifest(dir: &Path) -> io::Result<Option<Listed>> {
             for _table in 0..fields.try_get_u32_le()? {
                 let path = dir.join(format!("tables/{}", fields.try_get_u64_le()?));
                 let _checksum_type = fields.try_get_u8()?;
-                listed.push((path, Some(fields.try_get_u128_le()?)));
+                let checksum = Some(fields.try_get_u128_le()?);
+                listed.push(TableFile { path, checksum });
                 let _ingested_at = fields.try_get_u64_le()?;
             }
         }
@@ -121,14 +134,22 @@ fn manifest(dir: &Path) -> io::Result<Option<Listed>> {
     Ok(Some(listed))
 }
 
-fn files(dir: &Path) -> io::Result<Listed> {
+fn files(dir: &Path) -> io::Result<Vec<TableFile>> {
     match fs::read_dir(dir) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-        listing => listing?.map(|it| Ok((it?.path(), None))).collect(),
+        listing => listing?
+            .map(|entry| {
+                Ok(TableFile {
+                    path: entry?.path(),
+                    checksum: None,
+                })
+            })
+            .collect(),
     }
 }
 
-/// Holds no open file, because all tables are read at once.
+/// Reads the data blocks of one table. It keeps no file open, because a salvage reads all tables at
+/// once and could exceed the open file limit.
 struct Blocks<'a> {
     path: &'a Path,
     offset: u64,
@@ -154,8 +175,9 @@ impl<'a> Blocks<'a> {
                 if start.len() <= Header::serialized_len() {
                     return Ok(None);
                 }
+                // Continue at the next bytes that look like the start of a block.
                 let mut later = start[1..].windows(MAGIC_BYTES.len());
-                let next = later.position(|it| it == MAGIC_BYTES);
+                let next = later.position(|window| window == MAGIC_BYTES);
                 self.offset += 1 + next.unwrap_or(start.len() - MAGIC_BYTES.len()) as u64;
                 continue;
             };
@@ -167,7 +189,7 @@ impl<'a> Blocks<'a> {
             self.offset += size as u64;
             if let Ok(block) = Block::from_reader(&mut &bytes[..], CompressionType::None) {
                 let block = DataBlock::new(block);
-                let items = block.iter().map(|it| it.materialize(block.as_slice()));
+                let items = block.iter().map(|item| item.materialize(block.as_slice()));
                 return Ok(Some(items.collect()));
             }
             self.has_skipped = true;

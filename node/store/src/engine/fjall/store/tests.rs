@@ -1,10 +1,8 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use fjall::AbstractTree as _;
-
 use super::*;
-use crate::engine::{AfterBreak, Engine as _, Remains};
+use crate::engine::{AfterBreak, Engine as _, FjallEngine, Remains};
 
 const POSITION: &[u8] = b"position";
 
@@ -76,7 +74,7 @@ fn an_undo_record_stays_void_when_all_later_records_are_merged_away() {
 }
 
 #[test]
-fn canceling_undo_records_hides_no_position_from_a_repair() {
+fn canceling_undo_records_hides_no_position_from_a_salvage() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());
     write(&engine, POSITION, Some(vec![7]));
@@ -114,14 +112,14 @@ fn the_last_owner_of_a_merged_table_deletes_it() {
     let paths: Vec<_> = runs
         .concat()
         .iter()
-        .map(|it| it.path.to_path_buf())
+        .map(|table| table.path.to_path_buf())
         .collect();
     pinned.replace(runs);
     engine.reclaim().unwrap();
-    assert!(!paths.is_empty() && paths.iter().all(|it| it.exists()));
+    assert!(!paths.is_empty() && paths.iter().all(|path| path.exists()));
     pinned.replace(Vec::new());
     drop(pinned);
-    await_condition(|| paths.iter().all(|it| fs::metadata(it).is_err()));
+    await_condition(|| paths.iter().all(|path| fs::metadata(path).is_err()));
 }
 
 #[test]

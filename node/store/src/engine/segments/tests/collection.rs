@@ -1,7 +1,8 @@
-//! Collections, and what runs beside them or interrupts them.
+//! Collections, and what runs concurrently with them or interrupts them.
 
 use super::*;
 use crate::engine::Reclaimed;
+use crate::limits::RECORDS_PER_SEGMENT_MAX;
 
 fn collect_all_due(segments: &Segments) {
     while segments.collect_if_due().unwrap() {}
@@ -27,7 +28,7 @@ fn churn_leaves_at_most_a_quarter_dead_in_few_files() {
         }
     }
     live.sort_unstable();
-    let expected = live.iter().map(|it| (key(*it, 0), value(*it)));
+    let expected = live.iter().map(|number| (key(*number, 0), value(*number)));
     assert_eq!(all(&segments)[..200], expected.collect::<Vec<_>>());
     assert_eq!(segments.reclaim().unwrap(), Reclaimed::Done);
     assert!(files_bytes(dir.path()) < 200 * 200 * 11 / 10);
@@ -40,7 +41,7 @@ fn the_remains_of_segments_with_the_most_records_are_joined() {
     let count = u64::from(RECORDS_PER_SEGMENT_MAX);
     for first in [0, count] {
         let mut batch = Batch::default();
-        (first..first + count).for_each(|it| batch.put(key(it, 0), ""));
+        (first..first + count).for_each(|number| batch.put(key(number, 0), ""));
         segments.write(batch).unwrap();
         segments.write(removals(first + 1..first + count)).unwrap();
         collect_all_due(&segments);
@@ -104,7 +105,7 @@ fn a_kill_leaves_the_last_checkpoint_at_each_step_of_a_collection() {
         kill(segments);
         let segments = open(dir.path()).unwrap();
         assert_eq!(all(&segments), expected, "after {steps} steps");
-        let listed: u64 = segments.list().iter().map(|it| it.file_bytes()).sum();
+        let listed = segments.list().file_bytes();
         assert_eq!(files_bytes(dir.path()), listed, "the rest is removed");
     }
 }
@@ -157,7 +158,7 @@ fn a_nearly_full_disk_is_reclaimed_one_segment_at_a_time() {
     let mut end = 0;
     while segments.free_bytes() > 9 << 20 {
         let mut batch = Batch::default();
-        (end..end + 4).for_each(|it| batch.put(key(it, 0), vec![7; 100 << 10]));
+        (end..end + 4).for_each(|number| batch.put(key(number, 0), vec![7; 100 << 10]));
         segments.write(batch).unwrap();
         end += 4;
     }

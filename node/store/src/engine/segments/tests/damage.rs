@@ -1,6 +1,7 @@
-//! Damaged segments: a read never returns wrong data, and the scrub and a repair name the damage.
+//! Damaged segments: a read never returns wrong data, and the scrub and a salvage name the damage.
 
 use super::*;
+use crate::engine::error::Damaged;
 use crate::engine::{AfterBreak, DamageHook, Reclaimed, Remains};
 
 /// Three segments with some dead records. The last is unsealed.
@@ -30,8 +31,8 @@ fn salvage(dir: &Path, after: AfterBreak) -> (Remains, Vec<Pair>) {
 /// Asserts that every difference is inside a gap, and returns their number.
 fn differences(dir: &Path, expected: &[Pair]) -> usize {
     let (remains, pairs) = salvage(dir, AfterBreak::Keep);
-    let missing = expected.iter().filter(|it| !pairs.contains(it));
-    let different = missing.chain(pairs.iter().filter(|it| !expected.contains(it)));
+    let missing = expected.iter().filter(|pair| !pairs.contains(pair));
+    let different = missing.chain(pairs.iter().filter(|pair| !expected.contains(pair)));
     let is_reported = |key: &Bytes| remains.gaps.iter().any(|gap| gap.touches(key));
     assert!(remains.is_damaged && different.clone().all(|(key, _)| is_reported(key)));
     different.count()
@@ -193,7 +194,7 @@ fn without_the_list_every_record_is_salvaged() {
     fs::write(dir.path().join("1/0.jnl"), "damaged").unwrap();
     assert!(open(dir.path()).map(drop).unwrap_err().is_corruption());
     differences(dir.path(), &expected);
-    let records = (0..50).map(|it| (key(it, 0), value(it)));
+    let records = (0..50).map(|number| (key(number, 0), value(number)));
     assert_eq!(
         salvage(dir.path(), AfterBreak::Keep).1,
         records.collect::<Vec<_>>()
@@ -222,7 +223,7 @@ fn a_broken_last_checkpoint_leaves_the_one_before_unless_it_has_collected() {
             remains.is_earlier_state && remains.gaps.is_empty(),
             !collects
         );
-        assert!(earlier.iter().all(|it| pairs.contains(it)));
+        assert!(earlier.iter().all(|pair| pairs.contains(pair)));
         assert_eq!(pairs.len(), earlier.len() + usize::from(collects));
     }
 }

@@ -2,13 +2,17 @@ mod collection;
 mod damage;
 mod model;
 
-use std::fs;
 use std::ops::Bound::{self, Unbounded};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
+use std::{fs, io};
 
+use bytes::Bytes;
+
+use super::file::Directory;
 use super::*;
-use crate::engine::{Engine, FjallEngine, Pair, PairIter};
+use crate::engine::fjall::Store;
+use crate::engine::{Batch, Engine, FjallEngine, FjallOptions, Layout, Pair, PairIter};
 
 const HOT_KEYS_FROM: &[u8] = b"l";
 const SEGMENT_BYTES: u64 = 4_096;
@@ -44,7 +48,10 @@ fn puts(numbers: impl IntoIterator<Item = u64>) -> Batch {
 
 fn removals(numbers: impl IntoIterator<Item = u64>) -> Batch {
     Batch {
-        changes: numbers.into_iter().map(|it| (key(it, 0), None)).collect(),
+        changes: numbers
+            .into_iter()
+            .map(|number| (key(number, 0), None))
+            .collect(),
     }
 }
 
@@ -84,7 +91,7 @@ fn all(segments: &Segments) -> Vec<Pair> {
 
 fn files(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir.join("1").join(DIRECTORY)).unwrap();
-    let mut paths: Vec<_> = entries.map(|it| it.unwrap().path()).collect();
+    let mut paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
     paths.sort();
     paths
 }
@@ -92,7 +99,7 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 fn files_bytes(dir: &Path) -> u64 {
     files(dir)
         .iter()
-        .map(|it| it.metadata().unwrap().len())
+        .map(|file| file.metadata().unwrap().len())
         .sum()
 }
 
@@ -111,7 +118,7 @@ fn a_segment_and_its_listing_have_the_bytes_of_version_1() {
     let hex = |bytes: &[u8]| {
         bytes
             .iter()
-            .map(|it| format!("{it:02x}"))
+            .map(|byte| format!("{byte:02x}"))
             .collect::<Vec<_>>()
             .concat()
     };
@@ -150,9 +157,13 @@ fn a_start_reads_summaries_of_sealed_segments_and_the_index_stays_small() {
     (30..45).for_each(|number| segments.write(puts([number])).unwrap());
     let whole = (Unbounded, Unbounded);
     let summaries = collect(segments.snapshot(whole).pairs(whole, true));
-    let expected = (0..45).filter(|it| ![0, 5].contains(it));
-    let expected =
-        expected.map(|it| (key(it, 0), value(it).slice(..if it < 42 { 1 } else { 179 })));
+    let expected = (0..45).filter(|number| ![0, 5].contains(number));
+    let expected = expected.map(|number| {
+        (
+            key(number, 0),
+            value(number).slice(..if number < 42 { 1 } else { 179 }),
+        )
+    });
     assert_eq!(summaries[..43], expected.collect::<Vec<_>>());
     assert!(segments.list()[0].index.encoded().len() <= 21 * 4 + 10);
 }
@@ -173,10 +184,15 @@ fn the_background_thread_checkpoints_and_collects() {
     await_condition(&|| {
         engine
             .durable_position(b"position")
-            .is_some_and(|it| it == "29")
+            .is_some_and(|position| position == "29")
     });
     engine.write(removals(1..30)).unwrap();
-    assert_eq!(engine.retained_bytes(), Some(200));
+    assert_eq!(
+        engine.layout(),
+        Layout::Segments {
+            retained_bytes: 200
+        }
+    );
     await_condition(&|| files(dir.path()) == [dir.path().join("1/segments/0000000001.records")]);
     assert_eq!(engine.get(&key(0, 0)).unwrap(), Some(value(0)));
 }

@@ -172,7 +172,9 @@ fn run(steps: &[Step]) {
         let expected = collect(model.range(whole.0, whole.1));
         assert_eq!(all(&segments), expected);
         let records = expected.iter().filter(|(key, _)| key < HOT_KEYS_FROM);
-        let bytes: usize = records.map(|(_, it)| format::HEADER_BYTES + it.len()).sum();
+        let bytes: usize = records
+            .map(|(_, value)| format::HEADER_BYTES + value.len())
+            .sum();
         assert_eq!(segments.retained_bytes(), bytes as u64);
         if let Some((image, expected)) = &image {
             assert_eq!(collect(image.pairs(whole, false)), *expected);

@@ -1,18 +1,20 @@
-//! One numbered directory of an engine, in either layout.
+//! One numbered directory of an engine. It passes each call to the layout that its records have.
+//!
+//! Every database has a fjall store. With tables, the store holds all pairs. With segments, it holds
+//! only the hot keys and the list of segments.
 
 use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fjall::{Readable as _, Snapshot};
 
-use super::image::Image;
-use super::scrub::Tables;
-use super::store::{Bounds, Store, bytes_of};
-use super::{FjallOptions, engine_error};
-use crate::engine::segments::{self, Segments};
-use crate::engine::{Batch, EngineError, EngineSnapshot, Pair, PairIter, Reclaimed};
+use super::error::EngineError;
+use super::fjall::{Store, StoreSnapshot, TableFiles};
+use super::interface::{Batch, Bounds, EngineSnapshot, Layout, Pair, PairIter, Reclaimed};
+use super::options::FjallOptions;
+use super::segments::{self, Segments};
+use super::tables::{self, Image};
 use crate::limits::SEGMENT_LIST_MEMTABLE_DIVISOR;
 use crate::scrub::Scrubbable;
 
@@ -32,18 +34,36 @@ impl Database {
     /// Opens the database in `dir`. A missing one is created with tables.
     pub fn open(dir: &Path, options: &FjallOptions) -> Result<Self, EngineError> {
         let store = open_store(dir, options, has_segments(dir))?;
-        Self::on(dir, store, options)
+        Self::with_store(dir, store, options)
     }
 
     pub fn create_with_segments(dir: &Path, options: &FjallOptions) -> Result<Self, EngineError> {
         let store = open_store(dir, options, true)?;
         Segments::create(dir, &store)?;
-        Self::on(dir, store, options)
+        Self::with_store(dir, store, options)
     }
 
-    fn on(dir: &Path, store: Arc<Store>, options: &FjallOptions) -> Result<Self, EngineError> {
+    fn with_store(
+        dir: &Path,
+        store: Arc<Store>,
+        options: &FjallOptions,
+    ) -> Result<Self, EngineError> {
         let segments = Segments::open(dir, &store, options)?.map(Arc::new);
         Ok(Self { segments, store })
+    }
+
+    pub fn layout(&self) -> Layout {
+        match &self.segments {
+            Some(segments) => Layout::Segments {
+                retained_bytes: segments.retained_bytes(),
+            },
+            None => Layout::Tables,
+        }
+    }
+
+    pub fn is_poisoned(&self) -> bool {
+        let segments = self.segments.as_ref();
+        segments.is_some_and(|segments| segments.is_poisoned()) || self.store.is_poisoned()
     }
 
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
@@ -72,7 +92,7 @@ impl Database {
         }))
     }
 
-    /// Segments are read from the start of the range.
+    /// Segments cannot be read backwards, so with them this reads the whole range.
     pub fn last(self, bounds: Bounds<'_>) -> Result<Option<Pair>, EngineError> {
         if self.segments.is_some() {
             return self
@@ -86,14 +106,20 @@ impl Database {
     pub fn write(&self, batch: Batch) -> Result<(), EngineError> {
         match &self.segments {
             Some(segments) => segments.write(batch),
-            None => (self.store.write(&batch)).map_err(|it| self.store.write_failed(it)),
+            None => self
+                .store
+                .write(&batch)
+                .map_err(|error| self.store.write_failed(error)),
         }
     }
 
     pub fn persist(&self) -> Result<(), EngineError> {
         match &self.segments {
             Some(segments) => segments.checkpoint(),
-            None => (self.store.persist()).map_err(|it| self.store.write_failed(it)),
+            None => self
+                .store
+                .persist()
+                .map_err(|error| self.store.write_failed(error)),
         }
     }
 
@@ -103,7 +129,7 @@ impl Database {
                 snapshot: segments.snapshot((Bound::Unbounded, Bound::Unbounded)),
                 _database: self,
             }),
-            None => Box::new(TablesSnapshot::of(self.store)),
+            None => Box::new(StoreSnapshot::of(self.store)),
         }
     }
 
@@ -118,7 +144,7 @@ impl Database {
     }
 
     pub fn files(self) -> Box<dyn Scrubbable> {
-        let tables = Box::new(Tables(self.store));
+        let tables = Box::new(TableFiles { store: self.store });
         match self.segments {
             Some(segments) => segments.files(tables),
             None => tables,
@@ -135,7 +161,7 @@ impl Database {
     pub fn reclaim(&self) -> Result<Reclaimed, EngineError> {
         match &self.segments {
             Some(segments) => segments.reclaim(),
-            None => self.store.merge_all(),
+            None => tables::merge_all(&self.store),
         }
     }
 }
@@ -153,6 +179,7 @@ fn open_store(
     Store::open(dir, &options).map(Arc::new)
 }
 
+/// Keeps the database open for as long as the snapshot exists.
 struct SegmentsSnapshot {
     snapshot: segments::Snapshot,
     _database: Database,
@@ -161,31 +188,5 @@ struct SegmentsSnapshot {
 impl EngineSnapshot for SegmentsSnapshot {
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
         self.snapshot.pairs((from, to), false)
-    }
-}
-
-/// Field order matters: the snapshot must be dropped before the store.
-pub(in crate::engine) struct TablesSnapshot {
-    snapshot: Snapshot,
-    store: Arc<Store>,
-}
-
-impl TablesSnapshot {
-    pub fn of(store: Arc<Store>) -> Self {
-        Self {
-            snapshot: store.database.snapshot(),
-            store,
-        }
-    }
-
-    pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        let value = self.snapshot.get(self.store.keyspaces.of(key), key);
-        Ok(value.map_err(engine_error)?.as_ref().map(bytes_of))
-    }
-}
-
-impl EngineSnapshot for TablesSnapshot {
-    fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
-        self.store.keyspaces.range(&self.snapshot, (from, to))
     }
 }

@@ -2,6 +2,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use bytes::Bytes;
+use fjall::AbstractTree as _;
 
 use super::*;
 use crate::engine::{Batch, Engine, FjallEngine, FjallOptions};

@@ -1,7 +1,9 @@
+use std::fs;
 use std::ops::Bound::Unbounded;
+use std::path::PathBuf;
 
 use super::*;
-use crate::engine::{Batch, Engine as _, FjallOptions};
+use crate::engine::{Batch, Engine as _, FjallEngine, FjallOptions};
 
 const HOT_KEYS_FROM: &[u8] = b"l";
 
@@ -43,7 +45,7 @@ fn files(dir: &Path) -> Vec<PathBuf> {
             vec![path]
         }
     };
-    paths.flat_map(|it| below(it.path())).collect()
+    paths.flat_map(|entry| below(entry.path())).collect()
 }
 
 #[test]
@@ -57,7 +59,7 @@ fn every_difference_is_inside_a_reported_gap() {
     ));
     let read = || {
         let remains = Remains::read(dir.path(), HOT_KEYS_FROM, AfterBreak::Keep).expect("read");
-        let pairs: Vec<_> = remains.pairs().map(|it| it.expect("read")).collect();
+        let pairs: Vec<_> = remains.pairs().map(|pair| pair.expect("read")).collect();
         (remains, pairs)
     };
     let (remains, pairs) = read();
@@ -71,8 +73,8 @@ fn every_difference_is_inside_a_reported_gap() {
             damaged[offset] ^= 1;
             fs::write(&file, damaged).expect("write");
             let (remains, pairs) = read();
-            let missing = expected.iter().filter(|it| !pairs.contains(it));
-            for (key, _) in missing.chain(pairs.iter().filter(|it| !expected.contains(it))) {
+            let missing = expected.iter().filter(|pair| !pairs.contains(pair));
+            for (key, _) in missing.chain(pairs.iter().filter(|pair| !expected.contains(pair))) {
                 let is_reported = remains.gaps.iter().any(|gap| gap.touches(key));
                 assert!(remains.is_damaged && is_reported, "{file:?} at {offset}");
             }

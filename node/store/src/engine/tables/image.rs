@@ -16,24 +16,21 @@ use std::sync::atomic::Ordering;
 use std::thread::{Builder, sleep};
 use std::time::Duration;
 
-use fjall::{AbstractTree, Keyspace, Snapshot};
+use fjall::Snapshot;
 use lsm_tree::merge::{BoxedIterator, Merger};
 use lsm_tree::mvcc_stream::MvccStream;
 use lsm_tree::range::seqno_filter;
-use lsm_tree::{InternalValue, SeqNo, Slice, Table};
+use lsm_tree::{InternalValue, SeqNo, Slice};
 use parking_lot::Mutex;
 
-use super::engine_error;
-use super::store::{Keyspaces, Store, bytes_of};
-use crate::engine::{EngineError, EngineSnapshot, Pair, PairIter, is_empty_range};
+use crate::engine::error::{EngineError, engine_error};
+use crate::engine::fjall::{Keyspaces, Run, Store, bytes_of, files_of};
+use crate::engine::interface::{EngineSnapshot, Pair, PairIter, is_empty_range};
 use crate::limits::{
     ENGINE_FLUSH_POLL_MS, ENGINE_IMAGE_FLUSH_POLLS_MAX, ENGINE_OTHER_IMAGE_POLLS_MAX,
 };
 
 type Bounds = (Bound<Slice>, Bound<Slice>);
-
-/// A sorted run: SST files with disjoint key ranges, in key order.
-pub(super) type Run = Arc<[Table]>;
 
 /// Where an image reads from.
 enum Source {
@@ -53,7 +50,7 @@ enum Source {
 }
 
 /// An image of a store. Field order matters: the source must be dropped before the store.
-pub(super) struct Image {
+pub(in crate::engine) struct Image {
     source: Mutex<Source>,
     store: Arc<Store>,
 }
@@ -160,12 +157,6 @@ impl EngineSnapshot for Image {
     }
 }
 
-pub(super) fn files_of(keyspace: &Keyspace) -> Vec<Run> {
-    let version = keyspace.tree.current_version();
-    let runs = version.iter_levels().flat_map(|level| level.iter());
-    runs.map(|run| Arc::from(run.to_vec())).collect()
-}
-
 /// Returns each key's newest pair with a sequence number below `before`, in key order.
 fn merged(
     runs: &[Run],
@@ -182,7 +173,8 @@ fn merged(
 }
 
 fn read(run: &Run, bounds: &Bounds, before: SeqNo) -> BoxedIterator<'static> {
-    let first = run.partition_point(|table| match &bounds.0 {
+    let (lower, _) = bounds;
+    let first = run.partition_point(|table| match lower {
         Bound::Included(from) => table.metadata.key_range.max() < from,
         Bound::Excluded(from) => table.metadata.key_range.max() <= from,
         Bound::Unbounded => false,

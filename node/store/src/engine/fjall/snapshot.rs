@@ -1,0 +1,37 @@
+//! A snapshot of a store, for short reads. It pins all later writes in memory.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fjall::{Readable as _, Snapshot};
+
+use super::store::{Store, bytes_of};
+use crate::engine::error::{EngineError, engine_error};
+use crate::engine::interface::{EngineSnapshot, PairIter};
+
+/// Field order matters: the snapshot must be dropped before the store.
+pub(in crate::engine) struct StoreSnapshot {
+    snapshot: Snapshot,
+    store: Arc<Store>,
+}
+
+impl StoreSnapshot {
+    pub fn of(store: Arc<Store>) -> Self {
+        Self {
+            snapshot: store.database.snapshot(),
+            store,
+        }
+    }
+
+    pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        let value = self.snapshot.get(self.store.keyspaces.of(key), key);
+        Ok(value.map_err(engine_error)?.as_ref().map(bytes_of))
+    }
+}
+
+impl EngineSnapshot for StoreSnapshot {
+    fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> PairIter<'_> {
+        self.store.keyspaces.range(&self.snapshot, (from, to))
+    }
+}
