@@ -217,7 +217,7 @@ fn main() -> Result<(), Failure> {
     }
     let text = serde_json::to_string_pretty(&serde_json::json!({
         "cases": cases,
-        "ratios": cases.iter().map(|it| (it.name.clone(), it.ratio)).collect::<BTreeMap<_, _>>(),
+        "ratios": cases.iter().map(|case| (case.name.clone(), case.ratio)).collect::<BTreeMap<_, _>>(),
     }))?;
     println!("{text}");
     if let Some(path) = arguments.json {

@@ -1,14 +1,16 @@
 //! Verifies stored files against their checksums while they are in use.
 
 mod reader;
+mod scan;
 
 use std::io;
 use std::ops::RangeInclusive;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use rustix::io::Errno;
 
-pub use reader::ScrubReader;
+pub use reader::{ScrubReader, damage};
+pub use scan::Scan;
 
 /// A set of files that can be verified in the order of a numeric key.
 pub trait Scrubbable {
@@ -21,32 +23,6 @@ pub trait Scrubbable {
     /// If `scan` interrupts, or a file cannot be read for a reason other than damage.
     /// [`io::ErrorKind::Interrupted`] means that other files have replaced these.
     fn scrub(&self, keys: RangeInclusive<u64>, scan: &mut dyn Scan) -> io::Result<()>;
-}
-
-/// Paces a scrub, and receives its results.
-pub trait Scan {
-    /// Called after each read. An error of the kind [`io::ErrorKind::Other`] interrupts the scrub.
-    fn pace(&mut self, bytes: u64) -> io::Result<()>;
-
-    /// The scrub will read `bytes` that [`Scrubbable::bytes`] omits.
-    fn discovered(&mut self, _bytes: u64) {}
-
-    /// Everything below `key` is done, so an interrupted scrub can resume there.
-    fn reached(&mut self, _key: u64) {}
-
-    /// A file is damaged. Scrubbing `key` checks it again.
-    fn damaged(&mut self, key: u64, file: &Path, problem: &io::Error);
-}
-
-/// Collects the keys and paths of damaged files, without pacing.
-impl Scan for Vec<(u64, PathBuf)> {
-    fn pace(&mut self, _bytes: u64) -> io::Result<()> {
-        Ok(())
-    }
-
-    fn damaged(&mut self, key: u64, file: &Path, _problem: &io::Error) {
-        self.push((key, file.to_owned()));
-    }
 }
 
 /// Verifies one file, which may be moved, removed or reused meanwhile. It counts as damaged only if
@@ -73,11 +49,6 @@ pub fn check_file(
         }
     }
     Ok(true)
-}
-
-/// The error for contents that fail a check.
-pub fn damage(problem: impl Into<String>) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, problem.into())
 }
 
 /// Whether data is wrong, missing or unreadable, as opposed to a lack of permissions or resources.

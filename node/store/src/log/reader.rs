@@ -10,8 +10,8 @@ use bytes::{Bytes, BytesMut};
 use parking_lot::RwLock;
 use standby_core::{Entry, Epoch, Index, Position};
 
-use super::LogError;
 use super::cache::Cache;
+use super::error::LogError;
 use super::frame::{FRAME_HEADER_BYTES, FrameContext, FrameError, decode_frame, frame_bytes};
 use super::segment::Segment;
 use crate::disk::DiskFile;

@@ -1,25 +1,24 @@
 //! Crash recovery: finds the live segments and the end of the log, and distinguishes a torn tail
-//! from corruption. It only reads; the writer makes the repairs.
+//! from corruption. It only reads; the writer then changes the files.
 
-mod salvage;
-
-pub use salvage::Salvaged;
+pub(super) mod salvage;
 
 use std::sync::Arc;
 
 use standby_core::{Epoch, Index, Position};
 
+use super::error::{Damage, LogError};
 use super::frame::{
     FRAME_ALIGN_BYTES, FRAME_HEADER_BYTES, FrameContext, FrameError, check_frame, frame_bytes,
     peek_segment,
 };
 use super::reader::record_epoch;
+use super::recovered::{Recovered, TornTail};
 use super::segment::{
     FRAMES_START, FileKind, Header, HeaderError, Segment, StartKind, parse_name, read_mark,
     segment_name, spare_name,
 };
 use super::sync_mark::SyncMark;
-use super::{Damage, LogError, Recovered, TornTail};
 use crate::disk::{Disk, DiskFile};
 use crate::limits::{SCAN_CHUNK_BYTES, SEGMENT_MAX_BYTES};
 
@@ -69,7 +68,7 @@ impl Scanned {
         }
     }
 
-    /// A log has a segment from its first opening on. If it has none now, they were lost.
+    /// Reports a log without segments as damaged. Every log that was ever opened has at least one.
     pub(super) fn expecting_segments(mut self) -> Self {
         if self.segments.is_empty() && self.damaged.is_none() {
             let reason = "every file of the log is missing or has lost its header";

@@ -4,8 +4,8 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
-use super::LogReader;
 use super::frame::{FrameError, check_frame};
+use super::reader::LogReader;
 use super::segment::{FRAMES_START, Header, segment_name};
 use crate::scrub::{Scan, ScrubReader, Scrubbable, check_file, damage};
 
@@ -23,7 +23,9 @@ impl LogFiles {
     fn segments(&self) -> Vec<(Header, u64)> {
         let state = self.log.state.read();
         let segments = state.segments.iter();
-        segments.map(|it| (it.header, it.end.into())).collect()
+        segments
+            .map(|segment| (segment.header, segment.end.into()))
+            .collect()
     }
 }
 
@@ -38,12 +40,12 @@ impl Scrubbable for LogFiles {
                 scan.reached(header.id);
                 let path = || self.dir.join(segment_name(header.id));
                 // The file is not pinned, so that the writer can recycle it on a full disk.
-                let is_live = || Ok(self.segments().iter().any(|(it, _)| *it == header));
+                let is_live = || Ok(self.segments().iter().any(|(listed, _)| *listed == header));
                 check_file(
                     scan,
                     header.id,
                     path,
-                    |it| verify(it, &header, end),
+                    |file| verify(file, &header, end),
                     is_live,
                 )?;
             }

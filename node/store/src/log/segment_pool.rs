@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 
-use super::LogError;
+use super::error::LogError;
 use super::recovery::LooseFile;
 use super::segment::{segment_name, spare_name};
 use crate::disk::{Disk, DiskFile};
@@ -161,7 +161,7 @@ impl SegmentPool {
         }
     }
 
-    /// Forgets the spares that were deleted or truncated. The next start removes the latter.
+    /// Forgets the spares that were deleted or truncated. The next start removes the truncated files.
     fn drop_damaged(&mut self) {
         self.ready.retain(|spare| {
             let name = spare_name(spare.id);

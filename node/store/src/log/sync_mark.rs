@@ -1,11 +1,11 @@
 //! The log's sync mark: a small file that says how far the log has been synced.
 //!
-//! Segments prove each other's existence, except for the newest. Without the mark, a log whose newest
-//! segment is lost, zeroed or replaced by an older copy would be a valid, shorter log.
+//! A lost segment leaves a gap in the chain, unless it is the newest. Without the mark, a log whose
+//! newest segment is lost, zeroed or replaced by an older copy would look like a valid, shorter log.
 //!
 //! The mark is overwritten after each sync of the log, and is never synced itself. So it is exact after
-//! a process has died, may lag after a power loss, and is never ahead. It counts in segments and offsets,
-//! which only grow, because a truncation lowers the index.
+//! a process has died, may lag after a power loss, and is never ahead. It is compared by segment and
+//! offset, which only grow. The index would not do, because a truncation lowers it.
 
 use std::io;
 use std::sync::Arc;
@@ -64,10 +64,14 @@ impl SyncMark {
 
 /// The open file of the mark.
 #[derive(Default)]
-pub(super) struct SyncMarkFile(Option<Arc<dyn DiskFile>>);
+pub(super) struct SyncMarkFile {
+    /// `None` until the first write.
+    file: Option<Arc<dyn DiskFile>>,
+}
 
 impl SyncMarkFile {
-    /// Overwrites the mark. A full disk only leaves it outdated, so that the node can still free space.
+    /// Overwrites the mark. On a full disk the mark stays outdated without an error, because the node
+    /// must keep running to free space.
     pub fn write(&mut self, disk: &dyn Disk, mark: SyncMark) -> io::Result<()> {
         use io::ErrorKind::{QuotaExceeded, StorageFull};
         let written = self
@@ -80,14 +84,14 @@ impl SyncMarkFile {
     }
 
     fn open(&mut self, disk: &dyn Disk) -> io::Result<&Arc<dyn DiskFile>> {
-        let file = match self.0.take() {
+        let file = match self.file.take() {
             Some(file) => file,
             None => match disk.open(FILE_NAME) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => disk.create(FILE_NAME)?,
                 file => file?,
             },
         };
-        Ok(self.0.insert(file))
+        Ok(self.file.insert(file))
     }
 }
 

@@ -13,6 +13,7 @@ use parking_lot::RwLock;
 use standby_core::{Entry, Epoch, Index, Position};
 use uuid::Uuid;
 
+use super::error::{Damage, LogError};
 use super::frame::{FRAME_HEADER_BYTES, encode_frame, frame_bytes};
 use super::reader::State;
 use super::recovery::LooseFile;
@@ -21,7 +22,6 @@ use super::segment::{
 };
 use super::segment_pool::SegmentPool;
 use super::sync_mark::{SyncMark, SyncMarkFile};
-use super::{Damage, LogError};
 use crate::disk::Disk;
 use crate::limits::{FRAME_PAYLOAD_MAX_BYTES, WRITE_BUFFER_RETAINED_BYTES};
 
@@ -353,7 +353,7 @@ impl LogWriter {
         file.sync().map_err(LogError::io("sync a segment"))?;
         self.durable = self.end;
         if self.damaged.is_some() {
-            // The mark may be the only proof of the damage, which must last until the truncation.
+            // The old sync mark may be the only proof of the damage, so it stays until the log is truncated.
             return Ok(());
         }
         self.write_sync_mark(segment, self.last().index)
@@ -418,7 +418,8 @@ impl LogWriter {
         let new_last = newest.header.base;
         let mut guard = self.state.write();
         let state = &mut *guard;
-        let (removed, kept): (Vec<_>, Vec<_>) = state.segments.drain(..).partition(|it| dead(it));
+        let (removed, kept): (Vec<_>, Vec<_>) =
+            state.segments.drain(..).partition(|segment| dead(segment));
         state.segments = kept.into();
         if state.segments.is_empty() {
             state.base = new_last;
@@ -431,9 +432,9 @@ impl LogWriter {
         state.cache.truncate_after(new_last.index);
         drop(guard);
         self.damaged = None;
-        let removed = removed.into_iter().map(|it| LooseFile {
-            id: it.header.id,
-            file: it.file,
+        let removed = removed.into_iter().map(|segment| LooseFile {
+            id: segment.header.id,
+            file: segment.file,
         });
         for file in removed
             .chain(std::mem::take(&mut self.after_damage))

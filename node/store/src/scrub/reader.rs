@@ -8,12 +8,17 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use super::{Scan, damage};
+use super::scan::Scan;
 use crate::disk::evict;
 use crate::limits::SCRUB_READ_BYTES;
 
 /// Direct I/O needs the buffer, the offset and the length aligned to the disk's blocks.
 const ALIGN_BYTES: usize = 4096;
+
+/// The error for contents that fail a check.
+pub fn damage(problem: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, problem.into())
+}
 
 /// Reads a file from its start.
 pub struct ScrubReader<'a> {

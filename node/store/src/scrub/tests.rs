@@ -1,5 +1,6 @@
 use std::fs;
 use std::ops::Bound::Unbounded;
+use std::path::Path;
 
 use standby_core::{Entry, Epoch, Index, Position};
 
@@ -45,7 +46,9 @@ fn assert_finds_damage(files: &dyn Scrubbable, path: &Path, offsets: &[usize]) {
 }
 
 fn first_file(dir: &Path) -> PathBuf {
-    let paths = fs::read_dir(dir).unwrap().map(|it| it.unwrap().path());
+    let paths = fs::read_dir(dir)
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
     paths
         .filter(|path| !path.ends_with(".synced"))
         .min()
@@ -142,7 +145,8 @@ fn only_a_repeated_io_error_is_damage() {
     let findings = |errors: &[Errno]| {
         let mut found = Vec::new();
         let mut errors = errors.iter();
-        let read = |_: &mut ScrubReader<'_>| errors.next().map_or(Ok(()), |it| Err((*it).into()));
+        let read =
+            |_: &mut ScrubReader<'_>| errors.next().map_or(Ok(()), |kind| Err((*kind).into()));
         let checked = check_file(&mut found, 0, || file.path().into(), read, || Ok(true));
         checked.ok().map(|_| found.len())
     };

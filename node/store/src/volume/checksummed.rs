@@ -13,7 +13,7 @@ use std::path::Path;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::VolumeError;
+use super::error::VolumeError;
 use crate::disk::Disk;
 use crate::limits::CHECKSUMMED_FILE_MAX_BYTES;
 

@@ -8,7 +8,8 @@ use standby_core::Position;
 use standby_core::feed::Source;
 
 use super::checksummed::{self, Record};
-use super::{Volume, VolumeError};
+use super::directory::Volume;
+use super::error::VolumeError;
 
 pub(super) const FEED_FILE: &str = "feed";
 

@@ -7,7 +7,8 @@ use standby_core::{ClusterId, VolumeId};
 use uuid::Uuid;
 
 use super::checksummed::{self, Dir, Record};
-use super::{IDENTITY_FILE, LOCK_FILE, VolumeError};
+use super::error::VolumeError;
+use super::files::{IDENTITY_FILE, LOCK_FILE};
 
 /// The interface of a volume whose identity names none.
 pub(super) const DEFAULT_INTERFACE: &str = "etcd";

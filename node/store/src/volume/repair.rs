@@ -1,5 +1,5 @@
-//! The changes that `standby-node repair` makes to a volume. Each keeps what it replaces, as
-//! `NAME.damaged`.
+//! The changes that a salvage (`standby-node repair`) makes to a volume. Each keeps what it replaces,
+//! as `NAME.damaged`.
 
 use std::fs;
 use std::io;
@@ -7,18 +7,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::checksummed::{self, Dir};
+use super::directory::{Volume, lock};
+use super::error::VolumeError;
 use super::feed::FEED_FILE;
-use super::identity::random_volume_id;
+use super::files::{IDENTITY_FILE, STATE_FILE};
+use super::identity::{Identity, random_volume_id};
 use super::restore::RESTORE_FILE;
-use super::{FIRST_LEVEL, IDENTITY_FILE, Identity, STATE_FILE, Volume, VolumeError, lock};
 use crate::disk::{DirectoryDisk, sync_directory};
 use crate::engine::FjallEngine;
 
 /// The directory in which a replacement of the log is written.
 const NEW_LOG_DIR: &str = "log.new";
-/// The same for the state.
+/// The directory in which a replacement of the state is written.
 const NEW_STATE_DIR: &str = "engine.new";
-/// What a replaced state is kept as. A node would remove `engine.damaged`.
+/// The name under which a replaced state is kept. It cannot be `engine`, because a node removes
+/// `engine.damaged`.
 const OLD_STATE: &str = "old-engine";
 
 /// A small file that a start needs, besides the identity.
@@ -45,8 +48,8 @@ impl MetadataFile {
 }
 
 impl Volume {
-    /// Locks a used directory of any interface, and returns whether its identity is intact. If not,
-    /// the volume has a new one that is not stored.
+    /// Locks the volume of any interface, and also returns whether its identity is intact. If it is not,
+    /// the volume gets a new identity in memory only.
     ///
     /// # Errors
     /// [`VolumeError::NoVolume`], [`VolumeError::InUse`], [`VolumeError::Version`] or
@@ -72,14 +75,7 @@ impl Volume {
             view_stored: false,
             interface: None,
         });
-        let volume = Self {
-            path: path.to_owned(),
-            disk: Arc::new(disk),
-            identity,
-            slots: None,
-            level: FIRST_LEVEL,
-            _lock: Some(lock),
-        };
+        let volume = Self::new(Arc::new(disk), path, identity, Some(lock));
         volume.finish_log_replacement()?;
         Ok((volume, is_intact))
     }
@@ -92,26 +88,28 @@ impl Volume {
         self.replace_identity(identity)
     }
 
-    /// Durably renames a file, if it exists.
+    /// Durably renames a file to `NAME.damaged`, if it exists.
     pub fn set_aside(&self, file: MetadataFile) -> Result<(), VolumeError> {
         self.rename(&self.path.join(file.name()), &self.kept_as(file.name()))
     }
 
-    /// Returns the directory for a replacement of the log, without any unfinished earlier one.
+    /// Returns the directory in which to write a new log. Removes what an earlier attempt left there.
     pub fn begin_log_replacement(&self) -> Result<PathBuf, VolumeError> {
         let dir = self.path.join(NEW_LOG_DIR);
         unless_missing(fs::remove_dir_all(&dir)).map_err(VolumeError::io("remove", &dir))?;
         Ok(dir)
     }
 
-    /// Puts the durable replacement in the log's place. Returns where the old log is.
+    /// Replaces the log with the new one, which must be durable. Returns where the old log is kept.
     pub fn replace_log(&self) -> Result<PathBuf, VolumeError> {
         let kept = self.kept_as("log");
         self.rename(&self.log_dir(), &kept)?;
-        self.finish_log_replacement().map(|()| kept)
+        self.finish_log_replacement()?;
+        Ok(kept)
     }
 
-    /// After an interruption between the two renames, a start would otherwise find no log.
+    /// Does the second rename of [`Volume::replace_log`]. Opening a volume also calls this, because it
+    /// would find no log if the salvage was interrupted between the two renames.
     pub(super) fn finish_log_replacement(&self) -> Result<(), VolumeError> {
         let log = self.log_dir();
         let new = self.path.join(NEW_LOG_DIR);
@@ -121,15 +119,15 @@ impl Volume {
         Ok(())
     }
 
-    /// Returns the directory for a replacement of the state, without any unfinished earlier one.
+    /// Returns the directory in which to write a new state. Removes what an earlier attempt left there.
     pub fn begin_state_replacement(&self) -> Result<PathBuf, VolumeError> {
         let dir = self.path.join(NEW_STATE_DIR);
         unless_missing(fs::remove_dir_all(&dir)).map_err(VolumeError::io("remove", &dir))?;
         Ok(dir)
     }
 
-    /// Atomically puts that durable replacement in place of the engine in `dir`. Returns where the
-    /// old one is.
+    /// Atomically replaces the engine in `dir` with the new state, which must be durable. Returns where
+    /// the old engine is kept.
     pub fn replace_engine(&self, dir: &Path) -> Result<PathBuf, VolumeError> {
         let kept = self.kept_as(OLD_STATE);
         FjallEngine::replace_keeping(dir, &self.path.join(NEW_STATE_DIR), &kept)
@@ -137,7 +135,7 @@ impl Volume {
         Ok(kept)
     }
 
-    /// Sets the state aside, and puts the quarantined one in its place.
+    /// Replaces the state with the quarantined one, and keeps the replaced state.
     pub fn restore_quarantined(&self) -> Result<(), VolumeError> {
         self.rename(&self.engine_dir(), &self.kept_as("unfinished-engine"))?;
         self.rename(&self.damaged_engine_dir(), &self.engine_dir())

@@ -5,7 +5,8 @@ use std::ops::RangeInclusive;
 use serde::{Deserialize, Serialize};
 
 use super::checksummed::{self, Record};
-use super::{Volume, VolumeError};
+use super::directory::Volume;
+use super::error::VolumeError;
 
 pub(super) const RESTORE_FILE: &str = "restore";
 
@@ -57,7 +58,7 @@ impl Volume {
     pub fn remove_restore(&mut self) -> Result<(), VolumeError> {
         let dir = self.dir();
         let removed = dir.disk.remove(RESTORE_FILE);
-        (removed.and_then(|()| dir.disk.sync_dir()))
-            .map_err(VolumeError::io("remove", &dir.path.join(RESTORE_FILE)))
+        let synced = removed.and_then(|()| dir.disk.sync_dir());
+        synced.map_err(VolumeError::io("remove", &dir.path.join(RESTORE_FILE)))
     }
 }

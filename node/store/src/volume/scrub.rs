@@ -7,7 +7,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::checksummed::{self, Dir, Record};
-use super::{Volume, VolumeError};
+use super::directory::Volume;
+use super::error::VolumeError;
 use crate::disk::Disk;
 
 const SCRUB_FILE: &str = "scrub";

@@ -14,7 +14,8 @@ use std::ops::RangeInclusive;
 use serde::{Deserialize, Serialize};
 
 use super::checksummed::{self, Dir, Record};
-use super::{Volume, VolumeError};
+use super::error::VolumeError;
+use super::files::is_volume_removed;
 use crate::disk::DiskFile;
 use crate::limits::SLOT_BYTES;
 
@@ -185,8 +186,9 @@ impl Slots {
 fn overwrite(dir: Dir<'_>, name: &str, slot: u64, text: &[u8]) -> Result<(), VolumeError> {
     let path = dir.path.join(name);
     let file = match dir.disk.open(name) {
-        // `text` is the newest value. A volume that was wiped must stay empty.
-        Err(error) if error.kind() == io::ErrorKind::NotFound && !Volume::is_removed(dir.path) => {
+        // `text` is the newest value, so a deleted file can be written again in full. But if the whole
+        // volume was wiped, it must stay empty.
+        Err(error) if error.kind() == io::ErrorKind::NotFound && !is_volume_removed(dir.path) => {
             tracing::warn!(name, "a file of the volume was deleted; writing it again");
             return checksummed::replace(dir, name, &[text, text].concat());
         }

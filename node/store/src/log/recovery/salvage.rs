@@ -1,4 +1,4 @@
-//! Reads what a damaged log still has after the state's position.
+//! Salvages the entries of a damaged log that come after the state's position.
 //!
 //! Recovery stops at the first bad frame. But the state already includes the older entries, so
 //! damage among them loses nothing. This scan steps over bad frames, and keeps the entries that
@@ -14,14 +14,17 @@ use super::{
     Candidate, Scanned, SegmentScanner, discard_superseded, discard_uninitialized, list, recover,
 };
 use crate::disk::{DirectoryDisk, Disk};
+use crate::log::error::LogError;
 use crate::log::frame::{FRAME_ALIGN_BYTES, FRAME_HEADER_BYTES, decode_frame, peek_segment};
+use crate::log::open::Log;
+use crate::log::options::LogOptions;
+use crate::log::recovered::Recovered;
 use crate::log::segment::{FRAMES_START, read_mark};
-use crate::log::{Log, LogError, LogOptions, Recovered};
 
 /// What remains of a damaged log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Salvaged {
-    /// The last entry that continues the state, or the state's own position.
+    /// The last entry that continues the state, or the state's own position if none does.
     pub last: Position,
     /// The highest index that the log is known to have had.
     pub highest: Index,
@@ -37,6 +40,7 @@ impl Salvaged {
     }
 }
 
+/// Receives each salvaged entry.
 type Keep<'a> = &'a mut dyn FnMut(Entry) -> Result<(), LogError>;
 
 fn open(dir: &Path) -> Result<DirectoryDisk, LogError> {
@@ -54,8 +58,9 @@ impl Log {
         Ok(recover(&open(dir)?)?.expecting_segments().recovered())
     }
 
-    /// Finds the entries in `dir` that continue a state at `applied`. With `copy`, which must be an
-    /// empty directory, it also writes them there as a durable log. It keeps none after `through`.
+    /// Finds the entries in `dir` that continue a state at `applied`. It stops at the index
+    /// `through`. If `copy` names an empty directory, the entries are also written there as a
+    /// durable log.
     pub fn salvage(
         dir: &Path,
         applied: Position,
@@ -124,7 +129,8 @@ impl Log {
 
 struct Salvage<'a> {
     found: Salvaged,
-    /// The log has another entry at the index of `found.last`, so it does not continue that one.
+    /// Whether the log has a different entry at the index of `found.last`. Its later entries then belong
+    /// to another history, and do not continue the state.
     has_diverged: bool,
     /// The segment and offset at which the valid frames end.
     end: (u64, u32),
@@ -133,30 +139,36 @@ struct Salvage<'a> {
 }
 
 impl Salvage<'_> {
-    /// Notes that the log has an entry at `position`, and returns whether it is the next to keep.
-    fn is_next(&mut self, position: Position) -> bool {
+    /// Records that the log has, or once had, an entry at `position`.
+    fn observe(&mut self, position: Position) {
         let last = self.found.last;
         self.found.highest = self.found.highest.max(position.index);
         self.has_diverged |= position.index == last.index && position != last;
+    }
+
+    /// Whether the entry at `position` is the next one to keep.
+    fn is_next(&self, position: Position) -> bool {
+        let last = self.found.last;
         !self.has_diverged
             && self.through != Some(last.index)
             && position.index == last.index.next()
             && position.epoch >= last.epoch
     }
 
-    /// Reads a segment's valid frames up to the index `limit`. Returns whether no durable frame can
-    /// have followed them.
+    /// Reads a segment's valid frames up to the index `limit`. Returns whether the segment's end is
+    /// intact, which means that no durable frame can have followed them.
     fn read(&mut self, segment: &Candidate, limit: Option<Index>) -> Result<bool, LogError> {
         let Some(header) = segment.header else {
             return Ok(false);
         };
-        self.is_next(header.base);
+        self.observe(header.base);
         let context = header.context();
         let step = u32::try_from(FRAME_ALIGN_BYTES).expect("the alignment fits in 32 bits");
         let mut scan = SegmentScanner::new(Arc::clone(&segment.file), segment.size);
         let mut offset = FRAMES_START;
         let mut end = FRAMES_START;
-        // Whether a frame of this segment begins after `end`. Without a mark, it may be durable.
+        // Whether a broken frame follows the last valid one. It may have been durable, even if no mark
+        // says so.
         let mut has_bad_frame = false;
         while offset < segment.size {
             let is_frame = peek_segment(scan.at(offset, FRAME_HEADER_BYTES)?) == Some(header.id);
@@ -169,6 +181,7 @@ impl Salvage<'_> {
             if limit.is_some_and(|limit| frame.position.index > limit) {
                 break;
             }
+            self.observe(frame.position);
             if self.is_next(frame.position) {
                 let bytes = Bytes::copy_from_slice(scan.at(offset, frame.bytes)?);
                 let index = frame.position.index;
@@ -178,7 +191,8 @@ impl Salvage<'_> {
                 self.found.last = frame.position;
             }
             offset += u32::try_from(frame.bytes).expect("the frame lies within the segment");
-            (end, has_bad_frame) = (offset, false);
+            end = offset;
+            has_bad_frame = false;
         }
         self.end = (header.id, end);
         let mark = read_mark(segment.file.as_ref(), context);

@@ -8,12 +8,14 @@ use parking_lot::RwLock;
 use super::LogWriter;
 use crate::disk::Disk;
 use crate::log::cache::Cache;
+use crate::log::error::LogError;
+use crate::log::options::LogOptions;
 use crate::log::reader::{LogReader, State};
+use crate::log::recovered::Recovered;
 use crate::log::recovery::{LooseFile, Scanned};
 use crate::log::segment::{FRAMES_START, Segment};
 use crate::log::segment_pool::SegmentPool;
 use crate::log::sync_mark::SyncMarkFile;
-use crate::log::{LogError, LogOptions, Recovered};
 
 impl LogWriter {
     pub(in crate::log) fn start(

@@ -1,0 +1,13 @@
+//! The names of the files that several parts of a volume need to know.
+
+use std::path::Path;
+
+pub(super) const LOCK_FILE: &str = "lock";
+/// The file that every volume has.
+pub const IDENTITY_FILE: &str = "identity";
+pub(super) const STATE_FILE: &str = "state";
+
+/// Whether the volume that was opened at `path` is known to have been removed.
+pub(super) fn is_volume_removed(path: &Path) -> bool {
+    matches!(path.join(IDENTITY_FILE).try_exists(), Ok(false))
+}
