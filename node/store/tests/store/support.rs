@@ -1,18 +1,45 @@
-//! An in-memory disk for tests. It can fail any access, tear writes, and lose unsynced blocks in a
-//! crash.
-
-#![allow(dead_code, reason = "each test binary uses a subset")]
-#![allow(clippy::unwrap_used, reason = "tests may panic")]
+//! What the tests share, mainly an in-memory disk. It can fail any access, tear writes, and lose
+//! unsynced blocks in a crash.
 
 use std::collections::BTreeMap;
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use standby_core::{Entry, Epoch, Index, Position};
 use standby_store::disk::{Disk, DiskFile};
 use standby_store::log::{Log, LogError, LogOptions, LogReader, LogWriter, Recovered};
+use standby_store::volume::{Volume, VolumeError};
+use standby_testkit::Tmpfs;
+
+/// A forked child holds the file locks of all threads until it executes its program. A volume that is
+/// dropped meanwhile stays locked, and opening it again would fail. So a test holds this lock for
+/// writing while it starts a process, and for reading while it opens a volume in a real directory.
+static STARTING_PROCESS: RwLock<()> = RwLock::new(());
+
+/// Keeps other tests from opening a volume until the result is dropped. Hold it until the started
+/// process is known to run its own program.
+pub fn block_volumes() -> impl Drop {
+    STARTING_PROCESS.write()
+}
+
+/// Opens a volume in a real directory.
+pub fn open_volume(dir: &Path, node_name: &str, interface: &str) -> Result<Volume, VolumeError> {
+    let _no_process_starts = STARTING_PROCESS.read();
+    Volume::open_for(dir, node_name, interface)
+}
+
+/// Runs `test` in a file system of `size_mib` MiB. Mounting and unmounting it start processes.
+pub fn on_tmpfs(size_mib: u64, test: impl FnOnce(&Path)) {
+    let blocked = block_volumes();
+    let tmpfs = Tmpfs::mount(size_mib);
+    drop(blocked);
+    test(tmpfs.path());
+    let _blocked = block_volumes();
+    drop(tmpfs);
+}
 
 pub const BLOCK: usize = 4096;
 pub const SEGMENT: u64 = 16 * 1024;
@@ -283,7 +310,7 @@ impl DiskFile for FaultyFile {
         let used: u64 = inner
             .names
             .values()
-            .map(|it| it.lock().now.len() as u64)
+            .map(|content| content.lock().now.len() as u64)
             .sum();
         if inner
             .space

@@ -1,17 +1,14 @@
 //! Fails each disk access of the volume's metadata files in turn, with torn writes and loss of
 //! unsynced data. A restart must find either the last stored state or the one being stored.
 
-#![allow(clippy::unwrap_used, reason = "tests may panic")]
-
-mod support;
-
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
 use standby_core::{ClusterId, Epoch, NodeId, View};
 use standby_store::volume::{Identity, PeerAddress, StoredView, Volume, VolumeError};
-use support::{Fault, FaultyDisk, Rng};
+
+use crate::support::{Fault, FaultyDisk, Rng};
 
 /// Number of random power-loss outcomes per fault.
 const CRASHES: u64 = 12;

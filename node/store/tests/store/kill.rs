@@ -1,20 +1,19 @@
 //! Repeatedly sends SIGKILL to a process that writes the log and the engine. Every entry it
 //! reported as durable must survive, and the engine must hold a prefix of the applied entries.
 
-#![allow(clippy::unwrap_used, reason = "tests may panic")]
-
 use std::io::{BufRead, BufReader, Write};
 use std::ops::Bound;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use libtest_mimic::{Arguments, Trial};
 use standby_core::{Entry, Epoch, Index, Position};
 use standby_store::engine::{Batch, Engine, FjallEngine, FjallOptions};
 use standby_store::log::{Log, LogOptions};
 use standby_store::volume::Volume;
+
+use crate::support::{block_volumes, open_volume};
 
 const ROUNDS: u64 = 10;
 /// Set in the child process: the directory to write to.
@@ -22,7 +21,7 @@ const DIR: &str = "STANDBY_TEST_KILL_DIR";
 const APPLIED: &[u8] = b"applied";
 /// Makes an index as long as the key of a record.
 const PADDING: [u8; 5] = [0; 5];
-/// Every so many entries also set this hot key.
+/// Each entry whose index is a multiple of [`MIXED_EVERY`] also sets this hot key.
 const MIXED: &[u8] = b"mixed";
 const MIXED_EVERY: u64 = 311;
 
@@ -42,9 +41,6 @@ fn entry(epoch: u64, index: u64) -> Entry {
 
 /// Small enough that the engine flushes constantly.
 const MEMTABLE_BYTES: u64 = 16 << 10;
-
-/// The first argument of a child whose engine has segments.
-const SEGMENTS: &str = "segments";
 
 fn open_engine(volume: &Volume) -> FjallEngine {
     let options = FjallOptions {
@@ -128,22 +124,23 @@ fn write_until_killed(dir: &Path, has_segments: bool) -> ! {
     }
 }
 
-fn start(dir: &Path, has_segments: bool) -> Child {
-    Command::new(std::env::current_exe().unwrap())
-        .args(has_segments.then_some(SEGMENTS))
+/// Runs `test` as a writer in a child process, and kills it after `reports` reports. Returns the last
+/// index that it reported as durable.
+fn kill_writer(test: &str, dir: &Path, reports: u64) -> u64 {
+    let mut volumes_blocked = Some(block_volumes());
+    let mut child = Command::new(std::env::current_exe().unwrap())
+        .args(["--exact", test, "--nocapture"])
         .env(DIR, dir)
         .stdout(Stdio::piped())
         .spawn()
-        .unwrap()
-}
-
-/// Kills the writer after `reports` reports. Returns the last index it reported as durable.
-fn kill_after(mut child: Child, reports: u64) -> u64 {
+        .unwrap();
     let lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let mut durable = 0;
     let mut seen = 0;
     // Keep reading after the kill, to drain the reports already in the pipe.
     for line in lines.map_while(Result::ok) {
+        // Any output shows that the child runs its own program.
+        drop(volumes_blocked.take());
         let Some((_, number)) = line.split_once("durable ") else {
             continue;
         };
@@ -164,7 +161,7 @@ fn kill_after(mut child: Child, reports: u64) -> u64 {
 }
 
 fn check(dir: &Path, durable: u64) {
-    let volume = Volume::open(dir, "writer").unwrap();
+    let volume = open_volume(dir, "writer", "etcd").unwrap();
     let (_, reader, recovered) = Log::open(&volume.log_dir(), options()).unwrap();
     assert_eq!(recovered.damaged, None);
     let last = recovered.last.index.0;
@@ -202,11 +199,15 @@ fn check(dir: &Path, durable: u64) {
     assert_eq!(engine.get(MIXED).unwrap(), mixed, "at {applied}");
 }
 
-fn durable_writes_survive_sigkill(has_segments: bool) {
+/// The body of the test with the full name `test`. In the child process, it is the writer.
+fn kill_repeatedly(test: &str, has_segments: bool) {
+    if let Some(dir) = std::env::var_os(DIR) {
+        write_until_killed(Path::new(&dir), has_segments);
+    }
     let dir = tempfile::tempdir().unwrap();
     let mut durable = 0;
     for round in 0..ROUNDS {
-        let killed = kill_after(start(dir.path(), has_segments), 1 + round * 37 % 150);
+        let killed = kill_writer(test, dir.path(), 1 + round * 37 % 150);
         assert!(killed >= durable);
         durable = killed;
         check(dir.path(), durable);
@@ -218,27 +219,13 @@ fn durable_writes_survive_sigkill(has_segments: bool) {
     );
 }
 
-fn main() {
-    if let Some(dir) = std::env::var_os(DIR) {
-        write_until_killed(Path::new(&dir), std::env::args().any(|it| it == SEGMENTS));
-    }
-    let tests = [
-        ("durable_writes_survive_sigkill", false),
-        (
-            "durable_writes_survive_sigkill_in_a_conversion_and_in_segments",
-            true,
-        ),
-    ];
-    let tests = tests.map(|(name, has_segments)| {
-        Trial::test(name, move || {
-            durable_writes_survive_sigkill(has_segments);
-            Ok(())
-        })
-    });
-    // Until its exec, one test's child would hold the lock of the other test's volume.
-    let arguments = Arguments {
-        test_threads: Some(1),
-        ..Arguments::from_args()
-    };
-    libtest_mimic::run(&arguments, tests.into()).exit();
+#[test]
+fn durable_writes_survive_sigkill() {
+    kill_repeatedly("kill::durable_writes_survive_sigkill", false);
+}
+
+#[test]
+fn durable_writes_survive_sigkill_in_a_conversion_and_in_segments() {
+    let test = "kill::durable_writes_survive_sigkill_in_a_conversion_and_in_segments";
+    kill_repeatedly(test, true);
 }

@@ -1,7 +1,5 @@
 //! Tests of the volume's identity and view files.
 
-#![allow(clippy::unwrap_used, reason = "tests may panic")]
-
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -11,6 +9,8 @@ use standby_core::{ClusterId, Epoch, Index, NodeId, OTHER_INTERFACE_MESSAGE, Pos
 use standby_store::volume::{
     Committed, FeedSettings, PeerAddress, Site, StoredFeed, StoredView, Volume, VolumeError,
 };
+
+use crate::support::open_volume;
 
 fn stored(epoch: u64) -> StoredView {
     let primary = NodeId::new("db-1", "00000000000000aa");
@@ -35,7 +35,7 @@ fn stored(epoch: u64) -> StoredView {
 }
 
 fn open(dir: &Path) -> Volume {
-    Volume::open(dir, "db-1").unwrap()
+    open_volume(dir, "db-1", "etcd").unwrap()
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn volume_keeps_its_identity() {
     assert_eq!(*open(dir.path()).identity(), first);
     let other = tempfile::tempdir().unwrap();
     assert_ne!(open(other.path()).identity().volume, first.volume);
-    let renamed = Volume::open(dir.path(), "db-7").unwrap();
+    let renamed = open_volume(dir.path(), "db-7", "etcd").unwrap();
     assert_eq!(renamed.identity().node_name, "db-7");
     assert_eq!(renamed.identity().volume, first.volume);
 }
@@ -57,7 +57,7 @@ fn volume_keeps_its_identity() {
 fn locked_volume_cannot_be_opened_until_it_is_dropped() {
     let dir = tempfile::tempdir().unwrap();
     let held = open(dir.path());
-    let error = Volume::open(dir.path(), "db-1").unwrap_err();
+    let error = open_volume(dir.path(), "db-1", "etcd").unwrap_err();
     assert!(matches!(error, VolumeError::InUse { .. }));
     assert!(
         error.to_string().contains("in use by another process"),
@@ -204,7 +204,7 @@ fn damaged_identity_is_never_replaced() {
     let path = dir.path().join("identity");
     fs::write(&path, "").unwrap();
     assert!(matches!(
-        Volume::open(dir.path(), "db-1"),
+        open_volume(dir.path(), "db-1", "etcd"),
         Err(VolumeError::Damaged { .. })
     ));
     assert_eq!(fs::read(&path).unwrap(), b"");
@@ -221,7 +221,7 @@ fn newer_format_version_is_rejected() {
         text.replacen("standby-identity 1 ", "standby-identity 3 ", 1),
     )
     .unwrap();
-    let error = Volume::open(dir.path(), "db-1").unwrap_err();
+    let error = open_volume(dir.path(), "db-1", "etcd").unwrap_err();
     assert!(
         matches!(
             error,
@@ -243,7 +243,7 @@ fn data_without_an_identity_is_refused() {
     drop(open(dir.path()));
     fs::remove_file(dir.path().join("identity")).unwrap();
     fs::create_dir(dir.path().join("log")).unwrap();
-    let error = Volume::open(dir.path(), "db-1").unwrap_err();
+    let error = open_volume(dir.path(), "db-1", "etcd").unwrap_err();
     assert!(matches!(&error, VolumeError::IdentityMissing { found, .. } if found == "log"));
 }
 
@@ -258,7 +258,7 @@ fn files(dir: &Path) -> BTreeSet<(std::ffi::OsString, Vec<u8>)> {
 #[test]
 fn etcd_volume_at_the_first_level_keeps_the_oldest_formats() {
     let dir = tempfile::tempdir().unwrap();
-    let mut volume = Volume::open_for(dir.path(), "db-1", "etcd").unwrap();
+    let mut volume = open_volume(dir.path(), "db-1", "etcd").unwrap();
     volume.raise_level(1);
     volume.store_view(&stored(3)).unwrap();
     let text = |name| fs::read_to_string(dir.path().join(name)).unwrap();
@@ -272,29 +272,29 @@ fn etcd_volume_at_the_first_level_keeps_the_oldest_formats() {
 fn volume_of_another_interface_is_refused_and_unchanged() {
     for (actual, given) in [("etcd", "zeo"), ("zeo", "etcd")] {
         let dir = tempfile::tempdir().unwrap();
-        let mut volume = Volume::open_for(dir.path(), "db-1", actual).unwrap();
+        let mut volume = open_volume(dir.path(), "db-1", actual).unwrap();
         volume.store_view(&stored(3)).unwrap();
         volume.renew_identity().unwrap();
         drop(volume);
         fs::remove_file(dir.path().join("lock")).unwrap();
         let before = files(dir.path());
-        let error = Volume::open_for(dir.path(), "renamed", given).unwrap_err();
+        let error = open_volume(dir.path(), "renamed", given).unwrap_err();
         let expected = format!("{OTHER_INTERFACE_MESSAGE}: {actual}, not {given}");
         assert!(error.to_string().contains(&expected), "{error}");
         assert_eq!(files(dir.path()), before);
-        Volume::open_for(dir.path(), "db-1", actual).unwrap();
+        open_volume(dir.path(), "db-1", actual).unwrap();
     }
 }
 
 #[test]
 fn identity_of_version_2_is_read_and_written() {
-    let fixture = include_str!("fixtures/identity-2");
+    let fixture = include_str!("../fixtures/identity-2");
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("identity");
     fs::write(&path, fixture).unwrap();
     // Each rename rewrites the file.
     for name in ["renamed", "db-1"] {
-        let volume = Volume::open_for(dir.path(), name, "zeo").unwrap();
+        let volume = open_volume(dir.path(), name, "zeo").unwrap();
         assert_eq!(volume.identity().volume.0, "00000000000000aa");
     }
     assert_eq!(fs::read_to_string(&path).unwrap(), fixture);
@@ -302,7 +302,7 @@ fn identity_of_version_2_is_read_and_written() {
 
 #[test]
 fn state_of_version_3_is_read_and_written() {
-    let fixture = include_str!("fixtures/state-3");
+    let fixture = include_str!("../fixtures/state-3");
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("state");
     let mut volume = open(dir.path());
@@ -326,7 +326,7 @@ fn state_of_version_3_is_read_and_written() {
 
 #[test]
 fn feed_of_version_1_is_read_and_written() {
-    let fixture = include_str!("fixtures/feed-1");
+    let fixture = include_str!("../fixtures/feed-1");
     let source = |name: &str, kind| Source {
         name: name.into(),
         address: format!("{name}:2383"),

@@ -1,15 +1,12 @@
 //! Tests that recovery truncates torn tails and reports corruption.
 
-#![allow(clippy::unwrap_used, reason = "tests may panic")]
-
-mod support;
-
 use standby_core::{Index, Position};
 use standby_store::disk::Disk as _;
 use standby_store::log::{
     FRAME_HEADER_BYTES, FRAMES_START, FrameContext, Log, LogError, frame_bytes,
 };
-use support::{Fault, FaultyDisk, Rng, at, entries, entry, open, read_all, try_open};
+
+use crate::support::{Fault, FaultyDisk, Rng, at, entries, entry, open, read_all, try_open};
 
 #[test]
 fn torn_tail_is_truncated_at_any_offset() {
@@ -295,7 +292,7 @@ fn corruption_never_yields_a_wrong_entry_or_a_silent_loss() {
             assert!(
                 found
                     .iter()
-                    .all(|it| *it == entry(1, it.position.index.0, 700))
+                    .all(|found| *found == entry(1, found.position.index.0, 700))
             );
             let lost = recovered.last.index < Index(60) || recovered.base != intact.base;
             assert!(
@@ -364,10 +361,14 @@ fn salvage_keeps_the_entries_that_continue_the_state() {
     for bad in &written {
         let damaged = disk.copy();
         let mut flips = 0;
-        for name in disk.names().iter().filter(|it| it.ends_with(".segment")) {
+        for name in disk
+            .names()
+            .iter()
+            .filter(|name| name.ends_with(".segment"))
+        {
             damaged.edit(name, |bytes| {
                 let mut windows = bytes.windows(bad.payload.len());
-                if let Some(offset) = windows.position(|it| it == bad.payload) {
+                if let Some(offset) = windows.position(|window| window == bad.payload) {
                     bytes[offset] ^= 1;
                     flips += 1;
                 }

@@ -1,14 +1,13 @@
 //! Tests of reclaiming the disk space of deleted pairs.
 
-#![allow(clippy::unwrap_used, reason = "tests may panic")]
-
 use std::ops::Bound;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use standby_store::engine::{Batch, Engine, FjallEngine, FjallOptions, Reclaimed};
-use standby_testkit::Tmpfs;
+
+use crate::support::on_tmpfs;
 
 const MIB: u64 = 1 << 20;
 const VALUE_BYTES: usize = 64 << 10;
@@ -119,34 +118,36 @@ fn reclaim_frees_deleted_pairs_without_blocking_writes() {
 
 #[test]
 fn reclaim_releases_obsolete_files_before_checking_free_space() {
-    let dir = Tmpfs::mount(380);
-    let engine = open(&dir.path().join("engine"));
-    (0..1_600).for_each(|number| write(&engine, number, Some(noise(number))));
-    let image = engine.snapshot();
-    assert_eq!(engine.reclaim().unwrap(), Reclaimed::Done);
-    let outcome = engine.reclaim().unwrap();
-    assert!(
-        matches!(outcome, Reclaimed::InsufficientSpace { .. }),
-        "{outcome:?}"
-    );
-    drop(image);
-    assert_eq!(engine.reclaim().unwrap(), Reclaimed::Done);
+    on_tmpfs(380, |dir| {
+        let engine = open(&dir.join("engine"));
+        (0..1_600).for_each(|number| write(&engine, number, Some(noise(number))));
+        let image = engine.snapshot();
+        assert_eq!(engine.reclaim().unwrap(), Reclaimed::Done);
+        let outcome = engine.reclaim().unwrap();
+        assert!(
+            matches!(outcome, Reclaimed::InsufficientSpace { .. }),
+            "{outcome:?}"
+        );
+        drop(image);
+        assert_eq!(engine.reclaim().unwrap(), Reclaimed::Done);
+    });
 }
 
 #[test]
 fn reclaim_is_refused_when_the_live_data_does_not_fit() {
-    let dir = Tmpfs::mount(432);
-    let engine = open(&dir.path().join("engine"));
-    let count = populate(&engine, 176 * MIB);
-    let outcome = engine.reclaim().unwrap();
-    assert!(
-        matches!(outcome, Reclaimed::InsufficientSpace { needed_bytes, free_bytes }
+    on_tmpfs(432, |dir| {
+        let engine = open(&dir.join("engine"));
+        let count = populate(&engine, 176 * MIB);
+        let outcome = engine.reclaim().unwrap();
+        assert!(
+            matches!(outcome, Reclaimed::InsufficientSpace { needed_bytes, free_bytes }
         if needed_bytes > 176 * MIB && free_bytes < 176 * MIB),
-        "{outcome:?}"
-    );
-    // With less live data, the merge needs less space.
-    (8..count).for_each(|number| write(&engine, number, None));
-    assert_eq!(engine.reclaim().unwrap(), Reclaimed::Done);
-    assert!(engine.disk_bytes() < 2 * MIB);
-    assert_eq!(records(&engine), 8);
+            "{outcome:?}"
+        );
+        // With less live data, the merge needs less space.
+        (8..count).for_each(|number| write(&engine, number, None));
+        assert_eq!(engine.reclaim().unwrap(), Reclaimed::Done);
+        assert!(engine.disk_bytes() < 2 * MIB);
+        assert_eq!(records(&engine), 8);
+    });
 }

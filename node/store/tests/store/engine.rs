@@ -1,7 +1,5 @@
 //! Tests the fjall engine, mostly against the in-memory engine as a model.
 
-#![allow(clippy::unwrap_used, reason = "tests may panic")]
-
 use std::fs;
 use std::ops::Bound;
 use std::path::Path;
@@ -495,14 +493,18 @@ fn damaged_manifest_fails_the_open_and_loses_no_table() {
     engine.write(one("journaled")).unwrap();
     engine.persist().unwrap();
     drop(engine);
-    let list = |dir: &Path| fs::read_dir(dir).unwrap().map(|it| it.unwrap().path());
+    let list = |dir: &Path| {
+        fs::read_dir(dir)
+            .unwrap()
+            .map(|entry| entry.unwrap().path())
+    };
     let mut files = Vec::new();
     // A start removes the replaced manifests, but a merge that it resumes replaces another.
     for _ in 0..10 {
         drop(open(dir.path()));
         files = vec![dir.path().join("1/version")];
         for keyspace in list(&dir.path().join("1/keyspaces")) {
-            files.extend(list(&keyspace).filter(|it| it.is_file()));
+            files.extend(list(&keyspace).filter(|path| path.is_file()));
         }
         if files.len() == 7 {
             break;
@@ -513,9 +515,9 @@ fn damaged_manifest_fails_the_open_and_loses_no_table() {
         let intact = fs::read(&file).unwrap();
         let is_refused = |damaged: Option<&[u8]>| {
             damaged
-                .map_or_else(|| fs::remove_file(&file), |it| fs::write(&file, it))
+                .map_or_else(|| fs::remove_file(&file), |bytes| fs::write(&file, bytes))
                 .unwrap();
-            let opened = FjallEngine::open(dir.path(), &options).map(|it| keys(&it));
+            let opened = FjallEngine::open(dir.path(), &options).map(|engine| keys(&engine));
             fs::write(&file, &intact).unwrap();
             match &opened {
                 Ok(keys) => assert_eq!(keys, &["flushed", "journaled"]),

@@ -1,13 +1,12 @@
 //! Tests of individual log operations.
 
-#![allow(clippy::unwrap_used, reason = "tests may panic")]
-
-mod support;
-
 use bytes::Bytes;
 use standby_core::{Entry, Epoch, Index, Position};
 use standby_store::log::LogError;
-use support::{FaultyDisk, Rng, SEGMENT, at, entries, entry, open, options, read_all, try_open};
+
+use crate::support::{
+    FaultyDisk, Rng, SEGMENT, at, entries, entry, open, options, read_all, try_open,
+};
 
 #[test]
 fn new_log_is_empty() {
@@ -203,7 +202,7 @@ fn stale_frames_of_a_recycled_file_never_come_back() {
         assert!(
             read_all(&reader)
                 .iter()
-                .all(|it| *it == entry(1, it.position.index.0, 900))
+                .all(|found| *found == entry(1, found.position.index.0, 900))
         );
     }
 }
@@ -221,7 +220,7 @@ fn reads_stay_correct_while_segments_are_released() {
                 match reader.read(Index(from), 2000) {
                     Ok(read) => assert!(
                         read.iter()
-                            .all(|it| *it == entry(1, it.position.index.0, 900))
+                            .all(|found| *found == entry(1, found.position.index.0, 900))
                     ),
                     Err(LogError::Released { .. }) => {}
                     Err(error) => panic!("{error}"),
@@ -329,8 +328,8 @@ fn obsolete_segments_and_spares_may_be_deleted_or_truncated() {
     let open = || standby_store::log::Log::open(dir.path(), options()).unwrap();
     let files = |kind: &str| {
         let paths = std::fs::read_dir(dir.path()).unwrap();
-        let mut paths: Vec<_> = paths.map(|it| it.unwrap().path()).collect();
-        paths.retain(|it| it.extension().is_some_and(|it| it == kind));
+        let mut paths: Vec<_> = paths.map(|entry| entry.unwrap().path()).collect();
+        paths.retain(|path| path.extension().is_some_and(|extension| extension == kind));
         paths.sort();
         paths
     };

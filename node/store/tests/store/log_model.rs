@@ -1,17 +1,14 @@
 //! Model-based tests of the log: random operations, crashes, kills and I/O errors, with the
 //! contents checked after each recovery.
 
-#![allow(clippy::unwrap_used, reason = "tests may panic")]
-
-mod support;
-
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 
 use proptest::prelude::*;
 use standby_core::{Entry, Index, Position};
 use standby_store::log::{LogError, LogReader, LogWriter};
-use support::{Fault, FaultyDisk, Rng, at, entry, open, read_all, try_open};
+
+use crate::support::{Fault, FaultyDisk, Rng, at, entry, open, read_all, try_open};
 
 /// An operation or a fault.
 #[derive(Clone, Debug)]
@@ -160,7 +157,7 @@ fn apply_step(step: &Step, model: &mut Model, log: &mut LogWriter) -> Result<(),
                 .saturating_sub(*back)
                 .max(model.base.index.0);
             let truncates = index < model.last().index.0;
-            model.entries.retain(|it, _| *it <= index);
+            model.entries.retain(|kept, _| *kept <= index);
             model.synced = model.synced.min(index);
             model.epoch += 1;
             log.truncate_after(Index(index))?;
@@ -271,13 +268,13 @@ fn check_either(before: &Model, after: &Model, reader: &LogReader) {
     let fits = |model: &Model| {
         let known = found
             .iter()
-            .all(|it| model.entries.get(&it.position.index.0) == Some(it));
+            .all(|entry| model.entries.get(&entry.position.index.0) == Some(entry));
         // A release may have stopped after any segment.
         let based = base == model.base
             || model
                 .entries
                 .get(&base.index.0)
-                .is_some_and(|it| it.position == base);
+                .is_some_and(|entry| entry.position == base);
         known && based && last.index.0 >= model.synced && last.index <= model.last().index
     };
     assert!(

@@ -1,0 +1,13 @@
+//! The integration tests of the store, in one binary to save linking time.
+
+#![allow(clippy::unwrap_used, reason = "tests may panic")]
+
+mod engine;
+mod kill;
+mod log;
+mod log_damage;
+mod log_model;
+mod reclaim;
+mod support;
+mod volume;
+mod volume_crash;
