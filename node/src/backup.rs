@@ -68,7 +68,8 @@ async fn open_source(
     interface: &str,
     require_encryption: bool,
 ) -> Result<(Archive, Cluster)> {
-    let (mut archive, cluster) = standby_archive::find_source(store, ids).await?;
+    let (source_id, new_id) = ids;
+    let (mut archive, cluster) = standby_archive::find_source(store, source_id, new_id).await?;
     archive.check_interface(&cluster, interface)?;
     if require_encryption {
         archive.require_encryption();

@@ -160,7 +160,7 @@ impl Archive {
             .await
     }
 
-    /// Creates the archive or repairs its record, or checks that it is of the same interface.
+    /// Creates the archive or writes its damaged record again, or checks that it is of the same interface.
     pub async fn create(&self, cluster: &Cluster) -> Result<()> {
         match self.cluster().await {
             Ok(Some(existing)) => self.check_interface(&existing, &cluster.interface),
@@ -314,7 +314,7 @@ impl Archive {
         let record = |extension| self.base_record(history, id, extension);
         self.store.delete(&record(names::MANIFEST)).await?;
         let dir = self.base_name(history, id);
-        for part in self.store.list_dir(&dir).await?.0 {
+        for part in self.store.list_dir(&dir).await?.objects {
             if names::parse_part(&part.name).is_some() {
                 self.store.delete(&format!("{dir}/{}", part.name)).await?;
             }

@@ -83,7 +83,7 @@ impl Batch {
             // Every later epoch repeats the record of the forced promotion.
             if let Some(new) = entry
                 .new_history()
-                .filter(|it| it.epoch > self.start.history)
+                .filter(|new| new.epoch > self.start.history)
             {
                 return Err(Break::NewHistory(new.epoch));
             }

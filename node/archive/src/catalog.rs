@@ -37,7 +37,7 @@ impl Base {
             .unwrap_or(self.id.unix_ms)
     }
 
-    /// What it lacks, if its source was damaged (B10).
+    /// The error that says what this base backup lacks, if its source was damaged (B10).
     pub fn incompleteness(&self) -> Option<Error> {
         let id = self.id;
         let losses = self.manifest.losses;
@@ -228,8 +228,8 @@ impl History {
         let times_at = |index| {
             dates
                 .iter()
-                .filter(move |it| it.index == index)
-                .map(|it| it.unix_ms)
+                .filter(move |date| date.index == index)
+                .map(|date| date.unix_ms)
         };
         // The last statement counts, not the highest. A numbered tip follows all others of its index.
         let last_dated = dates.last().map_or(end.index, |date| date.index);
@@ -259,7 +259,7 @@ impl Catalog {
         let mut bases: Vec<_> = self
             .histories
             .values()
-            .flat_map(|it| it.bases.values())
+            .flat_map(|history| history.bases.values())
             .collect();
         bases.sort_by_key(|base| base.order());
         bases.into_iter()
@@ -267,7 +267,9 @@ impl Catalog {
 
     /// The damaged base backups, each with its error.
     pub fn damaged(&self) -> impl Iterator<Item = &(Base, Error)> {
-        self.histories.values().flat_map(|it| it.damaged.values())
+        self.histories
+            .values()
+            .flat_map(|history| history.damaged.values())
     }
 
     /// The error of the newest base backup, if it is damaged.
@@ -317,12 +319,15 @@ impl Catalog {
         let dates = self.histories[&range.history].dates(range.from.index, range.end.index);
         dates
             .windows(2)
-            .any(|it| is_future(it[0].unix_ms, it[1].unix_ms))
+            .any(|pair| is_future(pair[0].unix_ms, pair[1].unix_ms))
     }
 
     /// The size of the usable base backups and of the log.
     pub fn bytes(&self) -> u64 {
-        let logs = self.histories.values().flat_map(|it| it.logs.values());
+        let logs = self
+            .histories
+            .values()
+            .flat_map(|history| history.logs.values());
         let bases = self.bases().map(|base| base.manifest.bytes);
         bases.chain(logs.copied()).fold(0, u64::saturating_add)
     }

@@ -2,7 +2,7 @@
 //!
 //! A cluster that was restored from an archive may have replaced its source, or may be a drill that
 //! the source outlived. Each restore therefore records where the source's archive ended. The new
-//! cluster's archive supersedes the source's only while that one still ends there.
+//! cluster's archive supersedes the source's archive only while the latter still ends at that point.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,13 +21,14 @@ pub(crate) struct Extent {
     pub end: End,
     /// The last restorable time, if there is one. Its value is only shown to the user.
     pub until_ms: Option<u64>,
-    /// Where it ended when each of its successors was restored, if that is recorded.
+    /// Where the archive ended when each of its successors was restored, if that is recorded.
     pub restores: BTreeMap<String, End>,
 }
 
-/// The archives at one URL. A single or a named archive needs no extent.
+/// The archives at one URL.
 pub(crate) struct Lineage {
     pub clusters: Clusters,
+    /// The extent of each archive. It is empty if there is only one archive or the user has named one.
     pub extents: BTreeMap<String, Extent>,
 }
 
@@ -35,7 +36,7 @@ impl Lineage {
     /// The archives of the clusters that were restored from `id`.
     pub fn successors<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a str> {
         let all = self.clusters.intact.iter();
-        all.filter(move |(_, it)| it.restored_from.as_deref() == Some(id))
+        all.filter(move |(_, cluster)| cluster.restored_from.as_deref() == Some(id))
             .map(|(successor, _)| successor.as_str())
     }
 
@@ -46,16 +47,21 @@ impl Lineage {
     }
 
     fn is_superseded(&self, id: &str) -> bool {
-        let is_restorable = |it| self.extents.get(it).is_some_and(|it| it.until_ms.is_some());
-        self.successors(id)
-            .any(|it| self.has_grown(id, it) == Some(false) && is_restorable(it))
+        let is_restorable = |successor: &str| {
+            let extent = self.extents.get(successor);
+            extent.is_some_and(|extent| extent.until_ms.is_some())
+        };
+        self.successors(id).any(|successor| {
+            self.has_grown(id, successor) == Some(false) && is_restorable(successor)
+        })
     }
 
-    /// The named archive, or else the only one that no other supersedes. It never guesses. `new_id`
-    /// is the ID that the restored cluster gets.
+    /// Returns the `named` archive, or else the only one that no other supersedes. If there are several,
+    /// it fails instead of guessing. `new_id` is the ID that the restored cluster gets.
     pub fn source(
         &self,
-        (named, new_id): (Option<&str>, Option<&str>),
+        named: Option<&str>,
+        new_id: Option<&str>,
         url: &str,
     ) -> Result<&(String, Cluster)> {
         let Clusters { intact, damaged } = &self.clusters;
@@ -68,7 +74,10 @@ impl Lineage {
             );
             return Err(Error::new(ARCHIVE_AMBIGUOUS, message));
         }
-        let is_candidate = |id: &str| named.map_or_else(|| !self.is_superseded(id), |it| it == id);
+        let is_candidate = |id: &str| match named {
+            Some(named) => named == id,
+            None => !self.is_superseded(id),
+        };
         if let Some((id, error)) = damaged.iter().find(|(id, _)| is_candidate(id)) {
             let message = format!("{error}; to restore another cluster than {id}, {CHOOSE}");
             return Err(Error::new(error.reason, message));
@@ -99,7 +108,7 @@ impl Lineage {
         Err(Error::new(reason, format!("{url} holds {what}")))
     }
 
-    /// Why the newest successor of `id` does not supersede it.
+    /// A clause for an error message that says why the newest successor of `id` does not supersede it.
     fn doubt(&self, id: &str) -> Option<String> {
         let successor = self.successors(id).last()?;
         Some(match self.has_grown(id, successor) {
@@ -125,7 +134,9 @@ impl Lineage {
         };
         let mut listed: Vec<_> = archives.into_iter().map(describe).collect();
         let omitted = listed.len().saturating_sub(LISTED_MAX);
-        listed.splice(..omitted, (omitted > 0).then(|| format!("{omitted} older")));
+        if omitted > 0 {
+            listed.splice(..omitted, [format!("{omitted} older")]);
+        }
         listed.join(", ")
     }
 }
@@ -134,8 +145,9 @@ impl Lineage {
 pub(crate) fn unrelated<'a>(clusters: &'a Clusters, mut related: BTreeSet<&'a str>) -> Vec<String> {
     let restores = || {
         let all = clusters.intact.iter();
-        all.filter_map(|(id, it)| Some([id.as_str(), it.restored_from.as_deref()?]))
+        all.filter_map(|(id, cluster)| Some([id.as_str(), cluster.restored_from.as_deref()?]))
     };
+    // Follow restores in both directions, until none connects a related archive with another one.
     while let Some(pair) =
         restores().find(|[to, from]| related.contains(to) != related.contains(from))
     {
@@ -143,7 +155,7 @@ pub(crate) fn unrelated<'a>(clusters: &'a Clusters, mut related: BTreeSet<&'a st
     }
     let damaged = clusters.damaged.iter().map(|(id, _)| id);
     let all = damaged.chain(clusters.intact.iter().map(|(id, _)| id));
-    // An ID ends up in a command that a message suggests.
+    // A message suggests a command with one of these IDs, so they must be safe to paste into a shell.
     let is_id = |id: &str| {
         id.chars()
             .all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))

@@ -101,16 +101,22 @@ impl Progress {
             self.cursor = self.next_start(None);
         }
         let known = before.histories.iter();
-        let known = known.flat_map(|(epoch, it)| it.logs.keys().map(|log| (*epoch, *log)));
+        let known =
+            known.flat_map(|(epoch, history)| history.logs.keys().map(|log| (*epoch, *log)));
         self.lost = self.lost.into_iter().chain(known).rfind(|(epoch, log)| {
-            let ends_range = |it: &Range| {
-                it.history == *epoch && (log.first..=log.last.index).contains(&it.end.index.next())
+            let ends_range = |range: &Range| {
+                range.history == *epoch
+                    && (log.first..=log.last.index).contains(&range.end.index.next())
             };
             self.ranges.iter().any(ends_range)
                 && !self.catalog.histories[epoch].logs.contains_key(log)
         });
         // Another archiver may have begun a new history.
-        if self.is_anchored() || self.cursor.is_some_and(|it| it.history < self.history) {
+        if self.is_anchored()
+            || self
+                .cursor
+                .is_some_and(|cursor| cursor.history < self.history)
+        {
             self.broken = None;
         } else if was_anchored {
             let vanished = || Error::new(ARCHIVE_DAMAGED, "the newest base backup is missing");
@@ -127,7 +133,7 @@ impl Progress {
             .or_else(|| self.catalog.bases().next_back()?.incompleteness())
     }
 
-    /// The damage that the next base backup repairs.
+    /// The damage that the next base backup fixes.
     pub fn unrepaired(&self) -> Option<&Error> {
         self.catalog.newest_damage().or(self.broken.as_ref())
     }
@@ -136,12 +142,12 @@ impl Progress {
     pub fn head(&self) -> Option<Cursor> {
         let history = self.history;
         let logs = self.catalog.histories.get(&history).into_iter();
-        let logs = logs.flat_map(|it| it.logs.keys().map(|log| log.last));
+        let logs = logs.flat_map(|history| history.logs.keys().map(|log| log.last));
         let bases = self.all_bases().filter(|base| base.history == history);
         let cursor = self.cursor.filter(|cursor| cursor.history == history);
         let all = logs
             .chain(bases.map(|base| base.id.position()))
-            .chain(cursor.map(|it| it.position));
+            .chain(cursor.map(|cursor| cursor.position));
         let position = all.max_by_key(|position| position.index)?;
         Some(Cursor { history, position })
     }
@@ -157,10 +163,10 @@ impl Progress {
         let mut trail = Trail::default();
         let bases = self
             .all_bases()
-            .filter(|it| it.history == end.history && it.id.index <= index);
+            .filter(|base| base.history == end.history && base.id.index <= index);
         let base = bases
-            .filter(|it| it.manifest.stamp.is_some())
-            .max_by_key(|it| it.order());
+            .filter(|base| base.manifest.stamp.is_some())
+            .max_by_key(|base| base.order());
         let reached = |index| base.filter(|base| base.id.index >= index);
         let logs = self.catalog.histories.get(&end.history).into_iter();
         for log in logs.flat_map(|history| history.logs.keys().rev()) {
@@ -210,7 +216,7 @@ impl Progress {
         let running = self.running.map(|base| (base.history, base.id.position()));
         let starts = ends.chain(running);
         let mut starts = starts.map(|(history, position)| Cursor { history, position });
-        starts.find(|it| it.history == self.history && Some(it.position.index) > lost)
+        starts.find(|start| start.history == self.history && Some(start.position.index) > lost)
     }
 
     fn add(&mut self, change: impl Fn(&mut Catalog)) {
@@ -244,7 +250,7 @@ impl Progress {
             .catalog
             .histories
             .get(&history)
-            .and_then(|it| it.tip_at(index));
+            .and_then(|history| history.tip_at(index));
         if stored.is_some_and(|tip| tip.unix_ms == unix_ms) {
             return None;
         }
@@ -360,7 +366,8 @@ impl Progress {
         &mut self,
         info: BaseInfo,
         before: Option<(Cursor, Likeness)>,
-        (attempt, manifest): (u32, Manifest),
+        attempt: u32,
+        manifest: Manifest,
     ) -> Result<Base> {
         let position = info.position;
         let history = info.history;
@@ -368,10 +375,10 @@ impl Progress {
         let differs = |(head, likeness): &(Cursor, Likeness)| {
             let same = self
                 .all_bases()
-                .filter(|it| it.history == history && it.id.position() == position);
+                .filter(|base| base.history == history && base.id.position() == position);
             let mut marks = same
-                .filter(|it| it.manifest.parts > 0)
-                .map(|it| it.manifest.mark);
+                .filter(|base| base.manifest.parts > 0)
+                .map(|base| base.manifest.mark);
             self.is_diverged
                 || *likeness == Likeness::Different
                 || head.position.index == position.index && head.position != position
@@ -387,7 +394,7 @@ impl Progress {
             return Err(Error::new(ARCHIVE_CONFLICT, message));
         }
         if history < self.history
-            || before.is_some_and(|(it, _)| it.position.index > position.index)
+            || before.is_some_and(|(head, _)| head.position.index > position.index)
         {
             let message = format!("the source is at {position}, which is behind the archive");
             return Err(Error::new(SOURCE_UNREACHABLE, message));

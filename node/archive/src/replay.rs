@@ -95,7 +95,7 @@ pub async fn locate(
     ranges.retain(|range| {
         catalog
             .bases()
-            .any(|it| choice.admits(it) && range.contains(it))
+            .any(|base| choice.admits(base) && range.contains(base))
     });
     for ranges in ranges.chunk_by(|a, b| a.history == b.history).rev() {
         let history = ranges[0].history;
@@ -104,7 +104,7 @@ pub async fn locate(
         let read = async |id| Ok(retrying(|| archive.read_log(history, id)).await?.1);
         for search in ranges
             .iter()
-            .filter_map(|it| Search::new(catalog, *it, time_ms, now_ms))
+            .filter_map(|range| Search::new(catalog, *range, time_ms, now_ms))
         {
             let (found, may_precede) = search.run(read).await?;
             indexes.extend(found);
@@ -193,7 +193,7 @@ pub async fn replay_log(
             Error::damaged(&id.to_string(), what)
         })?;
         let is_beyond =
-            |it: &Entry| matches!(target, Target::Index(end) if it.position.index > end);
+            |entry: &Entry| matches!(target, Target::Index(end) if entry.position.index > end);
         let end = entries.iter().position(is_beyond);
         apply(machine, &entries[..end.unwrap_or(entries.len())], target)?;
         if end.is_some() {
@@ -208,7 +208,7 @@ pub async fn replay_log(
 /// Where two overlapping log objects contradict each other (B3).
 fn first_difference(earlier: &[Entry], later: &[Entry]) -> Option<Index> {
     let first = later.first()?.position.index;
-    let shared = &earlier[earlier.partition_point(|it| it.position.index < first)..];
+    let shared = &earlier[earlier.partition_point(|entry| entry.position.index < first)..];
     let differing = shared.iter().zip(later).find(|(one, other)| one != other);
     differing.map(|(entry, _)| entry.position.index)
 }

@@ -48,7 +48,7 @@ fn oldest_kept(catalog: &Catalog, policy: Policy, now_ms: u64) -> Option<&Base> 
     let start_ms = now_ms.saturating_sub(policy.window_ms);
     let times = bases
         .iter()
-        .map(|it| it.id.unix_ms.max(it.unix_ms()).max(it.stored_ms));
+        .map(|base| base.id.unix_ms.max(base.unix_ms()).max(base.stored_ms));
     let dated = times.enumerate().filter(|(_, ms)| !is_future(*ms, now_ms));
     let (covering, _) = dated.take_while(|(_, ms)| *ms <= start_ms).last()?;
     let verified = bases
@@ -74,7 +74,7 @@ pub fn plan(catalog: &Catalog, policy: Policy, running: Option<BaseId>, now: Now
     let all = catalog
         .bases()
         .chain(catalog.damaged().map(|(base, _)| base));
-    // The last whole base backup and its log have what later ones lack (B10).
+    // Keep the last base backup without losses. It and its log have what later ones lack (B10).
     let is_whole = |base: &&Base| base.manifest.losses == 0;
     let last_whole = catalog.bases().rfind(is_whole).map(Base::order);
     let all = all.filter(|base| !is_whole(base) || Some(base.order()) < last_whole);

@@ -32,7 +32,7 @@ impl Stamp {
     ) -> Position {
         for entry in entries
             .iter()
-            .take_while(|it| it.position.index <= end.index)
+            .take_while(|entry| entry.position.index <= end.index)
         {
             if entry.unix_ms().is_some() {
                 (self.after, self.unix_ms) = (previous, entry.unix_ms());

@@ -64,8 +64,15 @@ pub struct Store {
     root: Option<PathBuf>,
     url: Arc<str>,
     secrets: Arc<Secrets>,
-    /// Where the credentials come from, if that is up to the platform.
+    /// Where workload identity takes the credentials from, for error messages.
     identity: Option<&'static str>,
+}
+
+/// The contents of one directory of a store.
+pub(crate) struct Listing {
+    pub objects: Vec<Listed>,
+    /// The names of its subdirectories.
+    pub dirs: Vec<String>,
 }
 
 impl fmt::Display for Store {
@@ -110,7 +117,8 @@ impl Store {
         Path::parse(path.trim_matches('/')).map_err(Error::configuration)
     }
 
-    /// The library tells the status only in the text of some errors, such as those of listings.
+    /// Classifies an error of the library. For some requests, such as listings, the HTTP status is only in
+    /// its text.
     fn error(&self, doing: &str, name: &str, error: &object_store::Error) -> Error {
         use object_store::Error::{PermissionDenied, Unauthenticated};
         let text = error.to_string();
@@ -141,7 +149,7 @@ impl Store {
         Error::caused_by(reason, doing, error)
     }
 
-    /// The client of a bucket has its own timeouts.
+    /// Applies a timeout to a call if the store is a directory. The client of a bucket has its own.
     async fn call<T>(
         &self,
         call: impl Future<Output = object_store::Result<T>>,
@@ -182,7 +190,7 @@ impl Store {
     async fn is_unlisted(&self, name: &str) -> bool {
         let (directory, file) = name.rsplit_once('/').unwrap_or(("", name));
         let listed = self.list_dir(directory).await;
-        listed.is_ok_and(|(objects, _)| objects.iter().all(|object| object.name != file))
+        listed.is_ok_and(|listing| listing.objects.iter().all(|object| object.name != file))
     }
 
     /// Copies an object of any size to `out`.
@@ -218,7 +226,7 @@ impl Store {
     }
 
     /// The objects and the names of the directories in `dir`.
-    pub(crate) async fn list_dir(&self, dir: &str) -> Result<(Vec<Listed>, Vec<String>)> {
+    pub(crate) async fn list_dir(&self, dir: &str) -> Result<Listing> {
         let path = self.path(dir)?;
         let failed = |error| self.error("list", dir, &error);
         let Some(root) = &self.root else {
@@ -226,10 +234,12 @@ impl Store {
             let listed = listed.map_err(failed)?;
             let objects = listed.objects.iter();
             let dirs = listed.common_prefixes.iter();
-            return Ok((
-                objects.filter_map(|it| Listed::below(&path, it)).collect(),
-                dirs.filter_map(|it| relative(&path, it)).collect(),
-            ));
+            return Ok(Listing {
+                objects: objects
+                    .filter_map(|object| Listed::below(&path, object))
+                    .collect(),
+                dirs: dirs.filter_map(|prefix| relative(&path, prefix)).collect(),
+            });
         };
         let mut objects = Vec::new();
         let mut dirs = Vec::new();
@@ -241,7 +251,7 @@ impl Store {
             }
         }
         dirs.sort();
-        Ok((objects, dirs))
+        Ok(Listing { objects, dirs })
     }
 
     /// The objects below `dir`, one page of the listing at a time.
@@ -259,7 +269,9 @@ impl Store {
             entries.map_ok(object).boxed()
         } else {
             let objects = self.client.list(Some(&path));
-            objects.map_ok(move |it| Listed::below(&path, &it)).boxed()
+            objects
+                .map_ok(move |object| Listed::below(&path, &object))
+                .boxed()
         };
         let objects = objects.try_filter_map(future::ok);
         Ok(objects.map_err(move |error| self.error("list", dir, &error)))

@@ -88,7 +88,7 @@ pub fn check_choice(catalog: &Catalog, choice: Choice) -> Result<()> {
     // A base backup whose manifest is damaged has no parts.
     let damaged = catalog
         .damaged()
-        .filter(|(it, _)| choice.admits(it) && it.manifest.parts > 0);
+        .filter(|(base, _)| choice.admits(base) && base.manifest.parts > 0);
     Err(match damaged.last() {
         Some((_, error)) => error.clone(),
         None if catalog.bases().next().is_none() => {
@@ -112,13 +112,13 @@ pub fn plan(catalog: &Catalog, choice: Choice, target: Target) -> Result<Plan> {
         |base: &&Base| matches!(target, Target::Mark(mark) if base.manifest.mark <= mark);
     let damaged = catalog
         .damaged()
-        .filter(|(it, _)| choice.admits(it) && it.manifest.parts > 0);
+        .filter(|(base, _)| choice.admits(base) && base.manifest.parts > 0);
     let damaged = damaged.filter(|(base, _)| has_mark(&base)).last();
     let reaches = |base: &&Base| match target {
         Target::Latest => true,
         Target::Mark(_) => has_mark(base),
         Target::Index(index) => {
-            range_of(base).is_some_and(|it| (base.id.index..=it.end.index).contains(&index))
+            range_of(base).is_some_and(|range| (base.id.index..=range.end.index).contains(&index))
         }
     };
     let Some(base) = catalog
@@ -140,12 +140,13 @@ pub fn plan(catalog: &Catalog, choice: Choice, target: Target) -> Result<Plan> {
     if let Some(range) = range_of(base).filter(|_| target == Target::Latest) {
         check_is_latest(catalog, choice, range)?;
     }
-    // The log leads from an earlier whole base backup to the same state, without the losses (B10).
-    let whole = catalog.bases().rfind(|it| {
-        it.manifest.losses == 0
-            && it.order() <= base.order()
-            && choice.admits(it)
-            && range_of(it) == range_of(base)
+    // If `base` has losses, prefer an earlier base backup without any. Replaying the log from there
+    // reaches the same state with nothing missing (B10).
+    let whole = catalog.bases().rfind(|earlier| {
+        earlier.manifest.losses == 0
+            && earlier.order() <= base.order()
+            && choice.admits(earlier)
+            && range_of(earlier) == range_of(base)
     });
     Ok(Plan::new(catalog, *whole.unwrap_or(base), target))
 }
@@ -189,7 +190,7 @@ pub fn verification(catalog: &Catalog) -> Result<(Plan, Option<Plan>)> {
         .bases()
         .rev()
         .skip(1)
-        .find(|it| it.manifest.losses == 0);
+        .find(|base| base.manifest.losses == 0);
     let previous = previous.filter(|base| range.is_some_and(|range| range.contains(base)));
     let target = Target::Index(latest.base.id.index);
     let replay = previous.map(|base| Plan::new(catalog, *base, target));
@@ -203,7 +204,10 @@ pub fn jump(catalog: &Catalog, created_ms: u64, now_ms: u64) -> Jump {
         .bases()
         .chain(catalog.damaged().map(|(base, _)| base));
     let marks = bases.map(|base| base.manifest.mark);
-    let indexes = catalog.histories.values().map(|it| it.highest_index().0);
+    let indexes = catalog
+        .histories
+        .values()
+        .map(|history| history.highest_index().0);
     let since = now_ms.saturating_sub(created_ms);
     let entries = indexes.max().unwrap_or(0).saturating_add(JUMP_ENTRIES);
     let entries = entries.saturating_add(since.saturating_mul(JUMP_ENTRIES_PER_MS));

@@ -27,16 +27,16 @@ fn bracket<T>(items: &[T], time: impl Fn(&T) -> (u64, bool)) -> (usize, usize) {
     let times = items.iter().map(&time).enumerate();
     let mut early = times.clone().filter(|(_, (_, is_late))| !is_late);
     let mut late = times.filter(|(_, (_, is_late))| *is_late);
-    let places = [
-        early.clone().max_by_key(|it| it.1).map_or(0, |it| it.0 + 1),
-        late.clone()
-            .rev()
-            .min_by_key(|it| it.1)
-            .map_or(items.len(), |it| it.0),
-        early.next_back().map_or(0, |it| it.0 + 1),
-        late.next().map_or(items.len(), |it| it.0),
-    ];
-    (places[0].min(places[3]), places[1].max(places[2]))
+    let after = |item: Option<(usize, _)>| item.map_or(0, |(at, _)| at + 1);
+    let before = |item: Option<(usize, _)>| item.map_or(items.len(), |(at, _)| at);
+    let after_highest_early = after(early.clone().max_by_key(|(_, time)| *time));
+    let before_lowest_late = before(late.clone().rev().min_by_key(|(_, time)| *time));
+    let after_last_early = after(early.next_back());
+    let before_first_late = before(late.next());
+    (
+        after_highest_early.min(before_first_late),
+        before_lowest_late.max(after_last_early),
+    )
 }
 
 /// The search for a time in one range.
@@ -49,8 +49,9 @@ pub struct Search<'a> {
     from: Index,
     /// The first of those dates that is surely late.
     until: Option<Date>,
-    /// Objects from this date on are read in any case. If the range ends in the future, the archiver
-    /// may still be ignoring a correction of its clock, which only their clock entries show.
+    /// Log objects from this date on are always read. If the range ends in the future, the archiver's
+    /// clock may have been corrected without the archiver accepting that yet. Only the clock entries in
+    /// those objects show it.
     unconfirmed_ms: u64,
 }
 
@@ -59,8 +60,9 @@ impl<'a> Search<'a> {
     pub fn new(catalog: &'a Catalog, range: Range, time_ms: u64, now_ms: u64) -> Option<Self> {
         let history = catalog.histories.get(&range.history)?;
         let dates = history.dates(range.from.index, range.end.index);
-        let (early, late) = bracket(&dates, |it| (it.unix_ms, it.unix_ms > time_ms));
-        let went_back = |it: &Date| it.unix_ms <= time_ms && is_future(range.from_ms, it.unix_ms);
+        let (early, late) = bracket(&dates, |date| (date.unix_ms, date.unix_ms > time_ms));
+        let went_back =
+            |date: &Date| date.unix_ms <= time_ms && is_future(range.from_ms, date.unix_ms);
         let has_begun = range.from_ms <= time_ms || dates.iter().any(went_back);
         (has_begun && time_ms <= range.until_ms).then(|| Self {
             history,
@@ -68,7 +70,7 @@ impl<'a> Search<'a> {
             time_ms,
             from: dates[..early]
                 .last()
-                .map_or(range.from.index, |it| it.index),
+                .map_or(range.from.index, |date| date.index),
             until: dates.get(late).copied(),
             unconfirmed_ms: if is_future(range.until_ms, now_ms) {
                 range.until_ms.saturating_sub(CLOCK_STEP_LASTS_MS)
@@ -132,7 +134,7 @@ impl<'a> Search<'a> {
             readings.push(state);
             // Its last clock entry dates the entries up to the next. Its own time is only an upper
             // bound, because the snapshot may lag behind the log.
-            let stamp = origin.manifest.stamp.and_then(|it| it.unix_ms);
+            let stamp = origin.manifest.stamp.and_then(|stamp| stamp.unix_ms);
             is_guess = !state.is_late && self.is_late(stamp.unwrap_or(unix_ms).min(unix_ms));
             if is_guess {
                 readings.push(Reading {
@@ -143,7 +145,7 @@ impl<'a> Search<'a> {
         }
         let mut has_passed = false;
         for log in self.history.logs_after(start) {
-            let is_past = !is_guess && readings.last().is_some_and(|it| it.is_late);
+            let is_past = !is_guess && readings.last().is_some_and(|reading| reading.is_late);
             if !has_passed && is_past && self.until.is_some_and(|until| until.index <= seen) {
                 has_passed = true;
                 // It ends the last candidate, if the readings before it are in doubt.
@@ -158,7 +160,7 @@ impl<'a> Search<'a> {
                 continue;
             }
             let entries = read(log).await?;
-            let new = entries.iter().filter(|it| it.position.index > seen);
+            let new = entries.iter().filter(|entry| entry.position.index > seen);
             for reading in new.filter_map(|entry| self.reading(log, entry)) {
                 // What precedes an early clock entry is early too.
                 if std::mem::take(&mut is_guess) && !reading.is_late && !reading.is_doubtful {
@@ -183,7 +185,7 @@ impl<'a> Search<'a> {
         let earlier = &self.dates[..self.dates.partition_point(|date| date.index < index)];
         let from_ms = earlier.last().map_or(0, |date| date.unix_ms);
         let until = self.until.filter(|until| until.index >= log.last.index);
-        let until_ms = until.map_or(log.until_ms, |it| it.unix_ms.min(log.until_ms));
+        let until_ms = until.map_or(log.until_ms, |until| until.unix_ms.min(log.until_ms));
         let is_late = self.is_late(unix_ms);
         let is_doubtful = if is_late {
             is_future(unix_ms, until_ms)
@@ -201,8 +203,8 @@ impl<'a> Search<'a> {
 
     /// The lowest and the highest number of readings that may precede the target.
     fn span(readings: &[Reading]) -> (usize, usize) {
-        let (first, last) = bracket(readings, |it| (it.unix_ms, it.is_late));
-        let is_doubtful = |it: &&Reading| it.is_doubtful;
+        let (first, last) = bracket(readings, |reading| (reading.unix_ms, reading.is_late));
+        let is_doubtful = |reading: &&Reading| reading.is_doubtful;
         (
             first
                 - readings[..first]
@@ -222,7 +224,7 @@ impl<'a> Search<'a> {
         let index = |at| {
             readings
                 .get(at)
-                .map_or(self.range.end.index, |it: &Reading| it.after)
+                .map_or(self.range.end.index, |reading: &Reading| reading.after)
         };
         let mut indexes: Vec<_> = places.map(index).collect();
         indexes.dedup();

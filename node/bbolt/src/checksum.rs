@@ -2,8 +2,9 @@
 
 use ring::digest::{Context, SHA256};
 
+use crate::error::Error;
 use crate::limits::CHECKSUM_READ_BYTES;
-use crate::{Error, Source};
+use crate::source::Source;
 
 /// The size of the checksum.
 pub const CHECKSUM_BYTES: usize = 32;

@@ -2,9 +2,10 @@
 
 use bytes::{Buf as _, BufMut as _};
 
+use crate::error::Error;
 use crate::limits::PAGE_SIZES;
 use crate::page::{HEADER_BYTES, Header, META};
-use crate::{Error, Source};
+use crate::source::Source;
 
 const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;

@@ -5,7 +5,7 @@ use std::io;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 
-use crate::Error;
+use crate::error::Error;
 
 pub(crate) const HEADER_BYTES: usize = 16;
 const ELEMENT_BYTES: usize = 16;
@@ -118,7 +118,8 @@ fn decode_element(page: &Bytes, at: usize, is_branch: bool) -> Option<Element> {
 /// Replaces `page` with the page `id`, padded to a multiple of `page_bytes`. The elements are all
 /// children, or none is.
 pub(crate) fn encode(
-    (id, page_bytes): (u64, usize),
+    id: u64,
+    page_bytes: usize,
     elements: &[Element],
     page: &mut Vec<u8>,
 ) -> io::Result<()> {

@@ -5,10 +5,12 @@ use std::vec::IntoIter;
 
 use bytes::{Buf as _, Bytes};
 
+use crate::checksum;
+use crate::error::Error;
 use crate::limits::{BRANCH_BYTES_MAX, DEPTH_MAX, KEY_BYTES_MAX, PAGE_BYTES_MAX};
 use crate::meta::{META_PAGES, Meta};
 use crate::page::{self, Element, Header, Target};
-use crate::{Error, Source, checksum};
+use crate::source::Source;
 
 /// An open file. Cheap to clone.
 #[derive(Clone)]

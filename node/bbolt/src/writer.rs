@@ -126,7 +126,7 @@ struct Pages<W> {
 impl<W: Write> Pages<W> {
     fn write(&mut self, elements: &[Element]) -> io::Result<u64> {
         let id = self.next;
-        page::encode((id, PAGE_BYTES), elements, &mut self.buffer)?;
+        page::encode(id, PAGE_BYTES, elements, &mut self.buffer)?;
         self.out.write_all(&self.buffer)?;
         self.next += (self.buffer.len() / PAGE_BYTES) as u64;
         Ok(id)

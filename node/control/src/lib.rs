@@ -36,6 +36,6 @@ pub const CONTROL_PORT: u16 = 2381;
 pub const PROBE_PORT: u16 = 2382;
 /// The port on which a node serves committed entries to replica groups and other sites.
 pub const FEED_PORT: u16 = 2383;
-/// The maximum of a node's `--service-delay-ms`. With a switchover and the requests in flight, it
-/// fits into a pod's grace period of 30 s.
+/// The maximum of a node's `--service-delay-ms`. This delay, a switchover and the requests in
+/// flight together fit into a pod's grace period of 30 s.
 pub const SERVICE_DELAY_MAX_MS: u64 = 15_000;

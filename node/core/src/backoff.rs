@@ -1,6 +1,6 @@
 //! Exponential backoff, without a clock or jitter.
 
-use crate::Micros;
+use crate::ids::Micros;
 
 /// A retry delay that starts at `min` and doubles with each failure, up to `max`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

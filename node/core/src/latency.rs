@@ -5,7 +5,7 @@
 //! discounted as distance. Three detectors use these samples:
 //!
 //! - A slow node: its mean over a period is several times the fastest node's, as with a slow disk.
-//!   Each such period adds to [`Latency::slow_for`], and a healthy one takes from it.
+//!   Each such period adds to [`Latency::slow_for`], and a healthy one subtracts from it.
 //! - Outliers: few samples are long, but they cost much of the period, as with packet loss. Such a
 //!   period adds half as much.
 //! - A stall: writes are waiting for one follower right now, while the primary's disk and another
@@ -199,7 +199,8 @@ impl Latencies {
     /// Notes, after every step, the last index that each node was given and has made durable.
     pub fn observe<'a>(
         &mut self,
-        (last, durable): (Index, Index),
+        last: Index,
+        durable: Index,
         followers: impl Iterator<Item = (&'a NodeId, Index, Index)>,
         now: Micros,
     ) {
@@ -248,7 +249,7 @@ impl Latencies {
         let costs: Vec<_> = self
             .followers
             .values()
-            .map(|it| it.outliers_waited)
+            .map(|follower| follower.outliers_waited)
             .collect();
         for (at, gauge) in self.followers.values_mut().enumerate() {
             let others = costs.iter().enumerate().filter(|(other, _)| *other != at);

@@ -1,15 +1,16 @@
 //! The memory that all of a node's responses share, and the order in which large reads get it.
 //!
 //! A read reserves memory before it holds data, and the reservation ends once the response has been
-//! written. A small read does not wait. A large one waits for a [`Turn`], of which there are fewer
-//! than CPUs, and may fill only three quarters of the budget. The rest keeps small reads and live
-//! events flowing.
+//! written. A small read does not wait. A large one waits for a [`Turn`], and there are fewer turns
+//! than CPUs. Large reads may fill only three quarters of the budget, so that the last quarter keeps
+//! small reads and live events flowing.
 //!
-//! A client that does not read its response would keep the memory from everyone else. So while a
-//! turn waits for memory, the [`Holder`]s whose clients are behind are evicted.
+//! A client that does not read its response would keep the memory from all others. So while a turn
+//! waits for memory, the [`Holder`]s whose clients are behind are evicted.
 //!
-//! A reservation counts as at most half of the budget. Only one of that size fits at a time, so a
-//! response that is larger than the budget is still served, and others are served beside it.
+//! A reservation is charged at most half of the budget, and is called oversized if it is larger. Only
+//! one oversized reservation fits at a time. So a response that exceeds the whole budget is still
+//! served, and smaller ones are served concurrently.
 
 mod eviction;
 mod metrics;
@@ -25,13 +26,15 @@ pub use turns::{Client, Turn};
 
 /// The memory for responses. Clones share it.
 #[derive(Clone)]
-pub struct Budget(Arc<Shared>);
+pub struct Budget {
+    shared: Arc<Shared>,
+}
 
 struct Shared {
     capacity: Box<dyn Fn() -> u64 + Send + Sync>,
-    /// What the reservations count as.
+    /// The sum of what the reservations are charged. This is what the capacity limits.
     charged: AtomicU64,
-    /// Their real size.
+    /// The sum of the reservations' real sizes, which is larger while one is oversized.
     reserved: AtomicU64,
     /// Whether the next turn waits for memory.
     is_blocked: AtomicBool,
@@ -43,9 +46,9 @@ struct Shared {
 /// How much of the budget a reservation may fill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Priority {
-    /// All of it. For small responses and live events.
+    /// The whole budget. Small responses and live events have this priority.
     High,
-    /// Three quarters, and nothing while a turn waits for memory.
+    /// Three quarters of the budget, and no growth at all while a turn waits for memory.
     Low,
 }
 
@@ -58,7 +61,7 @@ impl Budget {
 
     /// Like [`Budget::new`], with `turns` concurrent turns.
     pub fn with_turns(turns: usize, capacity: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
-        Self(Arc::new(Shared {
+        let shared = Arc::new(Shared {
             capacity: Box::new(capacity),
             charged: AtomicU64::new(0),
             reserved: AtomicU64::new(0),
@@ -66,25 +69,27 @@ impl Budget {
             turns: Mutex::new(turns::Queue::new(turns)),
             holders: Mutex::default(),
             evictions: metrics::eviction_counters(),
-        }))
+        });
+        Self { shared }
     }
 
     /// The size of the budget in bytes.
     #[must_use]
     pub fn capacity(&self) -> u64 {
-        (self.0.capacity)()
+        (self.shared.capacity)()
     }
 
     /// The total size of all reservations.
     #[must_use]
     pub fn reserved(&self) -> u64 {
-        self.0.reserved.load(SeqCst)
+        self.shared.reserved.load(SeqCst)
     }
 
-    /// Whether memory that could not be refused has exceeded the budget by half.
+    /// Whether the reservations exceed the budget by more than half. Only [`Reservation::resize`] can
+    /// cause that.
     #[must_use]
     pub fn is_overdrawn(&self) -> bool {
-        self.0.charged.load(SeqCst) > self.capacity() / 2 * 3
+        self.shared.charged.load(SeqCst) > self.capacity() / 2 * 3
     }
 
     /// An empty reservation.
@@ -97,7 +102,7 @@ impl Budget {
         }
     }
 
-    /// What a reservation of `bytes` counts as.
+    /// What a reservation of `bytes` is charged.
     fn charge(&self, bytes: u64) -> u64 {
         bytes.min(self.capacity() / 2)
     }
@@ -125,7 +130,7 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// Its size.
+    /// The reservation's size.
     #[must_use]
     pub const fn bytes(&self) -> u64 {
         self.bytes
@@ -142,34 +147,37 @@ impl Reservation {
         let must_wait = match priority {
             Priority::High => is_oversized,
             Priority::Low => {
-                budget.0.is_blocked.load(SeqCst) && budget.charge(bytes) > self.charged
+                budget.shared.is_blocked.load(SeqCst) && budget.charge(bytes) > self.charged
             }
         };
         !must_wait && self.grow_below(bytes, self.budget.ceiling(priority))
     }
 
+    /// Grows to `bytes` unless the total charge would exceed `ceiling`, and returns whether it did.
     fn grow_below(&mut self, bytes: u64, ceiling: u64) -> bool {
-        let shared = &self.budget.0;
+        let shared = &self.budget.shared;
         let more = self.budget.charge(bytes).saturating_sub(self.charged);
         let fits = |total: u64| Some(total + more).filter(|sum| more == 0 || *sum <= ceiling);
         if shared.charged.fetch_update(SeqCst, SeqCst, fits).is_err() {
             return false;
         }
         shared.reserved.fetch_add(bytes - self.bytes, SeqCst);
-        (self.bytes, self.charged) = (bytes, self.charged + more);
+        self.bytes = bytes;
+        self.charged += more;
         true
     }
 
-    /// Sets its size, even beyond the budget: for data that is in memory already.
+    /// Sets the size, even if that exceeds the budget. Use it for data that is already in memory.
     pub fn resize(&mut self, bytes: u64) {
         if bytes > self.bytes {
             self.grow_below(bytes, u64::MAX);
         } else if bytes < self.bytes {
-            let shared = &self.budget.0;
+            let shared = &self.budget.shared;
             let charged = self.charged.min(bytes);
             shared.reserved.fetch_sub(self.bytes - bytes, SeqCst);
             shared.charged.fetch_sub(self.charged - charged, SeqCst);
-            (self.bytes, self.charged) = (bytes, charged);
+            self.bytes = bytes;
+            self.charged = charged;
             if shared.is_blocked.load(SeqCst) {
                 self.budget.grant_turns();
             }

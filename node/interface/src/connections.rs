@@ -47,7 +47,10 @@ impl ConnectionLimits {
 #[derive(Clone, Debug)]
 pub struct ConnectionSlots {
     slots: Slots,
-    allowed: (usize, &'static str),
+    /// The number of slots.
+    connections: usize,
+    /// What limits the number of slots, for the warning.
+    limited_by: &'static str,
     warned: Arc<Mutex<Option<Instant>>>,
 }
 
@@ -55,10 +58,11 @@ impl ConnectionSlots {
     /// Creates as many slots as `limits` and the process's open file limit allow.
     #[must_use]
     pub fn new(limits: ConnectionLimits) -> Self {
-        let allowed = limits.allowed(getrlimit(Resource::Nofile).current);
+        let (connections, limited_by) = limits.allowed(getrlimit(Resource::Nofile).current);
         Self {
-            slots: Slots::new(allowed.0),
-            allowed,
+            slots: Slots::new(connections),
+            connections,
+            limited_by,
             warned: Arc::default(),
         }
     }
@@ -77,10 +81,9 @@ impl ConnectionSlots {
         let interval = Duration::from_millis(CONNECTIONS_WARNING_EVERY_MS);
         if warned.is_none_or(|at| at.elapsed() >= interval) {
             *warned = Some(Instant::now());
-            let (connections, limited_by) = self.allowed;
             tracing::warn!(
-                connections,
-                limited_by,
+                connections = self.connections,
+                limited_by = self.limited_by,
                 "too many client connections; new ones replace those that have sent nothing, or wait"
             );
         }

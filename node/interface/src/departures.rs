@@ -1,4 +1,4 @@
-//! Tells the connections from one address that their relay is about to stop.
+//! Notifies the connections that come through a relay when that relay is about to stop.
 
 use std::net::IpAddr;
 
@@ -12,11 +12,15 @@ const BACKLOG: usize = 256;
 /// A relay passes TLS through, so only the server can ask its clients to reconnect while their
 /// requests in flight finish.
 #[derive(Clone, Debug)]
-pub struct Departures(broadcast::Sender<IpAddr>);
+pub struct Departures {
+    sender: broadcast::Sender<IpAddr>,
+}
 
 impl Default for Departures {
     fn default() -> Self {
-        Self(broadcast::Sender::new(BACKLOG))
+        Self {
+            sender: broadcast::Sender::new(BACKLOG),
+        }
     }
 }
 
@@ -24,12 +28,13 @@ impl Departures {
     /// Resolves the futures of [`Departures::of`] that exist for `relay`.
     pub fn announce(&self, relay: IpAddr) {
         // This fails only if no client is connected.
-        let _ = self.0.send(relay.to_canonical());
+        let _ = self.sender.send(relay.to_canonical());
     }
 
-    /// Resolves when `source` is announced after this call, and never for a Unix socket's `None`.
+    /// Resolves when `source` is announced after this call. A connection on a Unix socket has no source,
+    /// so its future never resolves.
     pub fn of(&self, source: Option<IpAddr>) -> impl Future<Output = ()> + use<> {
-        let mut announcements = self.0.subscribe();
+        let mut announcements = self.sender.subscribe();
         let source = source.map(|address| address.to_canonical());
         async move {
             loop {

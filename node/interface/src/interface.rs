@@ -16,10 +16,12 @@ use standby_store::engine::{Engine, FjallOptions};
 use standby_store::scrub::Scrubbable;
 use tokio_util::sync::CancellationToken;
 
+use crate::departures::Departures;
+use crate::machine::{MachineError, StateMachine};
+use crate::port::{ListenAddress, Port, Stream};
+use crate::site_secrets::SiteSecrets;
 use crate::tls::Trust;
-use crate::{
-    ListenAddress, MachineError, OrderedReplication, Port, SiteSecrets, StateMachine, Stream,
-};
+use crate::writer::OrderedReplication;
 
 /// Why a server cannot start or continue. The process exits with it.
 pub type ServeError = Box<dyn Error + Send + Sync>;
@@ -158,7 +160,7 @@ pub trait StateDir {
     /// The handler for damage in files other than the engine's.
     fn damage_handler(&self) -> DamageHandler;
 
-    /// Whether nothing could replace the state, so that it must open even if it is partly damaged.
+    /// Whether this is the only copy of the state. It must then open even if it is partly damaged.
     fn is_only_copy(&self) -> bool {
         false
     }
@@ -186,7 +188,7 @@ pub struct ServeParts<O> {
     /// Whether this is a single unreplicated node.
     pub standalone: bool,
     /// The relays whose clients should reconnect.
-    pub departures: crate::Departures,
+    pub departures: Departures,
     /// How much longer than usual a change to a Service may take to reach the clients' hosts.
     pub service_delay: Duration,
     /// Canceled when the server must close its connections and return.
@@ -227,8 +229,8 @@ pub trait Host: Send + Sync + 'static {
     /// Publishes how much of a quota that follows the disk's size the state takes.
     fn set_quota_used(&self, _percent: u32) {}
 
-    /// Publishes the memory that the state takes, and whether writes are refused because of it.
-    /// Returns the previous value of `full`.
+    /// Publishes the memory that the state takes, the lowest memory limit at which it would fit, and
+    /// whether writes are refused because of it. Returns the previous value of `full`.
     fn set_memory(&self, state_bytes: u64, needed_limit_bytes: u64, full: bool) -> bool;
 
     /// Publishes the status of a ZEO server.
@@ -240,7 +242,7 @@ pub trait Host: Send + Sync + 'static {
     /// Who has `chain`, which a handshake on a client port has verified.
     fn identify(&self, chain: &[CertificateDer<'_>]) -> ClientIdentity;
 
-    /// Closes connections to the client ports whose certificate is withdrawn.
+    /// The registry that closes a client connection once its certificate is no longer trusted.
     fn client_trust(&self) -> Trust;
 
     /// The secrets that only this site's nodes know.

@@ -28,9 +28,9 @@ pub const TLS_BUFFER_BYTES: usize = 20 << 10;
 pub const READER_BYTES_PER_S: u64 = 4 << 20;
 /// How far a client may fall behind before its response is dropped and later read again.
 pub const RELEASE_AFTER: Duration = Duration::from_millis(250);
-/// How far it may fall behind if its response cannot be read again.
+/// How far a client may fall behind before a response that cannot be read again is aborted.
 pub const ABORT_AFTER: Duration = Duration::from_secs(2);
-/// Interval between searches for such clients, while a read waits for memory.
+/// Interval between searches for clients that have fallen behind, while a read waits for memory.
 pub const EVICTION_INTERVAL: Duration = Duration::from_millis(25);
-/// A connection whose last turn was shorter may use one more turn than the others.
+/// A connection whose last turn was shorter than this may use one extra turn.
 pub const LIGHT_TURN_US: u64 = 5_000;

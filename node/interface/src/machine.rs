@@ -39,7 +39,7 @@ pub trait SnapshotSource: Send {
         None
     }
     /// Lets the snapshot name parts of the state that are unreadable, instead of failing. Call it
-    /// before the first chunk, and only for a receiver that knows losses.
+    /// before the first chunk, and only for a receiver with the feature `losses`.
     fn allow_losses(&mut self) {}
     /// The number of parts that the chunks so far name as lost.
     fn losses(&self) -> u64 {
@@ -67,15 +67,15 @@ pub struct Jump {
     pub entries: u64,
 }
 
-/// Where a state is in changing its files to the layout of format level 5.
+/// The progress of converting a state's files to the layout of format level 5.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Conversion {
-    /// It has that layout, or cannot convert now.
+    /// The state has that layout already, or cannot convert now.
     #[default]
     None,
-    /// It would start if it were allowed to.
+    /// The state waits for permission to convert.
     Waiting,
-    /// It is converting in the background.
+    /// The state is converting in the background.
     Running,
 }
 
@@ -108,8 +108,9 @@ pub trait StateMachine: Send + 'static {
         Ok(false)
     }
 
-    /// Moves the state toward the layout of format level 5, which must be stored. An empty state
-    /// converts at once, and any other only if it `may_start`. Call it again to follow the progress.
+    /// Converts the state to the layout of format level 5. The node must have stored that level. An
+    /// empty state converts at once, and any other only with `may_start`. Call this again to follow the
+    /// progress.
     fn convert(&mut self, _may_start: bool) -> Conversion {
         Conversion::None
     }
@@ -157,8 +158,8 @@ pub trait StateMachine: Send + 'static {
         false
     }
 
-    /// The number of parts that a snapshot from or to this state named as lost, and that it still
-    /// lacks.
+    /// The number of parts that this state still lacks, among those that a snapshot which it sent or
+    /// received named as lost.
     fn losses(&self) -> u64 {
         0
     }

@@ -200,8 +200,8 @@ pub fn detect_dead_peer(
     socket2::SockRef::from(stream).set_tcp_keepalive(keepalive)
 }
 
-/// Has the kernel close the connection once the peer has taken no pending data for `timeout`. Only
-/// Linux can.
+/// Makes the kernel close the connection once the peer has accepted no pending data for `timeout`. This
+/// has an effect only on Linux.
 #[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
 pub fn limit_unacknowledged(
     stream: &tokio::net::TcpStream,
@@ -212,7 +212,8 @@ pub fn limit_unacknowledged(
     Ok(())
 }
 
-/// Keeps the kernel from buffering megabytes for a client that does not read. Only Linux can.
+/// Keeps the kernel from buffering megabytes for a client that does not read. This has an effect only
+/// on Linux.
 pub fn limit_unsent(
     #[cfg_attr(not(target_os = "linux"), expect(unused_variables))] stream: &tokio::net::TcpStream,
 ) -> io::Result<()> {

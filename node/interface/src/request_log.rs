@@ -1,7 +1,7 @@
-//! The request log: lines about single requests, which never wait for standard error.
+//! The request log, which has lines about single requests. A request never waits for its line.
 //!
 //! A thread writes them from a bounded queue. Each [`Kind`] has its own rate limit, so that a flood
-//! of slow requests cannot displace an auth change. Lines beyond either bound are counted.
+//! of slow requests cannot displace an auth change. Lines beyond either bound are dropped and counted.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, LazyLock};
@@ -32,22 +32,47 @@ pub enum Kind {
     Refusal,
 }
 
-/// Each kind's label and lines per [`REQUEST_LOG_WINDOW`], in the order of [`Kind`].
-const KINDS: [(&str, u32); 6] = [
-    ("slow", 10),
-    ("deletion", 100),
-    ("auth", 500),
-    ("conflict", 10),
-    ("login", 10),
-    ("refusal", 10),
-];
+impl Kind {
+    /// Every kind, in the order of their declaration.
+    const ALL: [Self; 6] = [
+        Self::Slow,
+        Self::Deletion,
+        Self::Auth,
+        Self::Conflict,
+        Self::Login,
+        Self::Refusal,
+    ];
+
+    const fn label(self) -> &'static str {
+        match self {
+            Self::Slow => "slow",
+            Self::Deletion => "deletion",
+            Self::Auth => "auth",
+            Self::Conflict => "conflict",
+            Self::Login => "login",
+            Self::Refusal => "refusal",
+        }
+    }
+
+    /// The most lines of this kind in one [`REQUEST_LOG_WINDOW`].
+    const fn lines_max(self) -> u32 {
+        match self {
+            Self::Deletion => 100,
+            Self::Auth => 500,
+            Self::Slow | Self::Conflict | Self::Login | Self::Refusal => 10,
+        }
+    }
+}
+
+/// The current window of each kind.
+type Windows = Mutex<[Window; Kind::ALL.len()]>;
 
 type Line = Box<dyn FnOnce() + Send>;
 
 static LOG: LazyLock<RequestLog> = LazyLock::new(RequestLog::start);
 
 /// Queues the `tracing` call that `prepare` returns, unless the kind is over its rate. The call
-/// must own only what it prints, and no slice of a request.
+/// must own only what it prints. A slice of a request would keep the whole request in memory.
 pub fn write<F: FnOnce() + Send + 'static>(kind: Kind, prepare: impl FnOnce() -> F) {
     LOG.write(kind, Instant::now(), prepare);
 }
@@ -59,7 +84,7 @@ pub fn register(registry: &Registry) -> prometheus::Result<()> {
 
 struct RequestLog {
     queue: SyncSender<Line>,
-    windows: Arc<Mutex<[Window; KINDS.len()]>>,
+    windows: Arc<Windows>,
     dropped: IntCounterVec,
 }
 
@@ -76,16 +101,17 @@ impl RequestLog {
         let help = "Lines that the request log dropped at its rate limit or with a full queue.";
         let options = Opts::new("standby_node_request_log_dropped_total", help);
         let dropped = IntCounterVec::new(options, &["kind"]).expect("the metric name is valid");
-        for (label, _) in KINDS {
-            dropped.with_label_values(&[label]).reset();
+        for kind in Kind::ALL {
+            dropped.with_label_values(&[kind.label()]).reset();
         }
         let window = Window {
             start: Instant::now(),
             lines: 0,
             unreported: 0,
         };
-        let windows = Arc::new(Mutex::new([window; KINDS.len()]));
-        let ((queue, lines), shared) = (sync_channel(REQUEST_LOG_QUEUE_LINES), windows.clone());
+        let windows = Arc::new(Mutex::new([window; Kind::ALL.len()]));
+        let (queue, lines) = sync_channel(REQUEST_LOG_QUEUE_LINES);
+        let shared = Arc::clone(&windows);
         let thread = std::thread::Builder::new().name("request-log".to_owned());
         if let Err(error) = thread.spawn(move || drain(&lines, &shared)) {
             tracing::warn!(%error, "cannot start the request log; its lines are dropped");
@@ -101,24 +127,24 @@ impl RequestLog {
     where
         F: FnOnce() + Send + 'static,
     {
-        let (label, lines_max) = KINDS[kind as usize];
         let is_within_rate = {
             let window = &mut self.windows.lock()[kind as usize];
             if now.duration_since(window.start) >= REQUEST_LOG_WINDOW {
-                (window.start, window.lines) = (now, 0);
+                window.start = now;
+                window.lines = 0;
             }
             window.lines = window.lines.saturating_add(1);
-            window.lines <= lines_max
+            window.lines <= kind.lines_max()
         };
         if !is_within_rate || self.queue.try_send(Box::new(prepare())).is_err() {
             self.windows.lock()[kind as usize].unreported += 1;
-            self.dropped.with_label_values(&[label]).inc();
+            self.dropped.with_label_values(&[kind.label()]).inc();
         }
     }
 }
 
-/// Writes the lines, and once in each window the number of dropped ones.
-fn drain(lines: &Receiver<Line>, windows: &Mutex<[Window; KINDS.len()]>) {
+/// Writes the queued lines. At most once per window, it also logs how many were dropped.
+fn drain(lines: &Receiver<Line>, windows: &Windows) {
     let mut reported = Instant::now();
     let mut wait = Duration::MAX;
     loop {
@@ -127,7 +153,8 @@ fn drain(lines: &Receiver<Line>, windows: &Mutex<[Window; KINDS.len()]>) {
                 line();
                 REQUEST_LOG_WINDOW
             }
-            // No line was dropped later than a window after a queued one.
+            // A line is only dropped within a window of a queued one. After the report below, there
+            // is nothing to do until the next line.
             Err(RecvTimeoutError::Timeout) => Duration::MAX,
             Err(RecvTimeoutError::Disconnected) => return,
         };
@@ -135,10 +162,10 @@ fn drain(lines: &Receiver<Line>, windows: &Mutex<[Window; KINDS.len()]>) {
             continue;
         }
         reported = Instant::now();
-        for (at, (kind, _)) in KINDS.into_iter().enumerate() {
-            let count = std::mem::take(&mut windows.lock()[at].unreported);
+        for kind in Kind::ALL {
+            let count = std::mem::take(&mut windows.lock()[kind as usize].unreported);
             if count > 0 {
-                tracing::warn!(target: TARGET, kind, count, "the request log dropped lines");
+                tracing::warn!(target: TARGET, kind = kind.label(), count, "the request log dropped lines");
             }
         }
     }

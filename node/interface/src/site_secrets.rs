@@ -5,21 +5,23 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::RwLock;
 
-/// The current secrets; none without the operator's certificates. Clones share them.
+/// The current secrets. A node without the operator's certificates has none. Clones share them.
 #[derive(Clone, Default)]
-pub struct SiteSecrets(Arc<RwLock<Arc<[Bytes]>>>);
+pub struct SiteSecrets {
+    current: Arc<RwLock<Arc<[Bytes]>>>,
+}
 
 impl SiteSecrets {
     /// The secret to sign with, followed by the others that are accepted during a rotation.
     #[must_use]
     pub fn get(&self) -> Arc<[Bytes]> {
-        Arc::clone(&self.0.read())
+        Arc::clone(&self.current.read())
     }
 
     /// Replaces the secrets with the lines of `text`.
     pub fn set(&self, text: &str) {
         let secrets = text.split_whitespace();
-        *self.0.write() = secrets.map(|secret| secret.to_owned().into()).collect();
+        *self.current.write() = secrets.map(|secret| secret.to_owned().into()).collect();
     }
 }
 

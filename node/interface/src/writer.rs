@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::{Replication, ReplicationError, ReplicationFuture};
+use crate::replication::{Replication, ReplicationError, ReplicationFuture};
 
 /// Appends commands to the log in call order, while this node stays primary.
 ///

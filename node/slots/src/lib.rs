@@ -1,8 +1,8 @@
 //! Limits the connections of a port in a way that idle connections cannot exploit.
 //!
-//! A port accepts first, and then asks for a slot. The connection is *unidentified* until its port
-//! says otherwise, usually after a client certificate or a first request. When every slot is taken,
-//! a newcomer evicts the oldest unidentified connection of the address that has most of them. So a
+//! A port accepts first, and then asks for a slot. The connection is *unidentified* until the port
+//! calls [`Slot::identify`], usually after a client certificate or a first request. When every slot is
+//! taken, a new connection evicts the oldest unidentified one of the address that has most of them. So a
 //! client that leaks connections displaces only its own, and identified connections are never closed.
 
 use std::cmp::Reverse;
@@ -75,7 +75,8 @@ impl Slots {
             if let Some(slot) = self.try_acquire(source).await {
                 return slot;
             }
-            // Another port may give the next free slot to an idle connection, so do not wait for ever.
+            // The wait is limited, because another port may give the next free slot to an idle
+            // connection, which can then be evicted.
             if let Some(permit) = self.wait_for_permit(EVICTION_AGE_MIN).await {
                 return self.register(source, permit);
             }
@@ -122,8 +123,8 @@ impl Slot {
         self.unidentified.lock().remove(self.source, self.serial);
     }
 
-    /// The token that is canceled when the connection must close. A newcomer then waits for this
-    /// slot to be dropped.
+    /// The token that is canceled when the connection must close. A new connection then waits for
+    /// this slot to be dropped.
     #[must_use]
     pub fn eviction(&self) -> CancellationToken {
         self.eviction.clone()
@@ -157,6 +158,7 @@ impl Unidentified {
     /// Evicts the next connection if it is old enough. Returns how long to wait for a free slot
     /// before calling this again, or `None` if no connection may be evicted.
     fn evict_one(&mut self) -> Option<Duration> {
+        // The source with the most connections goes first. In a tie, the oldest connection decides.
         let rank = |of_source: &BTreeMap<u64, Candidate>| {
             (of_source.len(), Reverse(of_source.keys().next().copied()))
         };

@@ -23,7 +23,7 @@ const QUEUE_BYTES: usize = 1 << 20;
 
 static STDERR: LazyLock<Arc<Queue>> = LazyLock::new(|| Queue::start(io::stderr()));
 
-/// A writer for `tracing-subscriber`. Each write must be whole lines, and none fails.
+/// A writer for `tracing-subscriber`. Each write must consist of whole lines. Writes never fail.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Stderr;
 
@@ -61,8 +61,9 @@ struct Queue {
 struct State {
     lines: VecDeque<Vec<u8>>,
     bytes: usize,
-    /// The numbers of lines that were queued, and that were written or failed.
+    /// The number of lines that were ever queued.
     added: u64,
+    /// The number of queued lines whose write has ended, successfully or not.
     finished: u64,
     dropped: u64,
     is_blocked: bool,
@@ -90,11 +91,10 @@ impl Queue {
         self.added.notify_one();
         let number = state.added;
         let must_wait = |state: &mut State| !state.is_blocked && state.finished < number;
-        if self
+        let waited = self
             .finished
-            .wait_while_for(&mut state, must_wait, WRITE_WAIT)
-            .timed_out()
-        {
+            .wait_while_for(&mut state, must_wait, WRITE_WAIT);
+        if waited.timed_out() {
             state.is_blocked = state.finished < number;
         }
     }
@@ -112,7 +112,9 @@ impl Queue {
             let written = output.write_all(&line);
             state = self.state.lock();
             state.finished += 1;
-            state.dropped += u64::from(written.is_err());
+            if written.is_err() {
+                state.dropped += 1;
+            }
             self.finished.notify_all();
         }
     }

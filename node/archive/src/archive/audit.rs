@@ -22,7 +22,7 @@ struct Finding {
 impl Finding {
     /// Whether the objects between the two are like them. Damage says nothing about its neighbors.
     fn extends_to(&self, other: &Self) -> bool {
-        let reasons = [self, other].map(|it| it.error.as_ref().map(|error| error.reason));
+        let reasons = [self, other].map(|finding| finding.error.as_ref().map(|error| error.reason));
         self.key == other.key && (reasons == [None; 2] || reasons == [Some(WRONG_KEY); 2])
     }
 }
@@ -84,7 +84,7 @@ impl Audit {
         let known = (0..last).filter(|at| self.earlier.contains_key(&name(*at)));
         let mut points: Vec<_> = bases.chain(known).chain([0, last]).collect();
         points.sort_unstable();
-        let mut spans: Vec<_> = points.windows(2).map(|it| (it[0], it[1])).collect();
+        let mut spans: Vec<_> = points.windows(2).map(|pair| (pair[0], pair[1])).collect();
         while let Some((from, to)) = spans.pop() {
             let finding = self.read(archive, name(from)).await?;
             if from < to && !finding.extends_to(&self.read(archive, name(to)).await?) {
@@ -101,8 +101,11 @@ impl Audit {
     }
 
     async fn read(&mut self, archive: &Archive, name: String) -> Result<Finding> {
-        // A damaged object may have been put right since.
-        let earlier = self.earlier.remove(&name).filter(|it| it.extends_to(it));
+        // A damaged object may have been fixed since.
+        let earlier = self
+            .earlier
+            .remove(&name)
+            .filter(|finding| finding.extends_to(finding));
         let finding = match earlier.or_else(|| self.current.remove(&name)) {
             Some(finding) => finding,
             None => examine(archive, name.clone()).await?,

@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 use crate::format::names::{self, BaseId, LogId, TipId};
 use crate::format::record::{Manifest, Tip};
 use crate::limits::SMALL_REQUESTS_IN_FLIGHT_MAX;
-use crate::store::{Listed, Store};
+use crate::store::{Listed, Listing, Store};
 
 /// The objects of one base backup, with their times.
 #[derive(Default)]
@@ -27,10 +27,10 @@ struct Objects {
 
 /// Whether a store holds any part of an archive, however damaged. [`clusters`] omits some of those.
 pub async fn has_archive(store: &Store) -> Result<bool> {
-    for id in store.list_dir("").await?.1 {
-        let (objects, dirs) = store.list_dir(&id).await?;
+    for id in store.list_dir("").await?.dirs {
+        let Listing { objects, dirs } = store.list_dir(&id).await?;
         let is_ours = |dir: &String| dir == names::RESTORES || names::parse_history(dir).is_some();
-        if objects.iter().any(|it| it.name == names::CLUSTER) || dirs.iter().any(is_ours) {
+        if objects.iter().any(|object| object.name == names::CLUSTER) || dirs.iter().any(is_ours) {
             return Ok(true);
         }
     }
@@ -39,7 +39,7 @@ pub async fn has_archive(store: &Store) -> Result<bool> {
 
 /// The archives in a store, by cluster ID; or only the `named` one, if it exists.
 pub async fn clusters(store: &Store, named: Option<&str>) -> Result<Clusters> {
-    let (_, mut ids) = store.list_dir("").await?;
+    let mut ids = store.list_dir("").await?.dirs;
     if ids.iter().any(|id| Some(id.as_str()) == named) {
         ids.retain(|id| Some(id.as_str()) == named);
     }
@@ -50,7 +50,7 @@ pub async fn clusters(store: &Store, named: Option<&str>) -> Result<Clusters> {
         match archive
             .cluster()
             .await
-            .and_then(|it| it.ok_or_else(missing))
+            .and_then(|record| record.ok_or_else(missing))
         {
             Ok(cluster) => clusters.intact.push((id, cluster)),
             Err(error) if error.reason != ARCHIVE_DAMAGED => return Err(error),
@@ -69,7 +69,7 @@ impl Archive {
     /// Lists the archive, and reads its manifests.
     pub async fn catalog(&self) -> Result<Catalog> {
         let mut catalog = Catalog::default();
-        let (_, dirs) = self.store.list_dir(&self.cluster_id).await?;
+        let dirs = self.store.list_dir(&self.cluster_id).await?.dirs;
         for dir in dirs {
             let Some(epoch) = names::parse_history(&dir) else {
                 continue;
@@ -120,11 +120,13 @@ impl Archive {
                     unix_ms,
                 })),
         }
-        let tip = |it: &Listed| TipId::parse(&it.name).map(|id| _ = history.tips.insert(id));
+        let tip =
+            |object: &Listed| TipId::parse(&object.name).map(|id| _ = history.tips.insert(id));
         let tips_ms = self.visit(epoch, names::TIPS, tip).await?;
         let bases_ms = self.list_bases(epoch, &mut history).await?;
-        let log =
-            |it: &Listed| LogId::parse(&it.name).map(|id| _ = history.logs.insert(id, it.bytes));
+        let log = |object: &Listed| {
+            LogId::parse(&object.name).map(|id| _ = history.logs.insert(id, object.bytes))
+        };
         let logs_ms = self.visit(epoch, names::LOGS, log).await?;
         *stored_ms = tips_ms.max(bases_ms).max(logs_ms).max(*stored_ms);
         Ok(history)
@@ -134,7 +136,7 @@ impl Archive {
         let mut found = BTreeMap::new();
         let mut complete = Vec::new();
         let newest_ms = self
-            .visit(epoch, names::BASES, |it| add(&mut found, it))
+            .visit(epoch, names::BASES, |object| add(&mut found, object))
             .await?;
         for (id, objects) in found {
             if let Some(ms) = objects.retired_ms {
@@ -193,17 +195,13 @@ impl Archive {
     /// The verified base backups of a history, and when they were verified. Takes one request.
     pub async fn verified(&self, history: Epoch) -> Result<Vec<(BaseId, u64)>> {
         let mut found = BTreeMap::new();
-        for object in self
-            .store
-            .list_dir(&self.name(history, names::BASES))
-            .await?
-            .0
-        {
+        let dir = self.name(history, names::BASES);
+        for object in self.store.list_dir(&dir).await?.objects {
             add(&mut found, &object);
         }
         Ok(found
             .into_iter()
-            .filter_map(|(id, it)| Some((id, it.verified_ms?)))
+            .filter_map(|(id, objects)| Some((id, objects.verified_ms?)))
             .collect())
     }
 }

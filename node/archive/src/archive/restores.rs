@@ -14,32 +14,34 @@ use crate::limits::RECORD_RESTORE_MS;
 use crate::lineage::{self, Extent, Lineage};
 use crate::store::Store;
 
-/// Finds the archive to read. `ids` are those of the source and of the new cluster, if given.
+/// Finds the archive to read. `source_id` names it, and `new_id` is the ID of the new cluster.
 pub async fn find_source(
     store: Store,
-    ids: (Option<&str>, Option<&str>),
+    source_id: Option<&str>,
+    new_id: Option<&str>,
 ) -> Result<(Archive, Cluster)> {
     let mut lineage = Lineage {
-        clusters: clusters(&store, ids.0).await?,
+        clusters: clusters(&store, source_id).await?,
         extents: BTreeMap::new(),
     };
     let intact = lineage.clusters.intact.iter().map(|(id, _)| id);
     let damaged = lineage.clusters.damaged.iter().map(|(id, _)| id);
     let all: Vec<_> = intact.chain(damaged).cloned().collect();
-    if ids.0.is_none() && all.len() > 1 {
+    if source_id.is_none() && all.len() > 1 {
         for id in all {
             let archive = Archive::new(store.clone(), &id);
             let extent = archive.extent(lineage.successors(&id).collect()).await?;
             lineage.extents.insert(id, extent);
         }
     }
-    let (id, cluster) = lineage.source(ids, &store.to_string())?;
+    let (id, cluster) = lineage.source(source_id, new_id, &store.to_string())?;
     Ok((Archive::new(store, id), cluster.clone()))
 }
 
 impl Archive {
     /// The IDs of the archives next to this one that no chain of restores connects with it.
-    /// `restored_from` stands in for its record, which may not exist yet.
+    /// `restored_from` is this archive's source. It is passed in, because the archive's own record may
+    /// not exist yet.
     pub async fn unrelated(&self, restored_from: Option<&str>) -> Result<Vec<String>> {
         let clusters = clusters(&self.store, None).await?;
         let own = [self.cluster_id.as_str()].into_iter().chain(restored_from);

@@ -98,7 +98,7 @@ async fn an_archive_without_its_record_is_damaged_and_a_foreign_directory_is_ign
         found.damaged,
         [("c".to_owned(), Error::missing("c/cluster"))]
     );
-    let error = find_source(archive.store.clone(), (None, None))
+    let error = find_source(archive.store.clone(), None, None)
         .await
         .err()
         .unwrap();
@@ -182,7 +182,7 @@ async fn the_first_record_of_a_restore_counts_while_it_is_intact() {
         let catalog = source.catalog().await.unwrap();
         source.record_restore("d", &catalog).await.unwrap();
     };
-    let chosen = async || match find_source(source.store.clone(), (None, None)).await {
+    let chosen = async || match find_source(source.store.clone(), None, None).await {
         Ok((archive, _)) => archive.cluster_id,
         Err(error) => error.message,
     };

@@ -26,13 +26,14 @@ pub struct Cluster {
     pub restored_from: Option<String>,
 }
 
-/// Where an archive ends. It only rises while its cluster runs, and no clock is part of it.
+/// Where an archive ends. The value rises for as long as the archive's cluster runs, and does not depend
+/// on any clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct End {
     /// The newest history.
     pub history: Epoch,
-    /// Its highest index.
+    /// The highest index in that history.
     pub index: Index,
     /// The sequence number of the last tip at that index, which rises while the cluster is idle.
     pub tip: u64,
@@ -109,7 +110,9 @@ pub fn encode(name: &str, value: &impl Serialize) -> Bytes {
 /// Checks and decodes the record `name`.
 pub fn decode<T: DeserializeOwned>(name: &str, bytes: &[u8]) -> Result<T> {
     let text = std::str::from_utf8(bytes).ok();
-    let (first, body) = text.and_then(|it| it.split_once('\n')).unwrap_or_default();
+    let (first, body) = text
+        .and_then(|text| text.split_once('\n'))
+        .unwrap_or_default();
     let version = first.split(' ').nth(1).unwrap_or_default();
     if first != header(name, version, body.as_bytes()) {
         let what = "its checksum is wrong, so it was changed, truncated or renamed";

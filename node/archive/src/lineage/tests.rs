@@ -20,7 +20,9 @@ fn lineage(archives: &[(&str, Option<&str>)]) -> Lineage {
         let extent = Extent {
             end,
             until_ms: Some(1_000),
-            restores: successors.map(|(it, _)| ((*it).to_owned(), end)).collect(),
+            restores: successors
+                .map(|(successor, _)| ((*successor).to_owned(), end))
+                .collect(),
         };
         extents.insert(id.to_owned(), extent);
     }
@@ -36,7 +38,7 @@ fn idle(sequence: u64) -> Catalog {
 }
 
 fn chosen(lineage: &Lineage, named: Option<&str>) -> Result<String> {
-    let source = lineage.source((named, Some("new")), "url");
+    let source = lineage.source(named, Some("new"), "url");
     source.map(|(id, _)| id.clone())
 }
 
@@ -56,8 +58,8 @@ fn the_source_is_the_named_archive_or_the_end_of_the_chain() {
     assert_eq!(chosen(&lineage(&CHAIN), None).unwrap(), "c");
     assert_eq!(chosen(&lineage(&CHAIN[1..]), None).unwrap(), "c");
     assert_eq!(chosen(&lineage(&CHAIN), Some("a")).unwrap(), "a");
-    let mistaken = lineage(&CHAIN).source((None, Some("b")), "url").cloned();
-    assert_refused(mistaken.map(|it| it.0), ARCHIVE_AMBIGUOUS, "a new ID");
+    let mistaken = lineage(&CHAIN).source(None, Some("b"), "url").cloned();
+    assert_refused(mistaken.map(|(id, _)| id), ARCHIVE_AMBIGUOUS, "a new ID");
 
     let fork = lineage(&[CHAIN[0], CHAIN[1], ("c", Some("a"))]);
     assert_refused(chosen(&fork, None), ARCHIVE_AMBIGUOUS, "manifest: b (");

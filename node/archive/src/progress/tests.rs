@@ -25,7 +25,7 @@ fn begin(progress: &mut Progress, history: u64, index: u64) -> Result<Base> {
         unix_ms: 10 * index,
     };
     let head = progress.head().map(|head| (head, Likeness::Unknown));
-    progress.begin_base(info, head, (0, Manifest::default()))
+    progress.begin_base(info, head, 0, Manifest::default())
 }
 
 #[test]

@@ -39,8 +39,8 @@ pub(super) fn build(
     if let Some(root) = &options.volume_dir {
         let prefix = url
             .strip_prefix("file://")
-            .filter(|it| it.is_empty() || it.starts_with('/'));
-        let prefix = prefix.and_then(|it| Path::parse(it.trim_matches('/')).ok());
+            .filter(|path| path.is_empty() || path.starts_with('/'));
+        let prefix = prefix.and_then(|path| Path::parse(path.trim_matches('/')).ok());
         let prefix = prefix.ok_or_else(|| {
             Error::configuration(format!(
                 "--url is {url:?}, but with --volume-dir must be file:///PREFIX, without . or .."
@@ -81,9 +81,11 @@ pub(super) fn build(
     Ok((client?, prefix, None))
 }
 
-/// Opens a directory on a thread of its own, which a hung mount never releases.
+/// Opens a directory with a timeout. That takes a separate thread, because a hung mount blocks the call
+/// forever.
 fn directory(path: &std::path::Path) -> Result<Client> {
-    let ((sender, opened), owned) = (std::sync::mpsc::channel(), path.to_owned());
+    let (sender, opened) = std::sync::mpsc::channel();
+    let owned = path.to_owned();
     std::thread::spawn(move || sender.send(open_directory(&owned)).is_ok());
     let limit = Duration::from_millis(REQUEST_TIMEOUT_MS);
     opened.recv_timeout(limit).unwrap_or_else(|_| {
@@ -133,7 +135,7 @@ impl Cloud<'_> {
             .secrets
             .credentials
             .get(name)
-            .filter(|it| !it.is_empty())
+            .filter(|value| !value.is_empty())
         else {
             return Ok(None);
         };
@@ -169,16 +171,18 @@ impl Cloud<'_> {
     }
 
     fn http(&self) -> Result<ClientOptions> {
-        let is_plain = self.endpoint()?.is_some_and(|it| it.starts_with("http:"));
+        let is_plain = self
+            .endpoint()?
+            .is_some_and(|endpoint| endpoint.starts_with("http:"));
         Ok(ClientOptions::new().with_allow_http(is_plain))
     }
 
     fn connector(&self, endpoint: Option<&str>) -> Result<Connector> {
         let has_ca_dir = self.options.ca_dir.is_some();
-        let url = endpoint.and_then(|it| reqwest::Url::parse(it).ok());
+        let url = endpoint.and_then(|endpoint| reqwest::Url::parse(endpoint).ok());
         Ok(Connector {
             tls: tls::config(has_ca_dir.then_some(&self.secrets.authorities))?,
-            host: url.and_then(|it| it.domain().map(str::to_owned)),
+            host: url.and_then(|url| url.domain().map(str::to_owned)),
         })
     }
 
@@ -278,7 +282,7 @@ impl Cloud<'_> {
             MicrosoftAzureBuilder::new().with_access_key(self.required(AZURE_KEY)?)
         };
         let endpoint = self.endpoint()?;
-        let host = endpoint.and_then(|it| it.split_once("://")?.1.split_once(".blob."));
+        let host = endpoint.and_then(|endpoint| endpoint.split_once("://")?.1.split_once(".blob."));
         let account = match (self.optional(AZURE_ACCOUNT)?, host) {
             (None, Some((account, _))) => account,
             _ => self.required(AZURE_ACCOUNT)?,

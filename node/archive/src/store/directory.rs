@@ -25,10 +25,12 @@ pub(super) fn list(dir: PathBuf, depth: usize) -> impl Stream<Item = object_stor
     let walk = WalkDir::new(&dir).min_depth(1).max_depth(depth);
     let entries = (walk.follow_links(true).into_iter())
         .filter_entry(|entry| entry.file_name().to_str().is_some_and(is_listed))
-        .filter_map(move |entry| match entry.and_then(|it| inspect(&dir, &it)) {
-            Err(error) if leads_nowhere(&error) => None,
-            found => found.map_err(failed).transpose(),
-        });
+        .filter_map(
+            move |entry| match entry.and_then(|entry| inspect(&dir, &entry)) {
+                Err(error) if leads_nowhere(&error) => None,
+                found => found.map_err(failed).transpose(),
+            },
+        );
     let pages = stream::try_unfold(entries, |mut entries| async move {
         let read = tokio::task::spawn_blocking(move || {
             let page: Vec<_> = entries.by_ref().take(DIRECTORY_PAGE_ENTRIES).collect();
@@ -39,7 +41,8 @@ pub(super) fn list(dir: PathBuf, depth: usize) -> impl Stream<Item = object_stor
     pages.try_flatten()
 }
 
-/// Fails a call that the volume does not answer. Its thread stays blocked until the volume does.
+/// Fails a call that the volume does not answer in time. The call's thread stays blocked until
+/// the volume responds.
 pub(super) async fn bounded<T>(
     call: impl Future<Output = object_store::Result<T>>,
 ) -> object_store::Result<T> {
@@ -50,13 +53,13 @@ pub(super) async fn bounded<T>(
 /// The kind of the I/O error behind `error`, if there is one.
 pub(super) fn io_kind(error: &object_store::Error) -> Option<io::ErrorKind> {
     let error: &(dyn std::error::Error + 'static) = error;
-    let mut causes = std::iter::successors(Some(error), |it| it.source());
-    causes.find_map(|it| Some(it.downcast_ref::<io::Error>()?.kind()))
+    let mut causes = std::iter::successors(Some(error), |cause| cause.source());
+    causes.find_map(|cause| Some(cause.downcast_ref::<io::Error>()?.kind()))
 }
 
 /// The library stages an upload as `NAME#NUMBER`, and only root can read `lost+found`.
 fn is_listed(name: &str) -> bool {
-    let is_staged = (name.split_once('#')).is_some_and(|(_, it)| it.parse::<u64>().is_ok());
+    let is_staged = (name.split_once('#')).is_some_and(|(_, suffix)| suffix.parse::<u64>().is_ok());
     is_addressable(name) && !is_staged && name != "lost+found"
 }
 

@@ -3,16 +3,17 @@
 
 use super::StoreOptions;
 
-/// `None` with static credentials. `is_set` tells whether an environment variable exists.
+/// Describes the source of the credentials, or returns `None` if they are static. `is_set` says
+/// whether an environment variable exists.
 pub(super) fn source(
     options: &StoreOptions,
     is_set: &dyn Fn(&str) -> bool,
 ) -> Option<&'static str> {
-    let url = options
-        .url
-        .as_deref()
-        .filter(|_| options.workload_identity)?;
-    Some(match url.split_once("://")?.0 {
+    if !options.workload_identity {
+        return None;
+    }
+    let (scheme, _) = options.url.as_deref()?.split_once("://")?;
+    Some(match scheme {
         "s3" if is_set("AWS_ACCESS_KEY_ID") => "the keys in the environment",
         "s3" if is_set("AWS_WEB_IDENTITY_TOKEN_FILE") => "the service account's IAM role",
         "s3" if is_set("AWS_CONTAINER_CREDENTIALS_FULL_URI") => "EKS Pod Identity",

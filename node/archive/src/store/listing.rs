@@ -45,7 +45,7 @@ pub(super) fn without_strays(page: &[u8]) -> Result<String, Invalid> {
         let mut content = || reader.read_text(element.name());
         let mut is_stray = false;
         match element.local_name().as_ref() {
-            name if ROOTS.iter().any(|it| name.starts_with(it.as_bytes())) => is_listing = true,
+            name if ROOTS.iter().any(|root| name.starts_with(root.as_bytes())) => is_listing = true,
             _ if !is_listing => break,
             b"IsTruncated" => is_truncated = content()?.trim_ascii() == b"true",
             b"NextContinuationToken" => has_token = !content()?.is_empty(),

@@ -124,7 +124,7 @@ impl StoreOptions {
     }
 
     fn region_in(&self, environment: Environment<'_>) -> Option<(&'static str, String)> {
-        let variable = |name| Some((name, environment(name).filter(|it| !it.is_empty())?));
+        let variable = |name| Some((name, environment(name).filter(|value| !value.is_empty())?));
         let given = self.region.clone().map(|region| ("--region", region));
         given.or_else(|| AWS_REGIONS.into_iter().find_map(variable))
     }

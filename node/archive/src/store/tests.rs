@@ -96,11 +96,14 @@ fn the_region_comes_from_the_flag_or_else_from_the_environment() {
         options.region = flag.map(str::to_owned);
         let variables = [("AWS_DEFAULT_REGION", default), ("AWS_REGION", region)];
         let environment = |name: &str| {
-            let found = variables.iter().chain(&AWS).find(|it| it.0 == name);
-            found.map(|it| it.1.trim().to_owned())
+            let found = variables
+                .iter()
+                .chain(&AWS)
+                .find(|(variable, _)| *variable == name);
+            found.map(|(_, value)| value.trim().to_owned())
         };
         let store = Store::with_secrets(&options, options.secrets(&environment)?);
-        store.map(|it| format!("{:?}", it.client))
+        store.map(|store| format!("{:?}", store.client))
     };
     for (flag, region, default, used) in [
         (Some("eu-west-1"), "not valid", "eu-west-3", "eu-west-1"),

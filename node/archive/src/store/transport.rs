@@ -37,7 +37,11 @@ impl HttpConnector for Connector {
             .connect_timeout(Duration::from_millis(CONNECT_TIMEOUT_MS))
             .timeout(Duration::from_millis(REQUEST_TIMEOUT_MS));
         // `BUCKET.localhost` is loopback (RFC 6761), but the C library would ask a DNS server.
-        if let Some(host) = self.host.as_ref().filter(|it| it.ends_with(".localhost")) {
+        if let Some(host) = self
+            .host
+            .as_ref()
+            .filter(|host| host.ends_with(".localhost"))
+        {
             builder = builder.resolve(host, (Ipv4Addr::LOCALHOST, 0).into());
         }
         let failed = |error: reqwest::Error| object_store::Error::Generic {
@@ -78,7 +82,7 @@ impl<S: HttpService> HttpService for Transport<S> {
 impl<S: HttpService> Transport<S> {
     async fn attempt(&self, request: &HttpRequest) -> Result<HttpResponse, HttpError> {
         let query = request.uri().query().unwrap_or_default();
-        let has = |parameter| query.split('&').any(|it| it == parameter);
+        let has = |parameter| query.split('&').any(|pair| pair == parameter);
         let is_listing = has("list-type=2") || has("comp=list");
         let response = match self.0.call(request.clone()).await {
             Err(error) if error.kind() == HttpErrorKind::Interrupted => Err(retryable(error)),

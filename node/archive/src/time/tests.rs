@@ -155,7 +155,7 @@ fn a_step_of_one_clock_leaves_other_times_restorable() {
             (50, 0, 0),
         ];
         let archived = Archived::new(&writes, 1);
-        assert_eq!([15, 45].map(|it| archived.find(ms(it))), [[1], [4]]);
+        assert_eq!([15, 45].map(|time| archived.find(ms(time))), [[1], [4]]);
         let catalog = &archived.catalog;
         assert_eq!(catalog.goes_back(&catalog.ranges()[0]), archiver != 0);
     }
@@ -194,7 +194,7 @@ fn a_base_with_a_wrong_time_is_not_taken_for_the_state_of_that_time() {
     for source in [HOURS, -HOURS] {
         let mut archived = Archived::new(&[(10, 0, 0), (20, 0, 0)], 1);
         archived.add_base(2, 25, source);
-        assert_eq!([15, 28].map(|it| archived.find(ms(it))), [[1], [2]]);
+        assert_eq!([15, 28].map(|time| archived.find(ms(time))), [[1], [2]]);
         assert!(archived.find(ms(source + 25)).is_empty());
     }
 }

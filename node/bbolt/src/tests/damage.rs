@@ -16,7 +16,7 @@ fn element(key: &'static str, target: Target) -> Element {
 
 fn encoded(id: u64, page_bytes: u32, elements: &[Element]) -> Vec<u8> {
     let mut page = Vec::new();
-    page::encode((id, page_bytes as usize), elements, &mut page).unwrap();
+    page::encode(id, page_bytes as usize, elements, &mut page).unwrap();
     page
 }
 

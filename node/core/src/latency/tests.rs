@@ -37,7 +37,7 @@ impl Cluster {
         let last = Index(self.index);
         let durable = takes.map(|took| Index(self.index - u64::from(elapsed < took)));
         let followers = (0..2).map(|at| (&self.nodes[at], last, durable[at + 1]));
-        self.latencies.observe((last, durable[0]), followers, now);
+        self.latencies.observe(last, durable[0], followers, now);
         for (node, took) in self.nodes.iter().zip(self.round_trips) {
             self.latencies.replied(node, Micros(now.0 - took), now);
         }
@@ -137,9 +137,12 @@ fn a_stall_counts_only_while_the_other_nodes_work_as_usual() {
     assert!(stalls(|_| {}, stall));
     assert!(!stalls(|_| {}, [MS, 400 * MS, 350 * MS]));
     assert!(!stalls(|_| {}, [350 * MS, 400 * MS, 2 * MS]));
-    assert!(!stalls(|it| it.write([MS, 2 * MS, 250 * MS]), stall));
-    assert!(!stalls(|it| it.round_trips[1] = 100 * MS, stall));
-    assert!(!stalls(|it| it.run(5, |_| [60 * MS; 3]), stall));
+    assert!(!stalls(
+        |cluster| cluster.write([MS, 2 * MS, 250 * MS]),
+        stall
+    ));
+    assert!(!stalls(|cluster| cluster.round_trips[1] = 100 * MS, stall));
+    assert!(!stalls(|cluster| cluster.run(5, |_| [60 * MS; 3]), stall));
 }
 
 #[test]

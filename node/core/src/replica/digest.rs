@@ -22,9 +22,11 @@ pub struct Digest {
     drained: bool,
     complete: BTreeSet<NodeId>,
     connected: BTreeSet<NodeId>,
+    /// The state of the link to the primary, and whether it is lost.
     link: Option<(LinkState, bool)>,
     /// The followers that a long write stall is waiting for.
     stalled_on: Option<Vec<NodeId>>,
+    /// The followers that the latency measurement reports as stalled.
     stalled: BTreeSet<NodeId>,
     refusal: bool,
     disk_full: bool,

@@ -146,7 +146,7 @@ impl Replica {
                 stuck,
                 age,
             } => {
-                self.on_heartbeat(session, epoch, sequence, commit, (stuck, age));
+                self.on_heartbeat(session, epoch, sequence, commit, stuck, age);
             }
             Message::Forward(message) => self.on_forward_reply(&message),
             Message::Reject(RejectReason::ForeignCluster) => {
@@ -324,7 +324,8 @@ impl Replica {
         epoch: Epoch,
         sequence: u64,
         commit: Index,
-        (stuck, age): (Micros, Micros),
+        stuck: Micros,
+        age: Micros,
     ) {
         if epoch < self.epoch() {
             // V2: grant no lease for an epoch below the stored one. Send the newer view instead.

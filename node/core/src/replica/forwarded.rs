@@ -18,7 +18,7 @@ impl Replica {
             } => {
                 for command in commands {
                     let ticket = command.ticket;
-                    if let Err(refusal) = self.queue_forwarded(sender, (epoch, run), command) {
+                    if let Err(refusal) = self.queue_forwarded(sender, epoch, run, command) {
                         self.refuse_forwarded(sender, ticket, refusal);
                     }
                 }
@@ -54,7 +54,8 @@ impl Replica {
     fn queue_forwarded(
         &mut self,
         sender: Sender,
-        (epoch, run): (Epoch, u64),
+        epoch: Epoch,
+        run: u64,
         command: Command,
     ) -> Result<(), Refusal> {
         let is_current = epoch == self.epoch() && self.takes_requests_of(sender);
@@ -121,7 +122,8 @@ impl Replica {
         let Role::Primary(primary) = &mut self.role else {
             return;
         };
-        let is_proven = |_: &Sender, read: &mut Read| proven.is_none_or(|it| it > read.heartbeat);
+        let is_proven =
+            |_: &Sender, read: &mut Read| proven.is_none_or(|proven| proven > read.heartbeat);
         let ready: Vec<_> = primary.inbox.reads.extract_if(.., is_proven).collect();
         for (sender, read) in ready {
             self.reply(sender, self.commit_notice(Some(read.sequence)));

@@ -41,7 +41,7 @@ impl Replica {
                     _ => 0,
                 },
                 view: view
-                    .filter(|it| it.epoch == last.epoch || any_view)
+                    .filter(|view| view.epoch == last.epoch || any_view)
                     .cloned(),
             },
             restoring: self.restoring,
@@ -51,7 +51,11 @@ impl Replica {
 
     /// A damaged or diverged node would pass its fault on to an empty one.
     fn unusable_as_source(&self, now: Micros) -> Option<String> {
-        if let Some(refusal) = self.refusal.as_ref().filter(|it| it.bars_primacy()) {
+        if let Some(refusal) = self
+            .refusal
+            .as_ref()
+            .filter(|refusal| refusal.bars_primacy())
+        {
             return Some(refusal.to_string());
         }
         let (source, failure) = self.subscription(now)?.failure?;

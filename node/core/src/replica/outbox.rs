@@ -163,7 +163,11 @@ impl Outbox {
 
     /// Settles the commands that `log` holds up to `commit`.
     pub fn committed(&mut self, log: &LogIndex, commit: Index, outputs: &mut Vec<Output>) {
-        while let Some(first) = self.logged.first_entry().filter(|it| *it.key() <= commit) {
+        while let Some(first) = self
+            .logged
+            .first_entry()
+            .filter(|entry| *entry.key() <= commit)
+        {
             let (index, (epoch, ticket)) = first.remove_entry();
             let survived = log.position_at(index) == Some(Position::new(epoch, index));
             if survived && self.remove(ticket) {
@@ -210,7 +214,7 @@ impl Outbox {
     pub fn release_reads(&mut self, commit: Index, outputs: &mut Vec<Output>) {
         let answered = &mut self.reads.answered;
         while let Some((index, reads)) = answered.pop_front_if(|(index, _)| *index <= commit) {
-            outputs.extend(reads.into_iter().map(|it| Output::ReadReady(it, index)));
+            outputs.extend(reads.into_iter().map(|read| Output::ReadReady(read, index)));
         }
     }
 }

@@ -365,7 +365,7 @@ impl Replica {
         let streaming = primary.peers.values().filter(|peer| !peer.in_snapshot);
         let followers = streaming.map(|peer| (&peer.node, peer.limit.0, peer.durable));
         self.latencies
-            .observe((last, self.log.durable()), followers, now);
+            .observe(last, self.log.durable(), followers, now);
         if last <= commit {
             primary.progress_at = now;
         }

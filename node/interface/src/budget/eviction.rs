@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use prometheus::IntCounter;
 use tokio::time::Instant;
 
 use super::Budget;
@@ -16,23 +17,25 @@ use crate::limits::{ABORT_AFTER, READER_BYTES_PER_S, RELEASE_AFTER};
 pub enum Eviction {
     /// Drop data that can be read again when the client continues.
     Release,
-    /// Give up the response.
+    /// Fail the response.
     Abort,
 }
 
 /// A response that holds memory until its client has read it.
 pub trait Holder: Send + Sync {
-    /// The memory that `eviction` would free; 0 unless the client is behind by [`Pace::allows`].
+    /// The memory that `eviction` would free. It is 0 unless the client is so far behind that
+    /// [`Pace::allows`] the eviction.
     fn evictable(&self, eviction: Eviction, now: Instant) -> u64;
 
-    /// Frees that memory before it returns.
+    /// Carries out `eviction`. The memory must be free when this returns.
     fn evict(&self, eviction: Eviction);
 }
 
 /// How far a client is behind a reader of [`READER_BYTES_PER_S`]. Reading faster earns no credit.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Pace {
-    /// When that reader would have been where the client is; `None` while there is nothing to read.
+    /// The time at which such a reader would have reached the client's position, or `None` while there
+    /// is nothing to read.
     due: Option<Instant>,
 }
 
@@ -75,7 +78,7 @@ pub struct Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.budget.0.holders.lock().by_id.remove(&self.id);
+        self.budget.shared.holders.lock().by_id.remove(&self.id);
     }
 }
 
@@ -83,7 +86,7 @@ impl Budget {
     /// Makes `holder` subject to eviction.
     #[must_use]
     pub fn register(&self, holder: Weak<dyn Holder>) -> Registration {
-        let mut holders = self.0.holders.lock();
+        let mut holders = self.shared.holders.lock();
         holders.next_id += 1;
         let id = holders.next_id;
         holders.by_id.insert(id, holder);
@@ -94,34 +97,38 @@ impl Budget {
     /// The number of evictions of this kind so far.
     #[must_use]
     pub fn evictions(&self, eviction: Eviction) -> u64 {
-        (self.0.evictions.with_label_values(&[eviction.label()])).get()
+        self.eviction_counter(eviction).get()
     }
 
-    /// Evicts the largest holders until no turn lacks memory.
-    pub(super) fn evict(&self, lacking: u64) {
-        if lacking == 0 {
-            return;
-        }
+    fn eviction_counter(&self, eviction: Eviction) -> IntCounter {
+        self.shared.evictions.with_label_values(&[eviction.label()])
+    }
+
+    /// Evicts the holders whose clients are behind, the largest first, until no turn lacks memory.
+    pub(super) fn evict(&self) {
         let holders: Vec<Arc<dyn Holder>> = {
-            let holders = self.0.holders.lock();
+            let holders = self.shared.holders.lock();
             holders.by_id.values().filter_map(Weak::upgrade).collect()
         };
         let now = Instant::now();
         for eviction in [Eviction::Release, Eviction::Abort] {
-            let sized = holders.iter().map(|it| (it.evictable(eviction, now), it));
+            let sized = holders
+                .iter()
+                .map(|holder| (holder.evictable(eviction, now), holder));
             let mut behind: Vec<_> = sized.filter(|(bytes, _)| *bytes > 0).collect();
             behind.sort_by_key(|(bytes, _)| Reverse(*bytes));
             for (_, holder) in behind {
-                // Releasing is harmless, so it also makes room for the turns after the next.
+                // Releasing harms no client, so it continues while any read waits. Aborting stops as soon as
+                // the next turn has its memory.
                 let is_needed = match eviction {
                     Eviction::Release => self.waiting() > 0,
-                    Eviction::Abort => self.0.is_blocked.load(SeqCst),
+                    Eviction::Abort => self.shared.is_blocked.load(SeqCst),
                 };
                 if !is_needed {
                     return;
                 }
                 holder.evict(eviction);
-                (self.0.evictions.with_label_values(&[eviction.label()])).inc();
+                self.eviction_counter(eviction).inc();
             }
         }
     }

@@ -24,10 +24,10 @@ pub(super) fn eviction_counters() -> IntCounterVec {
 }
 
 impl Budget {
-    /// Adds its metrics to `registry`.
+    /// Adds the budget's metrics to `registry`.
     ///
     /// # Errors
-    /// If the registry already has those of a budget.
+    /// If the registry already has the metrics of another budget.
     #[expect(clippy::cast_precision_loss, reason = "Prometheus samples are floats")]
     pub fn register_metrics(&self, registry: &Registry) -> prometheus::Result<()> {
         let gauge = |name: &str, help: &str, value: fn(&Self) -> u64| {
@@ -50,6 +50,6 @@ impl Budget {
             "Large reads that wait for their turn or for memory.",
             |budget| budget.waiting() as u64,
         )?;
-        registry.register(Box::new(self.0.evictions.clone()))
+        registry.register(Box::new(self.shared.evictions.clone()))
     }
 }

@@ -12,17 +12,25 @@ use tokio::time::{Instant, sleep};
 use super::{Budget, Priority, Reservation};
 use crate::limits::{EVICTION_INTERVAL, LIGHT_TURN_US};
 
-/// The virtual time at which a turn is due, in microseconds, and its order of arrival.
-type Place = (u64, u64);
+/// A request's place in the queue. Places sort by their fields, in order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Place {
+    /// The virtual time at which the turn is due, in microseconds.
+    due: u64,
+    /// The number of requests that arrived up to this one.
+    arrival: u64,
+}
+
 type Grant = (Turn, Reservation);
 
 pub(super) struct Queue {
     waiting: BTreeMap<Place, Waiter>,
     arrivals: u64,
-    /// The due time of the latest turn.
+    /// The virtual time, which is the latest due time of a turn that has started.
     now: u64,
     running: usize,
     running_max: usize,
+    /// Whether the task that evicts slow clients is running.
     is_evicting: bool,
 }
 
@@ -44,10 +52,26 @@ impl Queue {
         }
     }
 
+    /// Queues a request. It is due after its connection's previous one, by the time that the
+    /// connection's last turn took.
+    fn push(&mut self, waiter: Waiter) -> Place {
+        let usage = &waiter.client.usage;
+        let start = self.now.max(usage.due.load(SeqCst));
+        let due = start + usage.last_turn_us.load(SeqCst) + 1;
+        usage.due.store(due, SeqCst);
+        self.arrivals += 1;
+        let place = Place {
+            due,
+            arrival: self.arrivals,
+        };
+        self.waiting.insert(place, waiter);
+        place
+    }
+
     /// The next waiter that may run once it has its memory.
     fn next(&self, budget: &Budget) -> Option<(Place, &Waiter)> {
-        // Beside an oversized reservation a large one cannot fit, and must not hold up the rest.
-        let has_oversized = budget.reserved() > budget.0.charged.load(SeqCst);
+        // While an oversized reservation exists, a large request cannot fit. Smaller ones then pass it.
+        let has_oversized = budget.reserved() > budget.shared.charged.load(SeqCst);
         let bytes_max = if has_oversized {
             budget.capacity() / 8
         } else {
@@ -56,21 +80,29 @@ impl Queue {
         let mut waiting = self.waiting.iter();
         let fitting = waiting.find(|(_, waiter)| waiter.bytes <= bytes_max);
         let (place, waiter) = fitting.or_else(|| self.waiting.first_key_value())?;
-        // One more turn is for short reads, which would otherwise wait for the end of a long one.
-        let is_light = waiter.client.0.last_turn_us.load(SeqCst) < LIGHT_TURN_US;
-        (self.running < self.running_max + usize::from(is_light)).then_some((*place, waiter))
+        // Short reads get one extra turn, or they would have to wait for the end of a long one.
+        let is_light = waiter.client.usage.last_turn_us.load(SeqCst) < LIGHT_TURN_US;
+        let running_max = if is_light {
+            self.running_max + 1
+        } else {
+            self.running_max
+        };
+        (self.running < running_max).then_some((*place, waiter))
     }
 }
 
 /// One connection's share of the turns. Clones share it.
 #[derive(Clone, Debug)]
-pub struct Client(Arc<Usage>);
+pub struct Client {
+    usage: Arc<Usage>,
+}
 
 #[derive(Debug)]
 struct Usage {
     budget: Budget,
-    /// The due time of its latest request.
+    /// The due time of the connection's latest request.
     due: AtomicU64,
+    /// How long the connection's last turn took.
     last_turn_us: AtomicU64,
 }
 
@@ -86,40 +118,40 @@ impl Budget {
     /// Adds a connection.
     #[must_use]
     pub fn client(&self) -> Client {
-        Client(Arc::new(Usage {
+        let usage = Arc::new(Usage {
             budget: self.clone(),
             due: AtomicU64::new(0),
             last_turn_us: AtomicU64::new(0),
-        }))
+        });
+        Client { usage }
     }
 
     /// The number of reads that wait for a turn.
     #[must_use]
     pub fn waiting(&self) -> usize {
-        self.0.turns.lock().waiting.len()
+        self.shared.turns.lock().waiting.len()
     }
 
-    /// Starts the turns that can run, and returns the memory that the next one lacks.
-    pub(super) fn grant_turns(&self) -> u64 {
+    /// Starts the turns that can run, and returns whether the next one lacks memory.
+    pub(super) fn grant_turns(&self) -> bool {
         let mut grants = Vec::new();
-        let mut lacking = 0;
-        let mut queue = self.0.turns.lock();
+        let mut lacks_memory = false;
+        let mut queue = self.shared.turns.lock();
         while let Some((place, waiter)) = queue.next(self) {
-            // Set first, so that a release during the attempt leads to another one.
-            self.0.is_blocked.store(true, SeqCst);
+            // The flag is set before the attempt, so that memory which is freed meanwhile causes another.
+            self.shared.is_blocked.store(true, SeqCst);
             let mut memory = self.reservation();
             let ceiling = self.ceiling(Priority::Low);
             if !memory.grow_below(waiter.bytes, ceiling) {
-                let total = self.0.charged.load(SeqCst) + self.charge(waiter.bytes);
-                lacking = total.saturating_sub(ceiling).max(1);
+                lacks_memory = true;
                 break;
             }
             queue.running += 1;
-            queue.now = queue.now.max(place.0);
+            queue.now = queue.now.max(place.due);
             grants.extend(queue.waiting.remove(&place).map(|waiter| (waiter, memory)));
         }
-        self.0.is_blocked.store(lacking > 0, SeqCst);
-        if lacking > 0
+        self.shared.is_blocked.store(lacks_memory, SeqCst);
+        if lacks_memory
             && !queue.is_evicting
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
@@ -132,14 +164,16 @@ impl Budget {
             // If the request was canceled meanwhile, dropping its turn starts the next.
             let _ = sender.send((Turn { client, started }, memory));
         }
-        lacking
+        lacks_memory
     }
 
     async fn evict_while_waiting(self) {
         loop {
-            self.evict(self.grant_turns());
+            if self.grant_turns() {
+                self.evict();
+            }
             sleep(EVICTION_INTERVAL).await;
-            let mut queue = self.0.turns.lock();
+            let mut queue = self.shared.turns.lock();
             if queue.waiting.is_empty() {
                 queue.is_evicting = false;
                 return;
@@ -149,36 +183,26 @@ impl Budget {
 }
 
 impl Client {
-    /// The budget that it belongs to.
+    /// The budget that the connection belongs to.
     #[must_use]
     pub fn budget(&self) -> &Budget {
-        &self.0.budget
+        &self.usage.budget
     }
 
     /// Waits for a turn, and for `bytes` of memory. A caller that holds other memory meanwhile must
     /// be a [`super::Holder`] of it.
     ///
     /// # Panics
-    /// Never: only this call removes its request without an answer.
+    /// Never, because a request leaves the queue without an answer only when this future is dropped.
     pub async fn turn(&self, bytes: u64) -> (Turn, Reservation) {
-        let (budget, (sender, receiver)) = (self.budget(), oneshot::channel());
-        let place = {
-            let mut queue = budget.0.turns.lock();
-            let due = queue.now.max(self.0.due.load(SeqCst)) + self.0.last_turn_us.load(SeqCst) + 1;
-            self.0.due.store(due, SeqCst);
-            queue.arrivals += 1;
-            let place = (due, queue.arrivals);
-            let client = self.clone();
-            queue.waiting.insert(
-                place,
-                Waiter {
-                    client,
-                    bytes,
-                    sender,
-                },
-            );
-            place
+        let budget = self.budget();
+        let (sender, receiver) = oneshot::channel();
+        let waiter = Waiter {
+            client: self.clone(),
+            bytes,
+            sender,
         };
+        let place = budget.shared.turns.lock().push(waiter);
         let _queued = Queued { budget, place };
         budget.grant_turns();
         receiver.await.expect("a queued request is answered")
@@ -193,7 +217,7 @@ struct Queued<'a> {
 
 impl Drop for Queued<'_> {
     fn drop(&mut self) {
-        let removed = self.budget.0.turns.lock().waiting.remove(&self.place);
+        let removed = self.budget.shared.turns.lock().waiting.remove(&self.place);
         if removed.is_some() {
             self.budget.grant_turns();
         }
@@ -203,9 +227,9 @@ impl Drop for Queued<'_> {
 impl Drop for Turn {
     fn drop(&mut self) {
         let elapsed_us = u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX);
-        self.client.0.last_turn_us.store(elapsed_us, SeqCst);
+        self.client.usage.last_turn_us.store(elapsed_us, SeqCst);
         let budget = self.client.budget();
-        budget.0.turns.lock().running -= 1;
+        budget.shared.turns.lock().running -= 1;
         budget.grant_turns();
     }
 }

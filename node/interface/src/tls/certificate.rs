@@ -9,7 +9,8 @@ pub(super) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CertificateError>
     Ok(parsed.map_err(|_| CertificateError::BadEncoding)?.1)
 }
 
-/// Whether this is a CA, or a self-signed certificate of version 1, which cannot say so.
+/// Whether the certificate may issue others. Version 1 cannot mark a CA, so a self-signed certificate
+/// of that version counts as one.
 pub(super) fn may_issue(certificate: &X509Certificate<'_>) -> bool {
     let is_self_signed = certificate.issuer().as_raw() == certificate.subject().as_raw();
     certificate.is_ca() || (certificate.version() == X509Version::V1 && is_self_signed)
@@ -28,7 +29,9 @@ pub fn dns_names(der: &[u8]) -> Result<Vec<String>, CertificateError> {
     let certificate = parse(der)?;
     let extension = certificate.subject_alternative_name();
     let extension = extension.map_err(|_| CertificateError::BadEncoding)?;
-    let names = extension.iter().flat_map(|it| &it.value.general_names);
+    let names = extension
+        .iter()
+        .flat_map(|extension| &extension.value.general_names);
     let names = names.filter_map(|name| match name {
         GeneralName::DNSName(name) => Some((*name).to_owned()),
         _ => None,

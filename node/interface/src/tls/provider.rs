@@ -40,7 +40,7 @@ static ADDED: [Ecdsa; 5] = [
 pub(super) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
     let ring = default_provider().signature_verification_algorithms;
     let schemes = ring.mapping.iter().copied().chain([(P521_SCHEME, &[][..])]);
-    let mapping = schemes.map(|(scheme, own)| (scheme, extended(own, |it| it == scheme)));
+    let mapping = schemes.map(|(scheme, own)| (scheme, extended(own, |other| other == scheme)));
     WebPkiSupportedAlgorithms {
         all: extended(ring.all, |_| true),
         mapping: mapping.collect::<Vec<_>>().leak(),
@@ -51,7 +51,10 @@ type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 
 fn extended(own: &[Algorithm], wants: impl Fn(SignatureScheme) -> bool) -> &'static [Algorithm] {
     let added = ADDED.iter().filter(|Ecdsa(_, hash)| wants(hash.scheme()));
-    let all = own.iter().copied().chain(added.map(|it| it as Algorithm));
+    let all = own
+        .iter()
+        .copied()
+        .chain(added.map(|algorithm| algorithm as Algorithm));
     all.collect::<Vec<_>>().leak()
 }
 

@@ -2,7 +2,8 @@
 //!
 //! TLS verifies a certificate only in the handshake, and connections last for months. So a port
 //! registers each accepted chain here, and all of them are verified again whenever its CAs or
-//! revocation lists change. They are verified as of their handshake: mere expiry closes nothing.
+//! revocation lists change. Each is verified as of the time of its handshake, so a certificate that
+//! has merely expired does not close its connection.
 
 use std::collections::HashMap;
 use std::io::{self, IoSlice};
@@ -19,11 +20,13 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The open connections of a port. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Trust(Arc<Mutex<Registry>>);
+pub struct Trust {
+    registry: Arc<Mutex<Registry>>,
+}
 
 #[derive(Debug, Default)]
 struct Registry {
-    /// The verifier since the last change, if there has been one.
+    /// The latest verifier, or `None` if the CAs and revocation lists have never changed.
     verifier: Option<Arc<dyn ClientCertVerifier>>,
     clients: Vec<Weak<Client>>,
 }
@@ -38,12 +41,11 @@ struct Client {
 
 impl Client {
     fn passes(&self, verifier: &dyn ClientCertVerifier) -> bool {
-        self.chain
-            .split_first()
-            .is_none_or(|(leaf, intermediates)| {
-                let result = verifier.verify_client_cert(leaf, intermediates, self.accepted_at);
-                result.is_ok()
-            })
+        let Some((leaf, intermediates)) = self.chain.split_first() else {
+            return true;
+        };
+        let result = verifier.verify_client_cert(leaf, intermediates, self.accepted_at);
+        result.is_ok()
     }
 
     fn withdraw(&self) {
@@ -61,7 +63,8 @@ impl Trust {
             is_withdrawn: AtomicBool::new(false),
             reader: AtomicWaker::new(),
         });
-        let mut registry = self.0.lock();
+        let mut registry = self.registry.lock();
+        // Forget the closed connections before the list has to grow.
         if registry.clients.len() == registry.clients.capacity() {
             registry.clients.retain(|client| client.strong_count() > 0);
         }
@@ -78,7 +81,7 @@ impl Trust {
     /// Closes the connections that `verifier` refuses. It checks a signature for each distinct chain,
     /// so call it where blocking is allowed.
     pub fn replace(&self, verifier: &Arc<dyn ClientCertVerifier>) {
-        let mut registry = self.0.lock();
+        let mut registry = self.registry.lock();
         registry.verifier = Some(Arc::clone(verifier));
         let clients: Vec<_> = registry.clients.iter().filter_map(Weak::upgrade).collect();
         drop(registry);

@@ -33,7 +33,7 @@ type Revocation = (Option<Vec<u8>>, Vec<u8>);
 /// Accepts a client certificate that is listed, or issued by a listed CA, unless it is revoked.
 #[derive(Debug, Default)]
 pub struct ClientVerifier {
-    /// Trusts the cluster's CA and the user's. `None` if only clients are listed.
+    /// Trusts the cluster's CA and the user's. `None` if only certificates of clients are listed.
     clients: Option<Arc<dyn ClientCertVerifier>>,
     /// Trusts only the cluster's CA, because the user's can put any name in a certificate.
     nodes: Option<Arc<dyn ClientCertVerifier>>,
@@ -105,8 +105,8 @@ impl ClientVerifier {
         Ok(this)
     }
 
-    /// Trusts the `certificates` of `file`. A client's does not become a root: webpki lets any root
-    /// issue certificates, so its holder could choose any name.
+    /// Trusts the `certificates` of `file`. A client's certificate does not become a root, because
+    /// webpki lets any root issue certificates, and its holder could then choose any name.
     fn list(
         &mut self,
         file: &PemFile,
@@ -136,7 +136,8 @@ impl ClientVerifier {
         let leaf = Version1::parse(leaf).filter(|_| !self.needs_crls);
         let mut issuers = self.listed.iter().filter_map(|der| parse(der).ok());
         leaf.is_some_and(|leaf| {
-            issuers.any(|it| !self.is_revoked(&it) && leaf.is_issued_by(&it, &ALGORITHMS))
+            issuers
+                .any(|issuer| !self.is_revoked(&issuer) && leaf.is_issued_by(&issuer, &ALGORITHMS))
         })
     }
 
@@ -194,7 +195,7 @@ impl ClientVerifier {
         let leaf = ParsedCertificate::try_from(&chain[0])?;
         let is_allowed = hostnames
             .iter()
-            .any(|it| verify_server_name(&leaf, it).is_ok());
+            .any(|hostname| verify_server_name(&leaf, hostname).is_ok());
         let refusal = Error::from(CertificateError::NotValidForName);
         is_allowed.then_some(()).ok_or(refusal)
     }

@@ -16,8 +16,9 @@ pub(super) struct Version1<'a>(X509Certificate<'a>);
 impl<'a> Version1<'a> {
     /// Returns `None` for any other certificate.
     pub(super) fn parse(der: &'a [u8]) -> Option<Self> {
-        let is_plain =
-            |it: &X509Certificate| it.version() == X509Version::V1 && it.extensions().is_empty();
+        let is_plain = |certificate: &X509Certificate| {
+            certificate.version() == X509Version::V1 && certificate.extensions().is_empty()
+        };
         parse(der).ok().filter(is_plain).map(Self)
     }
 
@@ -77,6 +78,6 @@ fn has_signed(
     let key = SubjectPublicKeyInfoDer::from(signer.public_key().raw);
     RawPublicKeyEntity::try_from(&key).is_ok_and(|key| {
         let mut algorithms = algorithms.iter();
-        algorithms.any(|it| key.verify_signature(*it, message, signature).is_ok())
+        algorithms.any(|algorithm| key.verify_signature(*algorithm, message, signature).is_ok())
     })
 }

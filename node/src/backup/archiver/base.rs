@@ -130,8 +130,9 @@ impl Archiver {
             Some(head) => Some((head, self.compare(&archive, source, head).await?)),
             None => None,
         };
-        let attempt = (uuid::Uuid::new_v4().as_fields().0, manifest);
-        let base = self.update(|state| state.progress.begin_base(info, before, attempt))?;
+        let attempt = uuid::Uuid::new_v4().as_fields().0;
+        let base =
+            self.update(|state| state.progress.begin_base(info, before, attempt, manifest))?;
         if base.unix_ms() != info.unix_ms {
             let theirs = rfc3339(info.unix_ms);
             let own = rfc3339(base.unix_ms());

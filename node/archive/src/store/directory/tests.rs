@@ -15,7 +15,7 @@ fn open(dir: &Path) -> Store {
 }
 
 async fn names(store: &Store, dir: &str) -> Vec<String> {
-    let names = store.list(dir).unwrap().map_ok(|it| it.name);
+    let names = store.list(dir).unwrap().map_ok(|object| object.name);
     let mut names: Vec<_> = names.try_collect().await.unwrap();
     names.sort();
     names
@@ -46,8 +46,11 @@ async fn odd_files_are_skipped() {
     let _socket = std::os::unix::net::UnixListener::bind(dir.join("socket")).unwrap();
 
     assert_eq!(names(&store, "d").await, ["a", "sub/b"]);
-    let (objects, dirs) = store.list_dir("d").await.unwrap();
-    let objects: Vec<_> = objects.iter().map(|it| (&*it.name, it.bytes)).collect();
+    let crate::store::Listing { objects, dirs } = store.list_dir("d").await.unwrap();
+    let objects: Vec<_> = objects
+        .iter()
+        .map(|object| (&*object.name, object.bytes))
+        .collect();
     assert_eq!((objects, dirs), (vec![("a", 2)], vec!["sub".to_owned()]));
     for absent in ["x", "d/a", "d/a/x"] {
         assert!(names(&store, absent).await.is_empty());

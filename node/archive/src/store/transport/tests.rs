@@ -159,7 +159,11 @@ fn page(cloud: &str, keys: &[&str], prefixes: &[&str], token: &str) -> HttpRespo
 }
 
 async fn names(store: &Store) -> crate::Result<Vec<String>> {
-    store.list("d")?.map_ok(|it| it.name).try_collect().await
+    store
+        .list("d")?
+        .map_ok(|object| object.name)
+        .try_collect()
+        .await
 }
 
 #[tokio::test(start_paused = true)]
@@ -244,7 +248,7 @@ async fn stray_keys_are_skipped_and_never_taken_for_another_key() {
 
         let prefixes = ["/", "d//", "d/../", "d/sub/", "d/&#x1B;/"];
         script.push(page(cloud, &strays, &prefixes, ""));
-        let (objects, dirs) = store.list_dir("d").await.unwrap();
+        let crate::store::Listing { objects, dirs } = store.list_dir("d").await.unwrap();
         assert_eq!((objects.len(), dirs), (0, vec!["sub".to_owned()]));
     }
 }

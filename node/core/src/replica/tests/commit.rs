@@ -172,7 +172,7 @@ fn a_clock_entry_shares_the_append_of_a_command_at_most_every_100_ms() {
         let proposed = node.replica.propose_at(now, Some(after_ms), payloads);
         assert_eq!(proposed, Ok(Index(first)));
         let clock = is_dated.then(|| Entry::clock(at(2, first - 1), after_ms));
-        assert!(clock.iter().all(|it| it.unix_ms() == Some(after_ms)));
+        assert!(clock.iter().all(|entry| entry.unix_ms() == Some(after_ms)));
         let command = Entry::data(at(2, first), Bytes::from("w"));
         let expected = Output::Append(clock.into_iter().chain([command]).collect());
         assert_eq!(node.replica.drain()[0], expected);

@@ -51,5 +51,5 @@ fn closed_connections_are_forgotten() {
     for _ in 0..1_000 {
         drop(trust.guard((), Vec::new()));
     }
-    assert!(trust.0.lock().clients.len() < 10);
+    assert!(trust.registry.lock().clients.len() < 10);
 }

@@ -15,8 +15,16 @@ fn verifiers(listed: &[&Pair], revoked: &[(&Ca, u64)]) -> [ClientVerifier; 2] {
         PemFile::read("--flag", dir.path().join(name)).unwrap()
     };
     file("README", "no PEM".into());
-    let ca = file("ca", listed.iter().map(|it| it.0.as_str()).collect());
-    let lists = revoked.iter().map(|(ca, it)| ca.revoke(*it).pem().unwrap());
+    let ca = file(
+        "ca",
+        listed
+            .iter()
+            .map(|certificate| certificate.0.as_str())
+            .collect(),
+    );
+    let lists = revoked
+        .iter()
+        .map(|(ca, serial)| ca.revoke(*serial).pem().unwrap());
     let crl = (!revoked.is_empty()).then(|| file("crl", lists.collect()));
     let etcd = ClientVerifier::like_etcd(None, Some(&ca), crl.as_ref(), None);
     let zeo = ClientVerifier::like_runzeo("--flag", dir.path());
