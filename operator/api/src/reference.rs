@@ -31,8 +31,7 @@ pub(crate) fn render(definitions: &[Value]) -> String {
             text(&schema["description"]),
         ));
         for section in ["spec", "status"] {
-            let mut fields = Vec::new();
-            flatten("", &schema["properties"][section], &mut fields);
+            let fields = without_repeated_groups(&flatten(&schema["properties"][section]));
             if !fields.is_empty() {
                 lines.push(format!("### {kind} {section}\n"));
                 lines.extend(table(&fields, section == "spec"));
@@ -44,16 +43,20 @@ pub(crate) fn render(definitions: &[Value]) -> String {
 }
 
 /// One row of a table.
-struct Field<'a> {
+#[derive(Clone, PartialEq)]
+struct Field {
     /// Dotted path below `spec` or `status`, with `[]` after a list.
     path: String,
-    schema: &'a Value,
-    required: bool,
+    type_name: String,
+    default: String,
+    description: String,
+    /// The rows of the fields inside this one, with paths that are relative to it.
+    members: Vec<Field>,
 }
 
-/// Appends the documented properties of `object`, depth first. The properties inside upstream
+/// Returns the documented properties of `object`, depth first. The properties inside upstream
 /// types (conditions, tolerations) have no description and are skipped.
-fn flatten<'a>(prefix: &str, object: &'a Value, fields: &mut Vec<Field<'a>>) {
+fn flatten(object: &Value) -> Vec<Field> {
     let required = object["required"].as_array();
     let mut properties: Vec<_> = object["properties"]
         .as_object()
@@ -62,21 +65,55 @@ fn flatten<'a>(prefix: &str, object: &'a Value, fields: &mut Vec<Field<'a>>) {
         .collect();
     // Keeps the page the same whether or not `serde_json` is built with `preserve_order`.
     properties.sort_by_key(|(name, _)| *name);
+    let mut fields = Vec::new();
     for (name, schema) in properties {
         if schema["description"].is_null() {
             continue;
         }
+        let is_required = required.is_some_and(|names| names.iter().any(|other| other == name));
+        let (separator, members) = match schema.get("items") {
+            Some(items) => ("[].", flatten(items)),
+            None => (".", flatten(schema)),
+        };
         fields.push(Field {
-            path: format!("{prefix}{name}"),
-            schema,
-            required: required.is_some_and(|names| names.iter().any(|other| other == name)),
+            path: name.clone(),
+            type_name: type_name(schema),
+            default: default(schema, is_required),
+            description: text(&schema["description"]).replace('\n', " "),
+            members: members.clone(),
         });
-        flatten(&format!("{prefix}{name}."), schema, fields);
-        flatten(&format!("{prefix}{name}[]."), &schema["items"], fields);
+        fields.extend(members.into_iter().map(|member| Field {
+            path: format!("{name}{separator}{}", member.path),
+            ..member
+        }));
     }
+    fields
 }
 
-fn table(fields: &[Field<'_>], with_defaults: bool) -> Vec<String> {
+/// Lists each group of fields once, below the shortest path that has it. The other fields with
+/// those members, such as the stores and the Services, refer to that path.
+fn without_repeated_groups(fields: &[Field]) -> Vec<Field> {
+    let mut kept = Vec::new();
+    let mut index = 0;
+    while let Some(field) = fields.get(index) {
+        let shortest = fields
+            .iter()
+            .filter(|other| other.members == field.members)
+            .min_by_key(|other| other.path.len())
+            .unwrap_or(field);
+        let mut row = field.clone();
+        index += 1;
+        // A single member is easier to read in place than to look up.
+        if field.members.len() > 1 && shortest.path != field.path {
+            row.type_name = format!("same as `{}`", shortest.path);
+            index += field.members.len();
+        }
+        kept.push(row);
+    }
+    kept
+}
+
+fn table(fields: &[Field], with_defaults: bool) -> Vec<String> {
     let row = |field: &str, kind: &str, default: &str, description: &str| {
         if with_defaults {
             format!("| {field} | {kind} | {default} | {description} |")
@@ -91,9 +128,9 @@ fn table(fields: &[Field<'_>], with_defaults: bool) -> Vec<String> {
     rows.extend(fields.iter().map(|field| {
         row(
             &format!("`{}`", field.path),
-            &type_name(field.schema),
-            &default(field),
-            &text(&field.schema["description"]).replace('\n', " "),
+            &field.type_name,
+            &field.default,
+            &field.description,
         )
     }));
     rows
@@ -122,9 +159,9 @@ fn type_name(schema: &Value) -> String {
 }
 
 /// The default of a scalar field. An object's defaults appear in the rows of its fields.
-fn default(field: &Field<'_>) -> String {
-    match &field.schema["default"] {
-        _ if field.required => "required".to_owned(),
+fn default(schema: &Value, is_required: bool) -> String {
+    match &schema["default"] {
+        _ if is_required => "required".to_owned(),
         Value::String(value) if !value.is_empty() => format!("`{value}`"),
         value @ (Value::Bool(_) | Value::Number(_)) => format!("`{value}`"),
         _ => String::new(),
