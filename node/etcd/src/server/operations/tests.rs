@@ -11,7 +11,7 @@ fn nested_operations_are_counted_however_the_bytes_are_split() {
         failure: vec![op(None); 100],
         ..TxnRequest::default()
     };
-    // A value that looks like operations is none.
+    // A value is not counted, even if its bytes look like operations.
     let put = PutRequest {
         value: empty.encode_to_vec().into(),
         lease: -1,

@@ -71,7 +71,8 @@ fn node_id() -> NodeId {
 }
 
 impl FakeReplication {
-    /// Ends a failure that only this node's role causes.
+    /// Clears an injected failure that is due to this node's role, as forwarding to the primary
+    /// would.
     fn reach_primary(&self) {
         use ReplicationError::{NotPrimary, RoleLost};
         let mut failure = self.failure.lock();

@@ -98,7 +98,7 @@ fn history_read_for_many_watchers_queues_a_bounded_number_of_events() {
             ..WatchCreateRequest::default()
         });
     }
-    // History is read once the client has taken the responses to these.
+    // History is read only once the client has taken the responses to its create requests.
     assert_eq!(std::iter::from_fn(|| stream.take()).count(), WATCHERS);
     let mut next = vec![2; WATCHERS];
     while let Some(plan) = stream.plan() {

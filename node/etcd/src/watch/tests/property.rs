@@ -26,7 +26,7 @@ enum Step {
         filter: Option<bool>,
     },
     Cancel(i64),
-    /// That many items of at most that size.
+    /// Takes a number of items (the first field), each within a size in bytes (the second).
     Take(usize, usize),
     Read(usize),
     Rewind,
