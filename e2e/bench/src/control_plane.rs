@@ -156,7 +156,7 @@ impl Bench<'_> {
                 ));
                 self.results.add(name, fault, outcome);
             }
-            Ok(())
+            clients.wait_for_every_event().await
         };
         tokio::select! {
             outcome = Box::pin(measurements) => outcome,

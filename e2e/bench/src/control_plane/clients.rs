@@ -144,6 +144,21 @@ impl Clients {
         }
         totals
     }
+
+    /// Fails if an event is lost. One that is only late, because its watch waits for a keepalive to
+    /// expire, counts as missed for its fault, but passes here.
+    pub async fn wait_for_every_event(&self) -> Result<()> {
+        poll_until("every event to arrive", SERVED_TIMEOUT, async || {
+            let totals = self.informer_totals().await;
+            // A new list replaces the events before it.
+            match totals.missed_events {
+                missed if missed > 0 && totals.relists == 0 => Err(format!("{missed} are missing")),
+                _ => Ok(()),
+            }
+        })
+        .await?;
+        Ok(())
+    }
 }
 
 fn deployment(number: u32) -> serde_json::Result<Deployment> {
