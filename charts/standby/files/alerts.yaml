@@ -120,7 +120,7 @@ groups:
             $labels.cluster_namespace $labels.cluster_node | query }}, and its fastest peer
             {{ . | first | value | humanizeDuration }}{{ end }}.
             `kubectl standby top` shows who loads the cluster.
-      # It outlasts the repair, because the disk may be failing.
+      # It outlasts the rebuild, because the disk may be failing.
       - alert: StandbyNodeDamaged
         expr: |
           time() - max by (cluster_namespace, cluster_name, cluster_node) (
@@ -138,7 +138,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} has damage that is not repaired."
+          summary: "{{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} has damage that needs your action."
           description: A damaged node cannot be rebuilt safely, or two nodes hold different data.
       - alert: StandbyRepairOverdue
         expr: |
@@ -148,7 +148,7 @@ groups:
             standby_operator_cluster_condition{condition="DataDamaged", reason="Repairing"}
         labels: {severity: warning}
         annotations:
-          summary: A repair in {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} has not finished.
+          summary: A rebuild in {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} has not finished.
           description: A damaged node has waited for 12 hours to be rebuilt.
       - alert: StandbyStorageNeedsAttention
         expr: |
@@ -245,7 +245,7 @@ groups:
         annotations:
           summary: "{{ $labels.cluster_node }} of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} is full."
           description: >-
-            The disk is full or the quota is reached. As primary, the node refuses writes.
+            The disk is full, or the quota or the memory limit is reached. As primary, the node refuses writes.
             `kubectl standby usage` shows what fills the database.
       - alert: StandbyNodeDiskFillingUp
         expr: |

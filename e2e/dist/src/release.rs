@@ -14,6 +14,7 @@ use crate::cargo::{self, Profile};
 use crate::images;
 use crate::programs;
 use standby_e2e_base::error::{Error, Result, ensure};
+use standby_e2e_base::paths;
 use standby_e2e_base::progress::Progress;
 
 /// The version of the release.
@@ -96,6 +97,7 @@ pub async fn run(options: &Options, progress: &Progress) -> Result<Vec<PathBuf>>
     }
     files.extend(krew::write(options, &platforms)?);
     files.extend(sbom::write(options, &platforms, &sbom_tool).await?);
+    files.push(write_salvage_script(out)?);
     files.push(write_checksums(out, &files)?);
     Ok(files)
 }
@@ -111,6 +113,13 @@ fn write_images(options: &Options, platform: &Binaries) -> Result<Vec<PathBuf>> 
         Ok(archive)
     };
     [OPERATOR, NODE].into_iter().map(write).collect()
+}
+
+/// Writes the script that the troubleshooting page runs.
+fn write_salvage_script(out: &Path) -> Result<PathBuf> {
+    let source = paths::repository().join("docs/scripts/salvage.sh");
+    let script = std::fs::read(&source).map_err(Error::file("read", &source))?;
+    write_file(out.join("salvage.sh"), script)
 }
 
 /// Writes `SHA256SUMS`, in the format of `sha256sum`.

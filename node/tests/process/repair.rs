@@ -1,4 +1,4 @@
-//! `standby-node repair`, with the arguments that docs/troubleshooting.md gives.
+//! `standby-node repair`, with the arguments that the manual and its script give.
 
 mod state;
 
@@ -30,12 +30,13 @@ for_each_interface!(
 );
 
 const MANUAL: &str = include_str!("../../../docs/troubleshooting.md");
+const SCRIPT: &str = include_str!("../../../docs/scripts/salvage.sh");
 const KEYS: u64 = 5;
 const ACCEPT: &str = "--accept-data-loss";
 
 /// The rest of the manual's line that starts with `start`.
 fn manual_line(start: &str) -> &'static str {
-    let mut lines = MANUAL.lines();
+    let mut lines = MANUAL.lines().chain(SCRIPT.lines());
     let found = lines.find_map(|line| line.trim_start().strip_prefix(start));
     found.expect("the manual has the command")
 }
@@ -57,7 +58,7 @@ fn repair(data: &Path, id: &NodeId, flag: &str) -> Result<String, String> {
     let args = args
         .replace("$node", &id.name)
         .replace("$volume", &id.volume.0)
-        .replace("$1", flag)
+        .replace("$flags", flag)
         .replace("=/data", "=.");
     let args = args.split(", ").filter(|arg| !arg.is_empty());
     run(Command::new(binary()).args(args).current_dir(data))

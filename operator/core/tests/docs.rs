@@ -1,5 +1,8 @@
 //! Checks the condition reasons, states, faults and Events in the manual against the code.
 
+mod runbook;
+mod salvage;
+
 use std::collections::BTreeSet;
 
 use serde_json::Value;
@@ -67,12 +70,12 @@ fn is_reason(word: &str) -> bool {
 /// Whether `word` is a kind, or a value of an enum field, in this part of a CRD.
 fn is_in_schema(word: &str, schema: &Value) -> bool {
     match schema {
-        Value::Array(items) => items.iter().any(|it| is_in_schema(word, it)),
+        Value::Array(items) => items.iter().any(|item| is_in_schema(word, item)),
         Value::Object(fields) => {
             let mut values = schema["enum"].as_array().into_iter().flatten();
             schema["kind"] == word
-                || values.any(|it| it == word)
-                || fields.values().any(|it| is_in_schema(word, it))
+                || values.any(|value| value == word)
+                || fields.values().any(|field| is_in_schema(word, field))
         }
         _ => false,
     }
@@ -124,7 +127,7 @@ fn the_plone_sample_pins_a_patch_release() {
     let (_, rest) = sample.split_once("image: plone/plone-backend:").unwrap();
     let tag = rest.lines().next().unwrap();
     let numbers: Result<Vec<u32>, _> = tag.split('.').map(str::parse).collect();
-    assert_eq!(numbers.map(|it| it.len()), Ok(3), "{tag}");
+    assert_eq!(numbers.map(|numbers| numbers.len()), Ok(3), "{tag}");
 }
 
 /// `BuildKit` reads `Dockerfile.dockerignore` instead of `.dockerignore`, if there is one.
@@ -133,7 +136,7 @@ fn the_quickstarts_key_and_data_stay_out_of_image_builds() {
     let ignored: Vec<&str> = include_str!("../../../.dockerignore").lines().collect();
     assert!(ignored.contains(&"tls.key") && ignored.contains(&"data"));
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    for directory in ["node", "operator"].map(|it| root.join(it)) {
+    for directory in ["node", "operator"].map(|name| root.join(name)) {
         assert!(directory.join("Dockerfile").exists());
         assert!(!directory.join("Dockerfile.dockerignore").exists());
     }

@@ -4,7 +4,6 @@ use std::io::Read;
 use serde_json::Value;
 
 use super::*;
-use standby_e2e_base::paths;
 
 const X86_64: u8 = 62;
 const AARCH64: u8 = 183;

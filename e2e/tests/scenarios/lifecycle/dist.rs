@@ -34,6 +34,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     };
     let mut archives = release::run(&options, &Progress::new()).await?;
     shell(env, out, "sha256sum --check SHA256SUMS").await?;
+    shell(env, out, "sh salvage.sh --help").await?;
     check_sboms(out).await?;
     archives.retain(|file| file.extension().is_some_and(|extension| extension == "tar"));
     env.cluster.load(&archives).await?;

@@ -1,5 +1,6 @@
 //! The primary has no standby when its disk dies, first with errors and then by hanging. The
-//! troubleshooting page's steps promote the other node, which keeps all that it had received.
+//! troubleshooting page's steps promote the other node, which keeps all that it had received. The
+//! salvage script refuses to touch the old primary's volume while the cluster runs.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
@@ -11,7 +12,9 @@ use standby_e2e::load::records::Records;
 use standby_e2e::operator::pin_operator_to;
 
 use crate::runner::TestEnv;
-use crate::support::troubleshooting::{approve_promotion, delete_node};
+use crate::support::troubleshooting::{
+    approve_promotion, delete_node, expect_refusal, salvage_command,
+};
 
 const SECTION: &str = "The primary's disk is dead, and it has no standby";
 const RECORD_BYTES: usize = 1024;
@@ -45,6 +48,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         stopped.undo();
         let name = other.name_any();
         approve_promotion(env, &db, &name).await?;
+        let salvage = salvage_command()?.replace("db-1", &primary.name_any());
+        expect_refusal(env, &salvage, "is not hibernated").await?;
         records.write(&target, RECORDS).await?;
 
         // The disk comes back with writes that the promotion abandoned.

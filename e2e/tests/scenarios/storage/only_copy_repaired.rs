@@ -8,9 +8,10 @@ use standby_e2e::load::records::Records;
 use standby_e2e::{faults, manual};
 
 use crate::runner::TestEnv;
-use crate::support::troubleshooting::{PAGE, approve_promotion, shell};
+use crate::support::troubleshooting::{
+    ONLY_COPY, PAGE, approve_promotion, expect_refusal, salvage_command, shell,
+};
 
-const SECTION: &str = "The only copy is damaged";
 /// A clean shutdown checkpoints the state.
 const CHECKPOINT: &str = "kubectl standby hibernate db
 kubectl wait --for=delete pod/db-1 --timeout=2m
@@ -33,37 +34,47 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let pvc = db.pvc(&pod).await?;
     faults::damage_file(cluster, &pod, &pvc, "identity")?;
     faults::kill_container(cluster, &pod, NODE_CONTAINER)?;
-    repair(env, &db, "", &["wrote the identity", "without loss"]).await?;
+    let lossless = salvage_command()?;
+    hibernate_when_blocked(env, &db).await?;
+    salvage_and_wake(env, &lossless, &["wrote the identity", "without loss"]).await?;
     expect_whole(&db, &mut records).await?;
 
     faults::flip_bits(cluster, &db.primary().await?, &pvc, faults::VolumeFile::Log).await?;
-    repair(env, &db, "", &["rewrote the log", "without loss"]).await?;
+    hibernate_when_blocked(env, &db).await?;
+    salvage_and_wake(env, &lossless, &["rewrote the log", "without loss"]).await?;
     expect_whole(&db, &mut records).await?;
 
     let pod = db.primary().await?;
     faults::remove_file(cluster, &pod, &pvc, "state")?;
     faults::kill_container(cluster, &pod, NODE_CONTAINER)?;
-    let accept = manual::command(PAGE, SECTION, "repair --accept")?;
-    repair(env, &db, &accept, &["Nothing was changed", "new volume ID"]).await?;
+    hibernate_when_blocked(env, &db).await?;
+    expect_refusal(env, &lossless, "Nothing was changed").await?;
+    let lossy = manual::command(PAGE, ONLY_COPY, "sh salvage.sh db-1 --accept-data-loss")?;
+    salvage_and_wake(env, &lossy, &["new volume ID"]).await?;
     approve_promotion(env, &db, "db-1").await?;
     expect_whole(&db, &mut records).await
 }
 
-/// Follows the page from the state that it describes, with `more` commands before the wake-up.
-async fn repair(env: &TestEnv, db: &Database<'_>, more: &str, expected: &[&str]) -> Result<()> {
+/// Waits for the state that the page describes, and takes its first step.
+async fn hibernate_when_blocked(env: &TestEnv, db: &Database<'_>) -> Result<()> {
     db.wait_for_status("FailoverBlocked", CLUSTER_READY_TIMEOUT, |now| {
         let is_blocked = now
             .conditions
             .iter()
-            .any(|it| it.reason == "FailoverBlocked");
+            .any(|condition| condition.reason == "FailoverBlocked");
         is_blocked
             .then_some(())
             .ok_or_else(|| format!("{:?}: {:?}", now.phase, now.why))
     })
     .await?;
-    let steps = manual::examples(PAGE, SECTION)?[..2].concat();
-    let wake = manual::command(PAGE, SECTION, "kubectl standby wake")?;
-    let output = shell(env, &format!("{steps}{more}\n{wake}")).await?;
+    let hibernate = manual::command(PAGE, ONLY_COPY, "kubectl standby hibernate")?;
+    shell(env, &hibernate).await.map(drop)
+}
+
+/// Runs `salvage`, wakes the cluster, and checks that the report has the `expected` texts.
+async fn salvage_and_wake(env: &TestEnv, salvage: &str, expected: &[&str]) -> Result<()> {
+    let wake = manual::command(PAGE, ONLY_COPY, "kubectl standby wake")?;
+    let output = shell(env, &format!("{salvage}\n{wake}")).await?;
     ensure(expected.iter().all(|text| output.contains(text)), || {
         format!("expected {expected:?} in: {output}")
     })
