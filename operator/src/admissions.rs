@@ -26,9 +26,11 @@ impl Admissions {
         admitted.retain(|admitted| {
             let mut waiting = fleet
                 .iter_mut()
-                .filter(|it| it.state == UpgradeState::Waiting);
-            let found = waiting.find(|it| it.name == *admitted);
-            found.map(|it| it.state = UpgradeState::Updating).is_some()
+                .filter(|standing| standing.state == UpgradeState::Waiting);
+            let found = waiting.find(|standing| standing.name == *admitted);
+            found
+                .map(|standing| standing.state = UpgradeState::Updating)
+                .is_some()
         });
         admit(name, &fleet, settings)?;
         admitted.insert(name.to_owned());

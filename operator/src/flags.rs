@@ -102,13 +102,13 @@ pub enum LogFormat {
 }
 
 fn quantity(text: &str) -> Result<Quantity, &'static str> {
-    let quantity = Some(Quantity(text.to_owned())).filter(|it| bytes(it).is_some());
+    let quantity = Some(Quantity(text.to_owned())).filter(|quantity| bytes(quantity).is_some());
     quantity.ok_or("must be a quantity, such as 100m or 128Mi")
 }
 
 fn duration(text: &str) -> Result<Micros, &'static str> {
     let duration = text.parse::<SignedDuration>().ok();
-    let micros = duration.and_then(|it| u64::try_from(it.as_micros()).ok());
+    let micros = duration.and_then(|duration| u64::try_from(duration.as_micros()).ok());
     micros
         .map(Micros)
         .ok_or("must be a duration that is not negative, such as 0s, 5m or 1h")
@@ -134,8 +134,11 @@ impl Flags {
             node_architecture: self.node_architecture.clone(),
             operator_namespace: self.lease_namespace.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            cluster_domain: Some(self.cluster_domain.clone()).filter(|it| it != DEFAULT_DOMAIN),
-            default_requests: requests.filter(|(_, it)| bytes(it) != Some(0)).collect(),
+            cluster_domain: Some(self.cluster_domain.clone())
+                .filter(|domain| domain != DEFAULT_DOMAIN),
+            default_requests: requests
+                .filter(|(_, quantity)| bytes(quantity) != Some(0))
+                .collect(),
             service_delay: Duration::from_secs(self.service_delay_seconds),
             rollout_max_concurrent: self.rollout_max_concurrent,
             rollout_soak: self.rollout_soak,

@@ -186,7 +186,9 @@ pub type Store = Arc<Mutex<BTreeMap<String, Value>>>;
 
 /// Creates a context whose API server stores objects, starting with `existing`.
 pub fn storing_context(existing: &[(&str, Value)]) -> (Context, Store) {
-    let objects = existing.iter().map(|(at, it)| ((*at).into(), it.clone()));
+    let objects = existing
+        .iter()
+        .map(|(at, object)| ((*at).into(), object.clone()));
     let store = Store::new(Mutex::new(objects.collect()));
     let all = store.clone();
     let client = mock_client(move |method, uri, mut sent| {

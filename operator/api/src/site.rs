@@ -73,7 +73,10 @@ pub fn is_endpoint(text: &str) -> bool {
         return false;
     };
     let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-');
-    let is_host = match host.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
+    let is_host = match host
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'))
+    {
         Some(address) => address.parse::<std::net::Ipv6Addr>().is_ok(),
         None => (1..=253).contains(&host.len()) && host.bytes().all(is_name_byte),
     };

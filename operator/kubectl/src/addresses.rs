@@ -33,7 +33,8 @@ impl Addresses {
             services.push(format!("{service}:{writes}"));
             let nodes = cluster.status.iter().flat_map(|status| &status.nodes);
             let hosts = nodes.map(|node| addresses::node_host_name(&name, &node.name));
-            endpoints.extend(hosts.map(|it| profile.url(spec.tls.client, &format!("{it}:{port}"))));
+            endpoints
+                .extend(hosts.map(|host| profile.url(spec.tls.client, &format!("{host}:{port}"))));
         }
         if spec.relay.is_some() {
             let relay = addresses::relay_name(&name);

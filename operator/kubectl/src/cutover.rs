@@ -159,7 +159,9 @@ async fn force(
 }
 
 fn force_question(mirror: &MirrorStatus) -> String {
-    let known = |revision: Option<i64>| revision.map_or("unknown".to_owned(), |it| it.to_string());
+    let known = |revision: Option<i64>| {
+        revision.map_or("unknown".to_owned(), |revision| revision.to_string())
+    };
     let age = mirror
         .lag_ms
         .map(|ms| format!(", and was not known to be current for {} s", ms / 1_000));
@@ -202,7 +204,9 @@ fn unconfirmed(steps: &Steps<'_>, cause: Error) -> Error {
     if steps.is_finished() {
         return cause;
     }
-    let reported = steps.mirror().and_then(|it| it.thaw_command.clone());
+    let reported = steps
+        .mirror()
+        .and_then(|mirror| mirror.thaw_command.clone());
     let command = reported.unwrap_or_else(|| {
         format!(
             "etcdctl --endpoints={} alarm disarm",
@@ -212,7 +216,7 @@ fn unconfirmed(steps: &Steps<'_>, cause: Error) -> Error {
     let without_etcd = if steps.may_have_frozen()
         && steps
             .mirror()
-            .is_some_and(|it| it.phase == MirrorPhase::Frozen)
+            .is_some_and(|mirror| mirror.phase == MirrorPhase::Frozen)
     {
         "If it is stopped, run the cutover again to finish it.".to_owned()
     } else {

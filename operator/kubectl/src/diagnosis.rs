@@ -132,7 +132,9 @@ pub(crate) async fn top(api: &ApiClient, args: &cli::Top) -> Result<TopDocument>
         header: Header::of("Top", &cluster),
         interface: cluster.spec.interface,
         nodes: counted,
-        missing: failures.map(|(name, it)| (name, it.to_string())).collect(),
+        missing: failures
+            .map(|(name, error)| (name, error.to_string()))
+            .collect(),
         pods: pods_of(api, &cluster, &report).await,
         report,
     })

@@ -145,8 +145,14 @@ fn restore_spec(source: &StandbyCluster, args: &Restore) -> Result<Map<String, V
             )));
         }
     };
-    let backup = source.status.as_ref().and_then(|it| it.backup.as_ref());
-    let cluster_id = args.cluster_id.as_ref().or(backup.map(|it| &it.cluster_id));
+    let backup = source
+        .status
+        .as_ref()
+        .and_then(|status| status.backup.as_ref());
+    let cluster_id = args
+        .cluster_id
+        .as_ref()
+        .or(backup.map(|backup| &backup.cluster_id));
     let mut restore: Map<String, Value> = serde_json::from_value(json!({
         "store": backup_spec(source)?.store,
         "namespace": source.namespace(),
@@ -199,7 +205,9 @@ fn outcome(status: &StandbyClusterStatus) -> Option<(OrderOutcome, String)> {
         ConditionReason::Invalid.as_str(),
     ];
     let stalled = true_condition(status, names::CONDITION_STALLED);
-    if let Some(stalled) = stalled.filter(|it| final_reasons.contains(&it.reason.as_str())) {
+    if let Some(stalled) =
+        stalled.filter(|stalled| final_reasons.contains(&stalled.reason.as_str()))
+    {
         let reason = format!("{} (the cluster was not deleted)", stalled.message);
         return Some((OrderOutcome::Refused, reason));
     }

@@ -122,13 +122,16 @@ fn check_flags(cluster: &StandbyCluster, args: &Rewind, advice: &Advice<'_>) -> 
 
 fn keys(args: &Rewind) -> Option<Keys> {
     let one = args.key.as_deref().map(|key| Keys::One(key.into()));
-    let prefix = args.prefix.as_deref().map(|it| Keys::Prefix(it.into()));
+    let prefix = args
+        .prefix
+        .as_deref()
+        .map(|prefix| Keys::Prefix(prefix.into()));
     one.or(prefix).or(args.all.then_some(Keys::All))
 }
 
 fn saved(args: &Rewind) -> Option<(&Path, Direction)> {
-    let resume = args.resume.as_deref().map(|it| (it, Direction::Resume));
-    resume.or(args.undo.as_deref().map(|it| (it, Direction::Undo)))
+    let resume = args.resume.as_deref().map(|file| (file, Direction::Resume));
+    resume.or(args.undo.as_deref().map(|file| (file, Direction::Undo)))
 }
 
 /// A bare name is looked up beside the cluster.

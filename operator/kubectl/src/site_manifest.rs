@@ -98,7 +98,10 @@ fn secret_copy(cluster: &StandbyCluster, issued: &Secret) -> Value {
 }
 
 fn replica_of(cluster: &StandbyCluster, args: &SiteManifest) -> Result<Value> {
-    let status = cluster.status.as_ref().and_then(|it| it.site.as_ref());
+    let status = cluster
+        .status
+        .as_ref()
+        .and_then(|status| status.site.as_ref());
     let status = status
         .ok_or_else(|| not_ready(format!("{} does not report its ID yet", full_name(cluster))))?;
     Ok(json!({

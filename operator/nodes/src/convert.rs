@@ -163,7 +163,7 @@ fn feed(feed: v1::FeedReport, committed_bytes: u64) -> FeedReport {
     let remote = feed
         .subscribers
         .into_iter()
-        .filter(|it| !it.site.is_empty());
+        .filter(|subscriber| !subscriber.site.is_empty());
     let sites = remote.map(|subscriber| SiteSubscriber {
         site: subscriber.site,
         lag_bytes: subscriber.lag_bytes,
@@ -183,7 +183,7 @@ fn feed(feed: v1::FeedReport, committed_bytes: u64) -> FeedReport {
 
 /// Zero means that the node does not know.
 fn timestamp(unix_seconds: i64) -> Option<Timestamp> {
-    let seconds = Some(unix_seconds).filter(|it| *it > 0)?;
+    let seconds = Some(unix_seconds).filter(|seconds| *seconds > 0)?;
     Timestamp::from_second(seconds).ok()
 }
 

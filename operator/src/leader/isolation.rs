@@ -51,7 +51,11 @@ impl Reachability {
                 *hosts.entry(host.to_owned()).or_default() |= facts.live().is_some() || refused;
             }
         }
-        if observation.replicas.values().any(|it| it.live().is_some()) {
+        if observation
+            .replicas
+            .values()
+            .any(|facts| facts.live().is_some())
+        {
             hosts.insert(REPLICA_HOSTS.to_owned(), true);
         }
         let is_confirmed = primary_lost_all_followers(observation);
@@ -72,7 +76,7 @@ impl Reachability {
     /// Returns the number of hosts with running nodes, and how many of them are reachable.
     fn hosts(&self) -> (usize, usize) {
         let mut all = BTreeMap::<String, bool>::new();
-        for (host, reachable) in self.0.lock().values().flat_map(|it| &it.hosts) {
+        for (host, reachable) in self.0.lock().values().flat_map(|cluster| &cluster.hosts) {
             *all.entry(host.clone()).or_default() |= reachable;
         }
         let reaches_replicas = all.remove(REPLICA_HOSTS).is_some();
@@ -91,7 +95,7 @@ impl Reachability {
     }
 
     fn is_confirmed(&self) -> bool {
-        self.0.lock().values().any(|it| it.is_confirmed)
+        self.0.lock().values().any(|cluster| cluster.is_confirmed)
     }
 
     /// Resolves once this replica has been isolated for the current timeout.

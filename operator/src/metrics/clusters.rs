@@ -104,7 +104,7 @@ impl Clusters {
     pub fn sweep_certificates(&self, key: &Key) {
         self.update(key, |cluster| {
             let certificates = &mut cluster.certificates;
-            certificates.retain(|_, it| std::mem::take(&mut it.seen));
+            certificates.retain(|_, certificate| std::mem::take(&mut certificate.seen));
         });
     }
 
@@ -125,7 +125,13 @@ impl Cluster {
     fn record_status(&mut self, status: &StandbyClusterStatus) {
         let conditions = status.conditions.iter();
         self.conditions = conditions
-            .map(|it| [it.type_.clone(), it.status.clone(), it.reason.clone()])
+            .map(|condition| {
+                [
+                    condition.type_.clone(),
+                    condition.status.clone(),
+                    condition.reason.clone(),
+                ]
+            })
             .collect();
         let nodes = status.nodes.iter().map(|node| Node {
             name: node.name.clone(),
@@ -281,7 +287,9 @@ impl Series {
             }
         }
         let certificates = cluster.certificates.iter();
-        if let Some((secret, first)) = certificates.min_by_key(|(_, it)| it.expires) {
+        if let Some((secret, first)) =
+            certificates.min_by_key(|(_, certificate)| certificate.expires)
+        {
             set(&self.certificate_expiry, &[secret], first.expires);
         }
     }

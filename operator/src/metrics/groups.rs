@@ -75,7 +75,10 @@ impl GroupMetrics {
         for (gauge, (_, _, value_of)) in self.gauges.iter().zip(DEFINITIONS) {
             gauge.reset();
             for (key, groups) in all.iter() {
-                for (group, value) in groups.iter().filter_map(|it| Some((it, value_of(it)?))) {
+                for (group, value) in groups
+                    .iter()
+                    .filter_map(|group| Some((group, value_of(group)?)))
+                {
                     let labels = [&key.namespace, &key.name, &group.name];
                     gauge.with_label_values(&labels).set(value);
                 }

@@ -51,7 +51,9 @@ impl BackupStatus {
     #[must_use]
     pub fn gaps(&self) -> usize {
         let pairs = self.restorable.windows(2);
-        pairs.filter(|it| it[0].history == it[1].history).count()
+        pairs
+            .filter(|pair| pair[0].history == pair[1].history)
+            .count()
     }
 }
 

@@ -46,7 +46,7 @@ fn checksum(text: &str) -> String {
 
 impl fmt::Display for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (loss_epoch, loss_total) = self.loss.map_or((0, 0), |it| (it.epoch.0, it.total));
+        let (loss_epoch, loss_total) = self.loss.map_or((0, 0), |loss| (loss.epoch.0, loss.total));
         let body = format!(
             "{VERSION}:{}:{}:{}:{}:{}:{loss_epoch}:{loss_total}",
             self.cluster_id, self.site, self.epoch.0, self.last.epoch.0, self.last.index.0
@@ -79,7 +79,7 @@ impl FromStr for Token {
         }
         // The API server stores epochs as signed integers, and the next epoch must fit too.
         let number = |text: &str| {
-            let number = text.parse::<u64>().ok().filter(|it| *it < 1 << 62);
+            let number = text.parse::<u64>().ok().filter(|number| *number < 1 << 62);
             number.ok_or(TokenError::Form)
         };
         let loss = Loss {

@@ -581,7 +581,8 @@ fn max_size_must_be_a_quantity_of_at_least_the_size() {
 #[test]
 fn malformed_scrub_settings_are_refused() {
     for (field, bad, good) in [("interval", "7d", "24h"), ("bytesPerSecond", "8m", "64Ki")] {
-        let spec = |it| cluster(&json!({ "storage": { "size": "1Gi" }, "scrub": { field: it } }));
+        let spec =
+            |value| cluster(&json!({ "storage": { "size": "1Gi" }, "scrub": { field: value } }));
         assert_rejected(None, &spec(bad), &format!("{field} must be a"));
         assert_eq!(validate(None, &spec(good)), "");
     }

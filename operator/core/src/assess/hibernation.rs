@@ -18,7 +18,7 @@ pub(super) fn assess(ctx: Context<'_>) -> Situation {
     if observation
         .nodes
         .values()
-        .chain(own_nodes(observation).map(|(_, it)| it))
+        .chain(own_nodes(observation).map(|(_, facts)| facts))
         .all(|facts| facts.pod.is_none())
     {
         return Situation::new(

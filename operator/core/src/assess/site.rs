@@ -82,7 +82,10 @@ fn assess_superseded(ctx: Context<'_>, view: &View, rival: &Superseded) -> Situa
         SiteStep::StepDown
     } else {
         // Entries of a complete node that were not acknowledged do no harm in an abandoned history.
-        let complete = view.complete.iter().filter_map(|it| observation.live(it));
+        let complete = view
+            .complete
+            .iter()
+            .filter_map(|node| observation.live(node));
         let last = complete.map(|report| report.last).max();
         close(view, site, Some(*epoch), last.unwrap_or(Position::START))
     };

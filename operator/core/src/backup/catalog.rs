@@ -41,7 +41,8 @@ impl Pass<'_> {
         let known_base = status.bases.first().cloned();
         let known_gaps = status.gaps();
         // Retention keeps the newest base backups, so this is another store, or an emptied one.
-        let is_listed = |known: &BaseBackup| catalog.bases.iter().any(|it| it.name == known.name);
+        let is_listed =
+            |known: &BaseBackup| catalog.bases.iter().any(|base| base.name == known.name);
         if known_base.as_ref().is_some_and(|known| !is_listed(known)) {
             (status.verification, status.last_verified) = (None, None);
         }
@@ -53,7 +54,9 @@ impl Pass<'_> {
         });
         status.restorable = ranges.collect();
         let bases = catalog.bases.iter().rev().take(BACKUP_ROWS_MAX);
-        status.bases = bases.map(|it| base_row(it, cluster.interface)).collect();
+        status.bases = bases
+            .map(|base| base_row(base, cluster.interface))
+            .collect();
         status.last_base = status.bases.first().map(|base| base.time.clone());
         let has_base = status.last_base.is_some();
         status.archived_index = has_base.then(|| saturating_i64(catalog.archived.0));

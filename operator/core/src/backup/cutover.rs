@@ -17,7 +17,7 @@ impl Pass<'_> {
         let inputs = self.inputs;
         let request = inputs.observation.cluster.requests.cutover.as_ref();
         let request = request.filter(|request| self.report_cutover(request));
-        let goal = request.map_or(Some(MirrorGoal::Follow), |it| self.goal(it));
+        let goal = request.map_or(Some(MirrorGoal::Follow), |request| self.goal(request));
         self.plan.mirror = self
             .status
             .mirror
@@ -26,7 +26,9 @@ impl Pass<'_> {
             .map(|goal| MirrorConfig {
                 targets: inputs.sources(),
                 goal,
-                token: request.map(|it| it.token.clone()).unwrap_or_default(),
+                token: request
+                    .map(|request| request.token.clone())
+                    .unwrap_or_default(),
             });
     }
 
@@ -34,7 +36,11 @@ impl Pass<'_> {
     fn report_cutover(&mut self, request: &CutoverRequest) -> bool {
         let order = short(ANNOTATION_CUTOVER);
         let value = request.to_string();
-        let mut rows = self.inputs.previous.into_iter().flat_map(|it| &it.orders);
+        let mut rows = self
+            .inputs
+            .previous
+            .into_iter()
+            .flat_map(|status| &status.orders);
         let previous = rows.find(|row| row.order == order && row.value == value);
         // A completed freeze must be held, and can still be lost.
         let is_in_effect =
@@ -68,19 +74,22 @@ impl Pass<'_> {
         if request.uid != inputs.cluster.uid {
             return Some((Void, "it names the UID of another cluster".to_owned()));
         }
-        let Some(phase) = self.status.mirror.as_ref().map(|it| it.phase) else {
+        let Some(phase) = self.status.mirror.as_ref().map(|mirror| mirror.phase) else {
             return refused("the cluster follows no etcd, or its first copy is not complete");
         };
-        let answer = inputs.mirror_report().and_then(|it| it.answer.as_ref());
-        let answer =
-            answer.filter(|it| it.token == request.token && Some(it.goal) == self.goal(request));
+        let answer = inputs
+            .mirror_report()
+            .and_then(|report| report.answer.as_ref());
+        let answer = answer.filter(|answer| {
+            answer.token == request.token && Some(answer.goal) == self.goal(request)
+        });
         let advances = request.step.freezes() || request.step == CutoverStep::Force;
         if phase == MirrorPhase::Finished {
             if !advances {
                 return refused("the cutover has finished, and is final");
             }
-            let answer = answer.filter(|it| it.failure.is_none());
-            let message = answer.map_or("the cluster accepts writes", |it| &it.message);
+            let answer = answer.filter(|answer| answer.failure.is_none());
+            let message = answer.map_or("the cluster accepts writes", |answer| &answer.message);
             let is_new = previous.is_none_or(|row| row.outcome != Done);
             return is_new.then(|| (Done, message.to_owned()));
         }
@@ -102,7 +111,7 @@ impl Pass<'_> {
         if let Some(trouble) = self.inputs.mirror_trouble() {
             return format!("waiting: {}; see the condition Restored", trouble.reason);
         }
-        let phase = self.status.mirror.as_ref().map(|it| it.phase);
+        let phase = self.status.mirror.as_ref().map(|mirror| mirror.phase);
         let activity = match (request.step, phase.unwrap_or_default()) {
             (CutoverStep::Force, _) => "opening the cluster, which needs format level 4",
             (CutoverStep::Abort | CutoverStep::Cancel, _) | (_, MirrorPhase::Thawing) => {
@@ -116,7 +125,7 @@ impl Pass<'_> {
 
     /// `None` if the mirror may not know the goal, and must keep its configuration.
     fn goal(&self, request: &CutoverRequest) -> Option<MirrorGoal> {
-        let can_force = self.inputs.mirror_report().map(|it| it.can_force);
+        let can_force = self.inputs.mirror_report().map(|report| report.can_force);
         match request.step {
             CutoverStep::Check => Some(MirrorGoal::Check),
             CutoverStep::Freeze => Some(MirrorGoal::Freeze),

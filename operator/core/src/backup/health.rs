@@ -48,7 +48,7 @@ impl Pass<'_> {
     /// A cluster that was deleted and applied again looks healthy, although it lacks its data.
     pub(super) fn report_earlier_archive(&mut self, archive: &Archive) {
         let inputs = self.inputs;
-        let Some(report) = inputs.report().filter(|it| it.catalog.is_some()) else {
+        let Some(report) = inputs.report().filter(|report| report.catalog.is_some()) else {
             if let Some(previous) = inputs.previous_condition(CONDITION_EARLIER_ARCHIVE) {
                 self.keep_condition(previous);
             }
@@ -104,7 +104,11 @@ fn evaluate(inputs: Inputs<'_>, archive: &Archive, backup: &BackupStatus) -> Sta
         let message = format!("the last {} s of writes are not archived", lag_ms / 1_000);
         return State::fails(Reason::ArchiveLagging, message);
     }
-    if let Some(failed) = backup.verification.as_ref().filter(|it| !it.succeeded) {
+    if let Some(failed) = backup
+        .verification
+        .as_ref()
+        .filter(|verification| !verification.succeeded)
+    {
         return State::fails(Reason::VerificationFailed, &failed.message);
     }
     let message = format!("writes are archived to {}", archive.store.url);

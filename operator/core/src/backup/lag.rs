@@ -18,7 +18,10 @@ impl LagMeter {
         let samples = &mut self.0;
         let now = inputs.moment.now;
         let primary = inputs.observation.live_primary();
-        if let Some(commit) = primary.filter(|it| it.serving).map(|it| it.commit) {
+        if let Some(commit) = primary
+            .filter(|primary| primary.serving)
+            .map(|primary| primary.commit)
+        {
             // A forced promotion gives the lost indexes to new writes.
             samples.retain(|(index, _)| *index <= commit);
             if samples.last().is_none_or(|(index, _)| *index < commit) {

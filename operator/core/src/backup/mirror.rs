@@ -33,11 +33,14 @@ impl<'a> Inputs<'a> {
             && self
                 .observation
                 .live_reports()
-                .any(|it| it.storage.mirroring);
+                .any(|report| report.storage.mirroring);
         let previous = self.previous_mirror().cloned();
         let mut status = previous.or_else(|| has_begun.then(MirrorStatus::default))?;
         status.lag_ms = None;
-        let primary = self.observation.live_primary().filter(|it| it.serving);
+        let primary = self
+            .observation
+            .live_primary()
+            .filter(|primary| primary.serving);
         let is_open = primary.map(|primary| !primary.storage.mirroring);
         // A forced promotion can lose the end of the cutover.
         if status.phase == MirrorPhase::Finished && is_open == Some(false) {
@@ -45,20 +48,22 @@ impl<'a> Inputs<'a> {
         }
         // A mirror that has just started knows less than the last one did.
         let report = self.mirror_report();
-        let report = report.filter(|it| it.status.phase != MirrorPhase::Starting);
+        let report = report.filter(|report| report.status.phase != MirrorPhase::Starting);
         if let Some(report) = report.filter(|_| status.phase != MirrorPhase::Finished) {
             let new = &report.status;
             let version = new.source_version.as_deref();
-            let version = version.map(|it| truncate(it, VERSION_LENGTH_MAX));
+            let version = version.map(|version| truncate(version, VERSION_LENGTH_MAX));
             status.source_version = version.or(status.source_version);
             status.source_revision = new.source_revision.or(status.source_revision);
             status.revision = new.revision.or(status.revision);
             status.thaw_command = new.thaw_command.as_deref().map(truncate_text);
             (status.phase, status.lag_ms) = (new.phase, new.lag_ms);
         }
-        status.pause_ms = report.and_then(|it| it.status.pause_ms).or(status.pause_ms);
+        status.pause_ms = report
+            .and_then(|report| report.status.pause_ms)
+            .or(status.pause_ms);
         // A working mirror is about to report the end itself, with the last revision and the pause.
-        if is_open == Some(true) && report.is_none_or(|it| it.failure.is_some()) {
+        if is_open == Some(true) && report.is_none_or(|report| report.failure.is_some()) {
             status.phase = MirrorPhase::Finished;
         }
         if status.phase == MirrorPhase::Finished {
@@ -92,7 +97,8 @@ impl Pass<'_> {
     pub(super) fn supervise_mirror(&mut self, troubled_since: &mut Option<Micros>) {
         let inputs = self.inputs;
         let source = inputs.cluster.backups.followed();
-        let Some((source, status)) = source.and_then(|it| Some((it, inputs.mirror_status()?)))
+        let Some((source, status)) =
+            source.and_then(|source| Some((source, inputs.mirror_status()?)))
         else {
             return self.delete(Task::Mirror, "the cluster follows no etcd");
         };
@@ -100,7 +106,7 @@ impl Pass<'_> {
         self.announce(&status, &state);
         if status.phase == MirrorPhase::Finished {
             let stored = inputs.facts.stored.as_ref();
-            if stored.is_some_and(|it| it.mirror.as_deref() == Some(&status)) {
+            if stored.is_some_and(|stored| stored.mirror.as_deref() == Some(&status)) {
                 self.delete(Task::Mirror, "the cutover has finished");
             }
         } else if inputs.plan.phase == Phase::Hibernated {
@@ -120,7 +126,7 @@ impl Pass<'_> {
 
     /// Emits an Event whenever it changes which side accepts writes.
     fn announce(&mut self, status: &MirrorStatus, state: &State) {
-        let before = self.inputs.previous_mirror().map(|it| it.phase);
+        let before = self.inputs.previous_mirror().map(|mirror| mirror.phase);
         let before = before.unwrap_or_default();
         match status.phase {
             phase if phase == before => {}
@@ -142,11 +148,14 @@ impl Pass<'_> {
         let works = matches!(state.reason, Reason::Mirroring | Reason::CuttingOver);
         *troubled_since = troubled_since.or(Some(now)).filter(|_| !works);
         let mut conditions = self.status.conditions.iter();
-        if conditions.any(|it| it.type_ == CONDITION_STALLED && it.status == "True") {
+        if conditions
+            .any(|condition| condition.type_ == CONDITION_STALLED && condition.status == "True")
+        {
             return;
         }
         let stalled = self.inputs.previous_condition(CONDITION_STALLED);
-        let was_stalled = stalled.is_some_and(|it| it.reason == Reason::RestoreFailed.as_str());
+        let was_stalled =
+            stalled.is_some_and(|condition| condition.reason == Reason::RestoreFailed.as_str());
         let tolerated = Micros::from_millis(TROUBLE_TOLERATED_MS);
         let is_recent = !was_stalled && troubled_since.is_some_and(|at| now.since(at) < tolerated);
         let headline = match state.reason {

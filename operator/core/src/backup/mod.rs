@@ -168,7 +168,10 @@ impl BackupSupervisor {
         pass.report_health(archive, &backup, &mut self.troubled_since);
         pass.report_earlier_archive(archive);
         // A replacing base backup can be complete before `BackedUp` ever shows the damage.
-        if let Some(report) = inputs.report().filter(|it| it.damage != self.damage) {
+        if let Some(report) = inputs
+            .report()
+            .filter(|report| report.damage != self.damage)
+        {
             self.damage.clone_from(&report.damage);
             if let Some(damage) = &report.damage {
                 pass.emit(EventReason::ArchiveDamaged, truncate_text(damage));
@@ -191,7 +194,10 @@ impl<'a> Inputs<'a> {
     }
 
     fn previous_condition(self, kind: &str) -> Option<&'a Condition> {
-        self.previous?.conditions.iter().find(|it| it.type_ == kind)
+        self.previous?
+            .conditions
+            .iter()
+            .find(|condition| condition.type_ == kind)
     }
 
     /// Why a task's pod does not run, as far as Kubernetes says, in a sentence about that pod.
@@ -278,7 +284,10 @@ impl Pass<'_> {
             observed_generation: self.status.observed_generation,
         };
         let conditions = &mut self.status.conditions;
-        match conditions.iter_mut().find(|it| it.type_ == kind) {
+        match conditions
+            .iter_mut()
+            .find(|condition| condition.type_ == kind)
+        {
             Some(existing) => *existing = condition,
             None => conditions.push(condition),
         }

@@ -35,7 +35,7 @@ impl Requests {
         let covered = inputs.catalog().map(|catalog| catalog.base_covers);
         let last = inputs
             .previous_backup()
-            .and_then(|it| it.verification.as_ref());
+            .and_then(|backup| backup.verification.as_ref());
         let running = inputs
             .pod(Task::Verify)
             .and_then(|pod| pod.subject.as_ref()?.parse().ok());
@@ -65,9 +65,12 @@ impl Request {
     ) -> Option<Self> {
         let mut given = inputs.observation.cluster.requests.given.iter();
         let value = &given
-            .find(|it| it.name == name && it.error.is_none())?
+            .find(|request| request.name == name && request.error.is_none())?
             .value;
-        let mut rows = inputs.previous.into_iter().flat_map(|it| &it.orders);
+        let mut rows = inputs
+            .previous
+            .into_iter()
+            .flat_map(|status| &status.orders);
         let due = match rows.find(|row| row.order == name && row.value == *value) {
             Some(row) if row.outcome == OrderOutcome::Accepted => row.time.0,
             Some(_) => return None,
@@ -106,12 +109,14 @@ impl Pass<'_> {
 
     fn base_verdict(&self, due: Timestamp) -> Verdict {
         let inputs = self.inputs;
-        let catalog = inputs.catalog().filter(|it| it.base_covers >= due);
+        let catalog = inputs
+            .catalog()
+            .filter(|catalog| catalog.base_covers >= due);
         if let Some(base) = catalog.and_then(|catalog| catalog.bases.last()) {
             let message = format!("base backup {} has {} bytes", base.name, base.bytes);
             return (OrderOutcome::Done, message);
         }
-        let uploaded = inputs.report().and_then(|it| it.running_base_bytes);
+        let uploaded = inputs.report().and_then(|report| report.running_base_bytes);
         let message = match (self.obstacle(), uploaded) {
             (Some(obstacle), _) => obstacle,
             (None, Some(bytes)) => format!("uploading: {} MiB so far", bytes >> 20),

@@ -53,7 +53,9 @@ impl<'a> Inputs<'a> {
             pod.exit.as_ref().is_some_and(Exit::found_no_archive)
                 && pod.built_from.as_ref() == wanted.built_from()
         };
-        let known = self.previous.and_then(|it| it.restore_fallback.as_deref());
+        let known = self
+            .previous
+            .and_then(|status| status.restore_fallback.as_deref());
         (known == Some(&record) || pod.is_some_and(has_found_none)).then(|| Box::new(record))
     }
 
@@ -67,11 +69,15 @@ impl Pass<'_> {
     pub(super) fn supervise_restore(&mut self) {
         let inputs = self.inputs;
         // The archiver needs the source's ID even if `backup.onCreate` is changed later.
-        self.status.restored_from = inputs.previous.and_then(|it| it.restored_from.clone());
+        self.status.restored_from = inputs
+            .previous
+            .and_then(|status| status.restored_from.clone());
         if !inputs.cluster.backups.may_restore() {
             return self.delete(Task::Restore, "the spec asks for no restore");
         }
-        let mut fallback = inputs.previous.and_then(|it| it.restore_fallback.clone());
+        let mut fallback = inputs
+            .previous
+            .and_then(|status| status.restore_fallback.clone());
         let mut pod = inputs.pod(Task::Restore);
         if let Some((_, node)) = restore::first_node(inputs.context()) {
             let pvc = node.and_then(|node| node.pvc.as_ref());
@@ -85,7 +91,7 @@ impl Pass<'_> {
                 _ if fallback.is_some() && !restore::falls_back(inputs.context()) => {}
                 _ => self.run_restore(node, pod),
             }
-        } else if (inputs.facts.stored.as_ref()).is_some_and(|it| it.epoch.is_some()) {
+        } else if (inputs.facts.stored.as_ref()).is_some_and(|stored| stored.epoch.is_some()) {
             self.delete(Task::Restore, "the cluster has started");
         }
         self.status.restore_fallback = fallback;
@@ -143,12 +149,12 @@ impl Pass<'_> {
         let previous = inputs.previous_condition(CONDITION_RESTORED);
         let fallback = self.status.restore_fallback.as_deref();
         let empty = fallback.filter(|_| backups.bootstrap.is_none());
-        let had_view =
-            (inputs.observation.cluster.bootstrap.as_ref()).is_some_and(|it| it.had_view);
+        let had_view = (inputs.observation.cluster.bootstrap.as_ref())
+            .is_some_and(|bootstrap| bootstrap.had_view);
         let state = match (is_empty, exit, empty, previous) {
             (Some(why), ..) => State::fails(Reason::VolumeError, why),
             (_, Some(exit), ..) if exit.succeeded => success(inputs, exit, fallback),
-            (_, Some(exit), ..) if is_awaited && pod.is_some_and(|it| is_failing(inputs, it)) => {
+            (_, Some(exit), ..) if is_awaited && pod.is_some_and(|pod| is_failing(inputs, pod)) => {
                 failure(inputs, exit)
             }
             _ if is_awaited => State::fails(Reason::Restoring, progress(inputs)),
@@ -235,7 +241,7 @@ fn failure(inputs: Inputs<'_>, exit: &Exit) -> State {
     }
     // A process that the kernel killed has had no chance to name the cause.
     let bootstrap = inputs.cluster.backups.bootstrap.as_ref();
-    let copies_etcd = !is_own && bootstrap.is_some_and(|it| it.etcd.is_some());
+    let copies_etcd = !is_own && bootstrap.is_some_and(|bootstrap| bootstrap.etcd.is_some());
     if copies_etcd && exit.message.starts_with("OOMKilled") {
         let message = format!("raise spec.resources.limits.memory: {}", exit.message);
         return State::fails(Reason::SourceExceedsMemory, message);

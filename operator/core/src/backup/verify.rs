@@ -31,13 +31,18 @@ impl Pass<'_> {
             Some(pod) => self.collect_result(pod, status),
             None => discount_future_result(status, wall),
         }
-        let scheduled = archive.verify.as_ref().and_then(|it| it.last_due(wall));
+        let scheduled = archive
+            .verify
+            .as_ref()
+            .and_then(|schedule| schedule.last_due(wall));
         let due = due_time(scheduled, requested, status.verification.as_ref(), wall);
         let due = due.filter(|_| !status.bases.is_empty());
         let since = status.verification_due_since.take();
         status.verification_due_since = due.map(|_| since.unwrap_or(Time(wall)));
         // While the archiver cannot use the store, a verification would only repeat its error.
-        let store_works = inputs.report().is_some_and(|it| it.failure.is_none());
+        let store_works = inputs
+            .report()
+            .is_some_and(|report| report.failure.is_none());
         if let Some(due) = due.filter(|_| store_works && inputs.pod(Task::Verify).is_none()) {
             let observation = inputs.observation;
             let bytes = observation.new_volume_bytes(&observation.cluster.desired, None);
@@ -57,7 +62,7 @@ impl Pass<'_> {
             last.is_some_and(|last| last.due.0 == due && last.time.0 >= pod.created_at)
         };
         let stored = inputs.facts.stored.as_ref();
-        if stored.is_some_and(|it| it.backup.as_ref().is_some_and(is_recorded)) {
+        if stored.is_some_and(|stored| stored.backup.as_ref().is_some_and(is_recorded)) {
             return self.delete(Task::Verify, "its result is recorded");
         }
         if pod.host_down {
@@ -91,7 +96,11 @@ impl Pass<'_> {
 fn discount_future_result(status: &mut BackupStatus, wall: Timestamp) {
     let skew = SignedDuration::from_mins(CLOCK_SKEW_MAX_MINUTES);
     let is_future = |time: &Time| time.0.duration_since(wall) > skew;
-    if let Some(last) = status.verification.as_mut().filter(|it| is_future(&it.due)) {
+    if let Some(last) = status
+        .verification
+        .as_mut()
+        .filter(|last| is_future(&last.due))
+    {
         last.due = Time(Timestamp::UNIX_EPOCH);
     }
 }

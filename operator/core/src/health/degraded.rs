@@ -15,15 +15,16 @@ pub(crate) fn latency(observation: &Observation, node: &NodeId) -> Option<Latenc
 
 /// Whether `node` has been much slower than its peers for some time.
 pub(crate) fn is_slow(observation: &Observation, node: &NodeId) -> bool {
-    latency(observation, node).is_some_and(|it| it.slow_for.as_millis() >= limits::SLOW_AFTER_MS)
+    latency(observation, node)
+        .is_some_and(|latency| latency.slow_for.as_millis() >= limits::SLOW_AFTER_MS)
 }
 
 /// Whether `node` last reported damaged files.
 pub(crate) fn is_damaged(observation: &Observation, node: &NodeId) -> bool {
     let report = observation
         .node(&node.name)
-        .and_then(|it| it.report.as_ref());
+        .and_then(|facts| facts.report.as_ref());
     report
-        .filter(|it| it.node == *node)
+        .filter(|report| report.node == *node)
         .is_some_and(NodeReport::is_damaged)
 }

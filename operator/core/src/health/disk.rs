@@ -24,7 +24,8 @@ pub(crate) fn cannot_take_writes(observation: &Observation, name: &str) -> bool 
     let primary = observation
         .view()
         .and_then(|view| observation.node(&view.primary.name));
-    let pair = (observation.live_by_name(name)).zip(primary.and_then(|it| it.report.as_ref()));
+    let pair =
+        (observation.live_by_name(name)).zip(primary.and_then(|facts| facts.report.as_ref()));
     is_full_or_hung(observation, name)
         || pair.is_some_and(|(report, primary)| report.lacks_space_unlike(primary).is_some())
 }

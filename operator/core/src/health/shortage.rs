@@ -16,10 +16,11 @@ pub(crate) fn of(observation: &Observation, primary: &NodeReport) -> Vec<(Shorta
         .limit
         .map(|limit| (Shortage::CpuLimit(limit), cpu.throttled_for));
     // Where no node could get more, the cluster is busy and no node is slow.
-    let starved = Some((Shortage::CpuContention(cpu.used), cpu.starved_for)).filter(|(it, _)| {
-        let mut followers = primary.peers.iter();
-        followers.any(|peer| has_more_cpu(observation, &peer.node, *it))
-    });
+    let starved =
+        Some((Shortage::CpuContention(cpu.used), cpu.starved_for)).filter(|(contention, _)| {
+            let mut followers = primary.peers.iter();
+            followers.any(|peer| has_more_cpu(observation, &peer.node, *contention))
+        });
     let lasts = |(_, lasted): &(_, Micros)| lasted.as_millis() > limits::SLOW_SUSPECTED_MS;
     // A throttled process also waits for a CPU, so these two have one cause.
     let cpu = throttled.filter(lasts).or(starved);
@@ -39,7 +40,7 @@ pub(crate) fn spares(observation: &Observation, shortage: Shortage, pair: [&Node
                 .all(|node| has_more_cpu(observation, node, shortage))
                 && !observation
                     .live_primary()
-                    .is_some_and(|it| has_hidden_limit(it, shortage))
+                    .is_some_and(|primary| has_hidden_limit(primary, shortage))
         }
     }
 }
@@ -89,7 +90,9 @@ fn has_more_cpu(observation: &Observation, node: &NodeId, shortage: Shortage) ->
             Shortage::PacketLoss(_) => false,
         }
     };
-    let cpu = observation.live(node).and_then(|it| it.pressure.cpu);
+    let cpu = observation
+        .live(node)
+        .and_then(|report| report.pressure.cpu);
     cpu.is_some_and(|cpu| {
         cpu.throttled_for.max(cpu.starved_for).as_millis() <= limits::SLOW_SUSPECTED_MS
             && has_more(cpu)

@@ -31,16 +31,18 @@ impl BootstrapFacts {
         cluster: &ValidatedCluster,
         stored: Option<&StandbyClusterStatus>,
     ) -> Option<Self> {
-        let backups = Some(&cluster.backups).filter(|it| it.may_restore())?;
-        let fallback = stored.and_then(|it| it.restore_fallback.as_ref());
+        let backups = Some(&cluster.backups).filter(|backups| backups.may_restore())?;
+        let fallback = stored.and_then(|status| status.restore_fallback.as_ref());
         let fallback = fallback.filter(|fallback| {
             let archive = backups.archive.as_ref();
-            archive.is_some_and(|it| backup::location(cluster, &it.store) == fallback.location)
+            archive.is_some_and(|archive| {
+                backup::location(cluster, &archive.store) == fallback.location
+            })
         });
         Some(Self {
             had_view: stored.is_some_and(|status| status.epoch.is_some()),
             restored_pvc: None,
-            fallback_pvc: fallback.map(|it| it.pvc_uid.clone()),
+            fallback_pvc: fallback.map(|fallback| fallback.pvc_uid.clone()),
             falls_back_to_empty: backups.bootstrap.is_none(),
         })
     }
@@ -221,7 +223,7 @@ impl ArchiveReport {
         fn summary(report: &ArchiveReport) -> impl PartialEq {
             let catalog = report.catalog.as_ref();
             (
-                catalog.map(|it| (&it.bases, it.base_covers, it.ranges.len())),
+                catalog.map(|catalog| (&catalog.bases, catalog.base_covers, catalog.ranges.len())),
                 report.running_base_bytes.is_some(),
                 report.failure.as_ref().map(|(reason, _)| reason),
                 report.gap,

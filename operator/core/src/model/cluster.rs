@@ -176,7 +176,10 @@ impl ClusterFacts {
     pub(crate) fn update_pod_specs(&mut self, cluster: &ValidatedCluster) {
         self.desired.set_pod_specs(cluster);
         for group in &mut self.groups {
-            let spec = group.name.in_spec().and_then(|it| cluster.find_group(it));
+            let spec = group
+                .name
+                .in_spec()
+                .and_then(|name| cluster.find_group(name));
             group.desired.set_pod_specs(spec.unwrap_or(cluster));
         }
     }

@@ -186,7 +186,10 @@ impl Observation {
                 || (self.cluster.sites.is_replica() && facts.pod.is_none())
                 || (facts.never_promoted && (facts.pod.is_some() || !is_needed))
         };
-        let nodes = self.nodes.iter().filter(|(name, it)| is_replica(name, it));
+        let nodes = self
+            .nodes
+            .iter()
+            .filter(|(name, facts)| is_replica(name, facts));
         let names: Vec<String> = nodes.map(|(name, _)| name.clone()).collect();
         let moved = names
             .iter()
@@ -210,7 +213,9 @@ impl Observation {
             recorded: self.recorded.clone(),
             losses: Vec::new(),
             recorded_level: self.level(),
-            nodes: nodes.map(|(name, it)| (name.clone(), it.clone())).collect(),
+            nodes: nodes
+                .map(|(name, facts)| (name.clone(), facts.clone()))
+                .collect(),
             replicas: BTreeMap::new(),
         }
     }
@@ -239,7 +244,7 @@ impl Observation {
         let grown = others.filter_map(|(name, facts)| {
             let pvc = facts.pvc.as_ref()?;
             let own = self.cluster.desired_for(name);
-            let bytes = Some(pvc.reached_bytes()).filter(|it| *it > own.storage_bytes)?;
+            let bytes = Some(pvc.reached_bytes()).filter(|bytes| *bytes > own.storage_bytes)?;
             if pvc.lacks_class(own.storage_class.as_deref()) {
                 Some(bytes.min(desired.storage_max_bytes?))
             } else {
@@ -247,12 +252,17 @@ impl Observation {
             }
         });
         let groups = self.cluster.groups.iter();
-        let groups = groups
-            .filter(|it| it.name == GroupName::Own || std::ptr::eq(&raw const it.desired, desired));
-        let peers = groups.map(|it| &it.members).chain([&self.cluster.wanted]);
+        let groups = groups.filter(|group| {
+            group.name == GroupName::Own || std::ptr::eq(&raw const group.desired, desired)
+        });
+        let peers = groups
+            .map(|group| &group.members)
+            .chain([&self.cluster.wanted]);
         let common = peers.filter_map(|names| self.smallest_volume_bytes(names, replaced));
         let cap = common.chain(desired.storage_max_bytes).max().unwrap_or(0);
-        grown.fold(desired.storage_bytes, |bytes, it| bytes.max(it.min(cap)))
+        grown.fold(desired.storage_bytes, |bytes, size| {
+            bytes.max(size.min(cap))
+        })
     }
 
     /// The size that all volumes of `names` have reached, apart from those that are to be replaced.

@@ -347,7 +347,8 @@ impl NodeReport {
         });
         // Only crossing the threshold is significant.
         let verdict = |latency: Option<Latency>| {
-            let slow = latency.filter(|it| it.slow_for.as_millis() >= limits::SLOW_AFTER_MS);
+            let slow =
+                latency.filter(|latency| latency.slow_for.as_millis() >= limits::SLOW_AFTER_MS);
             slow.map(|_| Latency::default())
         };
         report.sync_latency = verdict(report.sync_latency);

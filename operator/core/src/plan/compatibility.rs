@@ -18,12 +18,15 @@ impl Planner<'_> {
         let observation = self.ctx.observation;
         let desired = &observation.cluster.desired;
         let current = observation.level();
-        let for_clients = observation.live_reports().map(|it| it.wants_level).max();
-        let for_clients = for_clients.filter(|it| *it > current.max(desired.level));
+        let for_clients = observation
+            .live_reports()
+            .map(|report| report.wants_level)
+            .max();
+        let for_clients = for_clients.filter(|level| *level > current.max(desired.level));
         let needed = [desired.level, desired.format_level].into_iter();
-        let needed = needed.chain(for_clients).filter(|it| *it > current);
+        let needed = needed.chain(for_clients).filter(|level| *level > current);
         // A level that some node lacks must not hold up a lower one.
-        let is_possible = |it: &u32| check_all_support(observation, *it).is_ok();
+        let is_possible = |level: &u32| check_all_support(observation, *level).is_ok();
         let possible = needed.clone().filter(is_possible).max();
         let level = possible.or(for_clients).or_else(|| needed.min());
         let Some(level) = level.filter(|_| self.plan.view_to_record().is_none()) else {
@@ -54,8 +57,9 @@ impl Planner<'_> {
     /// Starts a new etcd cluster with segments, unless its image predates them or its spec asks for less.
     pub(super) fn raise_first_level(&mut self) {
         let observation = self.ctx.observation;
-        let is_ready = |it: &NodeReport| {
-            it.supports_level(LEVEL_SEGMENTS) && !rollout::is_outdated(observation, &it.node.name)
+        let is_ready = |report: &NodeReport| {
+            report.supports_level(LEVEL_SEGMENTS)
+                && !rollout::is_outdated(observation, &report.node.name)
         };
         let desired = &observation.cluster.desired;
         if desired.interface == Interface::Etcd

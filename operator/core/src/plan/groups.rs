@@ -116,9 +116,9 @@ impl Planner<'_> {
         let is_refused = |uid: &str| ctx.tracker.refusals.group_check(uid).is_some();
         if !whole.cluster.requests.paused {
             for member in &mut planned.members {
-                member.serving &= !plan.actions.iter().any(|it| {
-                    matches!(&it.action, Action::DeletePod { node, .. } if *node == member.name)
-                        && !it.action.checked_uid().is_some_and(is_refused)
+                member.serving &= !plan.actions.iter().any(|planned| {
+                    matches!(&planned.action, Action::DeletePod { node, .. } if *node == member.name)
+                        && !planned.action.checked_uid().is_some_and(is_refused)
                 });
             }
         }
@@ -129,7 +129,12 @@ impl Planner<'_> {
     fn warn_about_group(&mut self, group: &GroupPlan) {
         // Whether a silent member is dead shows only in the others' later reports.
         let is_partitioned = group.state == GroupReason::Unreachable;
-        if !is_partitioned && group.members.iter().any(|it| it.serving && !it.reachable) {
+        if !is_partitioned
+            && group
+                .members
+                .iter()
+                .any(|member| member.serving && !member.reachable)
+        {
             self.plan
                 .requeue_within(Micros::from_millis(limits::MEMBER_SILENT_POLL_MS));
         }

@@ -20,8 +20,11 @@ impl Planner<'_> {
         if current >= bytes || pvc.expandable == Some(false) {
             self.grow_if_filling(name, pvc);
         }
-        let report = observation.any_node(name).and_then(|it| it.report.as_ref());
-        let is_shared = report.is_some_and(|it| pvc.shares_file_system(it.disk_total_bytes));
+        let report = observation
+            .any_node(name)
+            .and_then(|facts| facts.report.as_ref());
+        let is_shared =
+            report.is_some_and(|report| pvc.shares_file_system(report.disk_total_bytes));
         match pvc.expandable.filter(|_| current < bytes) {
             Some(true) => {
                 let size = match desired.storage_max_bytes {

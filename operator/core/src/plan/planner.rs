@@ -93,7 +93,7 @@ impl<'a> Planner<'a> {
 
     pub(super) fn warn_about_slow_nodes(&mut self) {
         let slow = self.plan.slow_nodes.iter();
-        let events = slow.map(|it| Event::new(EventReason::NodeSlow, it.to_string()));
+        let events = slow.map(|node| Event::new(EventReason::NodeSlow, node.to_string()));
         self.plan.events.extend(events);
     }
 

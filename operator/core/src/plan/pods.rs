@@ -139,7 +139,8 @@ impl Planner<'_> {
 
     pub(super) fn create_pod(&mut self, name: &str, why: &str) {
         let observation = self.ctx.observation;
-        let is_held = trial::hold(observation, name).is_some_and(|it| it.applies_to_broken_pods());
+        let is_held =
+            trial::hold(observation, name).is_some_and(|hold| hold.applies_to_broken_pods());
         let is_trial = self.ctx.tracker.trials.includes(name) && !is_held;
         let revision = if is_trial || trial::fallback(observation, name).is_none() {
             Revision::Desired

@@ -22,9 +22,11 @@ impl Planner<'_> {
         if let Some(mismatch) = damage::hash_mismatch(observation) {
             self.plan.emit(EventReason::HashMismatch, mismatch);
         }
-        let mut scrubs = observation.all_nodes().filter_map(|(_, it)| it.scrub());
+        let mut scrubs = observation
+            .all_nodes()
+            .filter_map(|(_, facts)| facts.scrub());
         if let Some(token) = &observation.cluster.requests.scrub
-            && scrubs.any(|it| it.pass.is_some() && !it.has_answered(token))
+            && scrubs.any(|scrub| scrub.pass.is_some() && !scrub.has_answered(token))
         {
             self.plan
                 .requeue_within(Micros::from_millis(limits::SCRUB_POLL_MS));
@@ -170,7 +172,9 @@ impl Planner<'_> {
     /// Deletes the PVC of `name` if the cluster can spare that node now.
     fn discard(&mut self, name: &str, why: &str) -> Result<(), Delay> {
         let observation = self.ctx.observation;
-        let pvc = observation.any_node(name).and_then(|it| it.pvc.as_ref());
+        let pvc = observation
+            .any_node(name)
+            .and_then(|facts| facts.pvc.as_ref());
         let Some(pvc) = pvc.filter(|pvc| pvc.is_usable()) else {
             return Ok(());
         };
@@ -201,8 +205,8 @@ impl Planner<'_> {
         let mut peers = observation
             .live_primary()
             .into_iter()
-            .flat_map(|it| &it.peers);
-        if !peers.any(|it| it.awaited && it.node.name == name) {
+            .flat_map(|primary| &primary.peers);
+        if !peers.any(|peer| peer.awaited && peer.node.name == name) {
             return Ok(());
         }
         let why = format!("writes must stop waiting for the pending standby {name} first");
@@ -238,10 +242,16 @@ impl Planner<'_> {
         }
         let interferes = |action: &Action| match action {
             Action::DeletePod { .. } | Action::DeletePvc { .. } | Action::RecordView { .. } => true,
-            Action::PushView { await_nodes, .. } => await_nodes.iter().any(|it| it.name == name),
+            Action::PushView { await_nodes, .. } => {
+                await_nodes.iter().any(|node| node.name == name)
+            }
             _ => false,
         };
-        match plan.actions.iter().find(|it| interferes(&it.action)) {
+        match plan
+            .actions
+            .iter()
+            .find(|planned| interferes(&planned.action))
+        {
             Some(planned) => Err(format!("another step comes first: {}", planned.action)),
             None => Ok(()),
         }
@@ -259,15 +269,19 @@ impl Planner<'_> {
         ) {
             return Err(format!("{own}: {}", group.why));
         }
-        let serves = group.members.iter().any(|it| it.name == name && it.serving);
-        for other in group.members.iter().filter(|it| it.name != name) {
+        let serves = group
+            .members
+            .iter()
+            .any(|member| member.name == name && member.serving);
+        for other in group.members.iter().filter(|member| member.name != name) {
             if other.state != GroupReason::InSync {
                 return Err(format!("{}: {}", other.name, other.why));
             }
             // A serving member whose PVC is being deleted keeps its pod until `name` serves again.
-            let waits = |it: &NodeFacts| other.serving && !serves && it.active_pod().is_some();
+            let waits =
+                |facts: &NodeFacts| other.serving && !serves && facts.active_pod().is_some();
             let facts = observation.any_node(&other.name);
-            if !facts.is_some_and(|it| it.is_active() || waits(it)) {
+            if !facts.is_some_and(|facts| facts.is_active() || waits(facts)) {
                 return Err(format!("{} is being rebuilt", other.name));
             }
         }

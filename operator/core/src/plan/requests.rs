@@ -89,7 +89,10 @@ fn verdict(ctx: Context<'_>, situation: &Situation, name: &str) -> Option<Verdic
     let target = match name {
         "switchover" => requests.switchover.as_ref().map(|request| &request.node),
         "promote" => requests.promote.as_ref().map(|request| &request.node),
-        "accept-data-loss" => requests.accept_data_loss.as_ref().map(|it| &it.node),
+        "accept-data-loss" => requests
+            .accept_data_loss
+            .as_ref()
+            .map(|approval| &approval.node),
         _ => None,
     };
     if let Some(node) = target.filter(|node| observation.is_never_promoted(node)) {
@@ -328,7 +331,9 @@ fn restart(observation: &Observation) -> Verdict {
         .restart
         .iter()
         .filter(|(name, uid)| {
-            let pod = observation.any_node(name).and_then(|it| it.pod.as_ref());
+            let pod = observation
+                .any_node(name)
+                .and_then(|facts| facts.pod.as_ref());
             pod.is_some_and(|pod| pod.uid == *uid)
         })
         .map(|(name, _)| name.as_str())

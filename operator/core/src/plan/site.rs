@@ -90,7 +90,7 @@ impl Planner<'_> {
                 .emit(EventReason::SiteCertificateExpiring, warning);
         }
         if sites.is_replica() {
-            self.plan.min_available = self.plan.own_group().and_then(|it| it.min_available);
+            self.plan.min_available = self.plan.own_group().and_then(|group| group.min_available);
             self.discard_diverged_volumes();
         }
     }

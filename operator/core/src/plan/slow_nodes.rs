@@ -17,10 +17,10 @@ impl Planner<'_> {
         };
         let mut findings = slow_nodes::findings(observation, primary);
         // Of the primary's causes, the one that moves it is named, or else a shortage.
-        let causes = findings.extract_if(.., |it| *it.node == primary.node);
-        let named = causes.min_by_key(|it| {
-            let stays = slow_nodes::move_from(ctx, view, primary, *it).is_err();
-            (stays, it.shortage.is_none())
+        let causes = findings.extract_if(.., |finding| *finding.node == primary.node);
+        let named = causes.min_by_key(|finding| {
+            let stays = slow_nodes::move_from(ctx, view, primary, *finding).is_err();
+            (stays, finding.shortage.is_none())
         });
         for finding in findings.into_iter().chain(named) {
             let node = finding.node;
@@ -30,7 +30,7 @@ impl Planner<'_> {
                 .situation
                 .slow_move
                 .as_ref()
-                .filter(|it| it.old == *node);
+                .filter(|slow_move| slow_move.old == *node);
             let outlook = match (running, slow_nodes::move_from(ctx, view, primary, finding)) {
                 (Some(running), _) => format!("{} replaces it", running.new.name),
                 _ if own.slow_for.as_millis() < limits::SLOW_AFTER_MS => continue,
@@ -49,7 +49,7 @@ impl Planner<'_> {
                 shortage,
                 latency: stall.map_or(own.mean, |stall| stall.waiting),
                 peers: peers
-                    .map(|(peer, it)| (peer.name.clone(), it.mean))
+                    .map(|(peer, latency)| (peer.name.clone(), latency.mean))
                     .collect(),
                 outlook,
             });

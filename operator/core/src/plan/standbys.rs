@@ -119,7 +119,7 @@ impl Planner<'_> {
             .situation
             .slow_move
             .as_ref()
-            .and_then(|it| it.stalled_at);
+            .and_then(|slow_move| slow_move.stalled_at);
         primary
             .peer(node)
             .is_some_and(|peer| peer.complete && peer.connected && Some(peer.durable) > stalled_at)

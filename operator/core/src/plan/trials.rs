@@ -95,7 +95,9 @@ impl Planner<'_> {
         let has_joined = primary_reaches(observation, name)
             || (facts.live().is_some() && observation.live_primary().is_none())
             || (facts.live().is_some()
-                && observation.view().is_some_and(|it| it.primary.name == name));
+                && observation
+                    .view()
+                    .is_some_and(|view| view.primary.name == name));
         // After a rollback, the next attempt gets longer, or a slow start could never succeed.
         let container = &pod.container;
         let is_starting_again = observation.cluster.desired_for(name).rolled_back

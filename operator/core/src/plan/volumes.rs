@@ -20,7 +20,7 @@ impl Planner<'_> {
     pub(super) fn holds_needed_pvc(&self, name: &str) -> bool {
         let facts = self.ctx.observation.node(name);
         let situation = self.situation;
-        let Some(facts) = facts.filter(|it| it.holds_deleted_pvc()) else {
+        let Some(facts) = facts.filter(|facts| facts.holds_deleted_pvc()) else {
             return false;
         };
         situation.reason_to_keep_spare(facts).is_some()

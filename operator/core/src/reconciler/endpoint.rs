@@ -46,7 +46,10 @@ impl Endpoint {
 /// A node as an endpoint, once for each address of its pod.
 #[must_use]
 pub fn endpoint_targets(observation: &Observation, name: &str) -> Vec<Target> {
-    let Some(pod) = observation.any_node(name).and_then(|it| it.pod.as_ref()) else {
+    let Some(pod) = observation
+        .any_node(name)
+        .and_then(|facts| facts.pod.as_ref())
+    else {
         return Vec::new();
     };
     let target = |address| Target {
@@ -67,7 +70,7 @@ pub fn address_families(observation: &Observation, cached: &CachedSlices) -> Vec
     let is_used = |family: &Family| {
         let pods = observation
             .all_nodes()
-            .filter_map(|(_, it)| it.pod.as_ref());
+            .filter_map(|(_, facts)| facts.pod.as_ref());
         let mut addresses = pods.flat_map(PodFacts::addresses);
         cached.version(*family).is_some()
             || addresses.any(|address| endpoint_slice::family(address) == *family)

@@ -49,11 +49,15 @@ pub(super) fn configs(round: &Round) -> BTreeMap<String, FeedConfig> {
     if !is_needed(round) {
         return configs;
     }
-    for (name, _) in observation.nodes.iter().filter(|(_, it)| has_feed(it)) {
+    for (name, _) in observation
+        .nodes
+        .iter()
+        .filter(|(_, facts)| has_feed(facts))
+    {
         configs.insert(name.clone(), for_site(observation, name, false));
     }
     let home = home_sources(observation);
-    for group in plan.groups.iter().filter(|it| it.never_promoted) {
+    for group in plan.groups.iter().filter(|group| group.never_promoted) {
         let home = if group.name == GroupName::Own {
             &[][..]
         } else {
@@ -98,7 +102,7 @@ fn for_site(observation: &Observation, name: &str, never_promoted: bool) -> Feed
     let endpoints = |are_used: bool| {
         let replica_of = sites.replica_of.as_ref().filter(|_| is_own && are_used);
         replica_of
-            .map(|it| it.endpoints.clone())
+            .map(|upstream| upstream.endpoints.clone())
             .unwrap_or_default()
     };
     let archiver = (observation.cluster.is_archived && !never_promoted).then(|| {

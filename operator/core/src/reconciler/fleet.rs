@@ -41,8 +41,8 @@ impl Standing {
                 Some(upgrade) if upgrade.image == image => upgrade.state.parse().ok()?,
                 earlier => {
                     let mut healthy = rollout.last_healthy.iter();
-                    healthy.find(|it| it.group.is_none() && needs_slot(it, image))?;
-                    match earlier.as_ref().map(|it| it.state.parse()) {
+                    healthy.find(|spec| spec.group.is_none() && needs_slot(spec, image))?;
+                    match earlier.as_ref().map(|upgrade| upgrade.state.parse()) {
                         Some(Ok(UpgradeState::Stopped)) => UpgradeState::Updating,
                         _ => UpgradeState::Waiting,
                     }
@@ -74,7 +74,7 @@ impl Standing {
 /// for, in words that change rarely, because each change is a write of the status.
 pub fn admit(name: &str, fleet: &[Standing], settings: &Settings) -> Result<(), String> {
     use UpgradeState::{Complete, Soaking, Stopped, Updating, Waiting};
-    let own = fleet.iter().find(|it| it.name == name);
+    let own = fleet.iter().find(|standing| standing.name == name);
     let own = own.ok_or("waiting for its status to be written")?;
     let stopped_clusters = fleet.iter().filter(|other| other.state == Stopped);
     let failing: BTreeSet<&str> = stopped_clusters.map(Standing::namespace).collect();
@@ -88,12 +88,12 @@ pub fn admit(name: &str, fleet: &[Standing], settings: &Settings) -> Result<(), 
         let all = fleet.iter().filter(|other| !is_set_aside(other));
         all.filter(move |other| other.name != name && states.contains(&other.state))
     };
-    let ahead = || others(&[Waiting]).filter(|it| *it < own);
-    let stopped = |it: &Standing| {
+    let ahead = || others(&[Waiting]).filter(|other| *other < own);
+    let stopped = |other: &Standing| {
         format!(
             "the upgrade of {} has stopped: correct the node image, or set spec.image to take a \
              cluster out of the upgrade",
-            it.name_for(own)
+            other.name_for(own)
         )
     };
     if others(&[Complete]).next().is_none() {
@@ -106,15 +106,15 @@ pub fn admit(name: &str, fleet: &[Standing], settings: &Settings) -> Result<(), 
     }
     let unfinished = others(&[Waiting, Updating, Stopped, Soaking]);
     let lower_wave = unfinished
-        .map(|it| it.wave)
+        .map(|other| other.wave)
         .min()
-        .filter(|it| *it < own.wave);
+        .filter(|wave| *wave < own.wave);
     let slots = settings.rollout_max_concurrent;
     let has_slot = slots == 0 || others(&[Updating, Stopped]).count() + ahead().count() < slots;
     let blocker = others(&[Stopped]).min();
     match lower_wave {
         Some(wave) => Err(blocker
-            .filter(|it| it.wave < own.wave)
+            .filter(|blocker| blocker.wave < own.wave)
             .map_or_else(|| format!("wave {wave} goes first"), stopped)),
         None if has_slot => Ok(()),
         None => Err(blocker

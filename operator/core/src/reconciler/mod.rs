@@ -156,7 +156,10 @@ impl Reconciler {
             if let Some(status) = &self.status {
                 self.tracker.restore_from_status(status, moment);
             }
-            let rollout = self.status.as_ref().and_then(|it| it.rollout.clone());
+            let rollout = self
+                .status
+                .as_ref()
+                .and_then(|status| status.rollout.clone());
             let rollout = rollout.unwrap_or_default();
             self.spec.restore_last_healthy(rollout.last_healthy);
             self.upgrade.status = rollout.upgrade;

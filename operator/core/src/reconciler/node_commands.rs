@@ -88,7 +88,7 @@ impl NodeCommands {
     /// The view to push to one node. A node that never takes over gets none (V12).
     #[must_use]
     pub fn view_for(&self, name: &str) -> Option<&View> {
-        let is_replica = self.feed.get(name).is_some_and(|it| it.never_promoted);
+        let is_replica = self.feed.get(name).is_some_and(|feed| feed.never_promoted);
         self.view.as_ref().filter(|_| !is_replica)
     }
 
@@ -110,14 +110,14 @@ fn next_to_convert(observation: &Observation) -> Option<String> {
             .all_nodes()
             .filter_map(|(_, facts)| facts.live())
             // Such a node cannot convert, and may be too blocked to say so.
-            .filter(|it| !it.disk_full)
+            .filter(|report| !report.disk_full)
     };
-    if reports().any(|it| it.storage.converting) {
+    if reports().any(|report| report.storage.converting) {
         return None;
     }
     let primary = observation.view().map(|view| &view.primary);
-    let waiting = reports().filter(|it| it.storage.awaits_conversion);
-    let next = waiting.min_by_key(|it| primary == Some(&it.node))?;
+    let waiting = reports().filter(|report| report.storage.awaits_conversion);
+    let next = waiting.min_by_key(|report| primary == Some(&report.node))?;
     Some(next.node.name.clone())
 }
 

@@ -181,7 +181,9 @@ impl Reconciler {
         self.report(Report::ViewConfirmed);
         if matches!(round.plan.phase, Phase::FailingOver | Phase::SwitchingOver) {
             let failover = self.tracker.failover.as_ref();
-            self.report(Report::PrimaryChanged(failover.map(|it| it.reason)));
+            self.report(Report::PrimaryChanged(
+                failover.map(|failover| failover.reason),
+            ));
         }
         let raised = round.plan.raised_level.map(|level| {
             let message =
@@ -387,7 +389,9 @@ impl Reconciler {
         let publishers = self.endpoints.values_mut();
         let retries = [
             deferred,
-            publishers.filter_map(|it| it.retry_in(now)).min(),
+            publishers
+                .filter_map(|publisher| publisher.retry_in(now))
+                .min(),
             self.background.retry_in(now),
         ];
         let retries = retries.into_iter().flatten();

@@ -31,7 +31,7 @@ fn entry_for(spec: &ValidatedCluster, image: &str) -> HealthyPodSpec {
 
 impl PodSpecs {
     fn of(&self, spec: &ValidatedCluster) -> Option<&HealthyPodSpec> {
-        self.healthy.iter().find(|it| it.group == spec.group)
+        self.healthy.iter().find(|entry| entry.group == spec.group)
     }
 
     /// The cluster's own entry, if it needs a slot to get from there to the image of `specified`.
@@ -59,7 +59,7 @@ impl PodSpecs {
             let hash = built_from(spec);
             let healthy = spec
                 .with_pod_spec(entry)
-                .filter(|it| built_from(it) != hash);
+                .filter(|healthy| built_from(healthy) != hash);
             spec.history.rolled_back = healthy.is_some() && entry.rolled_back == Some(hash);
             spec.history.last_healthy = healthy.map(Box::new);
         };
@@ -135,13 +135,16 @@ fn entry_from_pod(spec: &ValidatedCluster, pod: &PodFacts) -> Option<HealthyPodS
     if *image == spec.image {
         return None;
     }
-    let hash_of = |entry: &HealthyPodSpec| spec.with_pod_spec(entry).map(|it| built_from(&it));
+    let hash_of = |entry: &HealthyPodSpec| {
+        spec.with_pod_spec(entry)
+            .map(|healthy| built_from(&healthy))
+    };
     // A webhook may have changed the registry, or added a digest. The hash is of the original name.
     let original = format!("{}{}", split_tag(&spec.image).0, split_tag(image).1);
     let exact = [image, &original].map(|image| entry_for(spec, image));
     let exact = exact
         .into_iter()
-        .find(|it| hash_of(it).as_ref() == Some(hash));
+        .find(|entry| hash_of(entry).as_ref() == Some(hash));
     exact.or_else(|| {
         // With the alias, the pods count as built from this entry, and none is replaced for it.
         let mut entry = entry_for(spec, image);

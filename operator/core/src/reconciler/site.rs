@@ -23,7 +23,8 @@ impl Reconciler {
             },
             Recorded::Absent => {
                 let cluster = self.spec.cluster();
-                let has_upstream = cluster.is_some_and(|it| it.sites.replica_of.is_some());
+                let has_upstream =
+                    cluster.is_some_and(|cluster| cluster.sites.replica_of.is_some());
                 role_without_view(self.status.as_ref(), has_upstream)
             }
         };

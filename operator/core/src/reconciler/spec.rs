@@ -112,7 +112,7 @@ impl ActiveSpec {
 
     /// Whether no node has become healthy with the operator's node image, which needs a slot.
     pub(super) fn is_behind(&self) -> bool {
-        (self.validated.as_ref()).is_some_and(|it| self.pod_specs.behind(it).is_some())
+        (self.validated.as_ref()).is_some_and(|cluster| self.pod_specs.behind(cluster).is_some())
     }
 
     pub(super) fn set_admitted(&mut self, admitted: bool) {
@@ -163,7 +163,7 @@ impl ActiveSpec {
             self.derive();
         }
         // The API server enforces the protection of an invalid spec too, so its author relies on it.
-        if let Some(valid) = self.validated.as_mut().filter(|it| !it.protected)
+        if let Some(valid) = self.validated.as_mut().filter(|valid| !valid.protected)
             && resource.spec.deletion_protection
         {
             valid.protected = true;

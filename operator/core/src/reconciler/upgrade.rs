@@ -49,7 +49,7 @@ impl Upgrade {
 
 fn ready_condition(status: &StandbyClusterStatus) -> Option<&Condition> {
     let mut conditions = status.conditions.iter();
-    conditions.find(|it| it.type_ == names::CONDITION_READY)
+    conditions.find(|condition| condition.type_ == names::CONDITION_READY)
 }
 
 fn has_lasted(since: &Time, limit: Micros, wall: Timestamp) -> bool {
@@ -94,8 +94,8 @@ impl Reconciler {
         let awaited = self
             .spec
             .cluster()
-            .filter(|it| it.history.last_healthy.is_none())
-            .and_then(|it| it.history.awaited_image.as_ref());
+            .filter(|cluster| cluster.history.last_healthy.is_none())
+            .and_then(|cluster| cluster.history.awaited_image.as_ref());
         let ready = self.status.as_ref().and_then(ready_condition);
         awaited.is_some_and(|(image, _)| self.upgrade.state(image, true) == Some(State::Waiting))
             && ready.is_some_and(|ready| ready.status == "True")
@@ -111,7 +111,7 @@ impl Reconciler {
     }
 
     pub(super) fn apply_admission(&mut self) {
-        let image = self.spec.specified().map(|it| &it.image);
+        let image = self.spec.specified().map(|specified| &specified.image);
         let admitted = image.is_some_and(|image| self.upgrade.is_admitted(image));
         self.spec.set_admitted(admitted);
     }
@@ -123,7 +123,10 @@ impl Reconciler {
         status: &mut StandbyClusterStatus,
         wall: Timestamp,
     ) {
-        let specified = self.spec.specified().filter(|it| !it.pins_image());
+        let specified = self
+            .spec
+            .specified()
+            .filter(|specified| !specified.pins_image());
         self.upgrade.status = specified.and_then(|specified| {
             let image = &specified.image;
             let (state, message) = self.next_state(image, round, ready_condition(status)?, wall)?;
@@ -140,7 +143,7 @@ impl Reconciler {
         let upgrade = self.upgrade.status.clone();
         if let Some(upgrade) = upgrade
             .as_ref()
-            .filter(|it| it.state != State::Complete.as_str())
+            .filter(|upgrade| upgrade.state != State::Complete.as_str())
             && status.next.len() < names::NEXT_MAX
         {
             status.next.push(NextStep {
@@ -229,7 +232,7 @@ impl Reconciler {
     fn soak(&self, has_begun: bool, wall: Timestamp) -> (State, String) {
         let soak = self.upgrade.soak;
         let status = self.upgrade.status.as_ref();
-        if has_begun && status.is_some_and(|it| has_lasted(&it.since, soak, wall)) {
+        if has_begun && status.is_some_and(|status| has_lasted(&status.since, soak, wall)) {
             return Self::soak_passed();
         }
         let seconds = soak.as_millis() / 1_000;

@@ -99,7 +99,7 @@ impl TaskObjects {
     #[must_use]
     pub fn store_claim(&self) -> Option<&str> {
         let mut volumes = self.pod.spec.as_ref()?.volumes.iter().flatten();
-        let volume = volumes.find(|it| it.name == command::STORE_VOLUME)?;
+        let volume = volumes.find(|volume| volume.name == command::STORE_VOLUME)?;
         Some(&volume.persistent_volume_claim.as_ref()?.claim_name)
     }
 }
@@ -369,9 +369,9 @@ fn pod_spec(cluster: &ValidatedCluster, command: Command, restart_policy: &str) 
     let node = healthy_node(cluster);
     let node = node.spec.unwrap_or_default();
     let mut containers = node.containers.into_iter();
-    let container = containers.find(|it| it.name == pod::CONTAINER);
+    let container = containers.find(|container| container.name == pod::CONTAINER);
     let container = container.unwrap_or_default();
-    let node_affinity = node.affinity.and_then(|it| it.node_affinity);
+    let node_affinity = node.affinity.and_then(|affinity| affinity.node_affinity);
     PodSpec {
         containers: vec![Container {
             name: CONTAINER.to_owned(),
@@ -389,8 +389,8 @@ fn pod_spec(cluster: &ValidatedCluster, command: Command, restart_policy: &str) 
         restart_policy: Some(restart_policy.to_owned()),
         automount_service_account_token: Some(false),
         enable_service_links: Some(false),
-        affinity: node_affinity.map(|it| Affinity {
-            node_affinity: Some(it),
+        affinity: node_affinity.map(|affinity| Affinity {
+            node_affinity: Some(affinity),
             ..Affinity::default()
         }),
         image_pull_secrets: node.image_pull_secrets,
@@ -458,7 +458,7 @@ fn objects(
     let hash = hash.fold(0_u64, |hash, byte| (hash << 8) | u64::from(*byte));
     let built_from = names::ANNOTATION_BUILT_FROM.to_owned();
     annotations.insert(built_from, format!("{hash:016x}"));
-    annotations.extend(subject.map(|it| (ANNOTATION_SUBJECT.to_owned(), it.to_owned())));
+    annotations.extend(subject.map(|subject| (ANNOTATION_SUBJECT.to_owned(), subject.to_owned())));
     // They are not part of the hash, so that an operator upgrade interrupts no restore.
     spec.containers[0].liveness_probe = Some(nominal_probe());
     spec.containers[0].readiness_probe = Some(nominal_probe());

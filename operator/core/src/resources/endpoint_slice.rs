@@ -185,7 +185,10 @@ pub fn nodes(
     let labels = slice.metadata.labels.get_or_insert_default();
     labels.insert("service.kubernetes.io/headless".to_owned(), String::new());
     for endpoint in &mut slice.endpoints {
-        endpoint.hostname = endpoint.target_ref.as_ref().and_then(|it| it.name.clone());
+        endpoint.hostname = endpoint
+            .target_ref
+            .as_ref()
+            .and_then(|target| target.name.clone());
     }
     slice
 }

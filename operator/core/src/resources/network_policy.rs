@@ -124,7 +124,8 @@ fn egress(cluster: &ValidatedCluster) -> Vec<NetworkPolicyEgressRule> {
     }];
     if let Some(other_site) = &cluster.sites.replica_of {
         let endpoints = other_site.endpoints.iter();
-        let ports = endpoints.filter_map(|it| it.rsplit_once(':')?.1.parse::<u16>().ok());
+        let ports =
+            endpoints.filter_map(|endpoint| endpoint.rsplit_once(':')?.1.parse::<u16>().ok());
         // If the site is in this Kubernetes cluster, the policy sees the port of its pods.
         let ports: BTreeSet<u16> = ports.chain([limits::PORT_FEED]).collect();
         rules.push(NetworkPolicyEgressRule {

@@ -60,7 +60,10 @@ pub fn pod(cluster: &ValidatedCluster, name: &str, role: Option<NodeRole>) -> Po
 
 /// Keeps a pod on hosts that can run the node image. The scheduler ignores an image's architecture.
 pub(super) fn select_architecture(cluster: &ValidatedCluster, spec: &mut PodSpec) {
-    let mut images = spec.containers.iter().filter_map(|it| it.image.as_ref());
+    let mut images = spec
+        .containers
+        .iter()
+        .filter_map(|container| container.image.as_ref());
     if let Some(architecture) = &cluster.architecture
         && images.any(|image| *image == cluster.image)
     {

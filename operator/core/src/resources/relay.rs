@@ -143,7 +143,7 @@ fn pod_spec(cluster: &ValidatedCluster, relay: &Relay) -> PodSpec {
     let node = pod::pod(cluster, &meta::pod_name(&cluster.name, 1), None);
     let node = node.spec.unwrap_or_default();
     let mut containers = node.containers.into_iter();
-    let of_node = containers.find(|it| it.name == pod::CONTAINER);
+    let of_node = containers.find(|container| container.name == pod::CONTAINER);
     let linux = [("kubernetes.io/os".to_owned(), "linux".to_owned())];
     let mut spec = PodSpec {
         containers: vec![container(cluster, of_node.unwrap_or_default())],
@@ -152,9 +152,9 @@ fn pod_spec(cluster: &ValidatedCluster, relay: &Relay) -> PodSpec {
         image_pull_secrets: node.image_pull_secrets,
         node_selector: Some(linux.into()),
         // The image names its user. OpenShift admits a fixed one only in the operator's own pods.
-        security_context: node.security_context.map(|it| PodSecurityContext {
-            run_as_non_root: it.run_as_non_root,
-            seccomp_profile: it.seccomp_profile,
+        security_context: node.security_context.map(|context| PodSecurityContext {
+            run_as_non_root: context.run_as_non_root,
+            seccomp_profile: context.seccomp_profile,
             ..PodSecurityContext::default()
         }),
         tolerations: Some(vec![Toleration {
@@ -167,7 +167,8 @@ fn pod_spec(cluster: &ValidatedCluster, relay: &Relay) -> PodSpec {
     pod::select_architecture(cluster, &mut spec);
     // Merged with the user's resources, a default request could exceed a limit.
     spec.containers[0].resources.get_or_insert_with(|| {
-        let requests = limits::RELAY_REQUESTS.map(|(name, it)| (name.into(), Quantity(it.into())));
+        let requests =
+            limits::RELAY_REQUESTS.map(|(name, amount)| (name.into(), Quantity(amount.into())));
         ResourceRequirements {
             requests: Some(requests.into()),
             ..ResourceRequirements::default()

@@ -28,14 +28,16 @@ impl Delay {
 
 /// The nodes that last reported damage, candidates first.
 pub(crate) fn damaged(observation: &Observation) -> impl Iterator<Item = (&String, &ScrubReport)> {
-    let nodes = observation.all_nodes().filter(|(_, it)| it.is_damaged());
+    let nodes = observation
+        .all_nodes()
+        .filter(|(_, facts)| facts.is_damaged());
     nodes.filter_map(|(name, facts)| Some((name, facts.scrub()?)))
 }
 
 /// Each finding as `FILE: PROBLEM`.
 pub(crate) fn findings(scrub: &ScrubReport) -> impl Iterator<Item = String> {
     let findings = scrub.findings.iter();
-    findings.map(|it| format!("{}: {}", it.file, it.problem))
+    findings.map(|finding| format!("{}: {}", finding.file, finding.problem))
 }
 
 /// The first finding, and the number of others.
@@ -84,13 +86,15 @@ pub(crate) fn hash_revision(observation: &Observation) -> i64 {
 /// nodes copy the primary, so a majority proves little.
 pub(crate) fn hash_mismatch(observation: &Observation) -> Option<String> {
     let hashes = || {
-        let nodes = observation.all_nodes().filter(|(_, it)| !is_diverged(it));
+        let nodes = observation
+            .all_nodes()
+            .filter(|(_, facts)| !is_diverged(facts));
         nodes.filter_map(|(name, facts)| Some((name, facts.scrub()?.hash.as_ref()?)))
     };
-    let (_, one) = hashes().find(|(_, one)| hashes().any(|(_, it)| it.contradicts(one)))?;
+    let (_, one) = hashes().find(|(_, one)| hashes().any(|(_, other)| other.contradicts(one)))?;
     let compared: Vec<String> = hashes()
-        .filter(|(_, it)| *it == one || it.contradicts(one))
-        .map(|(name, it)| format!("{name} has hash {}", it.hash))
+        .filter(|(_, other)| *other == one || other.contradicts(one))
+        .map(|(name, other)| format!("{name} has hash {}", other.hash))
         .collect();
     let revision = one.revision;
     let compared = compared.join(", ");
@@ -101,13 +105,14 @@ pub(crate) fn hash_mismatch(observation: &Observation) -> Option<String> {
 
 /// Checks that the volume of `name` holds nothing that a resync could not bring back.
 pub(crate) fn check_redundant(observation: &Observation, name: &str) -> Result<(), Delay> {
-    let has_holes = |facts: &NodeFacts| facts.report.as_ref().map(|it| it.has_holes);
+    let has_holes = |facts: &NodeFacts| facts.report.as_ref().map(|report| report.has_holes);
     let others = || observation.all_nodes().filter(|(other, _)| *other != name);
     let own = observation.any_node(name);
     let is_last_history = own.and_then(has_holes) != Some(true)
-        && others().any(|(_, it)| has_holes(it) == Some(true))
-        && !others()
-            .any(|(_, it)| has_holes(it) == Some(false) && it.is_active() && !it.is_damaged());
+        && others().any(|(_, facts)| has_holes(facts) == Some(true))
+        && !others().any(|(_, facts)| {
+            has_holes(facts) == Some(false) && facts.is_active() && !facts.is_damaged()
+        });
     let why = if let Some(mismatch) = hash_mismatch(observation) {
         mismatch
     } else if own.is_some_and(is_diverged) {

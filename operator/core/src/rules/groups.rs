@@ -177,7 +177,9 @@ fn is_known_dead(ctx: Context<'_>, facts: &NodeFacts) -> bool {
 
 /// Takes members out of the Service whose data is much older than that of a reachable one.
 fn exclude_stale(members: &mut [Member]) {
-    let heard = members.iter().filter(|it| it.serving && it.reachable);
+    let heard = members
+        .iter()
+        .filter(|member| member.serving && member.reachable);
     let Some(freshest) = heard.filter_map(|member| member.lag).min() else {
         return;
     };
@@ -192,10 +194,10 @@ fn exclude_stale(members: &mut [Member]) {
 /// Takes damaged members out of the Service while an intact one serves.
 fn exclude_damaged(ctx: Context<'_>, members: &mut [Member]) {
     let is_intact =
-        |it: &Member| !(ctx.observation.node(&it.name)).is_some_and(NodeFacts::is_damaged);
+        |member: &Member| !(ctx.observation.node(&member.name)).is_some_and(NodeFacts::is_damaged);
     if members
         .iter()
-        .any(|it| it.serving && it.reachable && is_intact(it))
+        .any(|member| member.serving && member.reachable && is_intact(member))
     {
         for member in members {
             member.serving &= is_intact(member);

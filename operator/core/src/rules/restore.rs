@@ -27,8 +27,8 @@ pub(crate) fn falls_back(ctx: Context<'_>) -> bool {
     let first = cluster
         .wanted
         .first()
-        .and_then(|it| ctx.observation.node(it));
-    let pvc = first.and_then(|it| it.pvc.as_ref().filter(|pvc| pvc.is_usable()));
+        .and_then(|name| ctx.observation.node(name));
+    let pvc = first.and_then(|facts| facts.pvc.as_ref().filter(|pvc| pvc.is_usable()));
     pvc.zip(cluster.bootstrap.as_ref())
         .is_some_and(|(pvc, bootstrap)| bootstrap.fallback_pvc.as_ref() == Some(&pvc.uid))
 }
@@ -37,14 +37,18 @@ pub(crate) fn falls_back(ctx: Context<'_>) -> bool {
 /// may have its data, so the record no longer counts.
 pub(crate) fn starts_empty(ctx: Context<'_>) -> bool {
     let bootstrap = ctx.observation.cluster.bootstrap.as_ref();
-    bootstrap.is_some_and(|it| it.falls_back_to_empty) && falls_back(ctx) && !had_view(ctx)
+    bootstrap.is_some_and(|bootstrap| bootstrap.falls_back_to_empty)
+        && falls_back(ctx)
+        && !had_view(ctx)
 }
 
 fn had_view(ctx: Context<'_>) -> bool {
     let observation = ctx.observation;
-    (observation.cluster.bootstrap.as_ref()).is_some_and(|it| it.had_view)
+    (observation.cluster.bootstrap.as_ref()).is_some_and(|bootstrap| bootstrap.had_view)
         || matches!(observation.recorded, Recorded::View(_))
-        || observation.last_reports().any(|it| it.view.is_some())
+        || observation
+            .last_reports()
+            .any(|report| report.view.is_some())
         || ctx.tracker.recorded_above(observation, Epoch(0)).is_some()
 }
 

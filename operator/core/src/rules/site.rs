@@ -67,7 +67,7 @@ pub(crate) fn highest_epoch(observation: &Observation) -> Option<Epoch> {
 pub(crate) fn follows_successor(observation: &Observation) -> bool {
     let closure = observation.cluster.sites.closure();
     closure.is_some_and(|closure| {
-        own_reports(observation).any(|it| it.last.epoch > closure.view.epoch)
+        own_reports(observation).any(|report| report.last.epoch > closure.view.epoch)
     })
 }
 
@@ -154,19 +154,25 @@ pub(crate) fn check_token(observation: &Observation, token: &Token) -> Result<Pr
         )));
     }
     let closure = cluster.sites.closure();
-    let is_own = closure.is_some_and(|it| it.view.epoch == token.epoch);
+    let is_own = closure.is_some_and(|closure| closure.view.epoch == token.epoch);
     if !is_own && highest_epoch(observation) >= Some(token.epoch) {
         let why = format!("the history has continued after epoch {}", token.epoch);
         return Err(Blocked::Expired(why));
     }
-    let own_name = cluster.sites.replica_of.as_ref().map(|it| &it.site);
+    let own_name = cluster
+        .sites
+        .replica_of
+        .as_ref()
+        .map(|upstream| &upstream.site);
     if is_own || own_name != Some(&token.site) {
         let why = format!("only site {} may use the token", token.site);
         return Err(Blocked::Refused(why));
     }
     let is_in_sync = |report: &&NodeReport| report.last == token.last;
     let Some(primary) = promotable(observation).find(is_in_sync) else {
-        let longest = promotable(observation).map(|it| it.last.index.0).max();
+        let longest = promotable(observation)
+            .map(|report| report.last.index.0)
+            .max();
         return Err(Blocked::Waiting(format!(
             "no log ends at entry {} of epoch {} yet; the longest ends at entry {}",
             token.last.index,
@@ -200,7 +206,7 @@ pub(crate) fn check_forced(
         let why = format!("epoch {} is past: this site knows {above}", approval.epoch);
         return Err(Blocked::Expired(why));
     }
-    let longest = promotable(observation).max_by_key(|it| (it.last, Reverse(&it.node)));
+    let longest = promotable(observation).max_by_key(|report| (report.last, Reverse(&report.node)));
     let Some(primary) = longest else {
         return Err(Blocked::Refused("no reachable node has any data".into()));
     };
@@ -210,12 +216,18 @@ pub(crate) fn check_forced(
             approval.epoch
         )));
     }
-    let known_loss = own_reports(observation).filter_map(|it| it.view.as_ref()?.loss);
+    let known_loss = own_reports(observation).filter_map(|report| report.view.as_ref()?.loss);
     let inherited = inherited_loss(observation, known_loss.max());
     check_history_capacity(observation, 1 + usize::from(inherited.is_some()))
         .map_err(Blocked::Refused)?;
     let sites = &observation.cluster.sites;
-    let epoch = forced_epoch(above, sites.replica_of.as_ref().map_or("", |it| &it.site));
+    let epoch = forced_epoch(
+        above,
+        sites
+            .replica_of
+            .as_ref()
+            .map_or("", |upstream| &upstream.site),
+    );
     let loss = DataLoss {
         epoch: saturating_i64(epoch.0),
         node: primary.node.name.clone(),
@@ -256,7 +268,7 @@ fn promotable(observation: &Observation) -> impl Iterator<Item = &NodeReport> {
         .filter(|facts| {
             facts
                 .subscription()
-                .is_some_and(|it| it.state != FeedState::Resyncing)
+                .is_some_and(|feed| feed.state != FeedState::Resyncing)
         })
         .filter_map(NodeFacts::live)
         .filter(|report| report.last != Position::START && report.durable >= report.last.index)
@@ -310,19 +322,31 @@ fn inherited_loss(observation: &Observation, known: Option<Loss>) -> Option<Data
 pub(crate) fn reason_to_keep_all(observation: &Observation) -> Option<String> {
     let readable = || {
         own_nodes(observation)
-            .filter(|(_, facts)| facts.subscription().is_some_and(|it| it.readable))
+            .filter(|(_, facts)| facts.subscription().is_some_and(|feed| feed.readable))
             .filter_map(|(_, facts)| facts.live())
     };
-    let is_attached = |it: &NodeReport| it.feed.subscription.as_ref().is_some_and(|it| it.attached);
+    let is_attached = |report: &NodeReport| {
+        report
+            .feed
+            .subscription
+            .as_ref()
+            .is_some_and(|feed| feed.attached)
+    };
     if readable().any(is_attached) {
         return None;
     }
-    let closed_at = observation.cluster.sites.closure().map(|it| it.last);
+    let closed_at = observation
+        .cluster
+        .sites
+        .closure()
+        .map(|closure| closure.last);
     let longest = own_reports(observation)
-        .map(|it| it.last)
+        .map(|report| report.last)
         .chain(closed_at)
         .max();
-    let copies = readable().filter(|it| Some(it.last) == longest).count();
+    let copies = readable()
+        .filter(|report| Some(report.last) == longest)
+        .count();
     (copies < 2).then(|| "the home site is unreachable, and no two nodes have every write".into())
 }
 
@@ -333,7 +357,9 @@ pub(crate) fn volumes_to_discard(
     let named = &observation.cluster.requests.site.discard;
     observation.replicas.iter().filter(move |(_, facts)| {
         // A report must be live: an older one may describe the volume of an earlier PVC.
-        facts.live().is_some_and(|it| named.contains(&it.node))
+        facts
+            .live()
+            .is_some_and(|report| named.contains(&report.node))
     })
 }
 
@@ -349,7 +375,8 @@ pub(crate) fn expiring_certificates(observation: &Observation) -> Vec<String> {
             at.strftime("%F")
         )
     };
-    let own = own_nodes(observation).filter_map(|(_, it)| it.subscription()?.certificate_expires);
+    let own =
+        own_nodes(observation).filter_map(|(_, facts)| facts.subscription()?.certificate_expires);
     let own = own.min().filter(is_soon).map(|at| warning("this site", at));
     let others = observation
         .cluster
@@ -357,8 +384,8 @@ pub(crate) fn expiring_certificates(observation: &Observation) -> Vec<String> {
         .listed()
         .iter()
         .filter_map(|site| {
-            let in_use =
-                subscribers(observation, &site.name).filter_map(|it| it.certificate_expires);
+            let in_use = subscribers(observation, &site.name)
+                .filter_map(|subscriber| subscriber.certificate_expires);
             let at = in_use.min().filter(is_soon)?;
             Some(warning(&format!("site {}", site.name), at))
         });

@@ -51,15 +51,20 @@ pub(crate) fn findings<'a>(observation: &Observation, primary: &'a NodeReport) -
     let shortages = shortage::of(observation, primary);
     // A shortage inflates every latency that the primary measures, so it explains no difference
     // between the followers, nor a disk that is slower than they are.
-    let is_own_fault = |it: &Finding<'_>| {
-        it.latency.stalled || *it.node == primary.node || lags_other_followers(primary, it.node)
+    let is_own_fault = |finding: &Finding<'_>| {
+        finding.latency.stalled
+            || *finding.node == primary.node
+            || lags_other_followers(primary, finding.node)
     };
-    let measured = measured.filter(|it| shortages.is_empty() || is_own_fault(it));
+    let measured = measured.filter(|finding| shortages.is_empty() || is_own_fault(finding));
     let mut findings: Vec<_> = measured.collect();
     for (shortage, slow_for) in shortages {
         let awaited = primary.peers.iter().filter(|peer| peer.awaited);
         let waits = awaited.filter_map(|peer| peer.latency);
-        let mean = waits.chain(primary.sync_latency).map(|it| it.mean).max();
+        let mean = waits
+            .chain(primary.sync_latency)
+            .map(|latency| latency.mean)
+            .max();
         findings.push(Finding {
             node: &primary.node,
             latency: Latency {
@@ -117,7 +122,7 @@ pub(crate) fn move_from(
         return Err("failover.mode is Manual".into());
     }
     let new = new.ok_or_else(|| {
-        let obstacle = |it| shortage::obstacle(observation, primary, it);
+        let obstacle = |cause| shortage::obstacle(observation, primary, cause);
         let obstacle = finding.shortage.and_then(obstacle);
         obstacle.unwrap_or("no faster node can take its role")
     })?;
@@ -169,11 +174,11 @@ fn faster_primary(
     let are_faster = |pair: [&NodeId; 2]| match slow.shortage {
         Some(shortage) => {
             shortage::spares(observation, shortage, pair)
-                && !pair.iter().any(|it| lags_other_followers(primary, it))
+                && !pair.iter().any(|node| lags_other_followers(primary, node))
         }
         None => pair
             .iter()
-            .all(|it| is_faster(observation, it, slow.latency)),
+            .all(|node| is_faster(observation, node, slow.latency)),
     };
     let replicas = lasting_replacements(observation, view, &view.primary);
     let mut standbys = candidates::promotable(ctx, view).into_iter();

@@ -68,7 +68,7 @@ impl Overlap {
         Self::of(
             observation,
             node,
-            view.complete.iter().filter(|it| *it != old),
+            view.complete.iter().filter(|copy| *copy != old),
         )
     }
 }

@@ -92,12 +92,15 @@ pub(super) fn validate(
     errors: &mut Vec<Invalid>,
 ) -> Backups {
     let mut checker = Checker { name, errors };
-    let on_create = spec.backup.as_ref().and_then(|it| it.on_create);
+    let on_create = spec.backup.as_ref().and_then(|backup| backup.on_create);
     if let Some(bootstrap) = &spec.bootstrap {
         checker.bootstrap(bootstrap, spec.interface);
     }
     Backups {
-        archive: spec.backup.as_ref().and_then(|it| checker.archive(it)),
+        archive: spec
+            .backup
+            .as_ref()
+            .and_then(|backup| checker.archive(backup)),
         bootstrap: spec.bootstrap.clone(),
         restores_if_present: on_create == Some(OnCreate::RestoreIfPresent),
     }
@@ -165,7 +168,10 @@ impl Checker<'_> {
         range: &RangeInclusive<SignedDuration>,
         expected: &str,
     ) -> Option<SignedDuration> {
-        let parsed = text.parse().ok().filter(|it| range.contains(it));
+        let parsed = text
+            .parse()
+            .ok()
+            .filter(|duration| range.contains(duration));
         self.require(parsed.is_some(), field, expected, text);
         parsed
     }
@@ -205,8 +211,8 @@ impl Checker<'_> {
 
     fn volume(&mut self, field: &str, store: &Store, claim: &str) {
         let prefix = store.url.strip_prefix("file:///");
-        let prefix = prefix.map(|it| it.trim_end_matches('/'));
-        let is_valid = prefix.is_some_and(|it| it.is_empty() || is_path(it));
+        let prefix = prefix.map(|prefix| prefix.trim_end_matches('/'));
+        let is_valid = prefix.is_some_and(|prefix| prefix.is_empty() || is_path(prefix));
         let expected = "file:/// and an optional prefix without . or .., because volume is set";
         if store.url.contains(['@', '?']) {
             self.reject(&format!("{field}.url"), "must not contain @ or ?");
@@ -227,8 +233,8 @@ impl Checker<'_> {
         }
         let serial = claim
             .strip_prefix(self.name)
-            .and_then(|it| it.strip_prefix('-'));
-        let is_nodes = serial.is_some_and(|it| it.parse::<u32>().is_ok())
+            .and_then(|rest| rest.strip_prefix('-'));
+        let is_nodes = serial.is_some_and(|serial| serial.parse::<u32>().is_ok())
             || member_of(self.name, claim).is_some();
         let expected = "a PVC of its own, without the name of a node (NAME-1, NAME-GROUP-1)";
         let field = format!("{field}.volume.claimName");
@@ -374,7 +380,10 @@ fn is_endpoint(url: &str) -> bool {
         .unwrap_or_default();
     let (host, port) = address.rsplit_once(':').unwrap_or_default();
     let is_in_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-    let is_host = match host.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
+    let is_host = match host
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'))
+    {
         Some(address) => address.parse::<Ipv6Addr>().is_ok(),
         None => !host.is_empty() && host.bytes().all(is_in_name),
     };

@@ -58,7 +58,7 @@ pub(super) fn validate(cluster: &str, tls: &Tls, errors: &mut Vec<Invalid>) -> C
         extra_names,
         cluster_domain: None,
         revocation: None,
-        server_secret: tls.server_secret.as_ref().map(|it| it.name.clone()),
+        server_secret: tls.server_secret.as_ref().map(|secret| secret.name.clone()),
         client_ca_secret: tls.client_ca_secret.clone(),
     };
     if tls.client == Client::Disabled && certificates.server_secret.take().is_some() {
@@ -86,7 +86,9 @@ fn canonical_name(cluster: &str, given: &str) -> Result<String, &'static str> {
         return Err("outside standby.dev");
     }
     let serial = name.strip_prefix(&format!("{cluster}-"));
-    if serial.is_some_and(|it| it.parse::<u32>().is_ok()) || member_of(cluster, &name).is_some() {
+    if serial.is_some_and(|serial| serial.parse::<u32>().is_ok())
+        || member_of(cluster, &name).is_some()
+    {
         return Err("other than the name of a node");
     }
     Ok(name)

@@ -266,7 +266,11 @@ pub(super) fn check_reserved(
     field: &'static str,
     map: &BTreeMap<String, String>,
 ) {
-    let is_reserved = |key: &&String| RESERVED_PREFIXES.iter().any(|it| key.starts_with(it));
+    let is_reserved = |key: &&String| {
+        RESERVED_PREFIXES
+            .iter()
+            .any(|prefix| key.starts_with(prefix))
+    };
     let reserved = map.keys().filter(is_reserved).cloned();
     errors.extend(reserved.map(|key| Invalid::Reserved { field, key }));
 }

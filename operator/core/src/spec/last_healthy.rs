@@ -51,7 +51,7 @@ pub(super) fn pod_fields(spec: &StandbyClusterSpec) -> Value {
         "zeo": spec.zeo,
     });
     if let Some(fields) = fields.as_object_mut() {
-        fields.retain(|_, it| !it.is_null() && *it != json!({}) && *it != json!([]));
+        fields.retain(|_, value| !value.is_null() && *value != json!({}) && *value != json!([]));
     }
     fields
 }

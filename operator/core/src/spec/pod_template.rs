@@ -127,10 +127,13 @@ fn check_volumes(overlay: &PodSpec, errors: &mut Vec<Invalid>) {
 }
 
 fn check_containers(overlay: &PodSpec, errors: &mut Vec<Invalid>) {
-    let regular = overlay.containers.iter().map(|it| ("containers", it));
+    let regular = overlay
+        .containers
+        .iter()
+        .map(|container| ("containers", container));
     let init = overlay.init_containers.iter().flatten();
     let mut names = Vec::new();
-    for (list, container) in regular.chain(init.map(|it| ("initContainers", it))) {
+    for (list, container) in regular.chain(init.map(|container| ("initContainers", container))) {
         let name = container.name.as_str();
         let field = format!("{SPEC}.{list}[{name}]");
         if names.contains(&name) || (name == CONTAINER && list != "containers") {

@@ -18,7 +18,8 @@ pub struct Scheduling {
 /// Leaves out what the API server would refuse, so that a pod can still be recreated.
 pub(super) fn validate(placement: &Placement, errors: &mut Vec<Invalid>) -> Scheduling {
     let affinity = placement.affinity.as_ref();
-    let affinity = affinity.and_then(|it| embedded::parse("spec.placement.affinity", it, errors));
+    let affinity =
+        affinity.and_then(|given| embedded::parse("spec.placement.affinity", given, errors));
     let mut spread_constraints = Vec::new();
     for (at, given) in placement.topology_spread_constraints.iter().enumerate() {
         let field = format!("spec.placement.topologySpreadConstraints[{at}]");

@@ -104,7 +104,11 @@ pub(super) fn check(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) {
             );
         }
     }
-    for endpoint in spec.replica_of.iter().flat_map(|it| &it.endpoints) {
+    for endpoint in spec
+        .replica_of
+        .iter()
+        .flat_map(|upstream| &upstream.endpoints)
+    {
         let field = "spec.replicaOf.endpoints";
         expect(site::is_endpoint(endpoint), field, "HOST:PORT", endpoint);
     }

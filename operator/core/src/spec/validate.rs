@@ -200,7 +200,9 @@ fn assemble(
         interface_options: checked.interface_options,
         hibernated: spec.hibernated,
         protected: spec.deletion_protection,
-        format_level: spec.format_level.map_or(0, |it| it.try_into().unwrap_or(0)),
+        format_level: spec
+            .format_level
+            .map_or(0, |level| level.try_into().unwrap_or(0)),
         operator_namespace: settings.operator_namespace.clone(),
         version: settings.version.clone(),
     }

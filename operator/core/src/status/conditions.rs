@@ -88,7 +88,10 @@ pub(super) fn conditions(
     let stalled = with_problem(stalled(inputs), mismatch);
     let link = site_link(inputs).map(|(_, link)| link);
     let link = link.filter(|link| link.reason.needs_intervention());
-    let stalled = with_problem(stalled, link.map(|it| (Reason::SiteLinkBroken, it.message)));
+    let stalled = with_problem(
+        stalled,
+        link.map(|link| (Reason::SiteLinkBroken, link.message)),
+    );
     let refusal = refusals::stalling(inputs).map(|message| (Reason::ObjectRefused, message));
     let stalled = with_problem(stalled, refusal);
     let stalled = with_problem(stalled, pending_finalizer(inputs));
@@ -215,8 +218,8 @@ pub(super) fn out_of_space(observation: &Observation) -> Option<(Reason, String)
             "is full"
         };
         let problem = format!("the disk of {name} {state}");
-        let pvc = observation.node(name).and_then(|it| it.pvc.as_ref());
-        let advice = if pvc.is_some_and(|it| it.shares_file_system(primary.disk_total_bytes)) {
+        let pvc = observation.node(name).and_then(|facts| facts.pvc.as_ref());
+        let advice = if pvc.is_some_and(|pvc| pvc.shares_file_system(primary.disk_total_bytes)) {
             Some("free space on the larger file system that its volume shares")
         } else {
             profile.disk_full_advice
@@ -344,7 +347,7 @@ fn safe(observation: &Observation, plan: &Plan) -> State {
         && view
             .synchronous
             .iter()
-            .all(|it| plan.leaving_standbys.contains(it))
+            .all(|standby| plan.leaving_standbys.contains(standby))
     {
         return Status::False.because(Reason::SynchronousNodeFailed, &plan.why);
     }
@@ -359,7 +362,7 @@ fn safe(observation: &Observation, plan: &Plan) -> State {
         return Status::False.because(Reason::SingleHost, message);
     }
     let have = if successors.len() == 1 { "has" } else { "have" };
-    let shortfall = standby_shortfall(observation).map(|it| format!("; {it}"));
+    let shortfall = standby_shortfall(observation).map(|shortfall| format!("; {shortfall}"));
     let shortfall = shortfall.unwrap_or_default();
     let message = format!("{names} {have} every acknowledged write{shortfall}");
     match single_zone(observation, view) {
@@ -424,7 +427,7 @@ fn replica_ready(own: &GroupPlan, serving: usize) -> State {
         .members
         .iter()
         .take(own.instances)
-        .find(|it| !it.serving)
+        .find(|member| !member.serving)
     {
         Some(member) => {
             let message = format!("{message}; {}: {}", member.name, member.why);
@@ -535,7 +538,7 @@ fn reconciling(observation: &Observation, plan: &Plan, stalled: &State, ready: &
         && plan
             .actions
             .iter()
-            .all(|it| it.action.is_on_failover_path());
+            .all(|planned| planned.action.is_on_failover_path());
     let is_settled = is_settled || (plan.phase == Phase::Replica && ready.is_true() && is_idle);
     if stalled.is_true() || plan.phase == Phase::Hibernated || is_settled {
         return Status::False.because(Reason::Steady, "nothing is being changed");

@@ -29,7 +29,7 @@ pub(super) fn rows(inputs: Inputs<'_>) -> Vec<GroupStatus> {
 
 pub(super) fn row(inputs: Inputs<'_>, group: &GroupPlan) -> GroupStatus {
     let members = group.members.iter().take(names::GROUP_ROWS_MAX);
-    let nodes: Vec<GroupNodeStatus> = members.map(|it| node_row(inputs, it)).collect();
+    let nodes: Vec<GroupNodeStatus> = members.map(|member| node_row(inputs, member)).collect();
     let serving = nodes.iter().filter(|node| node.serving).count();
     // With an empty Service, the lag of the stopped nodes is still worth knowing.
     let counted = || nodes.iter().filter(|node| node.serving || serving == 0);

@@ -87,9 +87,9 @@ fn settled(inputs: Inputs<'_>) -> String {
     }
     let slow = inputs.plan.slow_nodes.iter();
     let slow: Vec<String> = slow
-        .map(|it| match it.shortage {
-            Some(shortage) => format!("{} is slow ({})", it.name, shortage.label()),
-            None => format!("{} is slow ({} ms)", it.name, it.latency.as_millis()),
+        .map(|node| match node.shortage {
+            Some(shortage) => format!("{} is slow ({})", node.name, shortage.label()),
+            None => format!("{} is slow ({} ms)", node.name, node.latency.as_millis()),
         })
         .collect();
     if !slow.is_empty() {

@@ -64,7 +64,7 @@ pub fn status(
         .collect();
     let (healthy, wanted) = match plan.own_group() {
         Some(own) => (
-            own.members.iter().filter(|it| it.serving).count(),
+            own.members.iter().filter(|member| member.serving).count(),
             own.instances,
         ),
         None => (cluster.wanted.len() - unhealthy.len(), cluster.wanted.len()),

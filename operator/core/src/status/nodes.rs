@@ -33,7 +33,7 @@ fn row(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> NodeStatus {
         .candidates
         .iter()
         .find(|verdict| verdict.name == name);
-    let slow = inputs.plan.slow_nodes.iter().find(|it| it.name == name);
+    let slow = inputs.plan.slow_nodes.iter().find(|node| node.name == name);
     let (healthy, reason) = match check_health(inputs, name, facts) {
         Ok(activity) if slow.is_some() => (true, format!("{activity}, but is slow")),
         Ok(activity) if observation.has_holes(name) => {
@@ -66,9 +66,9 @@ fn row(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> NodeStatus {
     row.promotable = verdict.is_some_and(|verdict| verdict.promotable);
     row.promotable_reason = truncate_text(verdict.map_or("not evaluated", |verdict| &verdict.why));
     row.has_holes = observation.has_holes(name);
-    row.slow_latency_micros = slow.map(|it| saturating_i64(it.latency.0));
-    let peers = slow.into_iter().flat_map(|it| &it.peers);
-    row.peer_latency_micros = peers.map(|(_, it)| saturating_i64(it.0)).min();
+    row.slow_latency_micros = slow.map(|node| saturating_i64(node.latency.0));
+    let peers = slow.into_iter().flat_map(|node| &node.peers);
+    row.peer_latency_micros = peers.map(|(_, latency)| saturating_i64(latency.0)).min();
     row
 }
 
@@ -77,7 +77,7 @@ pub(super) fn slow_condition(inputs: Inputs<'_>) -> Option<Condition> {
     let slow = &inputs.plan.slow_nodes;
     let reason = if slow
         .iter()
-        .any(|it| inputs.observation.view_needs(&it.name))
+        .any(|node| inputs.observation.view_needs(&node.name))
     {
         HealthReason::WritesDelayed
     } else {

@@ -64,7 +64,11 @@ fn without_progress(status: &StandbyClusterStatus) -> StandbyClusterStatus {
         (mirror.source_revision, mirror.revision) = (None, None);
         mirror.lag_ms = mirror.lag_ms.and(Some(0));
     }
-    if let Some(upgrade) = status.rollout.as_mut().and_then(|it| it.upgrade.as_mut()) {
+    if let Some(upgrade) = status
+        .rollout
+        .as_mut()
+        .and_then(|rollout| rollout.upgrade.as_mut())
+    {
         upgrade.message = strip_numbers(&upgrade.message);
     }
     for condition in &mut status.conditions {

@@ -14,7 +14,9 @@ use crate::tracker::Route;
 pub(super) fn conditions(inputs: Inputs<'_>) -> impl Iterator<Item = Condition> {
     let refused = |kind, status, routes: [Route; 2]| {
         let refusals = &inputs.tracker.refusals;
-        let refusal = routes.into_iter().find_map(|it| refusals.of_route(it))?;
+        let refusal = routes
+            .into_iter()
+            .find_map(|route| refusals.of_route(route))?;
         let reason = ConditionReason::ObjectRefused.as_str();
         let message = &refusal.message;
         Some(build_condition(inputs, kind, status, reason, message))
@@ -77,7 +79,10 @@ fn relay_state(observation: &Observation, facts: RelayFacts) -> (RelayReason, St
 }
 
 fn isolation_advice(observation: &Observation) -> String {
-    if observation.all_nodes().all(|(_, it)| it.live().is_none()) {
+    if observation
+        .all_nodes()
+        .all(|(_, facts)| facts.live().is_none())
+    {
         return ", and neither does the operator".to_owned();
     }
     format!(

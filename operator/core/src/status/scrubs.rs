@@ -21,7 +21,7 @@ fn wanted(observation: &Observation) -> impl Iterator<Item = &String> {
     cluster
         .wanted
         .iter()
-        .chain(groups.flat_map(|it| &it.members))
+        .chain(groups.flat_map(|group| &group.members))
 }
 
 fn percent(scrub: &ScrubReport) -> Option<u64> {
@@ -36,7 +36,10 @@ pub(super) fn rows(inputs: Inputs<'_>) -> Vec<ScrubStatus> {
 
 /// A node that does not report keeps its row, and findings are kept after the rebuild.
 fn row(inputs: Inputs<'_>, name: &str) -> Option<ScrubStatus> {
-    let mut previous = inputs.previous.into_iter().flat_map(|it| &it.scrubs);
+    let mut previous = inputs
+        .previous
+        .into_iter()
+        .flat_map(|status| &status.scrubs);
     let mut row = previous
         .find(|row| row.name == name)
         .cloned()
@@ -48,17 +51,17 @@ fn row(inputs: Inputs<'_>, name: &str) -> Option<ScrubStatus> {
         // The API server stores whole seconds.
         let clean = scrub.last_clean.map(Timestamp::as_second);
         row.last_clean_time = clean
-            .and_then(|it| Timestamp::from_second(it).ok())
+            .and_then(|seconds| Timestamp::from_second(seconds).ok())
             .map(Time);
         let was_damaged = std::mem::replace(&mut row.damaged, !scrub.findings.is_empty());
         if row.damaged {
             let findings = damage::findings(scrub).take(names::FINDINGS_MAX);
-            row.findings = findings.map(|it| truncate_text(&it)).collect();
+            row.findings = findings.map(|finding| truncate_text(&finding)).collect();
         }
         if row.damaged && !was_damaged {
             row.last_damage_time = Some(Time(inputs.moment.wall));
         }
-    } else if facts.is_none_or(|it| it.pvc.is_none() || it.report.is_some()) {
+    } else if facts.is_none_or(|facts| facts.pvc.is_none() || facts.report.is_some()) {
         (row.damaged, row.last_clean_time) = (false, None);
     }
     (row != ScrubStatus::default()).then(|| {
@@ -73,7 +76,10 @@ pub(super) fn condition(inputs: Inputs<'_>) -> Option<Condition> {
     let mismatch = damage::hash_mismatch(inputs.observation);
     let reason = if mismatch.is_some() {
         HealthReason::HashMismatch
-    } else if rebuilds.iter().any(|it| matches!(it, Delay::Blocked(_))) {
+    } else if rebuilds
+        .iter()
+        .any(|delay| matches!(delay, Delay::Blocked(_)))
+    {
         HealthReason::RepairBlocked
     } else if rebuilds.is_empty() {
         return None;
@@ -101,7 +107,10 @@ pub(super) fn verdict(inputs: Inputs<'_>, rows: &[ScrubStatus]) -> Option<Reques
     let observation = inputs.observation;
     let name = short(names::ANNOTATION_SCRUB);
     let value = observation.cluster.requests.scrub.as_ref()?;
-    let mut orders = inputs.previous.into_iter().flat_map(|it| &it.orders);
+    let mut orders = inputs
+        .previous
+        .into_iter()
+        .flat_map(|status| &status.orders);
     let accepted = match orders.find(|row| row.order == name && row.value == *value) {
         Some(row) if row.outcome != OrderOutcome::Accepted => return None,
         row => row.map(|row| &row.time),
@@ -118,7 +127,9 @@ pub(super) fn verdict(inputs: Inputs<'_>, rows: &[ScrubStatus]) -> Option<Reques
     let mut pending = Vec::new();
     for node in wanted(observation) {
         nodes += 1;
-        let facts = observation.any_node(node).filter(|it| it.report.is_some());
+        let facts = observation
+            .any_node(node)
+            .filter(|facts| facts.report.is_some());
         match facts.map(NodeFacts::scrub) {
             Some(Some(scrub)) if scrub.has_answered(value) => {}
             Some(None) => problems.push(format!("{node} runs an image that cannot scrub")),

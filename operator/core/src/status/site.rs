@@ -48,7 +48,7 @@ pub(super) fn status(inputs: Inputs<'_>) -> Option<SiteStatus> {
     status.sites = sites
         .listed()
         .iter()
-        .map(|it| site_row(inputs, it))
+        .map(|site| site_row(inputs, site))
         .collect();
     if !sites.is_replica() {
         return Some(status);
@@ -75,11 +75,15 @@ fn site_row(inputs: Inputs<'_>, listed: &FeedSite) -> FeedSiteStatus {
     let previous = inputs.previous.and_then(|status| status.site.as_ref());
     let mut previous = previous.into_iter().flat_map(|site| &site.sites);
     let previous = previous.find(|row| row.name == listed.name);
-    let expires = subscribers().filter_map(|it| it.certificate_expires).min();
+    let expires = subscribers()
+        .filter_map(|subscriber| subscriber.certificate_expires)
+        .min();
     let mut row = FeedSiteStatus::default();
     row.name.clone_from(&listed.name);
     row.connected = subscribers().next().is_some();
-    row.lag_bytes = subscribers().map(|it| saturating_i64(it.lag_bytes)).min();
+    row.lag_bytes = subscribers()
+        .map(|subscriber| saturating_i64(subscriber.lag_bytes))
+        .min();
     row.certificate_expires = expires
         .map(Time)
         .or_else(|| previous?.certificate_expires.clone());
@@ -132,7 +136,9 @@ pub(super) fn replicating(observation: &Observation) -> Option<Link> {
              not promote this site; `kubectl standby promote-site` does";
         return Some(broken(SiteReason::NotFollowing, message));
     }
-    let diverged: Vec<&str> = site::diverged(observation).map(|it| &*it.name).collect();
+    let diverged: Vec<&str> = site::diverged(observation)
+        .map(|node| &*node.name)
+        .collect();
     if !diverged.is_empty() {
         let message = format!(
             "the volumes of {} hold writes that the home site lacks, and are kept; `kubectl \
@@ -143,23 +149,23 @@ pub(super) fn replicating(observation: &Observation) -> Option<Link> {
     }
     let live = site::own_nodes(observation).filter(|(_, facts)| facts.live().is_some());
     let feeds: Vec<&Subscription> = live
-        .filter_map(|(_, it)| NodeFacts::subscription(it))
+        .filter_map(|(_, facts)| NodeFacts::subscription(facts))
         .collect();
     Some(link_of(observation, &feeds))
 }
 
 fn link_of(observation: &Observation, feeds: &[&Subscription]) -> Link {
-    let is_streaming = |it: &&Subscription| it.attached && it.state == FeedState::Streaming;
+    let is_streaming = |feed: &&Subscription| feed.attached && feed.state == FeedState::Streaming;
     if feeds.iter().any(is_streaming) {
         let message = "the home site's writes are arriving".to_owned();
         return working(observation, SiteReason::Streaming, message);
     }
-    if feeds.iter().any(|it| it.state == FeedState::Resyncing) {
+    if feeds.iter().any(|feed| feed.state == FeedState::Resyncing) {
         return broken(SiteReason::Resyncing, "a snapshot is arriving");
     }
     let failures = feeds
         .iter()
-        .filter_map(|it| Some((reason_of(it.failure?), &it.failure_message)));
+        .filter_map(|feed| Some((reason_of(feed.failure?), &feed.failure_message)));
     let worst = failures.max_by_key(|(reason, _)| reason.needs_intervention());
     match (worst, site::token(observation)) {
         (Some((reason, message)), _) if reason.needs_intervention() => {

@@ -27,10 +27,13 @@ pub(super) fn conditions(inputs: Inputs<'_>) -> impl Iterator<Item = Condition> 
 
 /// An import survives a failover, so the last known state stands while no primary reports.
 pub(super) fn is_importing(inputs: Inputs<'_>) -> bool {
-    let mut previous = inputs.previous.into_iter().flat_map(|it| &it.conditions);
+    let mut previous = inputs
+        .previous
+        .into_iter()
+        .flat_map(|status| &status.conditions);
     match inputs.observation.live_primary() {
         Some(primary) => primary.storage.importing,
-        None => previous.any(|it| it.type_ == CONDITION_IMPORTING),
+        None => previous.any(|condition| condition.type_ == CONDITION_IMPORTING),
     }
 }
 
@@ -41,7 +44,7 @@ pub(super) fn warnings(inputs: Inputs<'_>) -> Vec<(Reason, String)> {
     let reports = observation
         .nodes
         .values()
-        .filter_map(|it| it.report.as_ref());
+        .filter_map(|facts| facts.report.as_ref());
     let low = reports.filter(|report| report.storage.inodes_low);
     let low: Vec<&str> = low.map(|report| report.node.name.as_str()).collect();
     if !low.is_empty() {

@@ -36,7 +36,10 @@ impl BlockedRollout {
         let Some(mut current) = Remaining::of(observation, &self.node) else {
             return;
         };
-        if let Some(lowest) = self.lowest.take_if(|it| it.volume == current.volume) {
+        if let Some(lowest) = self
+            .lowest
+            .take_if(|lowest| lowest.volume == current.volume)
+        {
             for (figure, lowest) in current.figures.iter_mut().zip(lowest.figures) {
                 if *figure < lowest {
                     self.since = now;

@@ -26,7 +26,7 @@ pub(crate) struct Forwarders(BTreeMap<String, State>);
 impl Forwarders {
     pub(super) fn observe(&mut self, observation: &Observation) {
         let primary = observation.live_primary();
-        let Some(primary) = primary.filter(|it| it.role == NodeRole::Primary) else {
+        let Some(primary) = primary.filter(|report| report.role == NodeRole::Primary) else {
             // A detached follower stays so, or the Service would change during the failover.
             return self.0.retain(|_, state| *state == State::Detached);
         };

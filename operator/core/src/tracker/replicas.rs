@@ -40,7 +40,7 @@ impl Replicas {
             return;
         }
         let written = self.newly_committed_bytes(observation);
-        let primary = observation.live_primary().filter(|it| it.serving);
+        let primary = observation.live_primary().filter(|primary| primary.serving);
         let commit = primary.map(|primary| primary.commit);
         for (name, facts) in &observation.replicas {
             let replica = self.nodes.entry(name.clone()).or_default();

@@ -123,7 +123,7 @@ impl SlowMoves {
         let ended = self
             .started
             .as_ref()
-            .filter(|it| it.epoch.next() == epoch)?;
+            .filter(|started| started.epoch.next() == epoch)?;
         let is_recent =
             |last: &&LastMove| last.is_within(2 * limits::SLOW_NODE_AVOIDED_WAITS, wall);
         let previous = self.last(ended.role).filter(is_recent);

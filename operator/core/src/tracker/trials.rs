@@ -30,7 +30,7 @@ impl Trial {
     fn has_ended(&self, observation: &Observation) -> bool {
         let pod = observation
             .any_node(&self.node)
-            .and_then(|it| it.pod.as_ref());
+            .and_then(|facts| facts.pod.as_ref());
         pod.is_some_and(|pod| {
             self.replaced.as_ref() != Some(&pod.uid)
                 && pod.built_from.as_ref() != Some(&self.built_from)
@@ -46,7 +46,7 @@ fn scope(observation: &Observation, node: &str) -> GroupName {
     // A group is planned on an observation in which its members are not set apart.
     let is_member = observation
         .node(node)
-        .is_some_and(|it| it.never_promoted && it.pod.is_some());
+        .is_some_and(|facts| facts.never_promoted && facts.pod.is_some());
     if is_member || observation.is_never_promoted(node) {
         observation.cluster.group_name_of(node)
     } else {

@@ -60,7 +60,8 @@ impl Credentials {
         match (cluster.spec.etcd.auth.as_ref(), as_root) {
             (Some(_), true) => {
                 let password = root_password(api, cluster).await?;
-                all.files.extend(password.map(|it| (PASSWORD, it.into())));
+                all.files
+                    .extend(password.map(|password| (PASSWORD, password.into())));
             }
             (Some(_), false) => {
                 let note = "authentication is enabled: set ETCDCTL_USER, or connect with --root";

@@ -30,7 +30,9 @@ impl Directory {
             });
             let temporary = temporary.transpose()?;
             let path = std::path::absolute(temporary.as_ref().map_or(&*parent, TempDir::path))?;
-            let path = path.to_str().filter(|it| !it.contains(char::is_control));
+            let path = path
+                .to_str()
+                .filter(|path| !path.contains(char::is_control));
             let path = path.ok_or_else(|| io::Error::other("the path is not printable UTF-8"))?;
             DirBuilder::new()
                 .recursive(true)

@@ -57,7 +57,7 @@ impl<'a> ConnectionDocument<'a> {
             primary,
             directory,
             environment: variables
-                .filter_map(|(name, it)| Some((name, it?)))
+                .filter_map(|(name, value)| Some((name, value?)))
                 .collect(),
             password_file: file(PASSWORD),
             zconfig: is_zeo.then(|| zconfig(cluster, address, directory, credentials)),

@@ -76,7 +76,9 @@ impl<'a> Tunnel<'a> {
 
     /// The primary's name.
     pub fn pod(&self) -> &str {
-        self.primary.as_ref().map_or("no node", |it| &it.pod)
+        self.primary
+            .as_ref()
+            .map_or("no node", |primary| &primary.pod)
     }
 
     /// Serves clients until the cluster is deleted.

@@ -51,8 +51,8 @@ impl<'a> Steps<'a> {
         }
         if steps.mirror().is_none() {
             let status = steps.cluster.status.as_ref();
-            let restored = status.and_then(|it| condition(it, CONDITION_RESTORED));
-            let why = restored.map_or("it is starting", |it| &it.message);
+            let restored = status.and_then(|status| condition(status, CONDITION_RESTORED));
+            let why = restored.map_or("it is starting", |restored| &restored.message);
             return Err(refused(format!("{name} is not following etcd: {why}")));
         }
         steps.freeze = steps.active_freeze().filter(|_| !args.dry_run);
@@ -69,7 +69,7 @@ impl<'a> Steps<'a> {
 
     pub(super) fn is_finished(&self) -> bool {
         self.mirror()
-            .is_some_and(|it| it.phase == MirrorPhase::Finished)
+            .is_some_and(|mirror| mirror.phase == MirrorPhase::Finished)
     }
 
     pub(super) fn may_have_frozen(&self) -> bool {
@@ -78,7 +78,9 @@ impl<'a> Steps<'a> {
 
     pub(super) fn endpoints(&self) -> String {
         let source = self.source();
-        source.map(|it| it.endpoints.join(",")).unwrap_or_default()
+        source
+            .map(|source| source.endpoints.join(","))
+            .unwrap_or_default()
     }
 
     fn source(&self) -> Option<&EtcdSource> {
@@ -87,7 +89,7 @@ impl<'a> Steps<'a> {
 
     fn request(&self) -> Option<CutoverRequest> {
         let request = CutoverRequest::parse(self.cluster.annotations().get(ANNOTATION_CUTOVER)?);
-        request.filter(|it| Some(&it.uid) == self.cluster.metadata.uid.as_ref())
+        request.filter(|request| Some(&request.uid) == self.cluster.metadata.uid.as_ref())
     }
 
     fn row(&self, request: &CutoverRequest) -> Option<&OrderStatus> {
@@ -110,7 +112,7 @@ impl<'a> Steps<'a> {
 
     /// Whether the operator has refused the last request.
     pub(super) fn was_refused(&self) -> bool {
-        let row = self.request().and_then(|it| self.row(&it));
+        let row = self.request().and_then(|request| self.row(&request));
         row.is_some_and(|row| row.outcome == OrderOutcome::Refused)
     }
 
@@ -126,7 +128,9 @@ impl<'a> Steps<'a> {
 
     fn refusal(&self, why: String) -> Error {
         let is_lost = [BackupReason::SourceUnreachable, BackupReason::SourceChanged];
-        let is_lost = is_lost.iter().any(|it| why.starts_with(it.as_str()));
+        let is_lost = is_lost
+            .iter()
+            .any(|reason| why.starts_with(reason.as_str()));
         Error::Refused {
             why,
             suggestion: is_lost.then(|| self.force_advice()),
@@ -181,7 +185,7 @@ impl<'a> Steps<'a> {
             // Any other request would abort it.
             if self
                 .active_freeze()
-                .is_some_and(|it| Some(it) != self.freeze)
+                .is_some_and(|token| Some(token) != self.freeze)
             {
                 return Err(refused("a cutover is in progress: finish or abort it"));
             }
@@ -212,7 +216,7 @@ impl<'a> Steps<'a> {
             .client
             .get(&namespace, &self.cluster.name_any())
             .await?;
-        let found = found.filter(|it| it.uid() == self.cluster.uid());
+        let found = found.filter(|found| found.uid() == self.cluster.uid());
         *self.cluster = found.ok_or_else(|| Error::Deleted(full_name(&self.cluster)))?;
         Ok(())
     }

@@ -66,7 +66,7 @@ impl<'a> Nodes<'a> {
             return target.session(self.api, scan).await;
         }
         let mut bar = zeo::Progress::start("scanning", 0, self.is_quiet);
-        let show = |it: Progress| bar.set_of(it.done, it.total);
+        let show = |progress: Progress| bar.set_of(progress.done, progress.total);
         self.fetch(node, USAGE, show).await
     }
 
@@ -101,7 +101,9 @@ impl<'a> Nodes<'a> {
     ) -> Result<T> {
         let (_forward, socket) = open(self.api, self.cluster, node).await?;
         let fetched = fetch(socket, (path, &self.query), self.login.as_ref(), show);
-        Box::pin(fetched).await.map_err(|it| explain(node, &it))
+        Box::pin(fetched)
+            .await
+            .map_err(|error| explain(node, &error))
     }
 }
 

@@ -121,7 +121,7 @@ fn summary(document: &StatusDocument, now: Timestamp) -> String {
     }
     let backup = status.backup.as_ref();
     rows.extend(backup.map(|backup| ("Backup", backups::summary(backup, now))));
-    rows.extend(status.mirror.iter().flat_map(|it| mirror(it)));
+    rows.extend(status.mirror.iter().flat_map(|mirrored| mirror(mirrored)));
     rows.extend(operators(document.operators.as_deref(), now).map(|text| ("Operator", text)));
     if desired.paused {
         let text = "yes: the operator changes nothing, and failover is disabled";
@@ -152,15 +152,20 @@ fn mirror(status: &MirrorStatus) -> impl Iterator<Item = (&'static str, String)>
         status
             .source_version
             .as_ref()
-            .map(|it| format!("etcd {it}")),
-        status.revision.map(|it| format!("revision {it}")),
+            .map(|version| format!("etcd {version}")),
+        status
+            .revision
+            .map(|revision| format!("revision {revision}")),
         lag.map(|(revisions, ms)| format!("{revisions} revisions and {ms} ms behind")),
         status
             .pause_ms
-            .map(|it| format!("writes paused for {it} ms")),
+            .map(|pause| format!("writes paused for {pause} ms")),
     ];
     let parts: Vec<String> = parts.into_iter().flatten().collect();
-    let thaw = status.thaw_command.clone().map(|it| ("Manual thaw", it));
+    let thaw = status
+        .thaw_command
+        .clone()
+        .map(|command| ("Manual thaw", command));
     [("Mirror", parts.join("; "))].into_iter().chain(thaw)
 }
 
@@ -261,7 +266,7 @@ fn scrubs(scrubs: &[ScrubStatus], now: Timestamp) -> Option<String> {
         None => "never".to_owned(),
     };
     let rows = scrubs.iter().map(|scrub| {
-        let progress = scrub.progress_percent.map(|it| format!("{it}%"));
+        let progress = scrub.progress_percent.map(|percent| format!("{percent}%"));
         vec![
             scrub.name.clone(),
             or_none(progress.as_deref()),

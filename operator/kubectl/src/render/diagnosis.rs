@@ -27,7 +27,7 @@ fn scaled(part: u64, whole: u64, scale: u64) -> usize {
 
 /// The share of `part`, with a bar that is solid for the amount `solid`.
 fn bar(solid: u64, part: u64, whole: u64) -> String {
-    let [solid, cells] = [solid, part].map(|it| scaled(it, whole, BAR_CELLS));
+    let [solid, cells] = [solid, part].map(|amount| scaled(amount, whole, BAR_CELLS));
     let percent = scaled(part, whole, 100);
     let light = cells.saturating_sub(solid);
     format!("{percent:3}% {}{}", "█".repeat(solid), "░".repeat(light))
@@ -35,7 +35,10 @@ fn bar(solid: u64, part: u64, whole: u64) -> String {
 
 /// Joins the sections that have any text.
 pub(super) fn sections(sections: impl IntoIterator<Item = String>) -> String {
-    let sections: Vec<_> = sections.into_iter().filter(|it| !it.is_empty()).collect();
+    let sections: Vec<_> = sections
+        .into_iter()
+        .filter(|section| !section.is_empty())
+        .collect();
     sections.join("\n")
 }
 
@@ -85,7 +88,7 @@ impl Render for UsageDocument {
             Interface::Etcd => ("PREFIX", "KEYS"),
         };
         let usage = &self.usage;
-        let groups = usage.groups.iter().map(|it| (&*it.name, it.size));
+        let groups = usage.groups.iter().map(|group| (&*group.name, group.size));
         let rest = (usage.rest != Size::default()).then_some((REST, usage.rest));
         let groups = groups.chain(rest).map(|(name, size)| {
             vec![
@@ -96,9 +99,9 @@ impl Render for UsageDocument {
                 bar(size.live_bytes, size.bytes(), usage.total.bytes()),
             ]
         });
-        let largest = (usage.largest.iter()).map(|it| vec![it.name.clone(), bytes(it.bytes)]);
+        let largest = (usage.largest.iter()).map(|key| vec![key.name.clone(), bytes(key.bytes)]);
         let rewritten = (usage.most_rewritten.iter())
-            .map(|it| vec![it.name.clone(), it.versions.to_string(), bytes(it.bytes)]);
+            .map(|key| vec![key.name.clone(), key.versions.to_string(), bytes(key.bytes)]);
         sections([
             self.summary(&keys.to_lowercase()),
             table_if_any(&[group, keys, "LIVE", "HISTORY", "SHARE"], groups),

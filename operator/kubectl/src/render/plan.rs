@@ -53,11 +53,11 @@ pub(super) fn plan(document: &PlanDocument) -> String {
 pub(super) fn upgrade(documents: &[PlanDocument]) -> String {
     let all = documents.iter();
     let mut all: Vec<_> = all
-        .filter_map(|it| Some((it, it.upgrade.as_ref()?)))
+        .filter_map(|document| Some((document, document.upgrade.as_ref()?)))
         .collect();
     if all
         .iter()
-        .all(|(_, it)| it.state == UpgradeState::Complete.as_str())
+        .all(|(_, upgrade)| upgrade.state == UpgradeState::Complete.as_str())
     {
         return String::new();
     }

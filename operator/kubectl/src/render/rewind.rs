@@ -88,9 +88,15 @@ impl Render for RewindDocument {
         let report = &self.report;
         let counts = self.report.counts;
         let is_zeo = self.interface == Interface::Zeo;
-        let transactions = report.transactions.iter().map(|it| {
-            let [user, description] = [&it.user, &it.description].map(|it| or_none(Some(it)));
-            vec![it.tid.clone(), it.time.clone(), user, description]
+        let transactions = report.transactions.iter().map(|transaction| {
+            let [user, description] =
+                [&transaction.user, &transaction.description].map(|text| or_none(Some(text)));
+            vec![
+                transaction.tid.clone(),
+                transaction.time.clone(),
+                user,
+                description,
+            ]
         });
         let changes = if is_zeo {
             rows(

@@ -110,7 +110,10 @@ pub fn progress(goal: &Goal, before: &[OrderStatus], cluster: &StandbyCluster) -
         Goal::Hibernated(on) => {
             let observed = status.observed_generation == cluster.metadata.generation;
             let available = true_condition(status, names::CONDITION_AVAILABLE).is_some();
-            let follows = status.mirror.as_ref().is_some_and(|it| it.lag_ms.is_some());
+            let follows = status
+                .mirror
+                .as_ref()
+                .is_some_and(|mirror| mirror.lag_ms.is_some());
             let serves_reads = replica_status(cluster).is_some()
                 && true_condition(status, names::CONDITION_READY).is_some();
             match *on {
@@ -152,7 +155,9 @@ fn unhealthy_restarted_node(value: &str, status: &StandbyClusterStatus) -> Optio
         .filter_map(|entry| Some(entry.split_once('@')?.0))
         .collect();
     let mut members = members(status);
-    if let Some(node) = members.find(|it| !it.serving && restarted.contains(&it.name.as_str())) {
+    if let Some(node) =
+        members.find(|member| !member.serving && restarted.contains(&member.name.as_str()))
+    {
         return Some(format!("{}: {}", node.name, node.reason));
     }
     let mut nodes = status.nodes.iter();

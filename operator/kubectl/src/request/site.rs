@@ -96,7 +96,7 @@ pub(super) fn force(cluster: &StandbyCluster, approval: &Approval) -> Result<Cha
         ));
     }
     let mut status = cluster.status.iter();
-    if status.any(|it| true_condition(it, site::CONDITION_REPLICATING).is_some()) {
+    if status.any(|status| true_condition(status, site::CONDITION_REPLICATING).is_some()) {
         change = change.note("the home site is reachable, and `demote` there would lose nothing");
     }
     Ok(change.note(format!(

@@ -31,12 +31,12 @@ impl<'a> Advice<'a> {
     fn file_command(&self, file: &Path, is_reverse: bool) -> String {
         let undoes = self.args.undo.is_some() != is_reverse;
         let mut flags = String::new();
-        let user = self.args.user.clone().map(|it| ("user", it));
+        let user = self.args.user.clone().map(|user| ("user", user));
         let password = self
             .args
             .password_file
             .as_ref()
-            .map(|it| ("password-file", it.display().to_string()));
+            .map(|path| ("password-file", path.display().to_string()));
         let file = (
             if undoes { "undo" } else { "resume" },
             file.display().to_string(),

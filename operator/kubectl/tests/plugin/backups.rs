@@ -153,7 +153,9 @@ async fn restore_waits_for_a_ready_cluster_or_a_failure() {
         let server = Server::with(&[backed_up()]);
         server.with_state(|state| {
             let steps = [json!([]), json!([restored]), last];
-            state.script = steps.map(|it| json!({"status": {"conditions": it}})).into();
+            state.script = steps
+                .map(|conditions| json!({"status": {"conditions": conditions}}))
+                .into();
         });
         let line = "restore new --from db --apply --wait";
         let (printed, code) = run(&server, line).await.expect("an outcome");

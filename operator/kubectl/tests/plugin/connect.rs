@@ -66,7 +66,7 @@ impl Fixture {
     fn change(&self, fields: &Value) {
         let path = format!("{CLUSTERS}/db");
         self.server
-            .with_state(|it| merge(it.objects.entry(path).or_default(), fields));
+            .with_state(|state| merge(state.objects.entry(path).or_default(), fields));
     }
 
     fn secret(&self, name: &str, data: &[(&str, &str)]) {
@@ -75,7 +75,8 @@ impl Fixture {
             secret["data"][key] = json!(ByteString(text.as_bytes().to_vec()));
         }
         let path = format!("/api/v1/namespaces/shop/secrets/{name}");
-        self.server.with_state(|it| it.objects.insert(path, secret));
+        self.server
+            .with_state(|state| state.objects.insert(path, secret));
     }
 
     fn script(&self, pod: &str, script: &str) {
@@ -127,7 +128,10 @@ impl Fixture {
     }
 
     async fn assert_fails(&self, flags: &[&str], code: u8, cause: &str) {
-        let error = self.connect(flags, async |it| it).await.expect_err(cause);
+        let error = self
+            .connect(flags, async |output| output)
+            .await
+            .expect_err(cause);
         assert!(error.to_string().contains(cause), "{error}");
         assert_eq!(error.exit_code(), code, "{error}");
     }
@@ -179,7 +183,9 @@ async fn a_connection_outlives_failures_of_the_api_server_and_of_other_forwards(
     let fixture = Fixture::new(json!({})).await;
     let check = async |document| {
         let mut first = dial(&document, &fixture.primary).await;
-        fixture.server.with_state(|it| it.unauthenticated = true);
+        fixture
+            .server
+            .with_state(|state| state.unauthenticated = true);
         let kill = format!("kill {}", fixture.kubectl(1).await);
         fixture.script("db-2", "echo 'pod is not running' >&2");
         shell(&format!("{kill} || true"));
@@ -224,7 +230,7 @@ fn shell(script: &str) -> String {
 async fn a_shell_reads_the_variables_and_the_password_is_not_printed() {
     let auth = json!({"rootPasswordSecret": {"name": "db-root", "key": "word"}});
     let fixture = Fixture::new(json!({"etcd": {"auth": auth}})).await;
-    let without = fixture.json(async |it| it).await.unwrap();
+    let without = fixture.json(async |document| document).await.unwrap();
     assert!(text(&without["notes"][0]).contains("--root"));
     assert_eq!(without["environment"]["ETCDCTL_DIAL_TIMEOUT"], "10000ms");
 
@@ -234,7 +240,10 @@ async fn a_shell_reads_the_variables_and_the_password_is_not_printed() {
     let echo = r#"cat "$ETCDCTL_CACERT" "$ETCDCTL_CERT" "$ETCDCTL_KEY"
         echo " $ETCDCTL_USER:$ETCDCTL_PASSWORD""#;
     for _ in 0..2 {
-        let printed = fixture.connect(&flags, async |it| it).await.unwrap();
+        let printed = fixture
+            .connect(&flags, async |output| output)
+            .await
+            .unwrap();
         assert!(!printed.contains("esame"));
         assert_eq!(shell(&(printed + echo)), "CACERTKEY root:open $esame\n");
     }
@@ -254,7 +263,7 @@ async fn each_tls_mode_gets_only_the_settings_that_it_needs() {
         ("Disabled", "http", 0),
     ] {
         let fixture = Fixture::new(json!({"tls": {"client": tls}})).await;
-        let document = fixture.json(async |it| it).await.unwrap();
+        let document = fixture.json(async |document| document).await.unwrap();
         let variables = document["environment"].as_object().unwrap();
         let url = format!("{scheme}://{}", text(&document["address"]));
         assert_eq!(variables["ETCDCTL_ENDPOINTS"], url);
@@ -262,7 +271,10 @@ async fn each_tls_mode_gets_only_the_settings_that_it_needs() {
 
         fixture.change(&json!({"spec": {"interface": "Zeo", "zeo": {"storageName": "main"}}}));
         let directory = format!("--dir={}/$a", fixture.scratch.path().display());
-        let zconfig = fixture.connect(&[&directory], async |it| it).await.unwrap();
+        let zconfig = fixture
+            .connect(&[&directory], async |output| output)
+            .await
+            .unwrap();
         assert!(zconfig.starts_with("%import ZEO\n") && zconfig.contains("storage main\n"));
         assert_eq!(zconfig.contains("/$$a/tls.key\n"), files > 0, "{zconfig}");
         assert_eq!(
@@ -289,9 +301,9 @@ async fn clients_verify_a_name_that_the_server_certificate_has() {
         let issued = authority.issue_with(&subject, &[extra.into()], now());
         let chain = issued.unwrap().certificate_pem;
         fixture.secret("own", &[("tls.crt", &chain), ("ca.crt", "THEIRS")]);
-        let with_ca = async |it: Value| {
-            let path = format!("{}/ca.crt", text(&it["directory"]));
-            (it, fs::read_to_string(path).unwrap())
+        let with_ca = async |document: Value| {
+            let path = format!("{}/ca.crt", text(&document["directory"]));
+            (document, fs::read_to_string(path).unwrap())
         };
         let (document, trusted) = fixture.json(with_ca).await.unwrap();
         let url = text(&document["environment"]["ETCDCTL_ENDPOINTS"]);

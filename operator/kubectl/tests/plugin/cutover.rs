@@ -61,7 +61,7 @@ fn steps(server: &Server) -> Vec<CutoverStep> {
     server
         .patches()
         .iter()
-        .map(|it| request(&it.body).step)
+        .map(|patch| request(&patch.body).step)
         .collect()
 }
 

@@ -70,7 +70,7 @@ async fn serve(listener: TcpListener, is_full: bool) -> std::io::Result<usize> {
         }
         let length = head
             .lines()
-            .find_map(|it| it.strip_prefix("content-length: ")?.parse().ok());
+            .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
         let mut body = vec![0; length.expect("a length")];
         stream.read_exact(&mut body).await?;
         let request: Value = serde_json::from_slice(&body)?;

@@ -112,7 +112,7 @@ fn scrub_findings_are_significant_and_progress_is_not() {
     let damaged = converted(1, 1);
     assert!(!converted(2, 0).differs_significantly(&clean));
     assert!(damaged.differs_significantly(&clean) && damaged.is_damaged());
-    let [clean, damaged] = [clean, damaged].map(|it| it.storage.scrub.expect("reported"));
+    let [clean, damaged] = [clean, damaged].map(|report| report.storage.scrub.expect("reported"));
     assert!(clean.is_clean_for("first") && !clean.is_clean_for("second"));
     assert!(!damaged.is_clean_for("first"));
 }

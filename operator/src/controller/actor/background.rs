@@ -204,11 +204,13 @@ impl Actor {
     ) -> bool {
         let services = Access::ALL.map(|access| service::service(cluster, access));
         let caches = &self.context.caches;
-        let matches = services.each_ref().map(|it| caches.service_matches(it));
+        let matches = services
+            .each_ref()
+            .map(|service| caches.service_matches(service));
         let schedule = &mut self.written.objects;
         let due = schedule.is_due(cluster, &matches, interval, now);
         if schedule.is_contested()
-            && let Some(modified) = matches.iter().position(|it| *it == Some(false))
+            && let Some(modified) = matches.iter().position(|matched| *matched == Some(false))
         {
             let name = services[modified].metadata.name.as_deref();
             let message = format!(

@@ -43,7 +43,7 @@ impl Actor {
                 Effect::ReadView(urgency) => {
                     let watermark = self.context.caches.view_watermark(&self.key);
                     let result = view::read(&self.context, &self.key, policy(urgency)).await;
-                    let result = result.map(|it| it.map(Box::new)).map_err(api_failure);
+                    let result = result.map(|found| found.map(Box::new)).map_err(api_failure);
                     Input::ViewRead { result, watermark }
                 }
                 Effect::Observe => {

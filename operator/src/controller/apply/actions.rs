@@ -110,7 +110,7 @@ async fn add_finalizer(context: &Context, cluster: &ValidatedCluster) -> Result<
         known
             .finalizers()
             .iter()
-            .any(|it| it == names::FINALIZER_VIEW)
+            .any(|finalizer| finalizer == names::FINALIZER_VIEW)
     }) {
         return Ok(());
     }
@@ -208,7 +208,7 @@ async fn execute(
             force,
             replacement,
         } => {
-            if let Some(replacement) = replacement.filter(|it| it.dry_run) {
+            if let Some(replacement) = replacement.filter(|replacement| replacement.dry_run) {
                 pods::check_replacement(context, cluster, node, replacement.revision).await?;
             }
             delete_pod(context, cluster, node, uid, *force).await?;
@@ -371,8 +371,11 @@ async fn delete_pvc(
     let needed = view_needs_volume(context, cluster, node).await?;
     if needed.is_none() {
         let live = call_api(BACKGROUND, format!("read PVC {node}"), pvcs.get_opt(node)).await?;
-        let unbound =
-            live.filter(|pvc| pvc.spec.as_ref().is_some_and(|it| it.volume_name.is_none()));
+        let unbound = live.filter(|pvc| {
+            pvc.spec
+                .as_ref()
+                .is_some_and(|spec| spec.volume_name.is_none())
+        });
         preconditions.resource_version = unbound.and_then(|pvc| pvc.resource_version());
     }
     if needed.unwrap_or(preconditions.resource_version.is_none()) {

@@ -59,7 +59,7 @@ pub(super) async fn secrets(
     all.extend(
         sites
             .iter()
-            .map(|it| site_secret_name(&cluster.name, &it.name)),
+            .map(|site| site_secret_name(&cluster.name, &site.name)),
     );
     if cluster.backups.archive.is_some() {
         all.push(secret::archiver_name(&cluster.name));
@@ -94,7 +94,10 @@ pub(super) async fn retain_authorities(
             continue;
         };
         let owners = found.owner_references();
-        let others: Vec<_> = owners.iter().filter(|it| it.uid != cluster.uid).collect();
+        let others: Vec<_> = owners
+            .iter()
+            .filter(|owner| owner.uid != cluster.uid)
+            .collect();
         if others.len() < owners.len() {
             info!(secret = name, "retaining");
             let labels = json!({meta::LABEL_RELEASE: null});

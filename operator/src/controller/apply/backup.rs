@@ -58,7 +58,7 @@ async fn start(
         let found = read_claim(context, cluster, claim).await?;
         let labels = found.as_ref().map(ResourceExt::labels);
         // Validation knows only the names of this cluster's nodes.
-        if labels.is_some_and(|it| it.contains_key(names::LABEL_INSTANCE)) {
+        if labels.is_some_and(|labels| labels.contains_key(names::LABEL_INSTANCE)) {
             let claim = claim.to_owned();
             return Err(StepError::NodeVolume { claim });
         }
@@ -96,7 +96,7 @@ pub async fn store_volume_warning(context: &Context, cluster: &ValidatedCluster)
     let store = &cluster.backups.archive.as_ref()?.store;
     let claim = &store.volume.as_ref()?.claim_name;
     let spec = read_claim(context, cluster, claim).await.ok()??.spec?;
-    let policy = if let Some(name) = spec.volume_name.filter(|it| !it.is_empty()) {
+    let policy = if let Some(name) = spec.volume_name.filter(|name| !name.is_empty()) {
         let volumes: Api<PersistentVolume> = Api::all(context.client.clone());
         let what = format!("read PersistentVolume {name}");
         let volume = call_api(BACKGROUND, what, volumes.get(&name)).await.ok()?;
@@ -132,7 +132,7 @@ async fn remove_unused(
 ) -> Result<(), StepError> {
     let archive = cluster.backups.archive.as_ref();
     let keeps_account = match task {
-        Task::Archive => archive.is_some_and(|it| it.store.workload_identity.is_some()),
+        Task::Archive => archive.is_some_and(|archive| archive.store.workload_identity.is_some()),
         Task::Verify | Task::Mirror => true,
         Task::Restore => false,
     };

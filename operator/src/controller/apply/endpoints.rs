@@ -53,7 +53,7 @@ pub fn read_slices(
         slices.extend(
             sources
                 .iter()
-                .map(|it| endpoint_slice::feed(cluster, family, it)),
+                .map(|targets| endpoint_slice::feed(cluster, family, targets)),
         );
     }
     slices

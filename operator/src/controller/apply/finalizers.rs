@@ -94,7 +94,9 @@ pub async fn namespace_is_terminating(context: &Context, name: &str) -> bool {
     let namespaces: Api<Namespace> = Api::all(context.client.clone());
     let read = namespaces.get_metadata_opt(name);
     let found = call_api(BACKGROUND, format!("read namespace {name}"), read).await;
-    found.is_ok_and(|found| found.is_none_or(|it| it.metadata.deletion_timestamp.is_some()))
+    found.is_ok_and(|found| {
+        found.is_none_or(|namespace| namespace.metadata.deletion_timestamp.is_some())
+    })
 }
 
 /// Removes the operator's finalizer if present, conditional on the object's `resourceVersion`.

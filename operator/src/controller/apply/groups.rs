@@ -26,18 +26,18 @@ pub async fn write(
 ) -> Result<(), StepError> {
     // The pods are created even if the Service is refused, so their policy comes first.
     let mut policy = Ok(());
-    if written.is_none_or(|it| it.policy != wanted.policy) {
+    if written.is_none_or(|written| written.policy != wanted.policy) {
         policy = set(context, group, wanted.policy.as_ref()).await;
     }
-    if written.is_none_or(|it| it.service != wanted.service) {
+    if written.is_none_or(|written| written.service != wanted.service) {
         apply_service(context, group, &wanted.service).await?;
     }
     for slice in &wanted.slices {
-        if written.is_none_or(|it| !it.slices.contains(slice)) {
+        if written.is_none_or(|written| !written.slices.contains(slice)) {
             apply_slice(context, group, slice, BACKGROUND).await?;
         }
     }
-    if written.is_none_or(|it| it.budget != wanted.budget) {
+    if written.is_none_or(|written| written.budget != wanted.budget) {
         set(context, group, wanted.budget.as_ref()).await?;
     }
     policy

@@ -60,8 +60,8 @@ pub(super) async fn create<K: Object>(
     let what = format!("read {} {node}", K::kind(&()));
     let existing = call_api(BACKGROUND, what, api.get_metadata_opt(node)).await?;
     // If the object is ours or was just deleted, the cache was merely stale.
-    let ours =
-        existing.is_none_or(|it| it.labels().get(names::LABEL_CLUSTER) == Some(&cluster.name));
+    let ours = existing
+        .is_none_or(|existing| existing.labels().get(names::LABEL_CLUSTER) == Some(&cluster.name));
     ours.then_some(()).ok_or_else(|| StepError::NameTaken {
         kind: K::kind(&()).into_owned(),
         node: node.to_owned(),

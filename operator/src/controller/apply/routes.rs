@@ -86,7 +86,16 @@ async fn relay_image(
         api.get_opt(name),
     )
     .await?;
-    Ok(found.and_then(|it| it.spec?.template.spec?.containers.into_iter().next()?.image))
+    Ok(found.and_then(|daemon_set| {
+        daemon_set
+            .spec?
+            .template
+            .spec?
+            .containers
+            .into_iter()
+            .next()?
+            .image
+    }))
 }
 
 /// Deletes the `DaemonSet` in the foreground, so that it exists until its last pod is gone.

@@ -78,7 +78,7 @@ async fn missing_source(
     };
     if class
         .as_ref()
-        .is_some_and(|it| it.provisioner != NO_PROVISIONER)
+        .is_some_and(|class| class.provisioner != NO_PROVISIONER)
     {
         return Ok(None);
     }
@@ -106,7 +106,7 @@ async fn default_class(context: &Context) -> Result<Option<StorageClass>, ApiErr
     let defaults = all.items.into_iter().filter(|class| {
         let mut marks = DEFAULT_CLASS
             .iter()
-            .filter_map(|it| class.annotations().get(*it));
+            .filter_map(|key| class.annotations().get(*key));
         marks.any(|value| value == "true")
     });
     Ok(defaults.max_by_key(ResourceExt::creation_timestamp))

@@ -21,7 +21,12 @@ pub fn task_pods(context: &Context, key: &Key, uid: &str) -> BTreeMap<Task, Task
         let name = task.pod_name(&key.name);
         let pod = pods.iter().find(|pod| pod.name_any() == name)?;
         let host = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref());
-        let is_down = |host: &String| context.caches.host(host).is_none_or(|it| !host_ready(&it));
+        let is_down = |host: &String| {
+            context
+                .caches
+                .host(host)
+                .is_none_or(|found| !host_ready(&found))
+        };
         let facts = TaskPod {
             host_down: host.is_some_and(is_down),
             ..task_pod(pod, uid)
@@ -42,7 +47,10 @@ fn task_pod(pod: &Pod, cluster_uid: &str) -> TaskPod {
     TaskPod {
         uid: pod.uid().unwrap_or_default(),
         ip: status.pod_ip.clone().filter(|ip| is_ours && !ip.is_empty()),
-        created_at: pod.creation_timestamp().map(|it| it.0).unwrap_or_default(),
+        created_at: pod
+            .creation_timestamp()
+            .map(|time| time.0)
+            .unwrap_or_default(),
         built_from: annotation(names::ANNOTATION_BUILT_FROM),
         subject: annotation(ANNOTATION_SUBJECT),
         deleting: pod.metadata.deletion_timestamp.is_some(),
@@ -65,7 +73,8 @@ fn last_exit(container: &ContainerStatus) -> Option<Exit> {
 
 fn waiting_reason(status: &PodStatus, container: Option<&ContainerStatus>) -> Option<String> {
     let mut conditions = status.conditions.iter().flatten();
-    let unscheduled = conditions.find(|it| it.type_ == "PodScheduled" && it.status == "False");
+    let unscheduled = conditions
+        .find(|condition| condition.type_ == "PodScheduled" && condition.status == "False");
     let parts = if let Some(condition) = unscheduled {
         [&condition.reason, &condition.message]
     } else {

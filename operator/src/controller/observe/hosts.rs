@@ -53,8 +53,9 @@ fn is_schedulable(host: &Node, cluster: &ValidatedCluster) -> bool {
         .iter()
         .all(|(key, value)| labels.get(key) == Some(value));
     let affinity = cluster.scheduling.affinity.node_affinity.as_ref();
-    let required = affinity.and_then(|it| {
-        it.required_during_scheduling_ignored_during_execution
+    let required = affinity.and_then(|affinity| {
+        affinity
+            .required_during_scheduling_ignored_during_execution
             .as_ref()
     });
     let selected = selected && required.is_none_or(|hosts| fits(hosts, host));

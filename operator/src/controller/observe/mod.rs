@@ -349,10 +349,10 @@ fn pod_facts(pod: &Pod, seen: &mut FirstSeen, now: Micros) -> PodFacts {
         built_from: pod.annotations().get(names::ANNOTATION_BUILT_FROM).cloned(),
         image: (status
             .iter()
-            .flat_map(|it| &it.container_statuses)
+            .flat_map(|status| &status.container_statuses)
             .flatten())
-        .find(|it| it.name == CONTAINER && !it.image.is_empty())
-        .map(|it| it.image.clone()),
+        .find(|container| container.name == CONTAINER && !container.image.is_empty())
+        .map(|container| container.image.clone()),
         cordoned: false,
         since: seen.since(format!("pod/{uid}"), now),
         created_at: pod.metadata.creation_timestamp.as_ref().map(|time| time.0),

@@ -20,7 +20,7 @@ pub fn name_conflict(context: &Context, key: &Key, prefix: &str) -> Option<Strin
         let found = caches.cluster(&rival).and_then(Result::ok);
         found.is_some_and(|found| {
             let mut groups = found.spec.replica_groups.iter();
-            group.is_none_or(|group| groups.any(|it| it.name == group))
+            group.is_none_or(|group| groups.any(|listed| listed.name == group))
         })
     };
     owner(&key.name, prefix, pvc_owner, has_group)
@@ -48,7 +48,13 @@ fn owner(
         .chain([prefix.len()])
         .filter(|end| *end > cluster.len());
     let mut rivals = longer.map(|end| &prefix[..end]);
-    holder.or_else(|| Some(rivals.find(|it| claims(it, group_of(it)))?.to_owned()))
+    holder.or_else(|| {
+        Some(
+            rivals
+                .find(|rival| claims(rival, group_of(rival)))?
+                .to_owned(),
+        )
+    })
 }
 
 #[cfg(test)]

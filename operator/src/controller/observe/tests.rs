@@ -227,7 +227,8 @@ fn pvc_facts_include_size_expandability_and_loss() {
     let facts = pvc_facts(&pvc, "", &volumes);
     assert_eq!((facts.requested_bytes, facts.expandable), (2 << 30, None));
     assert_eq!(facts.capacity_bytes, 1 << 30);
-    let lacks = [Some("fast"), Some("ssd"), None, Some("hdd")].map(|it| facts.lacks_class(it));
+    let lacks =
+        [Some("fast"), Some("ssd"), None, Some("hdd")].map(|class| facts.lacks_class(class));
     assert_eq!(lacks, [false, false, false, true]);
     let mut adopted = pvc.clone();
     adopted.metadata.annotations = None;

@@ -188,7 +188,11 @@ impl Caches {
     /// All clusters in fully synced namespaces, including those whose spec cannot be deserialized.
     #[must_use]
     pub fn keys(&self) -> Vec<Key> {
-        let mut keys: Vec<Key> = self.clusters.all().map(|it| key_of(&*it)).collect();
+        let mut keys: Vec<Key> = self
+            .clusters
+            .all()
+            .map(|cluster| key_of(&*cluster))
+            .collect();
         keys.retain(|key| self.synced.is_synced(&key.namespace));
         keys
     }
@@ -197,8 +201,8 @@ impl Caches {
     #[must_use]
     pub fn standings(&self, image: &str) -> Vec<Standing> {
         let all = self.clusters.all();
-        all.filter(|it| self.synced.is_synced(&key_of(&**it).namespace))
-            .filter_map(|it| Standing::of(it.0.as_ref().ok()?, image))
+        all.filter(|cluster| self.synced.is_synced(&key_of(&**cluster).namespace))
+            .filter_map(|cluster| Standing::of(cluster.0.as_ref().ok()?, image))
             .collect()
     }
 

@@ -57,12 +57,12 @@ impl Prune for Pod {
         // `NoExecute` tolerations do not affect scheduling.
         let for_scheduling = |all: Vec<Toleration>| -> Vec<Toleration> {
             let all = all.into_iter();
-            all.filter(|it| it.effect.as_deref() != Some("NoExecute"))
+            all.filter(|toleration| toleration.effect.as_deref() != Some("NoExecute"))
                 .collect()
         };
         let mut containers = self.spec.iter_mut().flat_map(|spec| &mut spec.containers);
-        let node = containers.find(|it| it.name == CONTAINER);
-        let image = node.and_then(|it| it.image.take());
+        let node = containers.find(|container| container.name == CONTAINER);
+        let image = node.and_then(|container| container.image.take());
         self.spec = self.spec.take().map(|spec| PodSpec {
             node_name: spec.node_name,
             tolerations: spec.tolerations.map(for_scheduling).map(shrink),
@@ -85,8 +85,11 @@ impl Prune for Pod {
         let statuses = self
             .status
             .iter_mut()
-            .flat_map(|it| &mut it.container_statuses);
-        if let Some(node) = statuses.flatten().find(|it| it.name == CONTAINER) {
+            .flat_map(|status| &mut status.container_statuses);
+        if let Some(node) = statuses
+            .flatten()
+            .find(|container| container.name == CONTAINER)
+        {
             node.image = image.unwrap_or_default();
         }
     }

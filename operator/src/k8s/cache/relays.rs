@@ -41,7 +41,9 @@ impl Relays {
         };
         let of_relays = watcher::Config::default().labels(names::LABEL_RELAY);
         Self {
-            daemon_sets: watch.scoped(labeled, &Arc::default(), |it: &DaemonSet, _| cluster_of(it)),
+            daemon_sets: watch.scoped(labeled, &Arc::default(), |daemon_set: &DaemonSet, _| {
+                cluster_of(daemon_set)
+            }),
             pods: watch.scoped(&of_relays, &Arc::default(), saw_pod),
             isolated,
         }
@@ -76,8 +78,18 @@ impl Relays {
 
 /// Whether a relay runs and fails its readiness probe. A lost host leaves its containers ready.
 fn is_isolated(pod: &Pod) -> bool {
-    let all = pod.status.iter().flat_map(|it| &it.container_statuses);
-    let mut unready = all.flatten().filter(|it| it.name == CONTAINER && !it.ready);
+    let all = pod
+        .status
+        .iter()
+        .flat_map(|status| &status.container_statuses);
+    let mut unready = all
+        .flatten()
+        .filter(|container| container.name == CONTAINER && !container.ready);
     pod.metadata.deletion_timestamp.is_none()
-        && unready.any(|it| it.state.as_ref().is_some_and(|it| it.running.is_some()))
+        && unready.any(|container| {
+            container
+                .state
+                .as_ref()
+                .is_some_and(|state| state.running.is_some())
+        })
 }

@@ -86,7 +86,9 @@ impl Planner<'_> {
 
     fn label_member(&mut self, name: &str, facts: &NodeFacts, pod: &PodFacts) {
         let role = standby_api::NodeRole::Replica.as_str();
-        let follows = facts.live().is_some_and(|it| it.role == NodeRole::Follower);
+        let follows = facts
+            .live()
+            .is_some_and(|report| report.role == NodeRole::Follower);
         if follows && pod.role_label.as_deref() != Some(role) {
             let node = name.to_owned();
             self.plan

@@ -46,7 +46,11 @@ impl Planner<'_> {
         let wanted = observation.cluster.wanted.iter().rev();
         // A pod on a host that is down could not terminate.
         let mut queue: Vec<(&str, Due<'_>)> = wanted
-            .filter(|name| observation.node(name).is_some_and(|it| !it.host.is_down()))
+            .filter(|name| {
+                observation
+                    .node(name)
+                    .is_some_and(|facts| !facts.host.is_down())
+            })
             .filter_map(|name| Some((name.as_str(), rollout::due(observation, name)?)))
             .filter(|(_, due)| !due.role_only)
             .collect();
@@ -69,7 +73,7 @@ impl Planner<'_> {
             let refusals = &self.ctx.tracker.refusals;
             let refusal = replace
                 .checked_uid()
-                .and_then(|it| refusals.group_check(it));
+                .and_then(|uid| refusals.group_check(uid));
             return match self.refused_check(refusal) {
                 Some((why, false)) => self.plan.defer(what, format!("waiting: {why}")),
                 _ => self.plan.act(replace, due.why()),
@@ -96,7 +100,7 @@ impl Planner<'_> {
             && let Some(pod) = observation.pod(&blocker.name)
             && observation
                 .node(&blocker.name)
-                .is_some_and(|it| it.report.is_none())
+                .is_some_and(|facts| facts.report.is_none())
             && self.wait_since(pod.since, limits::POD_STUCK_MS)
         {
             let message = format!(

@@ -42,7 +42,7 @@ fn demote(
 ) -> Verdict {
     let Some(view) = observation.view() else {
         let token = site::token(observation);
-        return match token.filter(|it| it.epoch == epoch.next() && it.site == successor) {
+        return match token.filter(|token| token.epoch == epoch.next() && token.site == successor) {
             Some(token) => done(format!(
                 "this site is demoted; the token for {successor} is {token}"
             )),
@@ -77,7 +77,7 @@ fn promote(observation: &Observation, situation: &Situation, token: &Token) -> V
         .sites
         .replica_of
         .as_ref()
-        .map(|it| &it.site);
+        .map(|upstream| &upstream.site);
     let was_used = own_name.is_none_or(|name| *name == token.site)
         && observation
             .view()

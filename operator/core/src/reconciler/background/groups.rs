@@ -75,7 +75,9 @@ impl GroupLane {
         };
         if inputs.may_apply {
             let groups = cluster.groups.iter();
-            batch.writes = groups.filter_map(|it| self.write(inputs, it)).collect();
+            batch.writes = groups
+                .filter_map(|group| self.write(inputs, group))
+                .collect();
             batch.removals = self.removals(inputs);
         }
         if batch.writes.is_empty() && batch.actions.is_empty() && batch.removals.is_empty() {
@@ -93,7 +95,10 @@ impl GroupLane {
         let events = record(refusals, Writer::Groups, results, now);
         // Only the first failure is known. An object whose check has passed is gone, so it does no harm
         // to blame that one too.
-        for uid in actions.iter().filter_map(|it| it.action.checked_uid()) {
+        for uid in actions
+            .iter()
+            .filter_map(|planned| planned.action.checked_uid())
+        {
             match &acted {
                 Ok(()) => refusals.clear_group_check(uid),
                 Err(WriteError::Refused(event)) => {
@@ -121,7 +126,7 @@ impl GroupLane {
     fn write(&self, inputs: &Inputs<'_>, group: &ValidatedCluster) -> Option<GroupWrite> {
         let (Round { observation, plan }, cached) = (inputs.round, inputs.cached);
         let name = group.group.as_deref()?;
-        let planned = (plan.groups.iter()).find(|it| it.name.in_spec() == Some(name))?;
+        let planned = (plan.groups.iter()).find(|group| group.name.in_spec() == Some(name))?;
         let members = planned.members.iter().filter(|member| member.serving);
         let serving: Vec<_> = members
             .flat_map(|member| endpoint_targets(observation, &member.name))
@@ -155,7 +160,9 @@ impl GroupLane {
         }
         let observation = &inputs.round.observation;
         let has_pod = |group: &str| {
-            let mut pods = observation.all_nodes().filter(|(_, it)| it.pod.is_some());
+            let mut pods = observation
+                .all_nodes()
+                .filter(|(_, facts)| facts.pod.is_some());
             pods.any(|(name, _)| observation.cluster.group_name_of(name).in_spec() == Some(group))
         };
         let existing = inputs.cached.groups_with_service().into_iter();

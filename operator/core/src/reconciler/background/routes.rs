@@ -107,7 +107,7 @@ impl RouteLane {
         let objects_due = (self.objects).is_due(cluster, &desired.matches, interval, now);
         let is_owned = is_cached || (!objects_due && self.objects.is_applied());
         let slices = (desired.slices)
-            .filter(|it| objects_due || (is_owned && self.slices != Some(digests(it))));
+            .filter(|slices| objects_due || (is_owned && self.slices != Some(digests(slices))));
         let starts = (objects_due || slices.is_some()) && self.batches.try_start(now);
         starts.then(|| RouteBatch {
             route,

@@ -33,7 +33,8 @@ impl Slices {
     pub fn to_write(desired: Vec<EndpointSlice>, written: Option<&[Digest]>) -> Self {
         let all = digests(&desired);
         let written = written.unwrap_or_default();
-        let differing = (desired.into_iter().zip(&all)).filter(|(_, it)| !written.contains(it));
+        let differing =
+            (desired.into_iter().zip(&all)).filter(|(_, digest)| !written.contains(digest));
         Self {
             changed: differing.map(|(slice, _)| slice).collect(),
             all,

@@ -109,12 +109,14 @@ pub(super) fn spread(cluster: &ValidatedCluster) -> Vec<TopologySpreadConstraint
             ..TopologySpreadConstraint::default()
         });
     let honor = || Some("Honor".to_owned());
-    let complete = |it: TopologySpreadConstraint| TopologySpreadConstraint {
-        label_selector: it.label_selector.or_else(|| Some(meta::selector(cluster))),
+    let complete = |constraint: TopologySpreadConstraint| TopologySpreadConstraint {
+        label_selector: constraint
+            .label_selector
+            .or_else(|| Some(meta::selector(cluster))),
         // Ignore lost and cordoned hosts. Counting them would leave replacement pods unschedulable.
-        node_taints_policy: it.node_taints_policy.or_else(honor),
-        node_affinity_policy: it.node_affinity_policy.or_else(honor),
-        ..it
+        node_taints_policy: constraint.node_taints_policy.or_else(honor),
+        node_affinity_policy: constraint.node_affinity_policy.or_else(honor),
+        ..constraint
     };
     own.chain(given.iter().cloned()).map(complete).collect()
 }

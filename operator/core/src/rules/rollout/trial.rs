@@ -152,7 +152,9 @@ pub(crate) fn hold(observation: &Observation, name: &str) -> Option<Hold> {
     if cluster.desired_for(name).rolled_back {
         return Some(Hold::RolledBack);
     }
-    let is_member = observation.node(name).is_some_and(|it| it.never_promoted)
+    let is_member = observation
+        .node(name)
+        .is_some_and(|facts| facts.never_promoted)
         && cluster.group_name_of(name) != GroupName::Own;
     (is_member && cluster.desired.last_healthy.is_some()).then_some(Hold::ClusterFirst)
 }

@@ -17,7 +17,9 @@ pub(crate) fn in_other_class(observation: &Observation) -> Vec<&str> {
     let groups = cluster.groups.iter().filter(|group| group.never_promoted);
     let members = groups.flat_map(|group| group.members.iter().rev());
     let lacks_class = |name: &&str| {
-        let pvc = observation.any_node(name).and_then(|it| it.pvc.as_ref());
+        let pvc = observation
+            .any_node(name)
+            .and_then(|facts| facts.pvc.as_ref());
         let class = cluster.desired_for(name).storage_class.as_deref();
         pvc.is_some_and(|pvc| pvc.lacks_class(class))
     };
@@ -32,7 +34,7 @@ pub(crate) fn in_other_class(observation: &Observation) -> Vec<&str> {
             role == NodeRole::Primary,
             role == NodeRole::Synchronous,
             // The others would wait for a node that does not start in its class.
-            facts.is_some_and(|it| it.live().is_some()),
+            facts.is_some_and(|facts| facts.live().is_some()),
         )
     });
     names
@@ -52,7 +54,7 @@ pub(crate) fn check_class_change(observation: &Observation, name: &str) -> Resul
         let unfenced = cluster
             .wanted
             .iter()
-            .filter(|it| !observation.is_fenced(it));
+            .filter(|name| !observation.is_fenced(name));
         (unfenced.count(), cluster.synchronous_standbys + 2)
     } else {
         (0, 0)

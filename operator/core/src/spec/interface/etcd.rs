@@ -44,7 +44,7 @@ pub(super) fn validate(
         or_error(bytes, field, expected, given, errors)
     });
     let txn_ops = etcd.max_txn_ops;
-    let txn_ops = txn_ops.and_then(|it| within("spec.etcd.maxTxnOps", it, &TXN_OPS, errors));
+    let txn_ops = txn_ops.and_then(|given| within("spec.etcd.maxTxnOps", given, &TXN_OPS, errors));
     for (key, flag, value) in [
         (
             "autoCompaction",

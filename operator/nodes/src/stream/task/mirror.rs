@@ -14,7 +14,7 @@ impl TaskReport for MirrorReport {
         let can_force = report
             .features
             .iter()
-            .any(|it| it == features::FORCED_CUTOVER);
+            .any(|feature| feature == features::FORCED_CUTOVER);
         Some(convert(report.mirror?, can_force, at))
     }
 
@@ -38,7 +38,8 @@ fn convert(report: v1::MirrorReport, can_force: bool, at: Micros) -> MirrorRepor
     status.source_revision = known(report.source_revision);
     status.revision = known(report.target_revision);
     status.lag_ms = report.lag_ms.try_into().ok();
-    status.pause_ms = (report.answer.as_ref()).and_then(|it| known(it.pause_ms.try_into().ok()?));
+    status.pause_ms =
+        (report.answer.as_ref()).and_then(|answer| known(answer.pause_ms.try_into().ok()?));
     status.thaw_command = non_empty(report.thaw_command);
     MirrorReport {
         at,

@@ -59,7 +59,7 @@ async fn rejected_work_for_a_group_does_not_fail_the_batch_of_the_cluster() {
             Done::Batch(done) => {
                 let now = actor.context.clock.now();
                 let events = actor.reconciler.finish_batch(*done, now);
-                let messages: Vec<_> = events.iter().map(|it| &it.message).collect();
+                let messages: Vec<_> = events.iter().map(|event| &event.message).collect();
                 let expected = [
                     "cannot apply Service db-eu-ro: Forbidden",
                     "cannot apply Secret db-eu-1-tls: Forbidden",

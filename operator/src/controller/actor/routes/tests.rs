@@ -107,7 +107,9 @@ async fn a_foreign_service_gets_no_slice_and_holds_back_no_other() {
     assert_eq!(names_in(&store), expected);
     let moment = actor.context.clock.moment();
     let conditions = actor.reconciler.update_status(&round, moment).conditions;
-    let refused = conditions.iter().find(|it| it.type_ == "ServiceRefused");
+    let refused = conditions
+        .iter()
+        .find(|condition| condition.type_ == "ServiceRefused");
     assert!(refused.unwrap().message.contains("Service db-ha"));
 }
 
@@ -136,6 +138,10 @@ async fn failed_endpoints_are_retried_unless_the_role_forbids_them() {
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         assert_eq!(run_batches(&mut actor, &round).await, retries, "{reason}");
         let conditions = actor.start_batches(&round, Vec::new()).status.conditions;
-        assert!(conditions.iter().all(|it| it.type_ != "ServiceRefused"));
+        assert!(
+            conditions
+                .iter()
+                .all(|condition| condition.type_ != "ServiceRefused")
+        );
     }
 }

@@ -92,7 +92,7 @@ fn sources_are_pushed_with_the_feed_port() {
     let pushed: Vec<_> = feed
         .sources
         .iter()
-        .map(|it| (&*it.address, it.kind()))
+        .map(|source| (&*source.address, source.kind()))
         .collect();
     let expected = [
         ("", v1::FeedSourceKind::Member),

@@ -124,7 +124,8 @@ async fn a_feed_adds_certificates_from_its_own_ca() {
     let now = Timestamp::now();
     let mut home = cluster();
     home.sites.feed = serde_json::from_value(json!({"sites": [{"name": "b"}]})).expect("a feed");
-    let [ca, feed] = ["db", "feed.db"].map(|it| Authority::new(it, "shop", now).expect("a CA"));
+    let [ca, feed] =
+        ["db", "feed.db"].map(|holder| Authority::new(holder, "shop", now).expect("a CA"));
     let issue = |subject: &Subject<'_>| ca.issue(subject, now).expect("certificate is issued");
     let subject = Subject::of_node("db", "shop", "db-1");
     let before_feed = [
