@@ -7,8 +7,8 @@ use standby_api::v1alpha1::UpgradeState;
 use standby_operator_core::reconciler::fleet::{Standing, admit};
 use standby_operator_core::spec::validate::Settings;
 
-/// The clusters that this leader has admitted. It covers the time until the cache has their status, in
-/// which another cluster could get the same slot.
+/// The clusters that this leader has admitted, but whose cached status still says `Waiting`. Without
+/// this record, another cluster could get the same slot before the cache catches up.
 #[derive(Debug, Default)]
 pub struct Admissions(Mutex<BTreeSet<String>>);
 
@@ -23,15 +23,14 @@ impl Admissions {
         let mut admitted = self.0.lock();
         let mut fleet = fleet();
         admitted.remove(name);
-        admitted.retain(|admitted| {
-            let mut waiting = fleet
-                .iter_mut()
-                .filter(|standing| standing.state == UpgradeState::Waiting);
-            let found = waiting.find(|standing| standing.name == *admitted);
-            found
-                .map(|standing| standing.state = UpgradeState::Updating)
-                .is_some()
-        });
+        let mut still_waiting = BTreeSet::new();
+        for standing in &mut fleet {
+            if standing.state == UpgradeState::Waiting && admitted.contains(&standing.name) {
+                standing.state = UpgradeState::Updating;
+                still_waiting.insert(standing.name.clone());
+            }
+        }
+        *admitted = still_waiting;
         admit(name, &fleet, settings)?;
         admitted.insert(name.to_owned());
         Ok(())

@@ -50,9 +50,9 @@ pub const API_LIST_PAGE_OBJECTS: u32 = 100;
 pub const OBJECT_DEPTH_MAX: usize = 64;
 /// Maximum number of objects, lists and scalars in an object that is parsed.
 pub const OBJECT_VALUES_MAX: usize = 32_768;
-/// Maximum size of its JSON.
+/// Maximum size of the JSON of an object that is parsed.
 pub const OBJECT_BYTES_MAX: usize = 512 << 10;
-/// The number of warnings about such objects that are remembered, so that each is logged once.
+/// How many warnings about unreadable objects are remembered, so that each is logged only once.
 pub const OBJECT_WARNINGS_REMEMBERED: usize = 1_024;
 
 /// Server-side timeout of a watch, after which it is resumed. kube abandons a dead watch 5 s after this.
@@ -78,7 +78,7 @@ pub const STATUS_INTERVAL_RESYNC_MS: u64 = 3_000;
 pub const ADOPT_RETRY_MS: u64 = 60_000;
 /// The page size when looking for an available `PersistentVolume`.
 pub const VOLUMES_PER_PAGE: u32 = 250;
-/// Maximum number of such pages.
+/// Maximum number of pages that are read when looking for an available `PersistentVolume`.
 pub const VOLUME_PAGES_MAX: usize = 100;
 /// How long a host may take to set up a pod before its volume's node affinity is looked up.
 pub const SANDBOX_LOOKUP_AFTER_MS: u64 = 60_000;

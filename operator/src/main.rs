@@ -73,11 +73,11 @@ fn main() -> anyhow::Result<()> {
         .unwrap_or_default();
     let resignations = Resignations::default();
     term::run_terms(|| {
-        let carried_over = (watermarks.clone(), resignations.clone());
         run(
             flags.clone(),
             heartbeats.clone(),
-            carried_over,
+            watermarks.clone(),
+            resignations.clone(),
             stop.clone(),
         )
     })
@@ -121,7 +121,8 @@ fn init_logging(flags: &Flags) -> anyhow::Result<()> {
 async fn run(
     flags: Flags,
     heartbeats: Handle,
-    (watermarks, resignations): (ViewWatermarks, Resignations),
+    watermarks: ViewWatermarks,
+    resignations: Resignations,
     stop: CancellationToken,
 ) -> anyhow::Result<TermEnd> {
     let config = Config::infer()
@@ -131,8 +132,13 @@ async fn run(
     let metrics = Arc::new(Metrics::new()?);
     let readiness = Arc::new(Readiness::default());
     readiness.wait(cache::TOPIC, "nothing has been listed yet");
-    let probed = (readiness.clone(), metrics.clone());
-    let serving = tokio::spawn(http::serve(flags.listen, probed.0, probed.1, stop.clone()));
+    let probes_and_metrics = http::serve(
+        flags.listen,
+        readiness.clone(),
+        metrics.clone(),
+        stop.clone(),
+    );
+    let serving = tokio::spawn(probes_and_metrics);
     let clock = Clock::start();
     let caches = Caches::start(&clients.watches, &flags.namespaces(), watermarks, &stop);
     let context = Arc::new(context(

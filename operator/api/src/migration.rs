@@ -140,11 +140,11 @@ string_enum! {
         Check = "check",
         /// Run the checks, make the source refuse writes, and copy the rest.
         Freeze = "freeze",
-        /// The same, and then open the cluster to clients.
+        /// Like `Freeze`, and then open the cluster to clients.
         Finish = "finish",
         /// Make the source writable, and follow it again.
         Abort = "abort",
-        /// The same, but keep a completed freeze for as long as the source does not answer.
+        /// Like `Abort`, but keep a completed freeze for as long as the source does not answer.
         Cancel = "cancel",
         /// Open the cluster in any phase, and lose the writes that were not copied.
         Force = "force",
@@ -185,7 +185,10 @@ impl CutoverRequest {
     pub fn parse(value: &str) -> Option<Self> {
         let (step, rest) = value.trim().split_once(':')?;
         let fits = |part: &str| (1..=REQUEST_LENGTH_MAX).contains(&part.len());
-        let (token, uid) = rest.split_once('@').filter(|it| fits(it.0) && fits(it.1))?;
+        let (token, uid) = rest.split_once('@')?;
+        if !fits(token) || !fits(uid) {
+            return None;
+        }
         Some(Self::new(step.parse().ok()?, token, uid))
     }
 }

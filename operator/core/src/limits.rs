@@ -82,8 +82,8 @@ pub const BEST_STANDBYS_WAIT_MS: u64 = 200;
 pub const SLOW_AFTER_MS: u64 = 5_000;
 /// How long the primary must have been slow before it switches over, which disconnects clients.
 pub const SLOW_PRIMARY_AFTER_MS: u64 = 15_000;
-/// How long a standby must have been slow before a node in another copy's zone replaces it. The
-/// way back takes 20 minutes or more, so a stall never suffices.
+/// How long a standby must have been slow before it is replaced by a node that shares a zone with
+/// another copy. The role takes 20 minutes or more to move back, so a brief stall is not enough.
 pub const SLOW_ZONE_AFTER_MS: u64 = 15_000;
 /// A node that has been slow for longer than this replaces no other slow node.
 pub const SLOW_SUSPECTED_MS: u64 = 2_000;
@@ -91,9 +91,10 @@ pub const SLOW_SUSPECTED_MS: u64 = 2_000;
 pub const CPU_LIMIT_FACTOR: u64 = 2;
 /// A node replaces a starved primary only if it could get more than this many times as much CPU.
 pub const CPU_AVAILABLE_FACTOR: u64 = 4;
-/// A link is clean if it loses at most one in this many of the packets that the primary's would.
+/// A link is clean if the loss rate of the primary's link is at least this many times its own.
 pub const CLEAN_LINK_FACTOR: u64 = 8;
-/// It must have carried so many packets that the primary's link would have lost this number.
+/// A link is clean only once it has carried enough packets to expect this many losses at the
+/// primary's loss rate.
 pub const CLEAN_LINK_EXPECTED_LOSSES_MIN: u64 = 10;
 /// From this traffic on, a primary's packet loss may be congestion that its clients cause.
 pub const CONGESTION_BYTES_PER_SECOND: u64 = 8 << 20;
@@ -131,18 +132,19 @@ pub const ADOPT_MAX_MS: u64 = 10_000;
 /// How long a pod may stay unhealthy before it stops a rolling update, may be recreated, and is no
 /// longer expected to recover. A node that is catching up gets this long between signs of progress.
 pub const POD_STUCK_MS: u64 = 300_000;
-/// How long a pod that Kubernetes reports as failing keeps its spec before it gets the other one: the
-/// last healthy one while writes wait, or else a newer one.
+/// How long a pod that Kubernetes reports as failing keeps its spec during a trial. It then gets the
+/// last healthy spec if it is under trial and writes are waiting, or the current spec if it has the
+/// last healthy one.
 pub const POD_FAILING_MS: u64 = 60_000;
 /// How long writes must have waited before a pod under trial gets the last healthy spec back. A
 /// failover or a change of the standby takes less.
 pub const TRIAL_OUTAGE_MS: u64 = 10_000;
-/// How long writes wait for a running container whose spec has been rolled back before.
+/// How long a running container gets to start when a spec that was rolled back is tried again.
 pub const TRIAL_RETRY_MS: u64 = 1_800_000;
 /// How often the replacement of a working pod or volume is checked again after a refusal.
 pub const REPLACEMENT_CHECK_MS: u64 = 30_000;
 /// How long a cluster may be not `Ready` before its upgrade counts as stopped, or as deferred if it has
-/// not begun. Every cluster is for a moment when another operator takes over.
+/// not begun. Every cluster is briefly not `Ready` when another operator takes over.
 pub const UPGRADE_UNREADY_MS: u64 = 60_000;
 /// The space that a volume needs for the log and the engine's journals, as in etcd's default quota.
 pub const VOLUME_HEADROOM_BYTES: u64 = 528 << 20;

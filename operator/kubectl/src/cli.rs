@@ -17,7 +17,6 @@ pub use self::diagnosis::{Diagnosis, Top, Usage};
 pub use self::rewind::Rewind;
 pub use self::site::{Demote, PromoteSite, Rejoin, SiteManifest};
 use crate::limits;
-use crate::transfer::TransferArgs;
 
 /// The exit codes, as shown by `--help`.
 pub const EXIT_CODES: &str = "\
@@ -231,6 +230,16 @@ pub struct Scrub {
     /// Dry-run and wait flags.
     #[command(flatten)]
     pub flags: ApplyFlags,
+}
+
+/// Arguments of a verb that speaks ZEO.
+#[derive(Debug, Args)]
+pub struct TransferArgs<O: Args> {
+    /// The cluster.
+    pub cluster: String,
+    /// The verb's own arguments.
+    #[command(flatten)]
+    pub options: O,
 }
 
 /// Arguments of `cutover`.

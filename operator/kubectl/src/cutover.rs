@@ -1,5 +1,5 @@
 //! `cutover`: moves the writes of a followed etcd to the cluster. Once the source may be frozen,
-//! every way out but success aborts the cutover if the source answers, or else says how to go on.
+//! any failure aborts the cutover. If the source does not answer, the error says how to go on.
 
 mod steps;
 
@@ -15,9 +15,10 @@ use crate::client::ApiClient;
 use crate::document::Header;
 use crate::error::{Error, Result};
 use crate::output::{ProgressLine, quoted};
-use crate::render::{Render, one_line};
+use crate::render::Render;
 use crate::request::check_confirmation;
 use crate::terminal;
+use crate::text::one_line;
 
 const FINISH_QUESTION: &str = "etcd refuses writes, but still serves reads and renews leases. Stop \
     it, and keep its data.\nIs that done? Yes opens the cluster, which is final. No aborts.";
@@ -181,8 +182,9 @@ fn force_question(mirror: &MirrorStatus) -> String {
     )
 }
 
-/// Aborts after `cause`, unless the source is frozen and stopped: it could then neither be thawed nor
-/// finished. Succeeds only if the last step had already taken effect.
+/// Aborts the cutover after the failure `cause`. A source that is frozen and stopped keeps its freeze,
+/// because the cutover could otherwise be neither undone nor finished. Returns `Ok` only if the
+/// cutover turns out to have finished.
 async fn undo(steps: &mut Steps<'_>, cause: Error) -> Result<String> {
     let mut undone = steps.take(CutoverStep::Cancel).await;
     if steps.was_refused() && !steps.is_finished() {
@@ -213,11 +215,10 @@ fn unconfirmed(steps: &Steps<'_>, cause: Error) -> Error {
             quoted(&steps.endpoints())
         )
     });
-    let without_etcd = if steps.may_have_frozen()
-        && steps
-            .mirror()
-            .is_some_and(|mirror| mirror.phase == MirrorPhase::Frozen)
-    {
+    let is_frozen = steps
+        .mirror()
+        .is_some_and(|mirror| mirror.phase == MirrorPhase::Frozen);
+    let without_etcd = if steps.may_have_frozen() && is_frozen {
         "If it is stopped, run the cutover again to finish it.".to_owned()
     } else {
         steps.force_advice()

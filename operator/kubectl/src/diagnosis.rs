@@ -50,20 +50,46 @@ pub(crate) struct TopDocument {
     pub pods: BTreeMap<String, String>,
 }
 
-/// All nodes, in the order in which they are best scanned: the healthy ones, and among those first
-/// the ones that writes do not wait for. The nodes of replica groups may be far away and behind.
+/// A node's part in writes. The order is that of preference for a scan.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum ScanRole {
+    /// Writes do not wait for it.
+    Replica,
+    Standby,
+    Primary,
+    /// It may be far away and behind.
+    GroupMember,
+}
+
+/// Orders nodes by how well they suit a scan, best first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ScanRank<'a> {
+    is_unhealthy: bool,
+    role: ScanRole,
+    lag: Option<i64>,
+    name: &'a String,
+}
+
+/// The names of all nodes, starting with the one that is best to scan.
 fn nodes_of(cluster: &StandbyCluster) -> Result<Vec<String>> {
     let mut nodes = Vec::new();
     if let Some(status) = cluster.status.as_ref().filter(|_| !cluster.spec.hibernated) {
-        nodes.extend(status.nodes.iter().map(|node| {
-            let rank = match node.role {
-                NodeRole::Primary => 2,
-                NodeRole::Synchronous => 1,
-                NodeRole::Replica => 0,
-            };
-            (!node.healthy, rank, node.lag, &node.name)
+        nodes.extend(status.nodes.iter().map(|node| ScanRank {
+            is_unhealthy: !node.healthy,
+            role: match node.role {
+                NodeRole::Replica => ScanRole::Replica,
+                NodeRole::Synchronous => ScanRole::Standby,
+                NodeRole::Primary => ScanRole::Primary,
+            },
+            lag: node.lag,
+            name: &node.name,
         }));
-        nodes.extend(members(status).map(|node| (!node.serving, 3, None, &node.name)));
+        nodes.extend(members(status).map(|node| ScanRank {
+            is_unhealthy: !node.serving,
+            role: ScanRole::GroupMember,
+            lag: None,
+            name: &node.name,
+        }));
     }
     if nodes.is_empty() {
         return Err(Error::Refused {
@@ -73,7 +99,7 @@ fn nodes_of(cluster: &StandbyCluster) -> Result<Vec<String>> {
     }
     nodes.sort_unstable();
     let mut names: Vec<String> = Vec::new();
-    for (.., name) in nodes {
+    for ScanRank { name, .. } in nodes {
         if !names.contains(name) {
             names.push(name.clone());
         }
@@ -124,7 +150,8 @@ pub(crate) async fn top(api: &ApiClient, args: &cli::Top) -> Result<TopDocument>
         }
     }
     if counted.is_empty() {
-        return Err(failures.swap_remove(0).1);
+        let (_, first_error) = failures.swap_remove(0);
+        return Err(first_error);
     }
     let report = Report::merge(&reports, args.common.limit);
     let failures = failures.into_iter();
@@ -140,7 +167,7 @@ pub(crate) async fn top(api: &ApiClient, args: &cli::Top) -> Result<TopDocument>
     })
 }
 
-/// Names the first clients, as far as the user may list pods.
+/// Finds the pods of the busiest clients by their addresses, among the pods that the user may list.
 async fn pods_of(
     api: &ApiClient,
     cluster: &StandbyCluster,
@@ -169,9 +196,13 @@ async fn pods_of(
     found.into_iter().flatten().collect()
 }
 
-/// A finished pod keeps an address that another may have now, and many share that of their host.
+/// Whether `address` identifies `pod`. A finished pod keeps an address that another may have by now,
+/// and pods on the host's network all share one.
 fn owns(pod: &Pod, address: &str) -> bool {
-    let is_on_host = (pod.spec.as_ref()).is_some_and(|spec| spec.host_network == Some(true));
+    let is_on_host = pod
+        .spec
+        .as_ref()
+        .is_some_and(|spec| spec.host_network == Some(true));
     pod.status.as_ref().is_some_and(|status| {
         let is_running = status.phase.as_deref() == Some("Running");
         is_running && !is_on_host && status.pod_ip.as_deref() == Some(address)

@@ -21,7 +21,7 @@ use standby_api::v1alpha1::{
 
 use crate::addresses::Addresses;
 use crate::cluster::{backup_spec, condition, fenced_nodes, is_paused, matches_value};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::verdict::{self, Verdict};
 
 /// The `apiVersion` of every document.
@@ -421,4 +421,30 @@ fn pending_requests(cluster: &StandbyCluster) -> BTreeMap<String, String> {
             (!is_finished(cluster, request, value)).then(|| (request.to_owned(), value.clone()))
         })
         .collect()
+}
+
+/// An error as written to standard error by `-o json` and `-o yaml`.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ErrorDocument {
+    api_version: &'static str,
+    kind: &'static str,
+    exit_code: u8,
+    message: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hint: Option<String>,
+}
+
+impl ErrorDocument {
+    /// Converts `error` for structured output.
+    #[must_use]
+    pub fn new(error: &Error) -> Self {
+        Self {
+            api_version: API_VERSION,
+            kind: "Error",
+            exit_code: error.exit_code(),
+            message: error.to_string(),
+            hint: error.hint(),
+        }
+    }
 }

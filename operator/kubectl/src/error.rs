@@ -2,11 +2,10 @@
 
 use std::path::PathBuf;
 
-use serde::Serialize;
 use standby_zeo_transfer::TransferError;
 
 use crate::limits;
-use crate::render::one_line;
+use crate::text::one_line;
 
 /// A result with the plugin's [`Error`].
 pub type Result<T> = std::result::Result<T, Error>;
@@ -172,18 +171,6 @@ impl From<serde_yaml::Error> for Error {
     }
 }
 
-/// An error as written to standard error by `-o json` and `-o yaml`.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct ErrorDocument {
-    api_version: &'static str,
-    kind: &'static str,
-    exit_code: u8,
-    message: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    hint: Option<String>,
-}
-
 impl Error {
     /// The exit code: see [`crate::cli::EXIT_CODES`].
     #[must_use]
@@ -271,18 +258,6 @@ impl Error {
             | Self::Document(_) => return None,
         };
         Some(hint)
-    }
-
-    /// Converts the error for structured output.
-    #[must_use]
-    pub fn document(&self) -> ErrorDocument {
-        ErrorDocument {
-            api_version: crate::document::API_VERSION,
-            kind: "Error",
-            exit_code: self.exit_code(),
-            message: self.to_string(),
-            hint: self.hint(),
-        }
     }
 }
 

@@ -24,6 +24,7 @@ mod restore;
 mod rewind;
 mod site_manifest;
 mod terminal;
+mod text;
 pub mod transfer;
 mod verbs;
 pub mod verdict;
@@ -35,6 +36,7 @@ use clap::CommandFactory;
 pub use verbs::execute;
 
 use crate::cli::{Arguments, Format, Verb};
+use crate::document::ErrorDocument;
 use crate::error::{Error, Result};
 use crate::output::Output;
 
@@ -74,10 +76,10 @@ fn print_error(error: &Error, format: Format) {
             Some(hint) => format!("error: {error}\nhint: {hint}\n"),
             None => format!("error: {error}\n"),
         },
-        Format::Json => serde_json::to_string_pretty(&error.document())
+        Format::Json => serde_json::to_string_pretty(&ErrorDocument::new(error))
             .map_or_else(|_| error.to_string(), |text| text + "\n"),
         Format::Yaml => {
-            serde_yaml::to_string(&error.document()).unwrap_or_else(|_| error.to_string())
+            serde_yaml::to_string(&ErrorDocument::new(error)).unwrap_or_else(|_| error.to_string())
         }
     };
     let _ = std::io::stderr().write_all(text.as_bytes());

@@ -7,7 +7,8 @@ use serde::Serialize;
 
 use crate::cli::Format;
 use crate::error::Result;
-use crate::render::{Render, one_line};
+use crate::render::Render;
+use crate::text::one_line;
 
 /// Writes documents in one format.
 pub struct Output<W> {

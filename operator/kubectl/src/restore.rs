@@ -112,7 +112,7 @@ fn manifest(source: &StandbyCluster, args: &Restore, namespace: &str) -> Result<
     if args.name != source.name_any() {
         spec.failover.preference.nodes.clear();
     }
-    // It would take precedence over `bootstrap`, and restore the latest state instead of the target.
+    // `onCreate` would take precedence over `bootstrap`, and restore the latest state instead of the target.
     if let Some(backup) = &mut spec.backup {
         backup.on_create = None;
     }

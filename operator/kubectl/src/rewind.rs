@@ -1,6 +1,7 @@
 //! `rewind`: checks the flags against the cluster, and runs [`standby_rewind`] on its primary.
 
 mod advice;
+mod flags;
 mod route;
 
 use std::io::Write;
@@ -10,7 +11,7 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use serde::Serialize;
 use standby_api::v1alpha1::{Interface, StandbyCluster};
-use standby_rewind::etcd::{self, Direction, Etcd, Keys, Plan};
+use standby_rewind::etcd::{self, Etcd, Plan};
 use standby_rewind::zeo::{self, Zeo};
 use standby_rewind::{Display, Report};
 
@@ -56,6 +57,9 @@ async fn rewind(api: &ApiClient, args: &Rewind) -> Result<RewindDocument> {
     let cluster = api.find(Some(&args.cluster)).await?;
     let advice = Advice::new(&cluster, args);
     check_flags(&cluster, args, &advice)?;
+    if let Some(confirm) = &args.confirm {
+        check_confirmation(&cluster, confirm)?;
+    }
     let copy = match &args.from {
         Some(name) => Some(find_copy(api, name, &cluster).await?),
         None => None,
@@ -83,67 +87,48 @@ async fn rewind(api: &ApiClient, args: &Rewind) -> Result<RewindDocument> {
     })
 }
 
+/// Checks that the flags suit the cluster's interface.
 fn check_flags(cluster: &StandbyCluster, args: &Rewind, advice: &Advice<'_>) -> Result<()> {
-    let is_zeo = cluster.spec.interface == Interface::Zeo;
-    let flags = [
-        (false, "--key", args.key.is_some()),
-        (false, "--prefix", args.prefix.is_some()),
-        (false, "--revision", args.revision.is_some()),
-        (false, "--resume", args.resume.is_some()),
-        (false, "--undo", args.undo.is_some()),
-        (false, "--missing-only", args.missing_only),
-        (false, "--skip-conflicts", args.skip_conflicts),
-        (false, "--file", args.file.is_some()),
-        (false, "--password-file", args.password_file.is_some()),
-        (true, "--tid", args.tid.is_some()),
-        (true, "--before", args.before.is_some()),
-        (true, "--skip-check", args.skip_check),
-    ];
-    let name = full_name(cluster);
-    if let Some((_, flag, _)) = flags.iter().find(|it| it.2 && it.0 != is_zeo) {
-        let interface = cluster.spec.interface;
+    let interface = cluster.spec.interface;
+    let unsuitable = match interface {
+        Interface::Etcd => flags::first_for_zeo(args),
+        Interface::Zeo => flags::first_for_etcd(args),
+    };
+    if let Some(flag) = unsuitable {
+        let name = full_name(cluster);
         return Err(Error::Usage(format!(
             "{flag} does not apply to {name}, which has interface: {interface:?}"
         )));
     }
-    if !is_zeo && args.time.is_some() {
+    if interface == Interface::Zeo {
+        return Ok(());
+    }
+    if args.time.is_some() {
         return Err(Error::Refused {
             why: "etcd's revisions have no times, but those in backups do".to_owned(),
             suggestion: Some(advice.restore()),
         });
     }
-    if !is_zeo && keys(args).is_none() && saved(args).is_none() {
+    if flags::keys(args).is_none() && flags::saved_file(args).is_none() {
         return Err(Error::Usage(
             "select the keys with --key, --prefix or --all".to_owned(),
         ));
     }
-    (args.confirm.as_ref()).map_or(Ok(()), |confirm| check_confirmation(cluster, confirm))
+    Ok(())
 }
 
-fn keys(args: &Rewind) -> Option<Keys> {
-    let one = args.key.as_deref().map(|key| Keys::One(key.into()));
-    let prefix = args
-        .prefix
-        .as_deref()
-        .map(|prefix| Keys::Prefix(prefix.into()));
-    one.or(prefix).or(args.all.then_some(Keys::All))
-}
-
-fn saved(args: &Rewind) -> Option<(&Path, Direction)> {
-    let resume = args.resume.as_deref().map(|file| (file, Direction::Resume));
-    resume.or(args.undo.as_deref().map(|file| (file, Direction::Undo)))
-}
-
-/// A bare name is looked up beside the cluster.
+/// Finds the cluster that `--from` names. A name without a namespace is looked up in that of `cluster`.
 async fn find_copy(
     api: &ApiClient,
     name: &str,
     cluster: &StandbyCluster,
 ) -> Result<StandbyCluster> {
-    let beside = format!("{}/{name}", cluster.namespace().unwrap_or_default());
-    let copy = api
-        .find(Some(if name.contains('/') { name } else { &beside }))
-        .await?;
+    let qualified = if name.contains('/') {
+        name.to_owned()
+    } else {
+        format!("{}/{name}", cluster.namespace().unwrap_or_default())
+    };
+    let copy = api.find(Some(&qualified)).await?;
     let problem = if full_name(&copy) == full_name(cluster) {
         "is the cluster itself"
     } else if copy.spec.interface != cluster.spec.interface {
@@ -157,7 +142,8 @@ async fn find_copy(
     )))
 }
 
-/// Ends `work` at a signal. Dropping it removes its unfinished file and its port forwards.
+/// Runs `work`, or fails with `message` when a signal arrives. Dropping `work` then removes its
+/// unfinished file and closes its port forwards.
 async fn until_interrupted<T>(
     work: impl Future<Output = standby_rewind::Result<T>>,
     message: &str,
@@ -169,10 +155,12 @@ async fn until_interrupted<T>(
     }
 }
 
+/// One rewind of `cluster`, whose flags have been checked.
 struct Run<'a> {
     api: &'a ApiClient,
     args: &'a Rewind,
     cluster: &'a StandbyCluster,
+    /// The cluster that `--from` names.
     copy: Option<&'a StandbyCluster>,
     advice: &'a Advice<'a>,
 }
@@ -193,12 +181,14 @@ impl<'a> Run<'a> {
                 storage: cluster.spec.zeo.clone().unwrap_or_default().storage_name,
             })
         };
-        let source = match (self.copy, args.time) {
-            (Some(copy), _) => zeo::Source::Copy(open(copy).await?),
-            (_, Some(time)) => zeo::Source::Time(time.as_duration().as_secs_f64()),
-            _ => (args.tid.map(zeo::Source::Tid))
-                .or(args.before.map(zeo::Source::Before))
-                .expect("a target is required"),
+        let source = if let Some(copy) = self.copy {
+            zeo::Source::Copy(open(copy).await?)
+        } else if let Some(time) = args.time {
+            zeo::Source::Time(time.as_duration().as_secs_f64())
+        } else if let Some(tid) = args.tid {
+            zeo::Source::Tid(tid)
+        } else {
+            zeo::Source::Before(args.before.expect("a target is required"))
         };
         let options = zeo::Options {
             apply: args.apply,
@@ -208,7 +198,8 @@ impl<'a> Run<'a> {
         let work = zeo::rewind(open(self.cluster).await?, source, options);
         let message = "interrupted; a rewind commits all or nothing, and the same command without \
                        --apply shows which";
-        (until_interrupted(work, message).await).map_err(|cause| self.advice.explain(cause, None))
+        let result = until_interrupted(work, message).await;
+        result.map_err(|cause| self.advice.explain(cause, None))
     }
 
     async fn etcd_client(&self, cluster: &'a StandbyCluster) -> Result<Etcd<Route<'a>>> {
@@ -219,19 +210,23 @@ impl<'a> Run<'a> {
         Ok(Etcd::new(route, login, self.display()))
     }
 
+    /// Returns the report, and the file with the old and new values if one was saved or read.
     async fn etcd(&self) -> Result<(Report, Option<PathBuf>)> {
         let mut etcd = self.etcd_client(self.cluster).await?;
         etcd.identity = self.cluster.uid();
         etcd.skips_conflicts = self.args.skip_conflicts;
         let plan = self.plan(&mut etcd).await?;
-        let due = plan.file().map(Path::to_owned);
-        let given = saved(self.args);
-        let file = due.clone().or(given.map(|(path, _)| path.to_owned()));
+        let file_to_apply = plan.file().map(Path::to_owned);
+        let given_file = flags::saved_file(self.args).map(|(path, _)| path);
+        let file = file_to_apply.as_deref().or(given_file).map(Path::to_owned);
         if !self.args.apply {
             return Ok((plan.preview(), file));
         }
-        if let Some(path) = due.as_ref().filter(|_| given.is_none() && !self.args.quiet) {
-            // The name must be known even if this process is killed. A closed pipe is ignored.
+        if let Some(path) = &file_to_apply
+            && given_file.is_none()
+            && !self.args.quiet
+        {
+            // The user must learn the name even if this process is killed. A closed pipe is ignored.
             let _ = writeln!(
                 std::io::stderr(),
                 "saved the old and new values in {}",
@@ -239,14 +234,16 @@ impl<'a> Run<'a> {
             );
         }
         let applied = until_interrupted(etcd.apply(plan), "interrupted").await;
-        let report = applied.map_err(|cause| self.advice.explain(cause, due.as_deref()))?;
+        let report =
+            applied.map_err(|cause| self.advice.explain(cause, file_to_apply.as_deref()))?;
         Ok((report, file))
     }
 
+    /// Reads the changes from the file of an earlier run, or finds them by comparing the keys.
     async fn plan(&self, etcd: &mut Etcd<Route<'a>>) -> Result<Plan> {
         let args = self.args;
         let message = "interrupted before anything was written";
-        let planned = if let Some((file, direction)) = saved(args) {
+        let planned = if let Some((file, direction)) = flags::saved_file(args) {
             until_interrupted(etcd.reopen(file, direction), message).await
         } else {
             let file = args.file.clone().unwrap_or_else(|| {
@@ -255,7 +252,7 @@ impl<'a> Run<'a> {
                 format!("standby-rewind-{name}-{time}.jsonl").into()
             });
             let request = etcd::Request {
-                keys: keys(args).expect("the flags were checked"),
+                keys: flags::keys(args).expect("the flags were checked"),
                 source: match self.copy {
                     Some(copy) => etcd::Source::Copy(self.etcd_client(copy).await?),
                     None => etcd::Source::Revision(args.revision.expect("a target is required")),
@@ -267,9 +264,4 @@ impl<'a> Run<'a> {
         };
         planned.map_err(|cause| self.advice.explain(cause, None))
     }
-}
-
-/// The highest transaction ID that `--tid` or `--before` keeps.
-fn last_tid(args: &Rewind) -> Option<u64> {
-    args.tid.or(args.before.map(|tid| tid.saturating_sub(1)))
 }

@@ -1,6 +1,5 @@
 //! `import`, `export` and the other verbs that speak ZEO to the primary through a port forward.
 
-pub(crate) mod forward;
 pub(crate) mod maintenance;
 
 use std::path::Path;
@@ -20,25 +19,15 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use forward::Forward;
-pub use forward::Kubectl;
-
+use crate::cli::TransferArgs;
 use crate::client::ApiClient;
+use crate::client::forward::Forward;
 use crate::cluster::{full_name, no_primary, replica_status};
 use crate::document::Header;
 use crate::error::{Error, Result};
 use crate::limits::{PORT_FORWARD_MS, ms};
-use crate::render::{Render, one_line};
-
-/// Arguments of a verb that speaks ZEO.
-#[derive(Debug, clap::Args)]
-pub struct TransferArgs<O: clap::Args> {
-    /// The cluster.
-    pub cluster: String,
-    /// The verb's own arguments.
-    #[command(flatten)]
-    pub options: O,
-}
+use crate::render::Render;
+use crate::text::one_line;
 
 /// Output of `import` and `export`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -96,6 +85,7 @@ pub(crate) async fn import(
     Target::find(api, &args.cluster, false).await?;
     let import = Import::check(&args.options)?;
     let target = Target::find(api, &args.cluster, false).await?;
+    // This keeps the port forward of the latest reconnection open.
     let mut forward = None;
     let reconnect = async || {
         let current = Target::find(api, &args.cluster, false).await?;
@@ -151,14 +141,15 @@ impl Target {
                 suggestion: None,
             });
         }
-        let endpoint = endpoint(&cluster, read_only).ok_or_else(|| no_primary(&cluster))?;
-        Self::at(api, cluster, endpoint, read_only).await
+        let (pod, port) = endpoint(&cluster, read_only).ok_or_else(|| no_primary(&cluster))?;
+        Self::at(api, cluster, pod, port, read_only).await
     }
 
     pub(crate) async fn at(
         api: &ApiClient,
         cluster: StandbyCluster,
-        (pod, port): (String, u16),
+        pod: String,
+        port: u16,
         read_only: bool,
     ) -> Result<Self> {
         let options = ClientOptions {
@@ -184,7 +175,7 @@ impl Target {
         Ok(work(&mut client).await?)
     }
 
-    /// The client works for as long as the forward is kept.
+    /// Connects to the node. The client works for as long as the port forward is kept.
     async fn connect(&self, api: &ApiClient) -> Result<(Forward, Client)> {
         let namespace = self.cluster.namespace().unwrap_or_default();
         let forward = api

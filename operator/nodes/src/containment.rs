@@ -1,6 +1,6 @@
 //! Keeps a panic in the work for one cluster from stopping the others.
 //!
-//! A cluster's state belongs to its tasks, so it can be dropped and rebuilt, as a new leader would. A
+//! A cluster's state belongs to its tasks, so it can be dropped and recreated, as after a change of leader. A
 //! panic anywhere else may have broken what all clusters share, and aborts the process.
 
 use std::panic::AssertUnwindSafe;

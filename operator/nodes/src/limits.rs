@@ -18,12 +18,12 @@ pub const REPORT_NAME_BYTES_MAX: usize = 256;
 pub const REPORT_POSITION_LIMIT: u64 = 1 << 62;
 /// Reported sizes are capped here, so that sums and percentages cannot overflow.
 pub const REPORT_SIZE_MAX: u64 = 1 << 53;
-/// Reported durations and counts are capped here. In milliseconds, it is 34 years.
+/// Reported durations and counts are capped at this value, which as milliseconds is 34 years.
 pub const REPORT_DURATION_MAX: u64 = 1 << 40;
 
 /// All streams share one thread, so each report is charged this much of its stream's time.
 pub const REPORT_CHARGE_MS: u64 = 2;
-/// A report is charged another millisecond for each this much of its size.
+/// A report is charged one more millisecond for every so many bytes.
 pub const REPORT_BYTES_PER_MS: usize = 2 << 10;
 /// A stream pauses while its charges are further ahead of the clock than this.
 pub const REPORT_BURST_MS: u64 = 1_000;

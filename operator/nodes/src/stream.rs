@@ -190,6 +190,7 @@ struct Task {
     session: Session,
     link: Arc<Mutex<NodeLink>>,
     commands: watch::Receiver<Commands>,
+    /// It outlasts the connection, so that a node cannot shed its charges by reconnecting.
     pacing: Pacing,
 }
 
@@ -198,10 +199,8 @@ impl Task {
         // A repeated error is logged once, not on every attempt.
         let mut last_error = String::new();
         while let Some(tls) = self.identity().await {
-            match contain(self.connect(&tls))
-                .await
-                .unwrap_or_else(|panic| Err(panic.into()))
-            {
+            let ended = contain(self.connect(&tls)).await;
+            match ended.unwrap_or_else(|panic| Err(panic.into())) {
                 Ok(()) => debug!("the session was closed"),
                 Err(error) => {
                     let message = error.to_string();
@@ -267,7 +266,8 @@ impl Task {
                         self.send_commands(&mut node)?;
                     }
                     let ping = self.session.on_heartbeat(now);
-                    node.send(&encode(ping.ok_or(SessionError::Timeout)?))?;
+                    let (sequence, ping) = ping.ok_or(SessionError::Timeout)?;
+                    node.send(&encode(sequence, ping))?;
                 }
             }
         }
@@ -280,8 +280,8 @@ impl Task {
         node: &mut OperatorSession<IO>,
     ) -> Result<(), SessionError> {
         let commands = self.commands.borrow_and_update().clone();
-        for message in self.session.messages(&commands) {
-            node.send(&encode(message))?;
+        for (sequence, command) in self.session.messages(&commands) {
+            node.send(&encode(sequence, command))?;
         }
         Ok(())
     }
@@ -298,7 +298,7 @@ impl Task {
     }
 }
 
-fn encode((sequence, command): (u64, Command<Arc<v1::PushView>>)) -> v1::Order {
+fn encode(sequence: u64, command: Command<Arc<v1::PushView>>) -> v1::Order {
     let order = match command {
         Command::PushView(push) => v1::order::Order::PushView((*push).clone()),
         Command::StepDown(epoch) => v1::order::Order::StepDown(v1::StepDown { epoch: epoch.0 }),

@@ -150,8 +150,8 @@ impl Actors {
     }
 }
 
-/// Runs an actor. A panic means a broken invariant, so the cluster is marked as stalled, and rests
-/// before a new actor starts from what the API server and the nodes know.
+/// Runs an actor. A panic means a broken invariant. The cluster is then marked as stalled, and after a
+/// pause this returns, so that a new actor starts from what the API server and the nodes know.
 async fn supervise(
     context: &Context,
     key: &Key,
@@ -172,7 +172,7 @@ async fn supervise(
             context.metrics.record_status(key, &stalled);
             status::write(context, key, &stalled).await
         };
-        // The stored status may be what caused the panic.
+        // This step is contained too, because the stored status may be what caused the panic.
         if let Ok(Err(error)) = contain(Box::pin(report)).await {
             warn!(%error, "cannot mark the cluster as stalled");
         }

@@ -105,7 +105,8 @@ impl Reachability {
             sleep(ms(ISOLATION_POLL_MS)).await;
             if !self.is_isolated() {
                 since = None;
-                if self.hosts().1 > 1 {
+                let (_, reachable) = self.hosts();
+                if reachable > 1 {
                     resignations.0.store(0, Ordering::Relaxed);
                 }
             } else if since.get_or_insert_with(Instant::now).elapsed()

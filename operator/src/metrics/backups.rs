@@ -105,7 +105,12 @@ impl<S> StatusMetrics<S> {
 
     /// Replaces the values of a cluster.
     pub fn record(&self, key: &Key, status: Option<&S>) {
-        let values = |status| self.definitions.iter().map(|it| it.2(status)).collect();
+        let values = |status| {
+            self.definitions
+                .iter()
+                .map(|(_, _, value_of)| value_of(status))
+                .collect()
+        };
         let mut all = self.values.lock();
         match status {
             Some(status) => all.insert(key.clone(), values(status)),

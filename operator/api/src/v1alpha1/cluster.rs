@@ -21,17 +21,16 @@
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::{CustomResource, KubeSchema};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 use serde_json::Value;
 
-use super::rollout::MaintenanceSchema;
 use super::scrub::Scrub;
 use super::status::StandbyClusterStatus;
 use crate::backup::{Backup, Bootstrap};
 use crate::cluster::{
     Deletion, Detection, Durability, EtcdOptions, FailoverLimit, FailoverMode, ImagePullPolicy,
-    Interface, Maintenance, NetworkPolicyOptions, PodMetadata, Preference, Reads, Relay, Resources,
-    ServiceOptions, Tls,
+    Interface, Maintenance, MaintenanceWindow, NetworkPolicyOptions, PodMetadata, Preference,
+    Reads, Relay, Resources, ServiceOptions, Tls,
 };
 use crate::group::ReplicaGroup;
 use crate::placement::Placement;
@@ -103,7 +102,7 @@ use crate::zeo::ZeoOptions;
          self.metadata.name + '\": Services are named after it'".into()
     ))
 )]
-// The derives yield inherent functions, which the trait impls in `rollout.rs` call.
+// With `remote`, the derives yield inherent functions. The trait impls at the end of this file call them.
 #[serde(rename_all = "camelCase", remote = "Self")]
 #[x_kube(
     validation = Rule::new("self.instances != 1 || self.durability == 'Available'").field_path(".instances").message(
@@ -417,4 +416,44 @@ fn replace_slow_nodes_default() -> bool {
 
 fn replace_after_ms_default() -> i64 {
     60_000
+}
+
+// The released `Maintenance` struct is exhaustive and cannot gain a field, so in Rust the wave is a
+// field of `StandbyClusterSpec`. This schema and the two impls below move it to
+// `spec.maintenance.wave` in the CRD and in JSON.
+
+/// When planned disruptions may happen: rolling updates, and switchovers to the preferred location.
+#[derive(Deserialize, Serialize, KubeSchema)]
+struct MaintenanceSchema {
+    /// Maintenance windows. If empty, maintenance may happen at any time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16))]
+    windows: Vec<MaintenanceWindow>,
+    /// The order in which clusters take a new node image from the operator, lowest first. Defaults
+    /// to 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 1_000))]
+    wave: Option<i32>,
+}
+
+impl Serialize for StandbyClusterSpec {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Some(wave) = self.maintenance_wave else {
+            return Self::serialize(self, serializer);
+        };
+        let value = Self::serialize(self, serde_json::value::Serializer);
+        let mut value = value.map_err(ser::Error::custom)?;
+        value["maintenance"]["wave"] = wave.into();
+        value.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for StandbyClusterSpec {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let value = Value::deserialize(deserializer)?;
+        let wave = Option::deserialize(&value["maintenance"]["wave"]);
+        let mut spec = Self::deserialize(value).map_err(de::Error::custom)?;
+        spec.maintenance_wave = wave.map_err(de::Error::custom)?;
+        Ok(spec)
+    }
 }

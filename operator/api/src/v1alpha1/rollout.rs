@@ -1,4 +1,4 @@
-//! Rolling updates and upgrades: `status.rollout` and `spec.maintenance.wave`.
+//! `status.rollout`: the state of rolling updates and upgrades.
 
 #![allow(
     clippy::doc_markdown,
@@ -9,11 +9,8 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::KubeSchema;
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-use super::cluster::StandbyClusterSpec;
-use crate::cluster::MaintenanceWindow;
 
 /// What a rolling update falls back to, and the progress of an upgrade.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
@@ -102,45 +99,5 @@ string_enum! {
         Soaking = "Soaking",
         /// The cluster has stayed `Ready` with the image.
         Complete = "Complete",
-    }
-}
-
-// The released `Maintenance` is exhaustive, so the wave is a field of `StandbyClusterSpec` in Rust.
-// This schema and the two impls below put it into `maintenance` everywhere else.
-
-/// When planned disruptions may happen: rolling updates, and switchovers to the preferred location.
-#[derive(Deserialize, Serialize, KubeSchema)]
-#[allow(dead_code, reason = "only a schema")]
-pub(super) struct MaintenanceSchema {
-    /// Maintenance windows. If empty, maintenance may happen at any time.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 16))]
-    windows: Vec<MaintenanceWindow>,
-    /// The order in which clusters take a new node image from the operator, lowest first. Defaults
-    /// to 0.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 0, max = 1_000))]
-    wave: Option<i32>,
-}
-
-impl Serialize for StandbyClusterSpec {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Some(wave) = self.maintenance_wave else {
-            return Self::serialize(self, serializer);
-        };
-        let value = Self::serialize(self, serde_json::value::Serializer);
-        let mut value = value.map_err(ser::Error::custom)?;
-        value["maintenance"]["wave"] = wave.into();
-        value.serialize(serializer)
-    }
-}
-
-impl<'de> Deserialize<'de> for StandbyClusterSpec {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let value = Value::deserialize(deserializer)?;
-        let wave = Option::deserialize(&value["maintenance"]["wave"]);
-        let mut spec = Self::deserialize(value).map_err(de::Error::custom)?;
-        spec.maintenance_wave = wave.map_err(de::Error::custom)?;
-        Ok(spec)
     }
 }

@@ -121,9 +121,10 @@ impl Situation {
         self.view_may_be_stale || observation.view_needs(name)
     }
 
-    /// Why a volume must stay although the view does not need it. While the primary is damaged, any
-    /// volume may have the last intact copy of a record, and without a complete node any may serve a
-    /// forced promotion. A lost one is no help, and writes may be waiting for its replacement.
+    /// Why a volume must be kept although the view does not need it. While the primary is damaged,
+    /// any volume may have the last intact copy of a record. While no primary is known to work, any
+    /// volume may be needed for a forced promotion. A volume that is lost, was never provisioned or
+    /// is bound to a deleted host is not kept, because writes may be waiting for its replacement.
     pub(crate) fn reason_to_keep_spare(&self, facts: &NodeFacts) -> Option<String> {
         let pvc = facts.pvc.as_ref()?;
         let is_stranded = pvc.bound_to_host.is_some() && facts.host_gone();

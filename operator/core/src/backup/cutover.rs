@@ -18,18 +18,13 @@ impl Pass<'_> {
         let request = inputs.observation.cluster.requests.cutover.as_ref();
         let request = request.filter(|request| self.report_cutover(request));
         let goal = request.map_or(Some(MirrorGoal::Follow), |request| self.goal(request));
-        self.plan.mirror = self
-            .status
-            .mirror
-            .as_ref()
-            .and(goal)
-            .map(|goal| MirrorConfig {
-                targets: inputs.sources(),
-                goal,
-                token: request
-                    .map(|request| request.token.clone())
-                    .unwrap_or_default(),
-            });
+        let goal = goal.filter(|_| self.status.mirror.is_some());
+        let token = request.map(|request| request.token.clone());
+        self.plan.mirror = goal.map(|goal| MirrorConfig {
+            targets: inputs.sources(),
+            goal,
+            token: token.unwrap_or_default(),
+        });
     }
 
     /// Records the outcome, and returns whether the request is still in effect.
@@ -93,7 +88,7 @@ impl Pass<'_> {
             let is_new = previous.is_none_or(|row| row.outcome != Done);
             return is_new.then(|| (Done, message.to_owned()));
         }
-        // It would otherwise take effect at some later time.
+        // A request that was left pending would take effect unexpectedly when the cluster resumes.
         let is_idle = inputs.plan.withheld.is_some() || inputs.cluster.hibernated;
         if is_idle && advances && previous.is_none() && !phase.is_cutting_over() {
             return refused("the cluster is paused or hibernated");
@@ -123,7 +118,9 @@ impl Pass<'_> {
         activity.to_owned()
     }
 
-    /// `None` if the mirror may not know the goal, and must keep its configuration.
+    /// The mirror's goal for `request`. Older mirrors know neither `Cancel`, for which they get
+    /// `Follow`, nor `Force`. The result is `None` if the mirror cannot be given a suitable goal, or
+    /// has not reported which it knows. It then keeps its configuration.
     fn goal(&self, request: &CutoverRequest) -> Option<MirrorGoal> {
         let can_force = self.inputs.mirror_report().map(|report| report.can_force);
         match request.step {

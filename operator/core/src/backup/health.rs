@@ -45,7 +45,8 @@ impl Pass<'_> {
         }
     }
 
-    /// A cluster that was deleted and applied again looks healthy, although it lacks its data.
+    /// Sets the condition `EarlierArchive`. Without it, a cluster that was deleted and created again
+    /// would look healthy although it lacks its data.
     pub(super) fn report_earlier_archive(&mut self, archive: &Archive) {
         let inputs = self.inputs;
         let Some(report) = inputs.report().filter(|report| report.catalog.is_some()) else {

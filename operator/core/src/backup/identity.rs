@@ -16,16 +16,16 @@ use crate::resources::backup::{Task, TaskObjects};
 pub(super) const WHY: &str = "it may have missed its workload identity";
 
 impl Inputs<'_> {
-    /// Whether the pod of `task` has failed to reach its store for long enough to get a successor.
+    /// Whether the pod of `task` has been unable to use its store for long enough to be recreated.
     pub(super) fn may_lack_identity(self, task: Task, pod: &TaskPod, wanted: &TaskObjects) -> bool {
         let (reason, condition) = match task {
-            // An archiver that has listed the store has an identity, and may hold entries.
+            // An archiver that has listed the store has its identity, and may hold unsaved entries.
             Task::Archive => {
                 let report = self.report().filter(|report| report.catalog.is_none());
                 let failure = report.and_then(|report| report.failure.as_ref());
                 (failure.map(|(reason, _)| reason), CONDITION_BACKED_UP)
             }
-            // An attempt that runs may be making progress.
+            // A restore that is running may be making progress, so only one that has exited counts.
             Task::Restore => {
                 let exit = pod.exit.as_ref().filter(|_| !pod.running);
                 (exit.map(|exit| &exit.reason), CONDITION_RESTORED)
@@ -40,8 +40,9 @@ impl Inputs<'_> {
         wanted.account.is_some() && is_refused && age >= self.backoff(condition, pod)
     }
 
-    /// Each pod gets as long as the failure had lasted before it, so the wait doubles. It follows
-    /// from the status, and therefore outlives the operator.
+    /// How long `pod` may fail before it is recreated. It gets as long as the failure had lasted
+    /// before its creation, so the wait doubles with each pod. The times come from the status, so
+    /// a new leader continues the backoff.
     fn backoff(self, condition: &str, pod: &TaskPod) -> SignedDuration {
         let failing = self
             .previous_condition(condition)

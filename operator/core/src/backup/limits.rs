@@ -23,5 +23,5 @@ pub const RESTORE_RECOVERED_MINUTES: i64 = 5;
 pub const CLOCK_SKEW_MAX_MINUTES: i64 = 5;
 /// The shortest life of a pod that is recreated because it may have missed its workload identity.
 pub const IDENTITY_RETRY_MIN_SECONDS: i64 = 30;
-/// The longest.
+/// The longest life of a pod that is recreated because it may have missed its workload identity.
 pub const IDENTITY_RETRY_MAX_MINUTES: i64 = 10;

@@ -224,8 +224,8 @@ impl Pass<'_> {
         self.plan.actions.push(action);
     }
 
-    /// Keeps a pod running that never finishes by itself. One that already runs with the newest pod
-    /// spec, as earlier releases started it, does not go back to the last healthy one.
+    /// Keeps a pod running that never finishes by itself. Such a pod is built from the last healthy
+    /// spec. If an earlier release has already started it with the newest spec, it is left alone.
     fn keep_running(
         &mut self,
         task: Task,
@@ -234,14 +234,16 @@ impl Pass<'_> {
     ) {
         let cluster = self.inputs.cluster;
         let wanted = build(cluster);
-        let is_ahead = |pod: &TaskPod| {
+        let has_newest_spec = |pod: &TaskPod| {
             pod.running && pod.built_from.as_ref() == build(&cluster.as_specified()).built_from()
         };
         match self.inputs.pod(task) {
             None => self.create(task, wanted),
             Some(pod) if pod.host_down && !is_reporting => self.delete(task, "its host is down"),
             Some(pod) if pod.finished => self.delete(task, "it has terminated"),
-            Some(pod) if pod.built_from.as_ref() != wanted.built_from() && !is_ahead(pod) => {
+            Some(pod)
+                if pod.built_from.as_ref() != wanted.built_from() && !has_newest_spec(pod) =>
+            {
                 self.delete(task, "the spec has changed");
             }
             Some(pod) if self.inputs.may_lack_identity(task, pod, &wanted) => {

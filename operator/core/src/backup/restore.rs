@@ -27,18 +27,18 @@ impl<'a> Inputs<'a> {
     /// The archive that `backup.onCreate` restores from.
     fn own_archive(self) -> Option<&'a Archive> {
         let backups = &self.cluster.backups;
-        (backups.archive.as_ref()).filter(|_| backups.restores_if_present)
+        backups
+            .archive
+            .as_ref()
+            .filter(|_| backups.restores_if_present)
     }
 
     /// The pod that should fill the PVC with this UID.
     fn restore_pod(self, uid: &str) -> Option<TaskObjects> {
         let backups = &self.cluster.backups;
         if backups.restores_if_present && !restore::falls_back(self.context()) {
-            return Some(backup::restore_if_present(
-                self.cluster,
-                self.own_archive()?,
-                uid,
-            ));
+            let archive = self.own_archive()?;
+            return Some(backup::restore_if_present(self.cluster, archive, uid));
         }
         backup::restore(self.cluster, backups.bootstrap.as_ref()?, uid)
     }
@@ -59,7 +59,8 @@ impl<'a> Inputs<'a> {
         (known == Some(&record) || pod.is_some_and(has_found_none)).then(|| Box::new(record))
     }
 
-    /// The archiver of a deleted cluster with this name uploads its last writes while it terminates.
+    /// Whether the archiver of a deleted cluster with this name still runs. The restore must wait,
+    /// because that archiver uploads its last writes while it terminates.
     fn awaits_earlier_archiver(self) -> bool {
         self.pod(Task::Archive).is_some_and(|pod| !pod.finished)
     }
@@ -87,7 +88,7 @@ impl Pass<'_> {
             fallback = uid.and_then(|uid| inputs.fallback(uid, pod));
             match (inputs.pod(Task::Restore), pod) {
                 (Some(_), None) => self.delete(Task::Restore, "its volume is gone"),
-                // The pod is kept until the API server has its result.
+                // The pod found no archive. It is kept until the stored status records that.
                 _ if fallback.is_some() && !restore::falls_back(inputs.context()) => {}
                 _ => self.run_restore(node, pod),
             }
@@ -144,39 +145,42 @@ impl Pass<'_> {
         }
 
         let is_awaited = restore::awaiting_data(ctx).is_some();
-        let is_empty = restore::missing_data(ctx);
-        let is_empty = is_empty.filter(|_| inputs.plan.phase == Phase::AwaitingNodes);
+        let is_pod_failing = is_awaited && pod.is_some_and(|pod| is_failing(inputs, pod));
+        let missing_data =
+            restore::missing_data(ctx).filter(|_| inputs.plan.phase == Phase::AwaitingNodes);
         let previous = inputs.previous_condition(CONDITION_RESTORED);
         let fallback = self.status.restore_fallback.as_deref();
-        let empty = fallback.filter(|_| backups.bootstrap.is_none());
-        let had_view = (inputs.observation.cluster.bootstrap.as_ref())
-            .is_some_and(|bootstrap| bootstrap.had_view);
-        let state = match (is_empty, exit, empty, previous) {
-            (Some(why), ..) => State::fails(Reason::VolumeError, why),
-            (_, Some(exit), ..) if exit.succeeded => success(inputs, exit, fallback),
-            (_, Some(exit), ..) if is_awaited && pod.is_some_and(|pod| is_failing(inputs, pod)) => {
-                failure(inputs, exit)
-            }
-            _ if is_awaited => State::fails(Reason::Restoring, progress(inputs)),
-            (_, _, Some(RestoreFallback { location, .. }), _) => State::fails(
+        let bootstrap = inputs.observation.cluster.bootstrap.as_ref();
+        let had_view = bootstrap.is_some_and(|bootstrap| bootstrap.had_view);
+        let state = if let Some(why) = missing_data {
+            State::fails(Reason::VolumeError, why)
+        } else if let Some(exit) = exit.filter(|exit| exit.succeeded) {
+            success(inputs, exit, fallback)
+        } else if let Some(exit) = exit.filter(|_| is_pod_failing) {
+            failure(inputs, exit)
+        } else if is_awaited {
+            State::fails(Reason::Restoring, progress(inputs))
+        } else if let Some(fallback) = fallback.filter(|_| backups.bootstrap.is_none()) {
+            let location = &fallback.location;
+            State::fails(
                 Reason::NoArchive,
                 format!("the cluster started empty, because there was no archive at {location}"),
-            ),
-            (.., Some(previous)) if previous.status == "True" => {
-                return self.keep_condition(previous);
-            }
-            _ if restore::first_node(ctx).is_some() => {
-                State::holds(Reason::Restored, "the first node has the data")
-            }
-            // `backup.onCreate` was set on a running cluster.
-            (.., None) if had_view && backups.bootstrap.is_none() => return,
-            _ => State::fails(
+            )
+        } else if let Some(previous) = previous.filter(|previous| previous.status == "True") {
+            return self.keep_condition(previous);
+        } else if restore::first_node(ctx).is_some() {
+            State::holds(Reason::Restored, "the first node has the data")
+        } else if previous.is_none() && had_view && backups.bootstrap.is_none() {
+            // `backup.onCreate` was set on a running cluster, so there is nothing to report.
+            return;
+        } else {
+            State::fails(
                 Reason::NotRestored,
                 "nothing was restored, because the cluster has adopted volumes or copies another \
                  site",
-            ),
+            )
         };
-        // A cluster that is restored from an archive follows nothing.
+        // A cluster that `backup.onCreate` has restored does not follow the etcd of `spec.bootstrap`.
         let is_from_archive = backups.restores_if_present && self.status.restored_from.is_some();
         if state.reason == Reason::Restored && backups.followed().is_some() && !is_from_archive {
             let message = format!("{}; the nodes are starting", state.message);
@@ -218,11 +222,14 @@ impl Pass<'_> {
     }
 }
 
-/// Names the location that `backup.onCreate` looked at, since a wrong one would go unnoticed.
+/// The state after a successful restore. Its message names the location that `backup.onCreate`
+/// looked at, because a wrong one would otherwise go unnoticed.
 fn success(inputs: Inputs<'_>, exit: &Exit, fallback: Option<&RestoreFallback>) -> State {
     let own = inputs.own_archive().filter(|_| exit.cluster_id.is_some());
     let message = match (fallback, own) {
-        (Some(it), _) => format!("there was no archive at {}; {}", it.location, exit.message),
+        (Some(RestoreFallback { location, .. }), _) => {
+            format!("there was no archive at {location}; {}", exit.message)
+        }
         (None, Some(archive)) => {
             let location = backup::location(inputs.cluster, &archive.store);
             format!("{}; backup.onCreate looks at {location}", exit.message)

@@ -18,16 +18,19 @@ pub(crate) fn is_full_or_hung(observation: &Observation, name: &str) -> bool {
         .is_some_and(|report| report.disk_full || is_hung(observation, report))
 }
 
-/// Whether the node `name` would be a poor primary for lack of a working disk, or of the quota or
-/// memory that the primary has. The primary's last report still counts after it has failed.
+/// Whether the node `name` would be a poor primary: its disk is full or hung, or it has run out of
+/// quota or memory while the primary has not. A failed primary is judged by its last report.
 pub(crate) fn cannot_take_writes(observation: &Observation, name: &str) -> bool {
+    if is_full_or_hung(observation, name) {
+        return true;
+    }
     let primary = observation
         .view()
-        .and_then(|view| observation.node(&view.primary.name));
-    let pair =
-        (observation.live_by_name(name)).zip(primary.and_then(|facts| facts.report.as_ref()));
-    is_full_or_hung(observation, name)
-        || pair.is_some_and(|(report, primary)| report.lacks_space_unlike(primary).is_some())
+        .and_then(|view| observation.node(&view.primary.name)?.report.as_ref());
+    match (observation.live_by_name(name), primary) {
+        (Some(report), Some(primary)) => report.lacks_space_unlike(primary).is_some(),
+        _ => false,
+    }
 }
 
 /// How long a state machine may apply the same entries before it counts as stuck.

@@ -26,7 +26,7 @@ pub fn may_read(observation: &Observation, name: &str) -> bool {
     !is_lost && facts.active_pod().is_some_and(|pod| pod.ready)
 }
 
-/// Whether clients are better off on any other node.
+/// Whether the node would serve stale or damaged data, so that its clients should use another.
 pub(crate) fn is_unfit(observation: &Observation, report: &NodeReport) -> bool {
     // A follower with a hung disk would serve ever staler data, and one that resyncs may serve its
     // old state for hours. The primary cannot be stale.

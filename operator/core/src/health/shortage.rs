@@ -1,4 +1,4 @@
-//! A primary that lacks CPU or loses packets, and the evidence that other nodes would not.
+//! Detects a primary that lacks CPU or loses packets, and checks whether other nodes would do better.
 //!
 //! Such a primary sees all its followers as slow, so its own measurements cannot find the cause.
 //! Each node therefore reports its kernel's counters. Load follows the role, so a shortage alone is
@@ -9,38 +9,44 @@ use standby_core::{Micros, NodeId};
 use crate::limits;
 use crate::model::{CpuPressure, LinkLoss, NodeReport, Observation, Shortage};
 
-/// What `primary` lacks and for how long, once that is more than a passing suspicion.
+/// The shortages of `primary` that have lasted for more than a moment, each with its duration.
 pub(crate) fn of(observation: &Observation, primary: &NodeReport) -> Vec<(Shortage, Micros)> {
-    let cpu = primary.pressure.cpu.unwrap_or_default();
-    let throttled = cpu
-        .limit
-        .map(|limit| (Shortage::CpuLimit(limit), cpu.throttled_for));
-    // Where no node could get more, the cluster is busy and no node is slow.
-    let starved =
-        Some((Shortage::CpuContention(cpu.used), cpu.starved_for)).filter(|(contention, _)| {
-            let mut followers = primary.peers.iter();
-            followers.any(|peer| has_more_cpu(observation, &peer.node, *contention))
-        });
-    let lasts = |(_, lasted): &(_, Micros)| lasted.as_millis() > limits::SLOW_SUSPECTED_MS;
-    // A throttled process also waits for a CPU, so these two have one cause.
-    let cpu = throttled.filter(lasts).or(starved);
-    let all = cpu.into_iter().chain(packet_loss(observation, primary));
-    all.filter(lasts).collect()
+    let cpu = cpu_shortage(observation, primary);
+    let network = packet_loss(observation, primary).filter(|(_, duration)| is_lasting(*duration));
+    cpu.into_iter().chain(network).collect()
 }
 
-/// Whether a primary and its standby on this `pair` of nodes would be free of `shortage`.
-pub(crate) fn spares(observation: &Observation, shortage: Shortage, pair: [&NodeId; 2]) -> bool {
+fn is_lasting(duration: Micros) -> bool {
+    duration.as_millis() > limits::SLOW_SUSPECTED_MS
+}
+
+fn cpu_shortage(observation: &Observation, primary: &NodeReport) -> Option<(Shortage, Micros)> {
+    let cpu = primary.pressure.cpu?;
+    // A throttled process also waits for a CPU, so throttling is checked first.
+    if let Some(limit) = cpu.limit
+        && is_lasting(cpu.throttled_for)
+    {
+        return Some((Shortage::CpuLimit(limit), cpu.throttled_for));
+    }
+    // If no other node could get more CPU, the whole cluster is busy and no node counts as slow.
+    let contention = Shortage::CpuContention(cpu.used);
+    let mut followers = primary.peers.iter();
+    let is_starved = is_lasting(cpu.starved_for)
+        && followers.any(|peer| has_more_cpu(observation, &peer.node, contention));
+    is_starved.then_some((contention, cpu.starved_for))
+}
+
+/// Whether `shortage` would end if this `pair` of nodes became the primary and its standby.
+pub(crate) fn would_end(observation: &Observation, shortage: Shortage, pair: [&NodeId; 2]) -> bool {
+    let primary = observation.live_primary();
     match shortage {
         Shortage::PacketLoss(permille) => {
-            is_clean(observation, pair, permille)
-                && !observation.live_primary().is_some_and(may_congest_its_link)
+            is_clean(observation, pair, permille) && !primary.is_some_and(may_congest_its_link)
         }
-        _ => {
+        Shortage::CpuLimit(_) | Shortage::CpuContention(_) => {
             pair.iter()
                 .all(|node| has_more_cpu(observation, node, shortage))
-                && !observation
-                    .live_primary()
-                    .is_some_and(|primary| has_hidden_limit(primary, shortage))
+                && !primary.is_some_and(|primary| has_hidden_limit(primary, shortage))
         }
     }
 }
@@ -69,34 +75,42 @@ pub(crate) fn obstacle(
     }
 }
 
-/// Whether `primary` starves although it should get far more by the measure that its followers are
-/// judged by. That measure then proves nothing about them either.
+/// Whether `primary` is starved although its own host has plenty of idle CPU. Some limit outside the
+/// pod must then be the cause, so idle CPU on the followers' hosts proves nothing either.
 fn has_hidden_limit(primary: &NodeReport, shortage: Shortage) -> bool {
-    matches!(shortage, Shortage::CpuContention(used)
-        if primary.pressure.cpu.is_some_and(|cpu| could_get_far_more(cpu, used)))
+    let Shortage::CpuContention(used) = shortage else {
+        return false;
+    };
+    primary
+        .pressure
+        .cpu
+        .is_some_and(|cpu| could_get_far_more(cpu, used))
 }
 
+/// Whether a node with the counters `cpu` could get several times as much as `used` millicores.
 fn could_get_far_more(cpu: CpuPressure, used: u64) -> bool {
     let available = cpu.used.saturating_add(cpu.host_idle);
     available.min(cpu.limit.unwrap_or(u64::MAX)) / limits::CPU_AVAILABLE_FACTOR > used
 }
 
+/// Whether `node` is not short of CPU itself, and has far more of it than a primary with `shortage`.
 fn has_more_cpu(observation: &Observation, node: &NodeId, shortage: Shortage) -> bool {
-    let has_more = |cpu: CpuPressure| {
-        let limit = cpu.limit.unwrap_or(u64::MAX);
-        match shortage {
-            Shortage::CpuLimit(low) => limit / limits::CPU_LIMIT_FACTOR >= low,
-            Shortage::CpuContention(used) => could_get_far_more(cpu, used),
-            Shortage::PacketLoss(_) => false,
-        }
-    };
-    let cpu = observation
+    let Some(cpu) = observation
         .live(node)
-        .and_then(|report| report.pressure.cpu);
-    cpu.is_some_and(|cpu| {
-        cpu.throttled_for.max(cpu.starved_for).as_millis() <= limits::SLOW_SUSPECTED_MS
-            && has_more(cpu)
-    })
+        .and_then(|report| report.pressure.cpu)
+    else {
+        return false;
+    };
+    if is_lasting(cpu.throttled_for) || is_lasting(cpu.starved_for) {
+        return false;
+    }
+    match shortage {
+        Shortage::CpuLimit(primary_limit) => {
+            cpu.limit.unwrap_or(u64::MAX) / limits::CPU_LIMIT_FACTOR >= primary_limit
+        }
+        Shortage::CpuContention(used) => could_get_far_more(cpu, used),
+        Shortage::PacketLoss(_) => false,
+    }
 }
 
 /// Both directions of the link between two nodes, as far as their senders report them.
@@ -111,8 +125,8 @@ fn share_a_host(observation: &Observation, [one, other]: [&NodeId; 2]) -> bool {
     observation.colocation(&one.name, &other.name).same_host
 }
 
-/// The loss on the primary's best link to another host. Its links must lead to two hosts or more,
-/// because either end may be to blame for a single one.
+/// The packet loss on the primary's best link to another host, with its duration. The primary needs
+/// links to at least two other hosts, because with a single link either end could be at fault.
 fn packet_loss(observation: &Observation, primary: &NodeReport) -> Option<(Shortage, Micros)> {
     let mut followers = Vec::new();
     let mut permille = u64::MAX;

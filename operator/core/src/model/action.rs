@@ -10,12 +10,12 @@ use super::observation::Observation;
 use super::precondition::Precondition;
 use crate::spec::last_healthy::Revision;
 
-/// The pod that is to follow a deleted one.
+/// The pod that will replace a deleted one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replacement {
     /// The spec that it is built from.
     pub revision: Revision,
-    /// The deleted pod works, so it stays unless the API server accepts this one in a dry run.
+    /// The old pod works, so it is deleted only if the API server accepts the new one in a dry run.
     pub dry_run: bool,
 }
 
@@ -75,7 +75,7 @@ pub enum Action {
         uid: String,
         /// Do not wait for the kubelet to confirm termination.
         force: bool,
-        /// Set if the pod is deleted for the sake of its successor.
+        /// The new pod, if this one is deleted in order to be replaced.
         replacement: Option<Replacement>,
     },
     /// Delete a PVC, unless its node is in the complete set of the view recorded at that time.
@@ -84,7 +84,8 @@ pub enum Action {
         node: String,
         /// The UID of the PVC to delete.
         uid: String,
-        /// If the volume works, the size of its successor. It stays unless such a one can be had.
+        /// The size of the new volume, if the old one still works. The PVC is then deleted only if
+        /// a volume of that size is available.
         replacement_bytes: Option<u64>,
     },
     /// Raise a PVC's storage request.
@@ -182,7 +183,7 @@ impl Action {
         }
     }
 
-    /// The UID of the working pod or PVC that this deletes only if its successor can be had.
+    /// The UID of the working pod or PVC that this deletes, if its replacement is checked first.
     pub(crate) fn checked_uid(&self) -> Option<&str> {
         match self {
             Self::DeletePod {

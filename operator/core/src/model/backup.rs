@@ -31,7 +31,11 @@ impl BootstrapFacts {
         cluster: &ValidatedCluster,
         stored: Option<&StandbyClusterStatus>,
     ) -> Option<Self> {
-        let backups = Some(&cluster.backups).filter(|backups| backups.may_restore())?;
+        let backups = &cluster.backups;
+        if !backups.may_restore() {
+            return None;
+        }
+        // The record counts only while the spec still names the location that was searched.
         let fallback = stored.and_then(|status| status.restore_fallback.as_ref());
         let fallback = fallback.filter(|fallback| {
             let archive = backups.archive.as_ref();

@@ -47,7 +47,8 @@ pub struct ClusterFacts {
     pub deleting: bool,
     /// Volumes outlive the cluster.
     pub retain_volumes: bool,
-    /// Volumes outlive the cluster, but those of removed nodes follow `retain_volumes`.
+    /// `spec.deletionProtection`: volumes outlive the cluster. Those of removed nodes still follow
+    /// `retain_volumes`.
     pub protected: bool,
     /// `durability: Available`: the primary may acknowledge writes alone when no standby is left
     /// (V7).
@@ -125,7 +126,7 @@ pub struct GroupFacts {
 pub struct DesiredResources {
     /// Hash of the spec fields that affect pods (annotation `standby.dev/built-from`).
     pub built_from: String,
-    /// The hash of the last spec on which a node became healthy, if that is another one.
+    /// The hash of the last spec with which a node became healthy, if it is not the current spec.
     pub last_healthy: Option<String>,
     /// The first pod of the current spec failed, and got the last healthy spec back.
     pub rolled_back: bool,
@@ -143,7 +144,7 @@ pub struct DesiredResources {
     pub interface: Interface,
     /// The format level that the spec's features need.
     pub level: u32,
-    /// `spec.formatLevel`, or zero.
+    /// `spec.formatLevel`, or zero if that is unset.
     pub format_level: u32,
 }
 

@@ -119,7 +119,7 @@ pub struct HeldByFinalizers {
     pub kind: &'static str,
     /// The finalizers, separated by commas.
     pub finalizers: String,
-    /// When this operator first saw that.
+    /// When this operator first saw the object waiting for them.
     pub since: Micros,
 }
 
@@ -181,8 +181,9 @@ impl PvcFacts {
         self.volume.is_none() && self.capacity_bytes == 0
     }
 
-    /// The size that was both requested and provided. An expansion may never finish, and a volume may
-    /// be larger than anything that its class would provide on request.
+    /// The size that the volume has reached: the smaller of its request and its capacity. Neither
+    /// is reliable alone. An expansion may never finish, and a volume may be larger than any that
+    /// its class would provide on request.
     pub(crate) fn reached_bytes(&self) -> u64 {
         self.requested_bytes.min(self.capacity_bytes)
     }

@@ -23,7 +23,7 @@ pub enum MirrorGoal {
     Check,
     /// Run the checks, make the source refuse writes, and copy the rest.
     Freeze,
-    /// The same, and then open the cluster to clients.
+    /// Like `Freeze`, and then open the cluster to clients.
     Finish,
     /// Like `Follow`, but keep a completed freeze for as long as the source does not answer.
     Cancel,
@@ -38,7 +38,7 @@ pub struct MirrorReport {
     pub at: Micros,
     /// Its phase and progress.
     pub status: MirrorStatus,
-    /// Whether its version has the goals `Cancel` and `Force`.
+    /// Whether the mirror's version knows the goals `Cancel` and `Force`.
     pub can_force: bool,
     /// Why it is stuck: a reason in `CamelCase`, and a sentence.
     pub failure: Option<(String, String)>,

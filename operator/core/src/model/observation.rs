@@ -9,7 +9,7 @@ use standby_core::{Micros, NodeId, View};
 
 use super::cluster::{ClusterFacts, DesiredResources, GroupFacts, GroupName};
 use super::feed::Subscription;
-use super::kubernetes::{HostFacts, PodFacts, PvcFacts};
+use super::kubernetes::{HeldByFinalizers, HostFacts, PodFacts, PvcFacts};
 use super::report::NodeReport;
 use super::scrub_report::ScrubReport;
 use crate::limits;
@@ -50,7 +50,7 @@ pub struct NodeFacts {
     /// The pod, or the PVC if there is no pod, was created for a node that never takes over.
     pub never_promoted: bool,
     /// What keeps the deleted pod, or else the deleted PVC, from going away.
-    pub held: Option<super::HeldByFinalizers>,
+    pub held: Option<HeldByFinalizers>,
     /// The pod's host.
     pub host: HostFacts,
     /// The control stream to the node.
@@ -111,7 +111,8 @@ impl NodeFacts {
 
     /// Whether the pod's host, or the host that the volume is bound to, is down.
     pub(crate) fn is_host_down(&self) -> bool {
-        self.host.is_down() || (self.pvc.as_ref()).is_some_and(|pvc| pvc.volume_host.is_down())
+        let pvc = self.pvc.as_ref();
+        self.host.is_down() || pvc.is_some_and(|pvc| pvc.volume_host.is_down())
     }
 
     /// How long the pod's host, or the host that the volume is bound to, has been down. Zero if
@@ -234,35 +235,48 @@ impl Observation {
         grown.fold(desired.storage_bytes, u64::max)
     }
 
-    /// The size of a new volume, once that of the node `replaced` is gone. It also follows volumes
-    /// that were expanded by hand, but not into another storage class, which may be meant to shrink
-    /// them. Above `storage.maxSize`, a size that only some have reached may not be available.
+    /// The size of a new volume for a node with the settings `desired`. The volume of the node
+    /// `replaced` is ignored, because it is about to be deleted.
+    ///
+    /// A new volume is as large as the largest one that has grown beyond its spec, automatically or
+    /// by hand. Above `storage.maxSize`, it follows only a size that all volumes of a group have
+    /// reached, because a size that only some have reached may not be available.
     #[must_use]
     pub fn new_volume_bytes(&self, desired: &DesiredResources, replaced: Option<&str>) -> u64 {
-        let others = self.all_nodes();
-        let others = others.filter(|(name, _)| Some(name.as_str()) != replaced);
-        let grown = others.filter_map(|(name, facts)| {
-            let pvc = facts.pvc.as_ref()?;
-            let own = self.cluster.desired_for(name);
-            let bytes = Some(pvc.reached_bytes()).filter(|bytes| *bytes > own.storage_bytes)?;
-            if pvc.lacks_class(own.storage_class.as_deref()) {
-                Some(bytes.min(desired.storage_max_bytes?))
-            } else {
-                Some(bytes)
-            }
-        });
-        let groups = self.cluster.groups.iter();
-        let groups = groups.filter(|group| {
+        let largest_grown = self
+            .all_nodes()
+            .filter(|(name, _)| Some(name.as_str()) != replaced)
+            .filter_map(|(name, facts)| self.grown_bytes(name, facts.pvc.as_ref()?, desired))
+            .max()
+            .unwrap_or(0);
+        let is_peer_group = |group: &&GroupFacts| {
             group.name == GroupName::Own || std::ptr::eq(&raw const group.desired, desired)
-        });
-        let peers = groups
+        };
+        let peer_groups = self.cluster.groups.iter().filter(is_peer_group);
+        let cap = peer_groups
             .map(|group| &group.members)
-            .chain([&self.cluster.wanted]);
-        let common = peers.filter_map(|names| self.smallest_volume_bytes(names, replaced));
-        let cap = common.chain(desired.storage_max_bytes).max().unwrap_or(0);
-        grown.fold(desired.storage_bytes, |bytes, size| {
-            bytes.max(size.min(cap))
-        })
+            .chain([&self.cluster.wanted])
+            .filter_map(|names| self.smallest_volume_bytes(names, replaced))
+            .chain(desired.storage_max_bytes)
+            .max()
+            .unwrap_or(0);
+        desired.storage_bytes.max(largest_grown.min(cap))
+    }
+
+    /// The size that a new volume with the settings `desired` inherits from the PVC of `name`, if
+    /// that has grown beyond its spec.
+    fn grown_bytes(&self, name: &str, pvc: &PvcFacts, desired: &DesiredResources) -> Option<u64> {
+        let own = self.cluster.desired_for(name);
+        let bytes = pvc.reached_bytes();
+        if bytes <= own.storage_bytes {
+            return None;
+        }
+        // A change of the storage class may be meant to shrink the volumes, so only growth up to
+        // `storage.maxSize` carries over.
+        if pvc.lacks_class(own.storage_class.as_deref()) {
+            return Some(bytes.min(desired.storage_max_bytes?));
+        }
+        Some(bytes)
     }
 
     /// The size that all volumes of `names` have reached, apart from those that are to be replaced.

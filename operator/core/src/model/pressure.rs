@@ -4,12 +4,13 @@ use standby_core::Micros;
 
 use crate::limits;
 
-/// The default describes a node that reports nothing, which is evidence neither for nor against it.
+/// A node's CPU and network counters. The default value stands for a node that reports none, which
+/// is no evidence either way.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pressure {
-    /// `None` if the node does not report it.
+    /// The CPU counters, if the node reports them.
     pub cpu: Option<CpuPressure>,
-    /// The nodes that this node has recently sent to.
+    /// The packet loss toward each node that this one has recently sent to.
     pub links: Vec<LinkLoss>,
     /// The bytes that the pod sends or receives per second, whichever is more.
     pub traffic_bytes_per_second: u64,
@@ -18,15 +19,16 @@ pub struct Pressure {
 /// How much CPU a node gets, and could get. Rates are in millicores.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CpuPressure {
-    /// The quota of its cgroup.
+    /// The CPU quota of the node's cgroup.
     pub limit: Option<u64>,
-    /// What it uses.
+    /// How much CPU the node uses.
     pub used: u64,
-    /// What its host leaves idle.
+    /// How much CPU is idle on the node's host.
     pub host_idle: u64,
-    /// Grows while the quota runs out in most periods, and shrinks while it does not.
+    /// How long the node has used up its quota in most periods. It counts down while that stops.
     pub throttled_for: Micros,
-    /// The same while the node gets little CPU, and waits for it far longer than it runs.
+    /// How long the node has received little CPU, and has waited for it far longer than it ran. It
+    /// counts down while that stops.
     pub starved_for: Micros,
 }
 
@@ -35,16 +37,17 @@ pub struct CpuPressure {
 pub struct LinkLoss {
     /// The receiver's name.
     pub peer: String,
-    /// The number of segments.
+    /// The number of segments that were sent.
     pub sent: u64,
-    /// How many of them did not arrive.
+    /// The number of segments that did not arrive.
     pub lost: u64,
-    /// Grows while the link is lossy, and shrinks while it is not.
+    /// How long the link has been losing packets. It counts down while the link loses none.
     pub lossy_for: Micros,
 }
 
 impl Pressure {
-    /// Keeps only which findings have lasted long enough to be reported.
+    /// Clears the figures that change with every report, so that two reports differ only if a
+    /// shortage has begun or ended.
     pub(super) fn clear_progress(&mut self) {
         let threshold = Micros::from_millis(limits::SLOW_AFTER_MS);
         self.traffic_bytes_per_second = 0;
@@ -54,7 +57,9 @@ impl Pressure {
             .map(|_| CpuPressure::default());
         self.links.retain(|link| link.lossy_for >= threshold);
         for link in &mut self.links {
-            (link.sent, link.lost, link.lossy_for) = (0, 0, threshold);
+            link.sent = 0;
+            link.lost = 0;
+            link.lossy_for = threshold;
         }
     }
 }

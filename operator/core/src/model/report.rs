@@ -254,7 +254,7 @@ impl NodeReport {
         scrub.is_some_and(|scrub| !scrub.findings.is_empty())
     }
 
-    /// What would make this node refuse the writes that `other` accepts, as a phrase about `self`.
+    /// Why this node would refuse writes that `other` accepts: its disk, memory or quota is full.
     pub(crate) fn lacks_space_unlike(&self, other: &Self) -> Option<String> {
         let name = &self.node.name;
         if self.disk_full && !other.disk_full {

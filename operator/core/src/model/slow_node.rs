@@ -26,7 +26,7 @@ impl Shortage {
     }
 }
 
-/// The predicate of a sentence about the node.
+/// Completes a sentence that begins with the node's name.
 impl fmt::Display for Shortage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -51,7 +51,8 @@ impl fmt::Display for Shortage {
 pub struct SlowNode {
     /// The pod name.
     pub name: String,
-    /// Why it is slow, if that is known. `latency` then includes its standbys, and `peers` is empty.
+    /// The shortage that slows it down as primary, if there is one. In that case, `latency` includes
+    /// the wait for its standbys, and `peers` is empty.
     pub shortage: Option<Shortage>,
     /// Its mean time to make a write durable.
     pub latency: Micros,

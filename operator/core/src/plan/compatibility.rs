@@ -18,18 +18,24 @@ impl Planner<'_> {
         let observation = self.ctx.observation;
         let desired = &observation.cluster.desired;
         let current = observation.level();
+        if self.plan.view_to_record().is_some() {
+            return;
+        }
+        // A client's wish matters only if the spec's features do not already need that level.
         let for_clients = observation
             .live_reports()
             .map(|report| report.wants_level)
-            .max();
-        let for_clients = for_clients.filter(|level| *level > current.max(desired.level));
-        let needed = [desired.level, desired.format_level].into_iter();
-        let needed = needed.chain(for_clients).filter(|level| *level > current);
-        // A level that some node lacks must not hold up a lower one.
-        let is_possible = |level: &u32| check_all_support(observation, *level).is_ok();
-        let possible = needed.clone().filter(is_possible).max();
-        let level = possible.or(for_clients).or_else(|| needed.min());
-        let Some(level) = level.filter(|_| self.plan.view_to_record().is_none()) else {
+            .max()
+            .filter(|level| *level > current.max(desired.level));
+        let mut needed = vec![desired.level, desired.format_level];
+        needed.extend(for_clients);
+        needed.retain(|level| *level > current);
+        // A level that some node lacks must not hold up a lower one. If no needed level is
+        // supported, the one to report as blocked is the client's, or else the lowest.
+        let is_supported = |level: &u32| check_all_support(observation, *level).is_ok();
+        let highest_supported = needed.iter().copied().filter(is_supported).max();
+        let lowest = needed.iter().copied().min();
+        let Some(level) = highest_supported.or(for_clients).or(lowest) else {
             return;
         };
         let is_for_client = for_clients == Some(level);
@@ -62,8 +68,9 @@ impl Planner<'_> {
                 && !rollout::is_outdated(observation, &report.node.name)
         };
         let desired = &observation.cluster.desired;
+        let asks_for_lower_level = (1..LEVEL_SEGMENTS).contains(&desired.format_level);
         if desired.interface == Interface::Etcd
-            && !(1..LEVEL_SEGMENTS).contains(&desired.format_level)
+            && !asks_for_lower_level
             && observation.level() < LEVEL_SEGMENTS
             && observation.live_reports().all(is_ready)
         {

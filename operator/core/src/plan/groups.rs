@@ -12,30 +12,12 @@ use std::collections::BTreeSet;
 use standby_api::v1alpha1::reasons::{EventReason, GroupReason, Phase};
 use standby_core::Micros;
 
+use super::output::GroupPlan;
 use super::planner::Planner;
 use crate::limits;
 use crate::model::{Action, FEATURE_FEED, GroupFacts, GroupName, NodeFacts, Observation};
 use crate::rules::Context;
 use crate::rules::groups::{self, Member};
-
-/// The state of one replica group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupPlan {
-    /// The group's name.
-    pub name: GroupName,
-    /// Its nodes never take over.
-    pub never_promoted: bool,
-    /// The number of nodes in the spec. Zero while the group is being removed.
-    pub instances: usize,
-    /// The nodes in the spec, in ordinal order, followed by surplus ones that still run.
-    pub members: Vec<Member>,
-    /// Its state.
-    pub state: GroupReason,
-    /// Its state in a sentence.
-    pub why: String,
-    /// The number of pods that a drain must leave ready, if it has a budget of its own.
-    pub min_available: Option<usize>,
-}
 
 impl GroupPlan {
     /// A plan whose state is that of the worst member.
@@ -106,13 +88,14 @@ impl Planner<'_> {
         steps.warn_about_compatibility();
         steps.warn_about_group(&planned);
         let mut plan = steps.plan;
-        // The volumes outside the group count too.
+        // The size of a new volume also depends on volumes that the group's observation lacks.
         for planned in &mut plan.actions {
             if let Action::CreatePvc { bytes, .. } = &mut planned.action {
                 *bytes = whole.new_volume_bytes(&group.desired, None);
             }
         }
-        // The endpoint goes before the pod does, unless that will probably stay again.
+        // A member leaves the Service before its pod is deleted. If the last dry run was refused,
+        // the pod will probably stay again, so the member keeps serving.
         let is_refused = |uid: &str| ctx.tracker.refusals.group_check(uid).is_some();
         if !whole.cluster.requests.paused {
             for member in &mut planned.members {

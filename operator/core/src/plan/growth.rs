@@ -44,8 +44,8 @@ impl Planner<'_> {
                 );
                 self.plan.emit(EventReason::CannotExpand, message);
             }
-            // It is large enough, a new one would get no more space, or the storage class has not
-            // been read yet.
+            // There is nothing to do if the volume is large enough, if it shares a file system so
+            // that a new one would get no more space, or if the storage class has not been read yet.
             Some(false) | None => {}
         }
     }

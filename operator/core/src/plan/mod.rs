@@ -26,9 +26,8 @@ mod volumes;
 
 use standby_core::Micros;
 
-pub use self::groups::GroupPlan;
 pub use self::options::{ManualAction, ManualOption};
-pub use self::output::{Plan, StoragePlan};
+pub use self::output::{GroupPlan, Plan, StoragePlan};
 use self::planner::Planner;
 pub use self::requests::{Outcome, RequestVerdict};
 use crate::assess::assess;

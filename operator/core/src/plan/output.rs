@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use standby_api::v1alpha1::reasons::{EventReason, Phase, StorageReason};
+use standby_api::v1alpha1::reasons::{EventReason, GroupReason, Phase, StorageReason};
 use standby_core::{Micros, NodeId, View};
 
-use super::groups::GroupPlan;
 use super::options::ManualOption;
 use super::requests::RequestVerdict;
 use crate::limits;
 use crate::model::{Action, Deferred, Event, GroupName, PlannedAction, Precondition, SlowNode};
 use crate::rules::candidates::CandidateVerdict;
 use crate::rules::damage::Delay;
+use crate::rules::groups::Member;
 use crate::rules::rollout::RolloutStep;
 
 /// What to do about one cluster, and why.
@@ -47,9 +47,9 @@ pub struct Plan {
     pub options: Vec<ManualOption>,
     /// The next step of the rolling update.
     pub rollout: RolloutStep,
-    /// The nodes that are healthy with the current spec, which is thus the last healthy one.
+    /// The nodes that are healthy with the current spec, which thereby passes its trial.
     pub healthy_nodes: Vec<String>,
-    /// The nodes that tried the current spec, and go back to the last healthy one.
+    /// The nodes on which the trial of the current spec has failed.
     pub failed_trials: Vec<String>,
     /// The rebuilds of damaged nodes, and the growth and replacement of volumes.
     pub storage: StoragePlan,
@@ -59,6 +59,25 @@ pub struct Plan {
     pub groups: Vec<GroupPlan>,
     /// Reconcile again after this long even if nothing changes.
     pub requeue_after: Micros,
+}
+
+/// The state of one replica group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupPlan {
+    /// The group's name.
+    pub name: GroupName,
+    /// Its nodes never take over.
+    pub never_promoted: bool,
+    /// The number of nodes in the spec. Zero while the group is being removed.
+    pub instances: usize,
+    /// The nodes in the spec, in ordinal order, followed by surplus ones that still run.
+    pub members: Vec<Member>,
+    /// Its state.
+    pub state: GroupReason,
+    /// Its state in a sentence.
+    pub why: String,
+    /// The number of pods that a drain must leave ready, if it has a budget of its own.
+    pub min_available: Option<usize>,
 }
 
 /// What the status reports about the volumes.

@@ -12,7 +12,14 @@ use crate::limits;
 use crate::model::{Action, Event, PlannedAction};
 use crate::rules::candidates::{self, Vacancy};
 use crate::rules::{Context, switchover};
-use crate::tracker::Timer;
+use crate::tracker::{Refusal, Timer};
+
+/// The refusal of the check that precedes the deletion of a working pod or PVC.
+pub(super) struct RefusedCheck {
+    pub why: String,
+    /// Enough time has passed to repeat the check.
+    pub is_retry_due: bool,
+}
 
 /// Holds the inputs of one planning pass and the plan under construction.
 pub(super) struct Planner<'a> {
@@ -107,6 +114,15 @@ impl<'a> Planner<'a> {
             }
         }
         self.plan.requests = verdicts;
+    }
+
+    /// Describes the last `refusal` of a check, and requeues the cluster for the next attempt.
+    pub(super) fn refused_check(&mut self, refusal: Option<&Refusal>) -> Option<RefusedCheck> {
+        let refusal = refusal?;
+        Some(RefusedCheck {
+            why: refusal.message.clone(),
+            is_retry_due: self.wait_since(refusal.last, limits::REPLACEMENT_CHECK_MS),
+        })
     }
 
     /// Reports a delayed failover, or a delayed switchover to a preferred node.

@@ -137,6 +137,7 @@ impl Planner<'_> {
         true
     }
 
+    /// Creates the pod of `name`. During a trial, only the node under trial gets the current spec.
     pub(super) fn create_pod(&mut self, name: &str, why: &str) {
         let observation = self.ctx.observation;
         let is_held =
@@ -207,7 +208,7 @@ impl Planner<'_> {
     fn replace_broken_surplus_pod(&mut self, name: &str, facts: &NodeFacts) {
         match rollout::due(self.ctx.observation, name) {
             Some(due) if due.is_dead() && !self.plan.deletes_a_pod() => {
-                let replace = Action::replace_pod(name, due.pod, due.replacement(true));
+                let replace = Action::replace_pod(name, due.pod, due.replacement_of_broken_pod());
                 self.plan.act(replace, due.why());
             }
             _ => self.replace_stuck_pod(name, facts),
@@ -251,7 +252,7 @@ impl Planner<'_> {
         let Some(pvc) = pvc.filter(|_| facts.pod.is_none()) else {
             return;
         };
-        // A later cluster with this name would take it for a volume with data, and not restore.
+        // A later cluster with this name would mistake a retained empty PVC for data, and skip its restore.
         if pvc.is_pending() && facts.pvc_created_for_cluster && observation.cluster.retain_volumes {
             let why = "it is above spec.instances, and never got a volume";
             self.plan.act(Action::delete_pvc(name, pvc), why);

@@ -181,12 +181,15 @@ impl Planner<'_> {
         self.check_may_rebuild(name).map_err(Delay::Waiting)?;
         self.drop_if_pending_standby(name)?;
         let refusals = &self.ctx.tracker.refusals;
-        let refusal = self.refused_check(if observation.is_never_promoted(name) {
+        let refusal = if observation.is_never_promoted(name) {
             refusals.group_check(&pvc.uid)
         } else {
             refusals.get(Writer::VolumeCheck)
-        });
-        if refusal.as_ref().is_none_or(|(_, is_due)| *is_due) {
+        };
+        // The deletion begins by checking that a new volume is available. After a refusal it is
+        // attempted again at intervals, and counts as blocked until that check passes.
+        let refused = self.refused_check(refusal);
+        if refused.as_ref().is_none_or(|refused| refused.is_retry_due) {
             let desired = observation.cluster.desired_for(name);
             let delete = Action::DeletePvc {
                 node: name.to_owned(),
@@ -195,7 +198,7 @@ impl Planner<'_> {
             };
             self.plan.act(delete, why);
         }
-        refusal.map_or(Ok(()), |(why, _)| Err(Delay::Blocked(why)))
+        refused.map_or(Ok(()), |refused| Err(Delay::Blocked(refused.why)))
     }
 
     /// Writes wait for a pending standby until the epoch ends (V4), even if the standby that it was
@@ -278,10 +281,10 @@ impl Planner<'_> {
                 return Err(format!("{}: {}", other.name, other.why));
             }
             // A serving member whose PVC is being deleted keeps its pod until `name` serves again.
-            let waits =
+            let keeps_pod =
                 |facts: &NodeFacts| other.serving && !serves && facts.active_pod().is_some();
             let facts = observation.any_node(&other.name);
-            if !facts.is_some_and(|facts| facts.is_active() || waits(facts)) {
+            if !facts.is_some_and(|facts| facts.is_active() || keeps_pod(facts)) {
                 return Err(format!("{} is being rebuilt", other.name));
             }
         }

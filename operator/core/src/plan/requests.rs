@@ -1,6 +1,8 @@
 //! Explains the outcome of each user request. Accepted requests are carried out through the
 //! assessment, which applies the same rules.
 
+mod site;
+
 use standby_api::reasons::{Fault, Phase};
 use standby_core::{Epoch, View};
 
@@ -111,10 +113,11 @@ fn verdict(ctx: Context<'_>, situation: &Situation, name: &str) -> Option<Verdic
         "restart" => restart(observation),
         "revoke-certificates" => revocation(ctx),
         "paused" if requests.paused => done("the operator changes nothing"),
-        _ => super::site::verdict(observation, situation, name)?,
+        _ => site::verdict(observation, situation, name)?,
     })
 }
 
+/// The verdict on a request to revoke all certificates.
 fn revocation(ctx: Context<'_>) -> Verdict {
     let requests = &ctx.observation.cluster.requests;
     if ctx.tracker.finished_revocation == requests.revoke_certificates {

@@ -31,7 +31,11 @@ impl Planner<'_> {
             }
             self.plan.resyncs.insert(name.clone(), progress);
         }
-        for (name, took) in resyncs.finished.iter().filter(|it| it.1 >= threshold) {
+        for (name, took) in resyncs
+            .finished
+            .iter()
+            .filter(|(_, took)| *took >= threshold)
+        {
             let message = format!("{name} has caught up after {} s", took.as_millis() / 1_000);
             self.plan.emit(EventReason::CaughtUp, message);
         }

@@ -14,17 +14,19 @@ impl Planner<'_> {
     pub(super) fn plan_rollout(&mut self) {
         let observation = self.ctx.observation;
         let mut step = rollout::next_step(observation);
-        // While a refused dry run waits for its retry, dead pods are still replaced and drains go on.
+        // A refused dry run is repeated only at intervals. In between, the step is not disruptive,
+        // so that it holds up neither the replacement of broken pods nor a drain.
+        let refusal = self.ctx.tracker.refusals.get(Writer::PodCheck);
         if let RolloutStep::Replace {
             dead: false, left, ..
         } = step
-            && let Some((why, false)) =
-                self.refused_check(self.ctx.tracker.refusals.get(Writer::PodCheck))
+            && let Some(refused) = self.refused_check(refusal)
+            && !refused.is_retry_due
         {
             step = RolloutStep::Waiting {
                 left,
                 on: None,
-                why,
+                why: refused.why,
             };
         }
         match &step {
@@ -56,7 +58,7 @@ impl Planner<'_> {
     }
 
     fn may_replace(&self, is_dead: bool) -> bool {
-        // The next plan knows whether that trial has failed.
+        // A trial has just ended, and only the next plan knows whether its spec is rolled back.
         if self.ctx.tracker.trials.has_ended(self.ctx.observation) {
             return false;
         }
@@ -109,7 +111,7 @@ impl Planner<'_> {
         };
         if !self.plan.deletes_a_pod() {
             let why = format!("{why}; there is a newer spec");
-            let replace = Action::replace_pod(name, pod, due.replacement(true));
+            let replace = Action::replace_pod(name, pod, due.replacement_of_broken_pod());
             self.plan.act(replace, why);
         }
     }

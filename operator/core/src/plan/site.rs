@@ -1,12 +1,9 @@
 //! Plans the changes of a site's role, and what a replica cluster needs beyond the plan for a
 //! replica group.
 
-mod requests;
-
 use standby_api::v1alpha1::reasons::{EventReason, Phase};
 use standby_core::{Micros, View};
 
-pub(super) use self::requests::verdict;
 use super::planner::Planner;
 use crate::assess::SiteStep;
 use crate::limits;
@@ -21,7 +18,10 @@ impl Planner<'_> {
         let situation = self.situation;
         let timers = &self.ctx.tracker.timers;
         match (step, self.ctx.observation.view()) {
-            (SiteStep::Promote(promotion), _) => self.promote_site(&promotion.0, &promotion.1),
+            (SiteStep::Promote(promotion), _) => {
+                let (first_view, justification) = &**promotion;
+                self.promote_site(first_view, justification);
+            }
             (SiteStep::AwaitRestart, _) => {
                 self.wait_for_timer(timers.in_epoch, limits::STARTING_MAX_MS);
             }

@@ -16,13 +16,14 @@ impl Planner<'_> {
             return;
         };
         let mut findings = slow_nodes::findings(observation, primary);
-        // Of the primary's causes, the one that moves it is named, or else a shortage.
-        let causes = findings.extract_if(.., |finding| *finding.node == primary.node);
-        let named = causes.min_by_key(|finding| {
+        // The primary may be slow for several causes, but is listed once. A cause that leads to a
+        // switchover is preferred, and after that a shortage.
+        let of_primary = findings.extract_if(.., |finding| *finding.node == primary.node);
+        let main_cause = of_primary.min_by_key(|finding| {
             let stays = slow_nodes::move_from(ctx, view, primary, *finding).is_err();
             (stays, finding.shortage.is_none())
         });
-        for finding in findings.into_iter().chain(named) {
+        for finding in findings.into_iter().chain(main_cause) {
             let node = finding.node;
             let own = finding.latency;
             let shortage = finding.shortage;

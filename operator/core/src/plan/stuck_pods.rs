@@ -24,7 +24,7 @@ impl Planner<'_> {
             && !self.awaits_trial_pod(name)
         {
             let action = match rollout::due(self.ctx.observation, name) {
-                Some(due) => Action::replace_pod(name, pod, due.replacement(true)),
+                Some(due) => Action::replace_pod(name, pod, due.replacement_of_broken_pod()),
                 None => Action::delete_pod(name, pod),
             };
             self.plan.act(action, why);

@@ -1,7 +1,7 @@
-//! Ends a trial that stops writes, and gives a broken pod the other spec.
+//! Gives a pod that does not work the other spec. `rules/rollout/trial.rs` explains trials.
 //!
-//! The operator cannot tell which of two specs is at fault. While writes wait, a pod that does not
-//! work therefore alternates between them, so that whichever one starts ends the outage.
+//! The operator cannot tell whether the current or the last healthy spec is at fault. While writes
+//! wait, such a pod therefore alternates between the two, and whichever one starts ends the outage.
 
 use standby_core::Micros;
 
@@ -9,12 +9,12 @@ use super::planner::Planner;
 use super::stuck_pods::silent_since;
 use crate::health::connectivity::primary_reaches;
 use crate::limits;
-use crate::model::{Action, NodeFacts, PodFacts, Recorded, Replacement};
+use crate::model::{Action, NodeFacts, Observation, PodFacts, Recorded, Replacement};
 use crate::rules::rollout::{self, trial};
 use crate::spec::last_healthy::Revision;
-use crate::tracker::Refusal;
 
-/// How long a pod gets to start. One without an error may be attaching a volume or replaying a log.
+/// How long a pod gets to start. It gets longer if it shows no error, because it may be attaching
+/// a volume or replaying a log.
 fn start_timeout_ms(pod: &PodFacts) -> u64 {
     if pod.waits_on_error() || pod.container.exited {
         limits::POD_FAILING_MS
@@ -24,7 +24,7 @@ fn start_timeout_ms(pod: &PodFacts) -> u64 {
 }
 
 impl Planner<'_> {
-    /// Replaces a broken pod by one of the other spec, if its time is up.
+    /// Replaces a broken pod with one of the other spec, once it has had enough time to start.
     pub(super) fn try_other_spec(&mut self, name: &str, facts: &NodeFacts) {
         let observation = self.ctx.observation;
         let (Some(pod), Some(fallback)) = (facts.active_pod(), trial::fallback(observation, name))
@@ -56,16 +56,19 @@ impl Planner<'_> {
         } else {
             return;
         };
-        let dry_run = false;
-        let replace = Action::replace_pod(name, pod, Replacement { revision, dry_run });
-        self.plan.act(replace, why);
+        let replacement = Replacement {
+            revision,
+            dry_run: false,
+        };
+        self.plan
+            .act(Action::replace_pod(name, pod, replacement), why);
     }
 
     /// Whether a pod of the last healthy spec has failed for long enough to try the current one.
     fn needs_newer_spec(&mut self, name: &str, facts: &NodeFacts, pod: &PodFacts) -> bool {
         let observation = self.ctx.observation;
         let hold = trial::hold(observation, name);
-        // The kubelet is about to restart a container that has just exited.
+        // A container that has only just exited does not count, because the kubelet will restart it.
         let is_failing = !pod.waiting_reason.is_empty() || !pod.container.has_started();
         let timeout_ms = match hold {
             Some(trial::Hold::RolledBack) => limits::POD_STUCK_MS,
@@ -79,8 +82,9 @@ impl Planner<'_> {
             && !self.awaits_trial_pod(name)
     }
 
-    /// Whether another node is about to get the pod under trial. A second replacement would take the
-    /// trial from it, and it would return with the last healthy spec.
+    /// Whether the pod under trial is still to be created, so that `name` must keep its pod for now.
+    /// Replacing that pod too would move the trial to `name`, and the first node would come back
+    /// with the last healthy spec.
     pub(super) fn awaits_trial_pod(&mut self, name: &str) -> bool {
         let observation = self.ctx.observation;
         let trials = &self.ctx.tracker.trials;
@@ -88,42 +92,52 @@ impl Planner<'_> {
         since.is_some_and(|since| !self.wait_since(since, limits::POD_STUCK_MS))
     }
 
-    /// Whether writes have been waiting while the pod under trial has had its time to join.
+    /// Whether writes have been waiting for a while, and the pod under trial has had enough time
+    /// to join the cluster.
     fn blocks_writes(&mut self, name: &str, facts: &NodeFacts, pod: &PodFacts) -> bool {
         let observation = self.ctx.observation;
-        let timers = &self.ctx.tracker.timers;
-        let has_joined = primary_reaches(observation, name)
-            || (facts.live().is_some() && observation.live_primary().is_none())
-            || (facts.live().is_some()
-                && observation
-                    .view()
-                    .is_some_and(|view| view.primary.name == name));
-        // After a rollback, the next attempt gets longer, or a slow start could never succeed.
-        let container = &pod.container;
+        if facts.never_promoted || has_joined(observation, name, facts) {
+            return false;
+        }
+        let Some(outage_since) = self.outage_since(pod) else {
+            return false;
+        };
+        // After a rollback, the next attempt gets more time, or a slow start could never succeed.
         let is_starting_again = observation.cluster.desired_for(name).rolled_back
-            && container.running.is_some()
-            && container.terminated.is_empty()
+            && pod.container.running.is_some()
+            && pod.container.terminated.is_empty()
             && facts.live().is_none();
         let timeout_ms = if is_starting_again {
             limits::TRIAL_RETRY_MS
         } else {
             start_timeout_ms(pod)
         };
-        let outage = match &observation.recorded {
-            _ if has_joined || facts.never_promoted => None,
-            Recorded::Unknown => None,
-            Recorded::Absent => Some(pod.since),
-            Recorded::View(view) => (timers.primary_failed.started_at())
-                .or(timers.standby_missing.started_at().filter(|_| !view.alone)),
-        };
-        outage.is_some_and(|since| self.wait_since(since, limits::TRIAL_OUTAGE_MS))
+        self.wait_since(outage_since, limits::TRIAL_OUTAGE_MS)
             && self.wait_since(pod.since.max(pod.host_ready_since), timeout_ms)
     }
 
-    /// The refusal of the last check of a replacement, and whether the check is due again.
-    pub(super) fn refused_check(&mut self, refusal: Option<&Refusal>) -> Option<(String, bool)> {
-        let refusal = refusal?;
-        let is_due = self.wait_since(refusal.last, limits::REPLACEMENT_CHECK_MS);
-        Some((refusal.message.clone(), is_due))
+    /// Since when writes have been waiting for a primary or a standby. A cluster without a view has
+    /// been waiting for as long as `pod` exists.
+    fn outage_since(&self, pod: &PodFacts) -> Option<Micros> {
+        let timers = &self.ctx.tracker.timers;
+        match &self.ctx.observation.recorded {
+            Recorded::Unknown => None,
+            Recorded::Absent => Some(pod.since),
+            Recorded::View(view) => {
+                let without_primary = timers.primary_failed.started_at();
+                let without_standby = timers.standby_missing.started_at().filter(|_| !view.alone);
+                without_primary.or(without_standby)
+            }
+        }
     }
+}
+
+/// Whether the node has come as far as it can: the primary reaches it, or it runs and has no other
+/// primary to connect to.
+fn has_joined(observation: &Observation, name: &str, facts: &NodeFacts) -> bool {
+    let is_primary = observation
+        .view()
+        .is_some_and(|view| view.primary.name == name);
+    let has_no_other_primary = is_primary || observation.live_primary().is_none();
+    primary_reaches(observation, name) || (facts.live().is_some() && has_no_other_primary)
 }

@@ -1,4 +1,5 @@
-//! Decides which cluster takes a new node image of the operator next.
+//! Decides which cluster gets a slot for a new node image of the operator. `rules/rollout/trial.rs`
+//! explains what the cluster then does with the image.
 //!
 //! One cluster of the lowest wave goes first. Once it has stayed `Ready` for the soak time, a limited
 //! number go at once, wave by wave. The decision needs only the resources, so a new leader continues
@@ -9,19 +10,19 @@
 
 use std::collections::BTreeSet;
 
-use standby_api::v1alpha1::{StandbyCluster, UpgradeState};
+use standby_api::v1alpha1::{RolloutStatus, StandbyCluster, UpgradeState};
 
 use crate::spec::last_healthy::needs_slot;
 use crate::spec::validate::Settings;
 
-/// A cluster's place in the upgrade. The order is that of admission.
+/// A cluster's place in the upgrade. Standings sort in the order in which clusters are admitted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Standing {
     /// `spec.maintenance.wave`.
     pub wave: i32,
     /// `NAMESPACE/NAME`.
     pub name: String,
-    /// Its state.
+    /// How far the cluster has come.
     pub state: UpgradeState,
 }
 
@@ -37,17 +38,7 @@ impl Standing {
         }
         let state = match resource.status.as_ref()?.rollout.as_deref() {
             None => UpgradeState::Waiting,
-            Some(rollout) => match &rollout.upgrade {
-                Some(upgrade) if upgrade.image == image => upgrade.state.parse().ok()?,
-                earlier => {
-                    let mut healthy = rollout.last_healthy.iter();
-                    healthy.find(|spec| spec.group.is_none() && needs_slot(spec, image))?;
-                    match earlier.as_ref().map(|upgrade| upgrade.state.parse()) {
-                        Some(Ok(UpgradeState::Stopped)) => UpgradeState::Updating,
-                        _ => UpgradeState::Waiting,
-                    }
-                }
-            },
+            Some(rollout) => state_for_image(rollout, image)?,
         };
         Some(Self {
             wave: spec.maintenance_wave.unwrap_or_default(),
@@ -70,59 +61,122 @@ impl Standing {
     }
 }
 
-/// Checks that the waiting cluster `name` may start. `fleet` includes it. The error says what it waits
-/// for, in words that change rarely, because each change is a write of the status.
+/// The state of the upgrade to `image`, or `None` if the cluster needs no slot for it.
+fn state_for_image(rollout: &RolloutStatus, image: &str) -> Option<UpgradeState> {
+    let upgrade = rollout.upgrade.as_ref();
+    if let Some(upgrade) = upgrade.filter(|upgrade| upgrade.image == image) {
+        return upgrade.state.parse().ok();
+    }
+    let mut last_healthy = rollout.last_healthy.iter();
+    if !last_healthy.any(|spec| spec.group.is_none() && needs_slot(spec, image)) {
+        return None;
+    }
+    // A stopped upgrade to an earlier image passes its slot on to this one.
+    if upgrade.is_some_and(|earlier| earlier.state == UpgradeState::Stopped.as_str()) {
+        Some(UpgradeState::Updating)
+    } else {
+        Some(UpgradeState::Waiting)
+    }
+}
+
+/// Checks that the waiting cluster `name`, which is part of `fleet`, may start. The error says what
+/// it waits for. Those messages change rarely, because each change causes a write of the status.
 pub fn admit(name: &str, fleet: &[Standing], settings: &Settings) -> Result<(), String> {
-    use UpgradeState::{Complete, Soaking, Stopped, Updating, Waiting};
     let own = fleet.iter().find(|standing| standing.name == name);
     let own = own.ok_or("waiting for its status to be written")?;
-    let stopped_clusters = fleet.iter().filter(|other| other.state == Stopped);
-    let failing: BTreeSet<&str> = stopped_clusters.map(Standing::namespace).collect();
-    let is_set_aside = |other: &Standing| {
-        failing.len() == 1
-            && failing.contains(other.namespace())
-            && other.namespace() != own.namespace()
-            && matches!(other.state, Stopped | Waiting)
-    };
-    let others = |states: &'static [UpgradeState]| {
-        let all = fleet.iter().filter(|other| !is_set_aside(other));
-        all.filter(move |other| other.name != name && states.contains(&other.state))
-    };
-    let ahead = || others(&[Waiting]).filter(|other| *other < own);
-    let stopped = |other: &Standing| {
+    let queue = Queue::of(own, fleet);
+    let is_image_proven = queue.in_states(&[UpgradeState::Complete]).next().is_some();
+    if !is_image_proven {
+        return queue.check_goes_first();
+    }
+    queue.check_lower_waves()?;
+    queue.check_free_slot(settings.rollout_max_concurrent)
+}
+
+/// A waiting cluster, and the other clusters that it may have to wait for.
+struct Queue<'a> {
+    own: &'a Standing,
+    others: Vec<&'a Standing>,
+}
+
+impl<'a> Queue<'a> {
+    /// If all stopped clusters are in one namespace, the clusters of other namespaces ignore them,
+    /// and also the clusters that wait behind them.
+    fn of(own: &'a Standing, fleet: &'a [Standing]) -> Self {
+        let stopped = fleet
+            .iter()
+            .filter(|other| other.state == UpgradeState::Stopped);
+        let failing: BTreeSet<&str> = stopped.map(Standing::namespace).collect();
+        let is_ignored = |other: &Standing| {
+            failing.len() == 1
+                && failing.contains(other.namespace())
+                && other.namespace() != own.namespace()
+                && matches!(other.state, UpgradeState::Stopped | UpgradeState::Waiting)
+        };
+        let others = fleet
+            .iter()
+            .filter(|other| other.name != own.name && !is_ignored(other))
+            .collect();
+        Self { own, others }
+    }
+
+    fn in_states(&self, states: &[UpgradeState]) -> impl Iterator<Item = &'a Standing> {
+        let others = self.others.iter().copied();
+        others.filter(|other| states.contains(&other.state))
+    }
+
+    fn waiting_ahead(&self) -> impl Iterator<Item = &'a Standing> {
+        let waiting = self.in_states(&[UpgradeState::Waiting]);
+        waiting.filter(|other| *other < self.own)
+    }
+
+    /// Until some cluster has completed the upgrade, only one at a time tries the image.
+    fn check_goes_first(&self) -> Result<(), String> {
+        use UpgradeState::{Soaking, Stopped, Updating};
+        let started = self.in_states(&[Updating, Stopped, Soaking]).min();
+        match started.or_else(|| self.waiting_ahead().min()) {
+            Some(first) if first.state == Stopped => Err(self.stopped_message(first)),
+            Some(first) => Err(format!(
+                "{} tries the image first",
+                first.name_for(self.own)
+            )),
+            None => Ok(()),
+        }
+    }
+
+    fn check_lower_waves(&self) -> Result<(), String> {
+        use UpgradeState::{Soaking, Stopped, Updating, Waiting};
+        let is_in_lower_wave = |other: &&Standing| other.wave < self.own.wave;
+        if let Some(stopped) = self.in_states(&[Stopped]).filter(is_in_lower_wave).min() {
+            return Err(self.stopped_message(stopped));
+        }
+        let unfinished = self.in_states(&[Waiting, Updating, Soaking]);
+        match unfinished.filter(is_in_lower_wave).min() {
+            Some(first) => Err(format!("wave {} goes first", first.wave)),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that one of `slots` is left after the clusters that wait ahead. Zero means no limit.
+    fn check_free_slot(&self, slots: usize) -> Result<(), String> {
+        use UpgradeState::{Stopped, Updating};
+        let taken = self.in_states(&[Updating, Stopped]).count() + self.waiting_ahead().count();
+        if slots == 0 || taken < slots {
+            return Ok(());
+        }
+        let are_all_slots_stopped = self.in_states(&[Stopped]).count() >= slots;
+        if are_all_slots_stopped && let Some(stopped) = self.in_states(&[Stopped]).min() {
+            return Err(self.stopped_message(stopped));
+        }
+        Err(format!("at most {slots} clusters update at once"))
+    }
+
+    fn stopped_message(&self, stopped: &Standing) -> String {
         format!(
             "the upgrade of {} has stopped: correct the node image, or set spec.image to take a \
              cluster out of the upgrade",
-            other.name_for(own)
+            stopped.name_for(self.own)
         )
-    };
-    if others(&[Complete]).next().is_none() {
-        let first = others(&[Updating, Stopped, Soaking]).min();
-        return match first.or_else(|| ahead().min()) {
-            Some(first) if first.state == Stopped => Err(stopped(first)),
-            Some(first) => Err(format!("{} tries the image first", first.name_for(own))),
-            None => Ok(()),
-        };
-    }
-    let unfinished = others(&[Waiting, Updating, Stopped, Soaking]);
-    let lower_wave = unfinished
-        .map(|other| other.wave)
-        .min()
-        .filter(|wave| *wave < own.wave);
-    let slots = settings.rollout_max_concurrent;
-    let has_slot = slots == 0 || others(&[Updating, Stopped]).count() + ahead().count() < slots;
-    let blocker = others(&[Stopped]).min();
-    match lower_wave {
-        Some(wave) => Err(blocker
-            .filter(|blocker| blocker.wave < own.wave)
-            .map_or_else(|| format!("wave {wave} goes first"), stopped)),
-        None if has_slot => Ok(()),
-        None => Err(blocker
-            .filter(|_| others(&[Stopped]).count() >= slots)
-            .map_or_else(
-                || format!("at most {slots} clusters update at once"),
-                stopped,
-            )),
     }
 }
 

@@ -103,13 +103,14 @@ impl NodeCommands {
     }
 }
 
-/// Nodes convert one at a time, and the primary last, because the copy competes with its writes.
+/// The node that may start to convert its state to segments. Nodes convert one at a time, and the
+/// primary goes last, because a conversion competes with its writes.
 fn next_to_convert(observation: &Observation) -> Option<String> {
     let reports = || {
         observation
             .all_nodes()
             .filter_map(|(_, facts)| facts.live())
-            // Such a node cannot convert, and may be too blocked to say so.
+            // A node with a full disk cannot convert, and its report may still claim that it does.
             .filter(|report| !report.disk_full)
     };
     if reports().any(|report| report.storage.converting) {

@@ -284,12 +284,13 @@ impl Reconciler {
     /// Writes the round's view on top of `current`, if that is what the plan assumed.
     fn write_view(&mut self, round: Arc<Round>, current: Option<StandbyView>, moment: Moment) {
         let cluster = self.spec.cluster().expect("a pass starts only with a spec");
-        let planned = round.plan.view_to_record().expect("the plan has a view");
-        match record::prepare_write(cluster, current, planned, &round.observation.losses) {
+        let (next, precondition) = round.plan.view_to_record().expect("the plan has a view");
+        let losses = &round.observation.losses;
+        match record::prepare_write(cluster, current, next, precondition, losses) {
             Ok((mut write, change)) => {
                 write.raise_level(round.plan.raised_level.unwrap_or(round.observation.level()));
-                self.store_failover(&mut write, planned.0, moment);
-                self.store_slow_moves(&mut write, planned.0, moment.wall);
+                self.store_failover(&mut write, next, moment);
+                self.store_slow_moves(&mut write, next, moment.wall);
                 self.stage = Stage::Writing(round, change);
                 self.effects.push(Effect::WriteView(write));
             }

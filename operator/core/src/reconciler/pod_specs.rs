@@ -1,4 +1,5 @@
-//! Keeps the last healthy pod specs, and derives the spec in effect from them.
+//! Records the last healthy pod spec of the cluster and of each group, and derives their current
+//! specs. `rules/rollout/trial.rs` explains trials and slots.
 
 use standby_api::v1alpha1::HealthyPodSpec;
 
@@ -6,7 +7,7 @@ use crate::model::{Observation, PodFacts};
 use crate::plan::Plan;
 use crate::resources::pod::built_from;
 use crate::spec::last_healthy::needs_slot;
-use crate::spec::validate::ValidatedCluster;
+use crate::spec::validate::{NodeImage, ValidatedCluster};
 
 /// The contents of `status.rollout.lastHealthy`.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -16,6 +17,7 @@ pub(super) struct PodSpecs {
     pub admitted: bool,
 }
 
+/// The settings of the cluster itself, followed by those of its groups.
 fn with_groups(cluster: &ValidatedCluster) -> impl Iterator<Item = &ValidatedCluster> {
     [cluster].into_iter().chain(&cluster.groups)
 }
@@ -30,41 +32,53 @@ fn entry_for(spec: &ValidatedCluster, image: &str) -> HealthyPodSpec {
 }
 
 impl PodSpecs {
-    fn of(&self, spec: &ValidatedCluster) -> Option<&HealthyPodSpec> {
+    fn entry_of(&self, spec: &ValidatedCluster) -> Option<&HealthyPodSpec> {
         self.healthy.iter().find(|entry| entry.group == spec.group)
     }
 
-    /// The cluster's own entry, if it needs a slot to get from there to the image of `specified`.
+    /// The cluster's own last healthy spec, if the cluster needs a slot to move from that spec's
+    /// image to the image of `specified`.
     pub(super) fn behind(&self, specified: &ValidatedCluster) -> Option<&HealthyPodSpec> {
-        let own = self.of(specified).filter(|_| !specified.pins_image());
-        own.filter(|own| needs_slot(own, &specified.image))
+        if specified.pins_image() {
+            return None;
+        }
+        let own = self.entry_of(specified)?;
+        needs_slot(own, &specified.image).then_some(own)
     }
 
-    /// Adds the history to a validated spec. A cluster without a slot keeps its image, so that every
-    /// other change, and every replacement of a broken pod, goes on as if there were no upgrade.
+    /// Fills in the history of a validated cluster and its groups. A cluster without a slot keeps its
+    /// old image, so that other changes and the replacement of broken pods go on as if there were
+    /// no upgrade.
     pub(super) fn apply(&self, cluster: &mut ValidatedCluster) {
         let kept = self.behind(cluster).filter(|_| !self.admitted);
-        let apply = |spec: &mut ValidatedCluster| {
-            if let Some(kept) = kept {
-                let image = std::mem::replace(&mut spec.image, kept.image.clone());
-                let architecture =
-                    std::mem::replace(&mut spec.architecture, kept.architecture.clone());
-                spec.history.awaited_image = Some((image, architecture));
-            }
-            let Some(entry) = self.of(spec) else { return };
-            // An alias may hide a pending edit, which only the upgrade would roll out.
-            if kept.is_some() {
-                spec.history.hash_aliases.clone_from(&entry.hash_aliases);
-            }
-            let hash = built_from(spec);
-            let healthy = spec
-                .with_pod_spec(entry)
-                .filter(|healthy| built_from(healthy) != hash);
-            spec.history.rolled_back = healthy.is_some() && entry.rolled_back == Some(hash);
-            spec.history.last_healthy = healthy.map(Box::new);
+        for group in &mut cluster.groups {
+            self.apply_to(group, kept);
+        }
+        self.apply_to(cluster, kept);
+    }
+
+    /// Fills in the history of one spec. `kept` has the image to use while there is no slot.
+    fn apply_to(&self, spec: &mut ValidatedCluster, kept: Option<&HealthyPodSpec>) {
+        if let Some(kept) = kept {
+            spec.history.awaited_image = Some(NodeImage {
+                name: std::mem::replace(&mut spec.image, kept.image.clone()),
+                architecture: std::mem::replace(&mut spec.architecture, kept.architecture.clone()),
+            });
+        }
+        let Some(entry) = self.entry_of(spec) else {
+            return;
         };
-        cluster.groups.iter_mut().for_each(apply);
-        apply(cluster);
+        // An alias may hide an edit that the pods do not have yet. It therefore applies to the
+        // current spec only while the upgrade, which will roll out that edit, is waiting.
+        if kept.is_some() {
+            spec.history.hash_aliases.clone_from(&entry.hash_aliases);
+        }
+        let hash = built_from(spec);
+        let last_healthy = spec
+            .with_pod_spec(entry)
+            .filter(|healthy| built_from(healthy) != hash);
+        spec.history.rolled_back = last_healthy.is_some() && entry.rolled_back == Some(hash);
+        spec.history.last_healthy = last_healthy.map(Box::new);
     }
 
     /// Derives missing entries from ready pods, which an earlier release may have created. Returns
@@ -72,7 +86,7 @@ impl PodSpecs {
     pub(super) fn infer(&mut self, cluster: &ValidatedCluster, observation: &Observation) -> bool {
         let known = self.healthy.len();
         for spec in with_groups(cluster) {
-            if self.of(spec).is_some() {
+            if self.entry_of(spec).is_some() {
                 continue;
             }
             let nodes = observation.all_nodes();
@@ -91,7 +105,8 @@ impl PodSpecs {
         self.healthy.len() > known
     }
 
-    /// Records what a plan has found out about the spec in effect. Returns whether anything changed.
+    /// Records the trials that have passed or failed in `plan`, and drops the entries of removed
+    /// groups. Returns whether anything changed.
     pub(super) fn record(&mut self, cluster: &ValidatedCluster, plan: &Plan) -> bool {
         let known = self.healthy.len();
         self.healthy
@@ -99,17 +114,9 @@ impl PodSpecs {
         let mut changed = self.healthy.len() < known;
         for spec in with_groups(cluster) {
             let is_own = |name: &String| cluster.for_node(name).group == spec.group;
-            let old = self.of(spec);
+            let old = self.entry_of(spec);
             let new = if plan.healthy_nodes.iter().any(is_own) {
-                let mut new = entry_for(spec, &spec.image);
-                match old {
-                    Some(old) if old.image == new.image => {
-                        new.previous_image.clone_from(&old.previous_image);
-                        new.hash_aliases.clone_from(&spec.history.hash_aliases);
-                    }
-                    _ => new.previous_image = old.map(|old| old.image.clone()),
-                }
-                new
+                passed_entry(spec, old)
             } else if let Some(old) = old.filter(|_| plan.failed_trials.iter().any(is_own)) {
                 let mut new = old.clone();
                 new.rolled_back = Some(built_from(spec));
@@ -127,35 +134,51 @@ impl PodSpecs {
     }
 }
 
-/// The current spec with the image of an outdated pod, unless the pod has the current image. Its other
-/// fields cannot be read back from it.
-fn entry_from_pod(spec: &ValidatedCluster, pod: &PodFacts) -> Option<HealthyPodSpec> {
-    let image = pod.image.as_ref()?;
-    let hash = pod.built_from.as_ref()?;
-    if *image == spec.image {
-        return None;
+/// The entry that replaces `old` once a node is healthy with `spec`.
+fn passed_entry(spec: &ValidatedCluster, old: Option<&HealthyPodSpec>) -> HealthyPodSpec {
+    let mut new = entry_for(spec, &spec.image);
+    match old {
+        Some(old) if old.image == new.image => {
+            new.previous_image.clone_from(&old.previous_image);
+            new.hash_aliases.clone_from(&spec.history.hash_aliases);
+        }
+        Some(old) => new.previous_image = Some(old.image.clone()),
+        None => {}
     }
-    let hash_of = |entry: &HealthyPodSpec| {
-        spec.with_pod_spec(entry)
-            .map(|healthy| built_from(&healthy))
-    };
-    // A webhook may have changed the registry, or added a digest. The hash is of the original name.
-    let original = format!("{}{}", split_tag(&spec.image).0, split_tag(image).1);
-    let exact = [image, &original].map(|image| entry_for(spec, image));
-    let exact = exact
-        .into_iter()
-        .find(|entry| hash_of(entry).as_ref() == Some(hash));
-    exact.or_else(|| {
-        // With the alias, the pods count as built from this entry, and none is replaced for it.
-        let mut entry = entry_for(spec, image);
-        entry.hash_aliases = [(hash_of(&entry)?, hash.clone())].into();
-        Some(entry)
-    })
+    new
 }
 
-/// An image's repository, and its tag with the colon.
+/// Infers the spec of an outdated pod. Only the image can be read back from a pod, so the result is
+/// the current spec with that image. Returns `None` if the pod already has the current image.
+fn entry_from_pod(spec: &ValidatedCluster, pod: &PodFacts) -> Option<HealthyPodSpec> {
+    let pod_image = pod.image.as_ref()?;
+    let pod_hash = pod.built_from.as_ref()?;
+    if *pod_image == spec.image {
+        return None;
+    }
+    let hash_of = |entry: &HealthyPodSpec| Some(built_from(&spec.with_pod_spec(entry)?));
+    // A webhook may have changed the pod's registry or added a digest, whereas the hash covers the
+    // original name. That name probably had the current repository.
+    let (repository, _) = split_tag(&spec.image);
+    let (_, tag) = split_tag(pod_image);
+    let original_image = format!("{repository}{tag}");
+    for image in [pod_image, &original_image] {
+        let entry = entry_for(spec, image);
+        if hash_of(&entry).as_ref() == Some(pod_hash) {
+            return Some(entry);
+        }
+    }
+    // The pod differs in more than its image. An alias makes it count as built from this entry, so
+    // that it is not replaced merely because the entry is inexact.
+    let mut entry = entry_for(spec, pod_image);
+    entry.hash_aliases = [(hash_of(&entry)?, pod_hash.clone())].into();
+    Some(entry)
+}
+
+/// Splits an image into its repository and its tag, which keeps the colon. A digest is dropped.
 fn split_tag(image: &str) -> (&str, &str) {
     let name = image.split('@').next().unwrap_or(image);
+    // A colon before the last slash belongs to the registry's port.
     let colon = name.rfind(':').filter(|at| Some(*at) > name.rfind('/'));
     name.split_at(colon.unwrap_or(name.len()))
 }

@@ -147,7 +147,8 @@ impl ViewRecord {
 pub fn prepare_write(
     cluster: &ValidatedCluster,
     current: Option<StandbyView>,
-    (next, precondition): (&View, &Precondition),
+    next: &View,
+    precondition: &Precondition,
     known: &[DataLoss],
 ) -> Result<(ViewWrite, ViewChange), RecordError> {
     let recorded = current.as_ref().map(parse).transpose()?;

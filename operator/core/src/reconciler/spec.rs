@@ -110,13 +110,15 @@ impl ActiveSpec {
         self.pod_specs.healthy = healthy;
     }
 
-    /// Whether no node has become healthy with the operator's node image, which needs a slot.
+    /// Whether the operator's node image needs a slot here, and no node has become healthy with it yet.
     pub(super) fn is_behind(&self) -> bool {
-        (self.validated.as_ref()).is_some_and(|cluster| self.pod_specs.behind(cluster).is_some())
+        self.specified()
+            .is_some_and(|cluster| self.pod_specs.behind(cluster).is_some())
     }
 
     pub(super) fn set_admitted(&mut self, admitted: bool) {
-        if std::mem::replace(&mut self.pod_specs.admitted, admitted) != admitted {
+        if self.pod_specs.admitted != admitted {
+            self.pod_specs.admitted = admitted;
             self.derive();
         }
     }
@@ -132,6 +134,7 @@ impl ActiveSpec {
         }
     }
 
+    /// Records the trials that have passed or failed in `plan`.
     pub(super) fn record_trials(&mut self, plan: &Plan) {
         if let Some(cluster) = self.cluster.as_ref().filter(|_| !self.partial)
             && self.pod_specs.record(cluster, plan)
@@ -162,14 +165,14 @@ impl ActiveSpec {
             self.validated = partial;
             self.derive();
         }
-        // The API server enforces the protection of an invalid spec too, so its author relies on it.
+        // The API server enforces deletion protection even in an invalid spec, so the user relies on it.
         if let Some(valid) = self.validated.as_mut().filter(|valid| !valid.protected)
             && resource.spec.deletion_protection
         {
             valid.protected = true;
             self.derive();
         }
-        // A leak does not wait for the spec to be corrected.
+        // Leaked certificates must be revoked without waiting for the user to fix the spec.
         let revocation = requested_revocation(resource);
         if let Some(valid) = &mut self.validated
             && valid.certificates.revocation != revocation

@@ -1,4 +1,11 @@
-//! One cluster's way through an upgrade of the node image, as `status.rollout.upgrade` reports it.
+//! Moves one cluster through an upgrade of the node image, and reports `status.rollout.upgrade`.
+//! `rules/rollout/trial.rs` explains trials and slots.
+//!
+//! A cluster is `Waiting` until [`fleet`](super::fleet) gives it a slot. It is then `Updating` while
+//! its pods are replaced, `Soaking` while it must stay `Ready`, and finally `Complete`. An update
+//! that fails is `Stopped`, and keeps its slot so that the image spreads no further. A cluster that
+//! cannot be updated now is `Deferred`, and delays no other. One whose pods have long been broken
+//! is `Repairing`, and gets the image without a slot.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -11,15 +18,16 @@ use standby_core::Micros;
 use super::Reconciler;
 use super::round::Round;
 use crate::limits;
-use crate::model::{GroupName, NodeFacts, Observation};
+use crate::model::{GroupName, NodeFacts, Observation, PodFacts};
 use crate::spec::policy::MayMove;
 use crate::status::fields::truncate_text;
-use crate::tracker::Writer;
+use crate::tracker::{Refusal, Writer};
 
 /// What the reconciler knows about the upgrade between two passes.
 #[derive(Debug, Default)]
 pub(super) struct Upgrade {
     pub status: Option<UpgradeStatus>,
+    /// How long the cluster must stay `Ready` with the new image.
     pub soak: Micros,
     /// Why the driver has not admitted the cluster.
     obstacle: Option<String>,
@@ -27,7 +35,7 @@ pub(super) struct Upgrade {
 
 impl Upgrade {
     /// The state of the upgrade to `image`. A stopped upgrade passes its slot on to the next image,
-    /// which may be the correction.
+    /// which may be the fix, provided that the cluster `is_behind` that image.
     fn state(&self, image: &str, is_behind: bool) -> Option<State> {
         let status = self.status.as_ref()?;
         match status.state.parse().ok()? {
@@ -56,17 +64,37 @@ fn has_lasted(since: &Time, limit: Micros, wall: Timestamp) -> bool {
     wall.duration_since(since.0).as_micros() >= i128::from(limit.0)
 }
 
-/// Groups that never take over do not count, because a partitioned one would keep the slot for good.
-/// So would a pod that its volume ties to a cordoned host.
+/// Whether the `ready` condition has not been true for `limit_ms`. A hibernated cluster is not
+/// expected to be `Ready`.
+fn is_unready_for(round: &Round, ready: &Condition, limit_ms: u64, wall: Timestamp) -> bool {
+    ready.status != "True"
+        && !round.observation.cluster.hibernated
+        && has_lasted(
+            &ready.last_transition_time,
+            Micros::from_millis(limit_ms),
+            wall,
+        )
+}
+
+fn not_ready_message(ready: &Condition) -> String {
+    format!("the cluster is not Ready: {}", ready.message)
+}
+
+fn complete() -> (State, String) {
+    (State::Complete, "the pods have the image".to_owned())
+}
+
+/// Whether the pods have the current spec. Two kinds of pod are ignored, because they could keep
+/// the slot forever: those of groups that never take over, which may be partitioned, and those on
+/// cordoned hosts, which their volumes may tie them to.
 fn are_pods_updated(observation: &Observation) -> bool {
     let cluster = &observation.cluster;
-    let own = observation.all_nodes();
-    own.filter(|(name, _)| {
-        observation.wanted(name) || cluster.group_name_of(name) == GroupName::Own
+    observation.all_nodes().all(|(name, facts)| {
+        let counts = observation.wanted(name) || cluster.group_name_of(name) == GroupName::Own;
+        let current = Some(&cluster.desired_for(name).built_from);
+        let is_outdated = |pod: &PodFacts| !pod.cordoned && pod.built_from.as_ref() != current;
+        !counts || !facts.pod.as_ref().is_some_and(is_outdated)
     })
-    .filter_map(|(name, facts)| Some((name, facts.pod.as_ref()?)))
-    .filter(|(_, pod)| !pod.cordoned)
-    .all(|(name, pod)| pod.built_from.as_ref() == Some(&cluster.desired_for(name).built_from))
 }
 
 fn are_all_pods_cordoned(observation: &Observation) -> bool {
@@ -91,25 +119,31 @@ impl Reconciler {
     /// [`admit`](super::fleet::admit) before the pass, and reports to [`Self::on_admission`].
     #[must_use]
     pub fn awaits_slot(&self) -> bool {
-        let awaited = self
-            .spec
-            .cluster()
-            .filter(|cluster| cluster.history.last_healthy.is_none())
-            .and_then(|cluster| cluster.history.awaited_image.as_ref());
+        let Some(history) = self.spec.cluster().map(|cluster| &cluster.history) else {
+            return false;
+        };
+        let Some(image) = &history.awaited_image else {
+            return false;
+        };
+        let has_pending_trial = history.last_healthy.is_some();
         let ready = self.status.as_ref().and_then(ready_condition);
-        awaited.is_some_and(|(image, _)| self.upgrade.state(image, true) == Some(State::Waiting))
+        !has_pending_trial
+            && self.upgrade.state(&image.name, true) == Some(State::Waiting)
             && ready.is_some_and(|ready| ready.status == "True")
     }
 
     /// Starts the upgrade, or notes what it waits for.
     pub fn on_admission(&mut self, verdict: Result<(), String>, wall: Timestamp) {
-        self.upgrade.obstacle = verdict.err();
-        if let (None, Some(status)) = (&self.upgrade.obstacle, &mut self.upgrade.status) {
+        if verdict.is_ok()
+            && let Some(status) = &mut self.upgrade.status
+        {
             *status = UpgradeStatus::new(status.image.clone(), State::Updating, Time(wall));
         }
+        self.upgrade.obstacle = verdict.err();
         self.apply_admission();
     }
 
+    /// Puts the operator's node image into the current spec, or takes it out, as the state requires.
     pub(super) fn apply_admission(&mut self) {
         let image = self.spec.specified().map(|specified| &specified.image);
         let admitted = image.is_some_and(|image| self.upgrade.is_admitted(image));
@@ -123,27 +157,9 @@ impl Reconciler {
         status: &mut StandbyClusterStatus,
         wall: Timestamp,
     ) {
-        let specified = self
-            .spec
-            .specified()
-            .filter(|specified| !specified.pins_image());
-        self.upgrade.status = specified.and_then(|specified| {
-            let image = &specified.image;
-            let (state, message) = self.next_state(image, round, ready_condition(status)?, wall)?;
-            let mut next = UpgradeStatus::new(image, state, Time(wall));
-            next.message = truncate_text(&message);
-            // A time in the future comes from a clock that ran ahead.
-            if let Some(old) = &self.upgrade.status
-                && (&old.image, &old.state) == (image, &next.state)
-            {
-                next.since = Time(old.since.0.min(wall));
-            }
-            Some(next)
-        });
-        let upgrade = self.upgrade.status.clone();
-        if let Some(upgrade) = upgrade
-            .as_ref()
-            .filter(|upgrade| upgrade.state != State::Complete.as_str())
+        let upgrade = self.next_upgrade_status(round, status, wall);
+        if let Some(upgrade) = &upgrade
+            && upgrade.state != State::Complete.as_str()
             && status.next.len() < names::NEXT_MAX
         {
             status.next.push(NextStep {
@@ -151,102 +167,144 @@ impl Reconciler {
                 why: upgrade.message.clone(),
             });
         }
+        self.upgrade.status.clone_from(&upgrade);
         let mut rollout = RolloutStatus::default();
-        (rollout.last_healthy, rollout.upgrade) = (self.spec.last_healthy().to_vec(), upgrade);
+        rollout.last_healthy = self.spec.last_healthy().to_vec();
+        rollout.upgrade = upgrade;
         status.rollout = Some(Box::new(rollout));
     }
 
-    fn next_state(
+    /// The new `status.rollout.upgrade`, or `None` if the cluster takes no part in an upgrade.
+    fn next_upgrade_status(
         &self,
-        image: &str,
+        round: &Round,
+        status: &StandbyClusterStatus,
+        wall: Timestamp,
+    ) -> Option<UpgradeStatus> {
+        let specified = self
+            .spec
+            .specified()
+            .filter(|specified| !specified.pins_image())?;
+        let image = &specified.image;
+        let ready = ready_condition(status)?;
+        let is_behind = self.spec.is_behind();
+        let (state, message) = match self.upgrade.state(image, is_behind) {
+            Some(state @ (State::Updating | State::Stopped | State::Soaking)) => {
+                self.next_state_with_slot(state, round, ready, wall)
+            }
+            state if is_behind => self.next_state_without_slot(state, round, ready, wall),
+            Some(State::Complete) => complete(),
+            _ => return None,
+        };
+        let mut next = UpgradeStatus::new(image, state, Time(wall));
+        next.message = truncate_text(&message);
+        if let Some(old) = &self.upgrade.status
+            && old.image == next.image
+            && old.state == next.state
+        {
+            // A time in the future comes from a clock that ran ahead.
+            next.since = Time(old.since.0.min(wall));
+        }
+        Some(next)
+    }
+
+    /// The next state, with its message, of a cluster whose update has begun.
+    fn next_state_with_slot(
+        &self,
+        state: State,
         round: &Round,
         ready: &Condition,
         wall: Timestamp,
-    ) -> Option<(State, String)> {
+    ) -> (State, String) {
         let observation = &round.observation;
-        let is_behind = self.spec.is_behind();
-        let cluster = &observation.cluster;
         let is_ready = ready.status == "True";
-        let is_unready_for = |limit_ms| {
-            let limit = Micros::from_millis(limit_ms);
-            !is_ready && !cluster.hibernated && has_lasted(&ready.last_transition_time, limit, wall)
-        };
-        let unready = || format!("the cluster is not Ready: {}", ready.message);
-        let suspension = self.suspension(round, wall).map(str::to_owned);
-        let state = self.upgrade.state(image, is_behind);
-        Some(match state {
-            Some(State::Updating | State::Stopped | State::Soaking) => {
-                let refusals = &self.tracker.refusals;
-                // The nodes of a replica cluster are checked like a group's.
-                let refusal = refusals.get(Writer::PodCheck).or_else(|| {
-                    let mut own = observation
-                        .replicas
-                        .iter()
-                        .filter(|(name, _)| cluster.group_name_of(name) == GroupName::Own);
-                    own.find_map(|(_, facts)| refusals.group_check(&facts.pod.as_ref()?.uid))
-                });
-                if is_ready && !is_behind && are_pods_updated(observation) {
-                    self.soak(state == Some(State::Soaking), wall)
-                } else if cluster.desired.rolled_back {
-                    (State::Stopped, "the first pod was rolled back".to_owned())
-                } else if let Some(refusal) = refusal {
-                    (State::Stopped, refusal.message.clone())
-                } else if is_unready_for(limits::UPGRADE_UNREADY_MS)
-                    || (state == Some(State::Stopped) && !is_ready)
-                {
-                    (State::Stopped, unready())
-                } else if let Some(why) = suspension.filter(|_| is_ready || cluster.hibernated) {
-                    (State::Deferred, why)
-                } else {
-                    (State::Updating, "the pods are being replaced".to_owned())
-                }
-            }
-            Some(State::Complete) if !is_behind => Self::soak_passed(),
-            _ if !is_behind => return None,
-            // The image may be the correction, and such a cluster would never get a slot.
-            _ if is_unready_for(limits::POD_STUCK_MS)
-                && (state == Some(State::Repairing) || has_failing_pod(observation)) =>
-            {
-                (State::Repairing, unready())
-            }
-            _ => match suspension {
-                Some(why) => (State::Deferred, why),
-                // Its failure would be blamed on the image, and stop the other clusters.
-                None if cluster.desired.last_healthy.is_some() => {
-                    let why = "no pod has become healthy with the last change of its spec";
-                    (State::Deferred, why.to_owned())
-                }
-                None if is_unready_for(limits::UPGRADE_UNREADY_MS) => (State::Deferred, unready()),
-                None if !is_ready => (State::Waiting, "the cluster is not Ready".to_owned()),
-                None => {
-                    let obstacle = self.upgrade.obstacle.as_deref();
-                    (
-                        State::Waiting,
-                        obstacle.unwrap_or("it has no slot yet").to_owned(),
-                    )
-                }
-            },
-        })
+        if is_ready && !self.spec.is_behind() && are_pods_updated(observation) {
+            return self.soak(state, wall);
+        }
+        if observation.cluster.desired.rolled_back {
+            return (State::Stopped, "the first pod was rolled back".to_owned());
+        }
+        if let Some(refusal) = self.refused_dry_run(observation) {
+            return (State::Stopped, refusal.message.clone());
+        }
+        let stays_stopped = state == State::Stopped && !is_ready;
+        if stays_stopped || is_unready_for(round, ready, limits::UPGRADE_UNREADY_MS, wall) {
+            return (State::Stopped, not_ready_message(ready));
+        }
+        // A cluster that the image may have broken does not give up its slot.
+        if (is_ready || observation.cluster.hibernated)
+            && let Some(why) = self.suspension(round, wall)
+        {
+            return (State::Deferred, why.to_owned());
+        }
+        (State::Updating, "the pods are being replaced".to_owned())
     }
 
-    fn soak(&self, has_begun: bool, wall: Timestamp) -> (State, String) {
-        let soak = self.upgrade.soak;
-        let status = self.upgrade.status.as_ref();
-        if has_begun && status.is_some_and(|status| has_lasted(&status.since, soak, wall)) {
-            return Self::soak_passed();
+    /// The next state, with its message, of a cluster that still needs a slot.
+    fn next_state_without_slot(
+        &self,
+        state: Option<State>,
+        round: &Round,
+        ready: &Condition,
+        wall: Timestamp,
+    ) -> (State, String) {
+        let observation = &round.observation;
+        // A broken cluster would never get a slot, although the new image may be the fix.
+        if is_unready_for(round, ready, limits::POD_STUCK_MS, wall)
+            && (state == Some(State::Repairing) || has_failing_pod(observation))
+        {
+            return (State::Repairing, not_ready_message(ready));
         }
-        let seconds = soak.as_millis() / 1_000;
+        if let Some(why) = self.suspension(round, wall) {
+            return (State::Deferred, why.to_owned());
+        }
+        // If an untried edit failed, the image would be blamed, and the other clusters would stop.
+        if observation.cluster.desired.last_healthy.is_some() {
+            let why = "no pod has become healthy with the last change of its spec";
+            return (State::Deferred, why.to_owned());
+        }
+        if is_unready_for(round, ready, limits::UPGRADE_UNREADY_MS, wall) {
+            return (State::Deferred, not_ready_message(ready));
+        }
+        if ready.status != "True" {
+            return (State::Waiting, "the cluster is not Ready".to_owned());
+        }
+        let obstacle = self.upgrade.obstacle.as_deref();
         (
-            State::Soaking,
-            format!("the cluster must stay Ready for {seconds} s"),
+            State::Waiting,
+            obstacle.unwrap_or("it has no slot yet").to_owned(),
         )
     }
 
-    fn soak_passed() -> (State, String) {
-        (State::Complete, "the pods have the image".to_owned())
+    /// The refusal of a dry run for one of the cluster's own pods.
+    fn refused_dry_run(&self, observation: &Observation) -> Option<&Refusal> {
+        let refusals = &self.tracker.refusals;
+        if let Some(refusal) = refusals.get(Writer::PodCheck) {
+            return Some(refusal);
+        }
+        // The nodes of a replica cluster never take over, so they are checked like those of a group.
+        observation
+            .replicas
+            .iter()
+            .filter(|(name, _)| observation.cluster.group_name_of(name) == GroupName::Own)
+            .find_map(|(_, facts)| refusals.group_check(&facts.pod.as_ref()?.uid))
     }
 
-    /// Why the operator replaces no working pod now.
+    /// The next state of a cluster that is `Ready` with the new image.
+    fn soak(&self, state: State, wall: Timestamp) -> (State, String) {
+        let soak = self.upgrade.soak;
+        if state == State::Soaking
+            && let Some(status) = &self.upgrade.status
+            && has_lasted(&status.since, soak, wall)
+        {
+            return complete();
+        }
+        let seconds = soak.as_millis() / 1_000;
+        let message = format!("the cluster must stay Ready for {seconds} s");
+        (State::Soaking, message)
+    }
+
+    /// Why the operator may not replace working pods now, if there is a reason.
     fn suspension(&self, round: &Round, wall: Timestamp) -> Option<&'static str> {
         let cluster = &round.observation.cluster;
         if self.is_paused(round) {
@@ -255,9 +313,10 @@ impl Reconciler {
             Some("the cluster is hibernated")
         } else if are_all_pods_cordoned(&round.observation) {
             Some("all of its pods are on cordoned hosts")
+        } else if cluster.policy.may_move(wall) != MayMove::Yes {
+            Some("no maintenance window is open")
         } else {
-            (cluster.policy.may_move(wall) != MayMove::Yes)
-                .then_some("no maintenance window is open")
+            None
         }
     }
 }

@@ -95,7 +95,7 @@ impl TaskObjects {
         annotations.get(names::ANNOTATION_BUILT_FROM)
     }
 
-    /// The name of the PVC that is the pod's store, if one is.
+    /// The name of the PVC that holds the pod's store, if the store is on a volume.
     #[must_use]
     pub fn store_claim(&self) -> Option<&str> {
         let mut volumes = self.pod.spec.as_ref()?.volumes.iter().flatten();
@@ -229,12 +229,7 @@ pub fn restore(
         command.optional("quota-backend-bytes", quota(cluster));
         (Some(&snapshot.store), snapshot.revisions, command)
     };
-    Some(fill_first_node(
-        cluster,
-        command,
-        (store, revisions),
-        pvc_uid,
-    ))
+    Some(fill_first_node(cluster, command, store, revisions, pvc_uid))
 }
 
 /// Builds the pod that fills the first node's PVC from the cluster's own archive, if there is one.
@@ -247,9 +242,9 @@ pub fn restore_if_present(
     let restore = Restore::new(archive.store.clone());
     let mut command = restore_command(cluster, &restore);
     command.switch("if-present", true);
-    let source = (Some(&restore.store), restore.revisions);
-    let mut objects = fill_first_node(cluster, command, source, pvc_uid);
-    // The store of `spec.backup` trusts the archiver's account.
+    let store = Some(&restore.store);
+    let mut objects = fill_first_node(cluster, command, store, restore.revisions, pvc_uid);
+    // The pod uses the archiver's account, because that is the one with access to this store.
     if let (Some(account), Some(spec)) = (&mut objects.account, &mut objects.pod.spec) {
         account.metadata.name = Some(Task::Archive.account_name(&cluster.name));
         spec.service_account_name.clone_from(&account.metadata.name);
@@ -257,7 +252,7 @@ pub fn restore_if_present(
     objects
 }
 
-/// Where the backups of every cluster with this namespace and name are, for the user.
+/// Describes to the user where the backups of all clusters with this namespace and name are stored.
 #[must_use]
 pub fn location(cluster: &ValidatedCluster, store: &Store) -> String {
     let url = command::url(store, &directory(cluster));
@@ -271,7 +266,8 @@ pub fn location(cluster: &ValidatedCluster, store: &Store) -> String {
 fn fill_first_node(
     cluster: &ValidatedCluster,
     mut command: Command,
-    (store, revisions): (Option<&Store>, Revisions),
+    store: Option<&Store>,
+    revisions: Revisions,
     pvc_uid: &str,
 ) -> TaskObjects {
     let revisions = match revisions {
@@ -286,7 +282,7 @@ fn fill_first_node(
     command.data(command::claim(first_node(cluster)));
     let mut spec = pod_spec(cluster, command, "OnFailure");
     if cluster.format_level > 0 {
-        // Not a flag, which an older image would refuse.
+        // An older image would refuse an unknown flag, but it ignores a variable.
         spec.containers[0].env.get_or_insert_default().push(EnvVar {
             name: "STANDBY_FORMAT_LEVEL".to_owned(),
             value: Some(cluster.format_level.max(LEVEL_BACKUPS).to_string()),
@@ -349,6 +345,7 @@ fn first_node(cluster: &ValidatedCluster) -> String {
     meta::pod_name(&cluster.name, 1)
 }
 
+/// The pod of the first node, built from the last healthy spec.
 fn healthy_node(cluster: &ValidatedCluster) -> Pod {
     pod::pod(
         cluster.at(Revision::LastHealthy),
@@ -459,7 +456,7 @@ fn objects(
     let built_from = names::ANNOTATION_BUILT_FROM.to_owned();
     annotations.insert(built_from, format!("{hash:016x}"));
     annotations.extend(subject.map(|subject| (ANNOTATION_SUBJECT.to_owned(), subject.to_owned())));
-    // They are not part of the hash, so that an operator upgrade interrupts no restore.
+    // The probes are added after the hash, so that an operator upgrade interrupts no restore.
     spec.containers[0].liveness_probe = Some(nominal_probe());
     spec.containers[0].readiness_probe = Some(nominal_probe());
     pod_labels.extend(labels(cluster));

@@ -134,8 +134,8 @@ fn bytes(text: &str) -> Value {
     json!(ByteString(text.as_bytes().to_vec()))
 }
 
-/// Whether the issuing CA has expired. The local clock may be ahead, so the API server's last write,
-/// which began the `overlap`, must make that plausible.
+/// Whether the issuing CA has expired. The local clock may be ahead, so the API server's clock must
+/// support that: the CA must expire within `overlap` of the Secret's last write.
 fn has_expired(secret: &Secret, overlap: SignedDuration, now: Timestamp) -> bool {
     let pem = secret_text(secret, KEY_CERTIFICATE);
     pem.as_deref().and_then(validity).is_some_and(|(_, until)| {

@@ -139,7 +139,10 @@ pub fn group(group: &ValidatedCluster, slice_family: Family, serving: &[Target])
 #[must_use]
 pub fn feed(cluster: &ValidatedCluster, slice_family: Family, targets: &[Target]) -> EndpointSlice {
     let service = site::feed_service_name(&cluster.name);
-    let port = (feed::PORT_NAME, limits::PORT_FEED);
+    let port = NamedPort {
+        name: feed::PORT_NAME,
+        number: limits::PORT_FEED,
+    };
     slice_of(cluster, &service, port, slice_family, targets.iter())
 }
 
@@ -153,7 +156,7 @@ pub fn forwarding(
     draining: &[Target],
 ) -> EndpointSlice {
     let service = addresses::forwarding_service_name(&cluster.name);
-    let port = (PORT_NAME_CLIENT, service::node_port(cluster));
+    let port = NamedPort::client(service::node_port(cluster));
     let slice_with =
         |targets: &[Target]| slice_of(cluster, &service, port, slice_family, targets.iter());
     let mut slice = slice_with(ready);
@@ -179,7 +182,7 @@ pub fn nodes(
     targets: &[Target],
 ) -> EndpointSlice {
     let service = addresses::nodes_service_name(&cluster.name);
-    let port = (PORT_NAME_CLIENT, service::node_port(cluster));
+    let port = NamedPort::client(service::node_port(cluster));
     let mut slice = slice_of(cluster, &service, port, slice_family, targets.iter());
     // kube-proxy ignores slices with this label, so a change cannot delay that of another Service.
     let labels = slice.metadata.labels.get_or_insert_default();
@@ -200,14 +203,30 @@ fn slice<'a>(
     targets: impl Iterator<Item = &'a Target>,
 ) -> EndpointSlice {
     let service = service::name(&cluster.prefix(), access);
-    let port = (PORT_NAME_CLIENT, service::port(cluster, access));
+    let port = NamedPort::client(service::port(cluster, access));
     slice_of(cluster, &service, port, slice_family, targets)
+}
+
+/// The only port of a slice.
+#[derive(Clone, Copy)]
+struct NamedPort {
+    name: &'static str,
+    number: u16,
+}
+
+impl NamedPort {
+    fn client(number: u16) -> Self {
+        Self {
+            name: PORT_NAME_CLIENT,
+            number,
+        }
+    }
 }
 
 fn slice_of<'a>(
     cluster: &ValidatedCluster,
     service: &str,
-    (port_name, port): (&str, u16),
+    port: NamedPort,
     slice_family: Family,
     targets: impl Iterator<Item = &'a Target>,
 ) -> EndpointSlice {
@@ -232,8 +251,8 @@ fn slice_of<'a>(
         .to_owned(),
         endpoints,
         ports: Some(vec![EndpointPort {
-            name: Some(port_name.to_owned()),
-            port: Some(port.into()),
+            name: Some(port.name.to_owned()),
+            port: Some(port.number.into()),
             protocol: Some("TCP".to_owned()),
             ..EndpointPort::default()
         }]),

@@ -65,9 +65,11 @@ pub const CA_VALID_DAYS: i64 = 3_650;
 /// How long both CAs are trusted before the new one starts issuing, and again before the old one is
 /// dropped. This gives nodes and applications time to reload their Secrets.
 pub const CA_OVERLAP_DAYS: i64 = 7;
-/// How long the new CA is only trusted if the current one has expired: until the nodes have loaded it.
+/// The overlap before a new CA starts issuing, if the current one has already expired. It only gives
+/// the nodes time to load the new one.
 pub const EXPIRED_CA_OVERLAP_MINUTES: i64 = 5;
-/// The overlap in a revocation. Two of them, and a kubelet's slowest sync of 90 s, fit in five minutes.
+/// How long both CAs are trusted in each phase of a revocation. Two such phases and a kubelet's
+/// slowest sync of 90 s fit in five minutes.
 pub const REVOCATION_OVERLAP_SECONDS: i64 = 60;
 /// Lifetime of node and operator certificates. They are renewed after two thirds of it.
 pub const CERTIFICATE_VALID_DAYS: i64 = 365;

@@ -133,8 +133,9 @@ pub fn owner(cluster: &ValidatedCluster) -> OwnerReference {
     }
 }
 
-/// Whether the operator has created `object` for a cluster of this name. The labels decide, because
-/// a restore keeps them and drops the owner. If a user has removed them, the owner does.
+/// Whether the operator created `object` for a cluster of this name. The labels normally decide,
+/// because a restore from a Kubernetes backup keeps them and drops the owner. An object that this
+/// cluster controls counts even without the labels, and one that another kind controls never does.
 #[must_use]
 pub fn is_own(cluster: &ValidatedCluster, object: &ObjectMeta) -> bool {
     let label = |key: &str| object.labels.as_ref()?.get(key).map(String::as_str);

@@ -36,14 +36,17 @@ pub(super) const MESH_ANNOTATIONS: [(&str, &str); 1] = [("linkerd.io/inject", "d
 #[must_use]
 pub fn pod(cluster: &ValidatedCluster, name: &str, role: Option<NodeRole>) -> Pod {
     let cluster = cluster.for_node(name);
-    let given = (&cluster.pod_labels, &cluster.pod_annotations);
-    let mut labels = without_mesh(given, &MESH_LABELS);
+    let mut labels = without_mesh(&cluster.pod_labels, &cluster.pod_annotations, &MESH_LABELS);
     labels.extend(cluster.pod_labels.clone());
     labels.extend(meta::instance_labels(cluster, name));
     if let Some(role) = role {
         labels.insert(names::LABEL_ROLE.to_owned(), role.as_str().to_owned());
     }
-    let mut annotations = without_mesh(given, &MESH_ANNOTATIONS);
+    let mut annotations = without_mesh(
+        &cluster.pod_labels,
+        &cluster.pod_annotations,
+        &MESH_ANNOTATIONS,
+    );
     annotations.extend(cluster.pod_annotations.clone());
     annotations.insert(names::ANNOTATION_BUILT_FROM.to_owned(), built_from(cluster));
     let mut metadata = meta::owned(cluster, name.to_owned(), labels);
@@ -76,7 +79,8 @@ pub(super) fn select_architecture(cluster: &ValidatedCluster, spec: &mut PodSpec
 /// The opt-outs that the user has not overridden. Istio reads its sidecar switch as a label or an
 /// annotation.
 pub(super) fn without_mesh(
-    (labels, annotations): (&BTreeMap<String, String>, &BTreeMap<String, String>),
+    labels: &BTreeMap<String, String>,
+    annotations: &BTreeMap<String, String>,
     opt_outs: &[(&str, &str)],
 ) -> BTreeMap<String, String> {
     let is_set = |key: &str| labels.contains_key(key) || annotations.contains_key(key);

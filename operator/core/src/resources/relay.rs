@@ -30,7 +30,7 @@ pub fn service(cluster: &ValidatedCluster) -> Option<Service> {
     cluster.relay.as_ref()?;
     let name = addresses::relay_name(&cluster.name);
     let port = cluster.profile().read_write_port;
-    let mut built = service::from_template(cluster, name, ServiceTemplate::default(), (port, port));
+    let mut built = service::from_template(cluster, name, ServiceTemplate::default(), port, port);
     built.metadata.labels = Some(labels(cluster));
     let spec = built.spec.get_or_insert_default();
     spec.selector = Some(meta::relay_selector_labels(&cluster.name));
@@ -90,8 +90,9 @@ pub fn daemon_set(cluster: &ValidatedCluster) -> Option<DaemonSet> {
     })
 }
 
-/// `daemon_set` with the nodes' named tolerations in place of the default one for every taint, which
-/// policies such as that of AKS Automatic refuse. `None` if the user has chosen the tolerations.
+/// Replaces the relays' default toleration of every taint with the nodes' tolerations that name a
+/// key. Some policies, such as that of AKS Automatic, refuse the default. Returns `None` if the user
+/// has chosen the relays' tolerations.
 #[must_use]
 pub fn with_named_tolerations(
     cluster: &ValidatedCluster,
@@ -102,13 +103,8 @@ pub fn with_named_tolerations(
     }
     let mut named = cluster.at(Revision::LastHealthy).tolerations.clone();
     named.retain(|toleration| toleration.key.as_ref().is_some_and(|key| !key.is_empty()));
-    daemon_set
-        .spec
-        .as_mut()?
-        .template
-        .spec
-        .as_mut()?
-        .tolerations = Some(named);
+    let pod = daemon_set.spec.as_mut()?.template.spec.as_mut()?;
+    pod.tolerations = Some(named);
     Some(daemon_set)
 }
 
@@ -122,13 +118,13 @@ fn labels(cluster: &ValidatedCluster) -> BTreeMap<String, String> {
 /// `spec.podMetadata` is not inherited, because a policy of the user's may admit its labels. The
 /// operator's version is left out, so that an upgrade alone replaces no pod.
 fn pod_metadata(cluster: &ValidatedCluster, relay: &Relay) -> ObjectMeta {
-    let given = (&relay.labels, &relay.annotations);
-    let mut labels = pod::without_mesh(given, &pod::MESH_LABELS);
+    let mut labels = pod::without_mesh(&relay.labels, &relay.annotations, &pod::MESH_LABELS);
     labels.extend(relay.labels.clone());
     labels.extend(meta::relay_selector_labels(&cluster.name));
     labels.insert("app.kubernetes.io/name".into(), names::APP_NAME.into());
     labels.insert(meta::LABEL_RELEASE.to_owned(), cluster.name.clone());
-    let mut annotations = pod::without_mesh(given, &pod::MESH_ANNOTATIONS);
+    let mut annotations =
+        pod::without_mesh(&relay.labels, &relay.annotations, &pod::MESH_ANNOTATIONS);
     annotations.extend(relay.annotations.clone());
     ObjectMeta {
         labels: Some(labels),

@@ -69,7 +69,7 @@ pub fn named_authority(cluster: &ValidatedCluster, name: String, authority: &Aut
         (KEY_PRIVATE, authority.key_pem()),
     ];
     let mut secret = secret(cluster, name, meta::labels(cluster), &data);
-    // A new CA has issued nothing that an earlier request could mean.
+    // A pending revocation counts as finished, because a new CA has issued nothing to revoke.
     secret.metadata.annotations = cluster.certificates.revocation.as_ref().map(|request| {
         let keys = [
             names::ANNOTATION_REVOCATION_STARTED,

@@ -63,17 +63,18 @@ pub fn service(cluster: &ValidatedCluster, access: Access) -> Service {
         Access::Read => cluster.services.read.clone(),
     };
     let name = name(&cluster.prefix(), access);
-    from_template(cluster, name, template, (port, port))
+    from_template(cluster, name, template, port, port)
 }
 
 /// The Service `NAME-ha`, if the interface forwards. It has the usual client port.
 #[must_use]
 pub fn forwarding(cluster: &ValidatedCluster) -> Option<Service> {
     let profile = cluster.profile();
-    let ports = (profile.read_write_port, profile.forwarding_port?);
+    let port = profile.read_write_port;
+    let target_port = profile.forwarding_port?;
     let name = addresses::forwarding_service_name(&cluster.name);
     let template = cluster.services.high_availability.clone();
-    Some(from_template(cluster, name, template, ports))
+    Some(from_template(cluster, name, template, port, target_port))
 }
 
 /// The Service `NAME-nodes`. It is headless, so it takes no address and no work from kube-proxy.
@@ -81,7 +82,7 @@ pub fn forwarding(cluster: &ValidatedCluster) -> Option<Service> {
 pub fn nodes(cluster: &ValidatedCluster) -> Service {
     let name = addresses::nodes_service_name(&cluster.name);
     let port = node_port(cluster);
-    let mut service = from_template(cluster, name, ServiceTemplate::default(), (port, port));
+    let mut service = from_template(cluster, name, ServiceTemplate::default(), port, port);
     service.spec.get_or_insert_default().cluster_ip = Some("None".to_owned());
     service
 }
@@ -96,7 +97,8 @@ pub(super) fn from_template(
     cluster: &ValidatedCluster,
     name: String,
     template: ServiceTemplate,
-    (port, target_port): (u16, u16),
+    port: u16,
+    target_port: u16,
 ) -> Service {
     let mut labels = template.labels;
     labels.extend(meta::labels(cluster));

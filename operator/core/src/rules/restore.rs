@@ -24,17 +24,18 @@ pub(crate) fn awaiting_data(ctx: Context<'_>) -> Option<&str> {
 /// Whether `backup.onCreate` has found no archive for the first node's current PVC.
 pub(crate) fn falls_back(ctx: Context<'_>) -> bool {
     let cluster = &ctx.observation.cluster;
-    let first = cluster
-        .wanted
-        .first()
-        .and_then(|name| ctx.observation.node(name));
-    let pvc = first.and_then(|facts| facts.pvc.as_ref().filter(|pvc| pvc.is_usable()));
-    pvc.zip(cluster.bootstrap.as_ref())
-        .is_some_and(|(pvc, bootstrap)| bootstrap.fallback_pvc.as_ref() == Some(&pvc.uid))
+    let (Some(bootstrap), Some(first)) = (&cluster.bootstrap, cluster.wanted.first()) else {
+        return false;
+    };
+    let pvc = ctx
+        .observation
+        .node(first)
+        .and_then(|facts| facts.pvc.as_ref());
+    pvc.is_some_and(|pvc| pvc.is_usable() && bootstrap.fallback_pvc.as_ref() == Some(&pvc.uid))
 }
 
-/// Whether there is nothing to fill the first node's volume with. Once the cluster has run, the store
-/// may have its data, so the record no longer counts.
+/// Whether there is nothing to restore, so that the cluster starts empty. Once the cluster has had a
+/// view, the store may hold its data, so the record that there was no archive no longer counts.
 pub(crate) fn starts_empty(ctx: Context<'_>) -> bool {
     let bootstrap = ctx.observation.cluster.bootstrap.as_ref();
     bootstrap.is_some_and(|bootstrap| bootstrap.falls_back_to_empty)
@@ -42,9 +43,11 @@ pub(crate) fn starts_empty(ctx: Context<'_>) -> bool {
         && !had_view(ctx)
 }
 
+/// Whether the status, the recorded view or any node shows that the cluster has had a view.
 fn had_view(ctx: Context<'_>) -> bool {
     let observation = ctx.observation;
-    (observation.cluster.bootstrap.as_ref()).is_some_and(|bootstrap| bootstrap.had_view)
+    let bootstrap = observation.cluster.bootstrap.as_ref();
+    bootstrap.is_some_and(|bootstrap| bootstrap.had_view)
         || matches!(observation.recorded, Recorded::View(_))
         || observation
             .last_reports()
@@ -57,7 +60,8 @@ fn had_view(ctx: Context<'_>) -> bool {
 pub(crate) fn first_node(ctx: Context<'_>) -> Option<(&str, Option<&NodeFacts>)> {
     let observation = ctx.observation;
     let cluster = &observation.cluster;
-    let first = cluster.bootstrap.as_ref().and(cluster.wanted.first())?;
+    cluster.bootstrap.as_ref()?;
+    let first = cluster.wanted.first()?;
     let is_adopted = |(name, facts): (&String, &NodeFacts)| {
         let is_kept = facts.pvc.as_ref().is_some_and(|pvc| !pvc.deleting);
         // A failed restore leaves only the first PVC behind, and a restore spares a used volume.

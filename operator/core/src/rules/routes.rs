@@ -48,11 +48,9 @@ pub fn forwarders<'a>(observation: &'a Observation, tracker: &Tracker) -> Option
 #[must_use]
 pub fn draining_forwarders<'a>(observation: &'a Observation, ready: &[&str]) -> Vec<&'a str> {
     let still_serves = |name: &str, facts: &NodeFacts| {
-        let is_fit = |report: &&_| !is_unfit(observation, report);
         let forwards = facts
             .live()
-            .filter(is_fit)
-            .is_some_and(|report| report.forwards);
+            .is_some_and(|report| report.forwards && !is_unfit(observation, report));
         forwards && !observation.is_fenced(name)
     };
     let nodes = observation.nodes.iter();

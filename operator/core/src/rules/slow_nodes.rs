@@ -38,6 +38,7 @@ pub(crate) fn due_move(ctx: Context<'_>, view: &View) -> Option<SlowMove> {
 pub(crate) struct Finding<'a> {
     pub node: &'a NodeId,
     pub latency: Latency,
+    /// The cause, if the node is a primary that lacks CPU or loses packets.
     pub shortage: Option<Shortage>,
 }
 
@@ -49,8 +50,9 @@ pub(crate) fn findings<'a>(observation: &Observation, primary: &'a NodeReport) -
         shortage: None,
     });
     let shortages = shortage::of(observation, primary);
-    // A shortage inflates every latency that the primary measures, so it explains no difference
-    // between the followers, nor a disk that is slower than they are.
+    // A shortage of the primary inflates every latency that it measures. A finding then counts only
+    // if the shortage cannot explain it: a stall, the primary's own disk, or a follower that is
+    // much slower than another.
     let is_own_fault = |finding: &Finding<'_>| {
         finding.latency.stalled
             || *finding.node == primary.node
@@ -122,8 +124,9 @@ pub(crate) fn move_from(
         return Err("failover.mode is Manual".into());
     }
     let new = new.ok_or_else(|| {
-        let obstacle = |cause| shortage::obstacle(observation, primary, cause);
-        let obstacle = finding.shortage.and_then(obstacle);
+        let obstacle = finding
+            .shortage
+            .and_then(|cause| shortage::obstacle(observation, primary, cause));
         obstacle.unwrap_or("no faster node can take its role")
     })?;
     if let Some(wait) = ctx.tracker.slow_moves.pending_wait(role, observation.wall) {
@@ -132,12 +135,12 @@ pub(crate) fn move_from(
             wait.as_millis() / 1_000
         ));
     }
-    let lasts_ms = match role {
+    let required_ms = match role {
         Role::Primary => limits::SLOW_PRIMARY_AFTER_MS,
         Role::Standby if costs_a_zone(observation, view, old, &new) => limits::SLOW_ZONE_AFTER_MS,
         Role::Standby => 0,
     };
-    if own.slow_for.as_millis() < lasts_ms {
+    if own.slow_for.as_millis() < required_ms {
         return Err(format!("{} takes over if this lasts", new.name));
     }
     let fault = match finding.shortage {
@@ -173,7 +176,7 @@ fn faster_primary(
     let observation = ctx.observation;
     let are_faster = |pair: [&NodeId; 2]| match slow.shortage {
         Some(shortage) => {
-            shortage::spares(observation, shortage, pair)
+            shortage::would_end(observation, shortage, pair)
                 && !pair.iter().any(|node| lags_other_followers(primary, node))
         }
         None => pair

@@ -29,7 +29,8 @@ pub struct Backups {
     pub archive: Option<Archive>,
     /// `spec.bootstrap`. It is kept even if invalid, so that the cluster never starts empty.
     pub bootstrap: Option<Box<Bootstrap>>,
-    /// `spec.backup.onCreate` is `RestoreIfPresent`. It is kept for the same reason.
+    /// `spec.backup.onCreate` is `RestoreIfPresent`. This is set even if `spec.backup` is invalid, so
+    /// that the cluster does not start empty.
     pub restores_if_present: bool,
 }
 
@@ -234,11 +235,11 @@ impl Checker<'_> {
         let serial = claim
             .strip_prefix(self.name)
             .and_then(|rest| rest.strip_prefix('-'));
-        let is_nodes = serial.is_some_and(|serial| serial.parse::<u32>().is_ok())
+        let is_node_name = serial.is_some_and(|serial| serial.parse::<u32>().is_ok())
             || member_of(self.name, claim).is_some();
         let expected = "a PVC of its own, without the name of a node (NAME-1, NAME-GROUP-1)";
         let field = format!("{field}.volume.claimName");
-        self.require(!is_nodes, &field, expected, claim);
+        self.require(!is_node_name, &field, expected, claim);
     }
 
     fn bucket(&mut self, field: &str, store: &Store) {

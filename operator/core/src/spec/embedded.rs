@@ -11,9 +11,9 @@ use super::invalid::Invalid;
 
 /// Maximum number of objects, lists and scalars in an embedded object.
 const VALUES_MAX: usize = 2_048;
-/// Maximum number of entries in each of its lists.
+/// Maximum number of entries in each list of an embedded object.
 const LIST_ENTRIES_MAX: usize = 256;
-/// Maximum total length of its keys and strings.
+/// Maximum total length of the keys and strings in an embedded object.
 const TEXT_BYTES_MAX: usize = 64 << 10;
 
 /// Returns `given` if it is small enough to parse, and otherwise appends an error.
@@ -22,8 +22,11 @@ pub(super) fn within_limits<'a>(
     given: &'a Value,
     errors: &mut Vec<Invalid>,
 ) -> Option<&'a Value> {
-    let checked = check_size(given).map_err(|problem| errors.push(Invalid::field(field, problem)));
-    checked.ok().map(|()| given)
+    if let Err(problem) = check_size(given) {
+        errors.push(Invalid::field(field, problem));
+        return None;
+    }
+    Some(given)
 }
 
 fn check_size(given: &Value) -> Result<(), String> {

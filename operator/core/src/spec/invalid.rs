@@ -285,8 +285,8 @@ pub(super) fn is_unusable_memory_limit(limit: &Quantity) -> bool {
     quantity::whole(limit).is_some_and(|bytes| (1..MEMORY_LIMIT_MIN_BYTES).contains(&bytes))
 }
 
-/// Rejects such a limit in the resources at `field`. The API server accepts `512m`, which is half a
-/// byte.
+/// Rejects an unusable memory limit in the resources at `field`. The usual mistake is `512m`, which
+/// the API server accepts although it means half a byte.
 pub(super) fn check_memory_limit(
     errors: &mut Vec<Invalid>,
     field: &str,

@@ -1,59 +1,23 @@
-//! The last pod spec on which a node became healthy, which `status.rollout` preserves.
+//! Turns the last healthy pod spec in `status.rollout` back into settings for pods.
+//! `rules/rollout/trial.rs` explains how it is used.
 //!
-//! The status holds the fields of the spec, not a finished pod. They pass validation again, so a
-//! newer operator builds its own kind of pod from them, with the hash that they had before.
-
-use std::collections::BTreeMap;
+//! The status holds fields of the cluster's spec, not a finished pod. They are validated again, so
+//! a newer operator builds its own kind of pod from them, and their hash stays the same.
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use serde_json::{Value, json};
-use standby_api::v1alpha1::{HealthyPodSpec, StandbyCluster, StandbyClusterSpec};
+use serde_json::json;
+use standby_api::v1alpha1::{HealthyPodSpec, StandbyCluster};
 
-use super::validate::{Settings, ValidatedCluster, validate};
+use super::validate::validate;
+use super::validated::{PodHistory, Settings, ValidatedCluster};
 
 /// Which of two specs a pod is built from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Revision {
-    /// The spec in effect.
+    /// The current spec.
     Desired,
-    /// The last one on which a node became healthy.
+    /// The last spec with which a node became healthy.
     LastHealthy,
-}
-
-/// How the spec in effect relates to earlier ones. The default describes a spec without a past.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct PodHistory {
-    /// The last healthy spec, if it differs.
-    pub last_healthy: Option<Box<ValidatedCluster>>,
-    /// The first pod of the spec in effect failed, and got the last healthy spec back.
-    pub rolled_back: bool,
-    /// The operator's node image and its architecture, while the cluster keeps an earlier one.
-    pub awaited_image: Option<(String, Option<String>)>,
-    /// Pod hashes that stand in for others.
-    pub hash_aliases: BTreeMap<String, String>,
-}
-
-/// The fields of `spec` that affect pods.
-pub(super) fn pod_fields(spec: &StandbyClusterSpec) -> Value {
-    let mut tls = spec.tls.clone();
-    tls.extra_names.clear();
-    let mut fields = json!({
-        "image": spec.image,
-        "imagePullPolicy": spec.image_pull_policy,
-        "imagePullSecrets": spec.image_pull_secrets,
-        "resources": spec.resources,
-        "placement": spec.placement,
-        "podMetadata": spec.pod_metadata,
-        "podTemplate": spec.pod_template,
-        "reads": spec.reads,
-        "tls": tls,
-        "etcd": spec.etcd,
-        "zeo": spec.zeo,
-    });
-    if let Some(fields) = fields.as_object_mut() {
-        fields.retain(|_, value| !value.is_null() && *value != json!({}) && *value != json!([]));
-    }
-    fields
 }
 
 /// Whether a cluster without `spec.image` needs a slot to go from `healthy` to the operator's `image`.
@@ -79,8 +43,10 @@ impl ValidatedCluster {
     #[must_use]
     pub fn as_specified(&self) -> Self {
         let mut specified = self.clone();
-        if let Some(image) = std::mem::take(&mut specified.history).awaited_image {
-            (specified.image, specified.architecture) = image;
+        let history = std::mem::take(&mut specified.history);
+        if let Some(awaited) = history.awaited_image {
+            specified.image = awaited.name;
+            specified.architecture = awaited.architecture;
         }
         specified
     }
@@ -94,10 +60,10 @@ impl ValidatedCluster {
     pub(crate) fn with_pod_spec(&self, healthy: &HealthyPodSpec) -> Option<Self> {
         let mut fields = healthy.spec.as_object()?.clone();
         fields.insert("interface".into(), json!(self.interface));
-        // Any quota fits, even if `storage.size` has been lowered since.
+        // Validation compares the quota with this size. The real one may have been lowered since.
         fields.insert("storage".into(), json!({"size": Quantity("1Pi".into())}));
-        let mut object =
-            StandbyCluster::new(&self.name, serde_json::from_value(fields.into()).ok()?);
+        let spec = serde_json::from_value(fields.into()).ok()?;
+        let mut object = StandbyCluster::new(&self.name, spec);
         object.metadata.namespace = Some(self.namespace.clone());
         object.metadata.uid = Some(self.uid.clone());
         let old = validate(&object, &Settings::default(), None).ok()?;

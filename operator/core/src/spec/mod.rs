@@ -7,6 +7,7 @@ pub mod groups;
 pub mod interface;
 mod invalid;
 pub mod last_healthy;
+mod pod_fields;
 pub mod pod_template;
 pub mod policy;
 pub(crate) mod quantity;

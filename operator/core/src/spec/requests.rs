@@ -185,7 +185,7 @@ impl Requests {
                 continue;
             }
             let error = requests.parse(annotation, value).err();
-            // The status has no rows for more, and a resource can have thousands of annotations.
+            // A resource can have thousands of unknown annotations, but the status lists only a few.
             if error == Some(RequestError::Unknown) && requests.given.len() >= names::ORDERS_MAX {
                 continue;
             }

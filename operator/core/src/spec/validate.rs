@@ -6,7 +6,9 @@
 
 pub use super::invalid::{Invalid, InvalidCluster};
 pub use super::quantity::whole as bytes;
-pub use super::validated::{Settings, ValidatedCluster, ValidatedDetection, ValidatedStorage};
+pub use super::validated::{
+    NodeImage, PodHistory, Settings, ValidatedCluster, ValidatedDetection, ValidatedStorage,
+};
 
 use std::collections::BTreeMap;
 
@@ -25,7 +27,7 @@ use super::interface::{self, InterfaceOptions};
 use super::invalid::{
     check_memory_limit, check_range, check_reserved, is_unusable_memory_limit, or_error,
 };
-use super::last_healthy::{PodHistory, pod_fields};
+use super::pod_fields::pod_fields;
 use super::pod_template::{self, PodTemplate};
 use super::quantity;
 use super::relay::{self, Relay};
@@ -57,7 +59,7 @@ pub fn validate(
     Ok(validated)
 }
 
-/// Salvages enough of an invalid resource to keep failover working, for an operator that has seen
+/// Keeps enough of an invalid resource to keep failover working, for an operator that has seen
 /// no valid version of it.
 ///
 /// Invalid fields fall back to their defaults. `existing` is the highest serial number among the
@@ -97,13 +99,14 @@ pub fn validate_for_failover(
     }
     // The default policy requests no optional switchovers.
     checked.policy = Policy::default();
-    let mut salvaged = assemble(checked, cluster, settings, adopted);
-    drop_exceeded_limits(&mut salvaged, &validator.0);
-    salvaged.groups = validator.groups(cluster, settings, &salvaged.id);
-    Some(salvaged)
+    let mut partial = assemble(checked, cluster, settings, adopted);
+    drop_exceeded_limits(&mut partial, &validator.0);
+    partial.groups = validator.groups(cluster, settings, &partial.id);
+    Some(partial)
 }
 
-/// The API server rejects a pod whose requests exceed its limits, and none starts without memory.
+/// Drops the limits that would keep pods from running. The API server rejects a pod whose requests
+/// exceed its limits, and no container starts with an unusably low memory limit.
 fn drop_exceeded_limits(cluster: &mut ValidatedCluster, errors: &[Invalid]) {
     if let Some(limits) = &mut cluster.resources.limits {
         limits.retain(|name, limit| {

@@ -17,7 +17,6 @@ use super::backup::Backups;
 use super::certificates::Certificates;
 use super::groups;
 use super::interface::InterfaceOptions;
-use super::last_healthy::PodHistory;
 use super::pod_template::PodTemplate;
 use super::policy::Policy;
 use super::relay::Relay;
@@ -47,6 +46,29 @@ pub struct Settings {
     pub rollout_max_concurrent: usize,
     /// How long a cluster must stay `Ready` with a new `node_image` before others rely on that.
     pub rollout_soak: Micros,
+}
+
+/// How the current pod spec relates to earlier ones. `rules/rollout/trial.rs` explains the terms.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct PodHistory {
+    /// The last healthy spec, if it differs from the current one.
+    pub last_healthy: Option<Box<ValidatedCluster>>,
+    /// The trial of the current spec has failed.
+    pub rolled_back: bool,
+    /// The operator's node image, while the cluster waits for a slot and keeps an earlier one.
+    pub awaited_image: Option<NodeImage>,
+    /// Maps the computed hash of a spec to the hash that its running pods carry, where the two
+    /// differ because the spec had to be inferred from such a pod.
+    pub hash_aliases: BTreeMap<String, String>,
+}
+
+/// An image for storage nodes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeImage {
+    /// The image reference.
+    pub name: String,
+    /// The only CPU architecture that the image runs on, if pods must select it.
+    pub architecture: Option<String>,
 }
 
 /// A cluster whose spec has passed validation, or one of its replica groups.
@@ -141,7 +163,7 @@ pub struct ValidatedCluster {
     pub pod_template: PodTemplate,
     /// The fields of the spec that affect pods, as the status preserves them.
     pub pod_fields: Value,
-    /// What pods are built from until one of this spec has become healthy.
+    /// The earlier pod spec and image, which stay in use until a node is healthy with this spec.
     pub history: PodHistory,
     /// The settings of the interface.
     pub interface_options: InterfaceOptions,
@@ -149,7 +171,7 @@ pub struct ValidatedCluster {
     pub hibernated: bool,
     /// `spec.deletionProtection`: the PVCs and the CAs have no owner, and so outlive the cluster.
     pub protected: bool,
-    /// The format level that the spec asks for, or zero.
+    /// `spec.formatLevel`, or zero if that is unset.
     pub format_level: u32,
     /// The namespace the operator runs in.
     pub operator_namespace: String,

@@ -2,15 +2,14 @@
 
 use std::fmt::Display;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use standby_api::names;
 use standby_api::reasons::{ConditionReason as Reason, Phase};
 use standby_api::site::{CONDITION_REPLICATING, CONDITION_SITES_CONNECTED};
 use standby_api::v1alpha1::reasons::{BackupReason, HealthReason};
-use standby_core::Micros;
-use standby_core::View;
+use standby_core::{Micros, View};
 
-use super::fields::truncate_text;
+use super::condition_builder::build_condition;
 use super::inputs::Inputs;
 use super::{refusals, site};
 use crate::health::compatibility::mismatches;
@@ -114,27 +113,24 @@ pub(super) fn conditions(
     .collect()
 }
 
-/// A node whose replacement has long been waiting for another controller. Replica groups never affect
-/// their cluster (V12).
+/// Reports a node whose deleted pod or PVC has long been held by another controller's finalizer.
+/// Nodes that never take over count only in a replica cluster, because a replica group never
+/// affects its cluster (V12).
 fn pending_finalizer(inputs: Inputs<'_>) -> Option<(HealthReason, String)> {
     let limit = Micros::from_millis(limits::FINALIZER_STALLS_AFTER_MS);
     let observation = inputs.observation;
     let is_replica = observation.cluster.sites.is_replica();
     let replicas = observation.replicas.iter().filter(|_| is_replica);
-    observation
-        .nodes
-        .iter()
-        .chain(replicas)
-        .find_map(|(name, facts)| {
-            let held = facts.held.as_ref()?;
-            (inputs.moment.now.since(held.since) >= limit).then(|| {
-                let advice = "check the controller that owns it, or remove the finalizer";
-                (
-                    HealthReason::FinalizerPending,
-                    format!("{name}: {held}; {advice}"),
-                )
-            })
-        })
+    for (name, facts) in observation.nodes.iter().chain(replicas) {
+        if let Some(held) = &facts.held
+            && inputs.moment.now.since(held.since) >= limit
+        {
+            let advice = "check the controller that owns it, or remove the finalizer";
+            let message = format!("{name}: {held}; {advice}");
+            return Some((HealthReason::FinalizerPending, message));
+        }
+    }
+    None
 }
 
 /// The state of the link to other sites, with the type of its condition.
@@ -173,36 +169,6 @@ fn condition(inputs: Inputs<'_>, kind: &str, state: &State) -> Condition {
     let status = state.status.as_str();
     let reason = state.reason.as_str();
     build_condition(inputs, kind, status, reason, &state.message)
-}
-
-/// Builds a condition, keeping its transition time while its status is unchanged.
-pub(super) fn build_condition(
-    inputs: Inputs<'_>,
-    kind: &str,
-    status: &str,
-    reason: &str,
-    message: &str,
-) -> Condition {
-    let last_transition_time = inputs
-        .previous
-        .and_then(|previous| {
-            previous
-                .conditions
-                .iter()
-                .find(|condition| condition.type_ == kind)
-        })
-        .filter(|previous| previous.status == status)
-        .map_or(Time(inputs.moment.wall), |previous| {
-            previous.last_transition_time.clone()
-        });
-    Condition {
-        type_: kind.to_owned(),
-        status: status.to_owned(),
-        reason: reason.to_owned(),
-        message: truncate_text(message),
-        last_transition_time,
-        observed_generation: Some(inputs.observation.cluster.generation),
-    }
 }
 
 /// The reason and message if the primary rejects writes for lack of space, which the operator

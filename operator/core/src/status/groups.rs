@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use standby_api::reasons::{ConditionReason, GroupReason};
 use standby_api::{GroupNodeStatus, GroupStatus, Promotion, names};
 
-use super::conditions::build_condition;
+use super::condition_builder::build_condition;
 use super::fields::{saturating_i32, saturating_i64, truncate_text};
 use super::inputs::Inputs;
 use crate::model::GroupName;

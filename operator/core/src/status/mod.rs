@@ -5,6 +5,7 @@
 //! ([`cluster_facts`](crate::model::cluster_facts)) and to seed a new operator's tracker
 //! ([`Tracker::restore_from_status`]).
 
+mod condition_builder;
 mod conditions;
 mod failovers;
 pub(crate) mod fields;

@@ -5,7 +5,7 @@ use standby_api::names;
 use standby_api::v1alpha1::NodeStatus;
 use standby_api::v1alpha1::reasons::HealthReason;
 
-use super::conditions::build_condition;
+use super::condition_builder::build_condition;
 use super::fields::{saturating_i64, truncate_text};
 use super::inputs::Inputs;
 use crate::health::compatibility::Mismatch;

@@ -28,16 +28,19 @@ pub(super) fn of_nodes(inputs: Inputs<'_>) -> Option<&str> {
     Some(&inputs.tracker.refusals.get(writer)?.message)
 }
 
-/// The worst refusal, once it has lasted long enough to need manual intervention. Those of the objects
-/// that derive from the spec follow it, so that every taken name is listed at once.
+/// The message of the worst refusal, once it has lasted long enough to need manual intervention.
+/// Refusals of the objects that derive from the spec are appended, so that the user learns of every
+/// name conflict at once.
 pub(super) fn stalling(inputs: Inputs<'_>) -> Option<String> {
     let limit = Micros::from_millis(limits::REFUSAL_STALLS_AFTER_MS);
     let worst = worst(inputs).filter(|refusal| inputs.moment.now.since(refusal.since) >= limit)?;
-    let others =
-        [Writer::Objects, Writer::Budget].map(|writer| inputs.tracker.refusals.get(writer));
-    let others = others.into_iter().flatten().filter(|other| *other != worst);
-    let messages = std::iter::once(worst)
-        .chain(others)
-        .map(|refusal| refusal.message.as_str());
-    Some(messages.collect::<Vec<_>>().join("; and "))
+    let mut messages = vec![worst.message.as_str()];
+    for writer in [Writer::Objects, Writer::Budget] {
+        if let Some(refusal) = inputs.tracker.refusals.get(writer)
+            && refusal != worst
+        {
+            messages.push(&refusal.message);
+        }
+    }
+    Some(messages.join("; and "))
 }

@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use standby_api::v1alpha1::reasons::{ConditionReason, RelayReason};
 use standby_api::{addresses, names};
 
-use super::conditions::build_condition;
+use super::condition_builder::build_condition;
 use super::inputs::Inputs;
 use crate::model::{Observation, RelayFacts};
 use crate::resources::limits::PORT_PROBE;

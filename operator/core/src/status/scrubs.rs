@@ -7,7 +7,7 @@ use standby_api::orders::short;
 use standby_api::v1alpha1::reasons::HealthReason;
 use standby_api::v1alpha1::{OrderOutcome, ScrubStatus};
 
-use super::conditions::build_condition;
+use super::condition_builder::build_condition;
 use super::fields::{saturating_i64, truncate_text};
 use super::inputs::Inputs;
 use crate::model::{NodeFacts, Observation, ScrubReport};

@@ -66,11 +66,12 @@ pub(crate) struct Refusal {
     /// The operation and the API server's response.
     pub message: String,
     pub since: Micros,
-    /// When it was last repeated.
+    /// When the step was last refused.
     pub last: Micros,
 }
 
 impl Refusal {
+    /// A refusal at `now`, which keeps the start time of the `known` one.
     fn after(known: Option<&Self>, impact: Impact, message: String, now: Micros) -> Self {
         Self {
             impact,
@@ -85,8 +86,8 @@ impl Refusal {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Refusals {
     by_writer: BTreeMap<Writer, Refusal>,
-    /// The refused checks of nodes that never take over, by the UID of the pod or PVC that stays, so
-    /// that one group delays no other.
+    /// The refused replacement checks of nodes that never take over. They are kept by the UID of the
+    /// pod or PVC to be replaced, so that a refusal in one group delays no other group.
     group_checks: BTreeMap<String, Refusal>,
     /// The generation of the spec that was last observed.
     generation: i64,
@@ -99,7 +100,7 @@ impl Refusals {
         self.by_writer.insert(writer, refusal);
     }
 
-    /// Records that the pod or PVC `uid` of a group stays, because its successor cannot be had.
+    /// Records that the pod or PVC `uid` of a group is kept, because its replacement was refused.
     pub(crate) fn group_check_refused(&mut self, uid: &str, message: String, now: Micros) {
         let refusal = Refusal::after(self.group_check(uid), Impact::Indirect, message, now);
         self.group_checks.insert(uid.to_owned(), refusal);
@@ -115,7 +116,8 @@ impl Refusals {
 
     /// Any refusal that concerns a group.
     pub(crate) fn of_groups(&self) -> Option<&Refusal> {
-        (self.group_checks.values().next()).or_else(|| self.get(Writer::Groups))
+        let check = self.group_checks.values().next();
+        check.or_else(|| self.get(Writer::Groups))
     }
 
     /// Records that a step succeeded or has nothing left to write.
@@ -123,9 +125,11 @@ impl Refusals {
         self.by_writer.remove(&writer);
     }
 
-    /// Forgets refused checks once the spec has changed, or no plan has repeated them.
+    /// Forgets refused replacement checks once the spec has changed, or the planner has stopped
+    /// repeating them.
     pub(super) fn expire_checks(&mut self, generation: i64, now: Micros) {
-        let is_same_spec = std::mem::replace(&mut self.generation, generation) == generation;
+        let is_same_spec = self.generation == generation;
+        self.generation = generation;
         let limit = Micros::from_millis(2 * limits::REPLACEMENT_CHECK_MS);
         let is_current = |refusal: &Refusal| is_same_spec && now.since(refusal.last) < limit;
         self.by_writer.retain(|writer, refusal| {

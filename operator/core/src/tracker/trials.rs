@@ -1,7 +1,9 @@
-//! Which node tries a pod spec that has not become healthy yet.
+//! Remembers which node is under trial. `rules/rollout/trial.rs` explains trials.
 //!
-//! A new leader adopts the pod that it finds with that spec. If it finds none, the node returns with
-//! the last healthy spec, and the rolling update replaces its pod once more.
+//! Between the deletion of the old pod and the creation of the new one, only this state says that
+//! the node must get the current spec. It is not stored. A new leader takes any pod that has the
+//! untried spec to be under trial. If there is none, the node comes back with the last healthy
+//! spec, and the rolling update replaces its pod once more.
 
 use std::collections::BTreeMap;
 
@@ -16,34 +18,37 @@ struct Trial {
     since: Micros,
     /// The hash of the spec under trial.
     built_from: String,
-    /// The UID of the pod that made way.
-    replaced: Option<String>,
-    /// That pod worked, so a failure is the spec's fault.
+    /// The UID of the pod that was deleted to start the trial, if this leader deleted it.
+    replaced_uid: Option<String>,
+    /// Whether a failure proves that the spec is bad. It does not if the node was broken before.
     is_conclusive: bool,
-    /// The pod is being rolled back. The entry stays until that shows, or the pod would be adopted.
-    is_over: bool,
+    /// The pod is being replaced with one of the last healthy spec. The entry stays until the new
+    /// pod appears, because the old one would otherwise be taken for a new trial.
+    is_rolling_back: bool,
 }
 
 impl Trial {
-    /// Whether the node has a new pod of another spec: it was rolled back, or the API server accepted only
-    /// that one.
+    /// Whether the node has a new pod without the spec under trial. Either the pod was rolled back,
+    /// or the API server accepted only the last healthy spec.
     fn has_ended(&self, observation: &Observation) -> bool {
         let pod = observation
             .any_node(&self.node)
             .and_then(|facts| facts.pod.as_ref());
         pod.is_some_and(|pod| {
-            self.replaced.as_ref() != Some(&pod.uid)
+            self.replaced_uid.as_ref() != Some(&pod.uid)
                 && pod.built_from.as_ref() != Some(&self.built_from)
         })
     }
 }
 
-/// One trial for all nodes that may take over, and one for each group that never does.
+/// The trials in progress. The nodes that may take over share one, and every other group has its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Trials(BTreeMap<GroupName, Trial>);
 
+/// The key in [`Trials`] of the trial that `node` takes part in.
 fn scope(observation: &Observation, node: &str) -> GroupName {
-    // A group is planned on an observation in which its members are not set apart.
+    // While a group is being planned, its members are among the observation's ordinary nodes, and
+    // only the label on their pods identifies them.
     let is_member = observation
         .node(node)
         .is_some_and(|facts| facts.never_promoted && facts.pod.is_some());
@@ -55,18 +60,19 @@ fn scope(observation: &Observation, node: &str) -> GroupName {
 }
 
 impl Trials {
+    /// Drops the trials whose node or spec is gone, and adds those that an earlier leader started.
     pub(super) fn observe(&mut self, observation: &Observation) {
-        let untried = |node: &str| {
+        let untried_hash = |node: &str| {
             let desired = observation.cluster.desired_for(node);
             desired.last_healthy.as_ref().and(Some(&desired.built_from))
         };
         self.0.retain(|_, trial| {
             let exists =
                 observation.wanted(&trial.node) || observation.any_node(&trial.node).is_some();
-            exists && untried(&trial.node) == Some(&trial.built_from)
+            exists && untried_hash(&trial.node) == Some(&trial.built_from)
         });
         for (name, facts) in observation.all_nodes() {
-            if let Some(hash) = untried(name)
+            if let Some(hash) = untried_hash(name)
                 && !observation.cluster.desired_for(name).rolled_back
                 && let Some(pod) = facts.active_pod()
                 && pod.built_from.as_ref() == Some(hash)
@@ -75,9 +81,9 @@ impl Trials {
                     node: name.clone(),
                     since: pod.since,
                     built_from: hash.clone(),
-                    replaced: None,
+                    replaced_uid: None,
                     is_conclusive: true,
-                    is_over: false,
+                    is_rolling_back: false,
                 });
             }
         }
@@ -87,10 +93,11 @@ impl Trials {
     pub(crate) fn includes(&self, node: &str) -> bool {
         self.0
             .values()
-            .any(|trial| trial.node == node && !trial.is_over)
+            .any(|trial| trial.node == node && !trial.is_rolling_back)
     }
 
-    /// When the trial that `node` depends on began, if its pod is yet to come and its host is up.
+    /// When the trial in the group of `node` began, if the pod under trial does not exist yet and its
+    /// host is up.
     pub(crate) fn without_pod_since(
         &self,
         observation: &Observation,
@@ -98,7 +105,8 @@ impl Trials {
     ) -> Option<Micros> {
         let trial = self.0.get(&scope(observation, node))?;
         let facts = observation.any_node(&trial.node)?;
-        let is_coming = !trial.is_over && facts.active_pod().is_none() && !facts.is_host_down();
+        let is_coming =
+            !trial.is_rolling_back && facts.active_pod().is_none() && !facts.is_host_down();
         is_coming.then_some(trial.since)
     }
 
@@ -107,8 +115,8 @@ impl Trials {
         self.0.values().any(|trial| trial.has_ended(observation))
     }
 
-    /// Starts and ends trials by what a plan does. Returns the nodes whose trial has shown that their
-    /// spec fails.
+    /// Starts and ends trials according to the pod replacements among `actions`. Returns the nodes
+    /// whose trial has proved that the current spec is bad.
     pub(crate) fn record(
         &mut self,
         observation: &Observation,
@@ -132,19 +140,23 @@ impl Trials {
             let desired = observation.cluster.desired_for(node);
             if replacement.revision == Revision::LastHealthy {
                 for trial in self.0.values_mut().filter(|trial| trial.node == *node) {
-                    trial.is_over = true;
-                    // A pod that still has an older spec says nothing about the one under trial.
-                    trial.is_conclusive &= trial.replaced.as_ref() != Some(uid);
+                    trial.is_rolling_back = true;
+                    // If the node still has its old pod, the current spec was never tried.
+                    if trial.replaced_uid.as_ref() == Some(uid) {
+                        trial.is_conclusive = false;
+                    }
                     ended.push(trial.clone());
                 }
             } else if desired.last_healthy.is_some() && !self.includes(node) {
+                // Only the replacement of a working pod needs a dry run.
+                let pod_was_working = replacement.dry_run;
                 let trial = Trial {
                     node: node.clone(),
                     since: now,
                     built_from: desired.built_from.clone(),
-                    replaced: Some(uid.clone()),
-                    is_conclusive: replacement.dry_run,
-                    is_over: false,
+                    replaced_uid: Some(uid.clone()),
+                    is_conclusive: pod_was_working,
+                    is_rolling_back: false,
                 };
                 self.0.insert(scope(observation, node), trial);
             }

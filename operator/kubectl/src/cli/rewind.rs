@@ -81,7 +81,7 @@ pub struct Rewind {
     pub quiet: bool,
 }
 
-/// An unset shell variable must not select every key.
+/// Parses a key or prefix. An empty one is refused, so that an unset shell variable selects nothing.
 fn key(text: &str) -> Result<Box<[u8]>, String> {
     if text.is_empty() {
         return Err("must not be empty; --all selects every key".to_owned());

@@ -14,11 +14,11 @@ use tokio::process::Command;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
+use super::forward::Kubectl;
 use super::{ApiClient, kubeconfig, proxy};
 use crate::cli::Global;
 use crate::error::{Error, Result};
 use crate::limits::{API_CALL_MS, RENEW_PAUSE_MS, ms};
-use crate::transfer::Kubectl;
 
 /// Creates a client for the selected context and namespace.
 pub fn connect(global: &Global) -> Result<ApiClient> {
@@ -73,6 +73,7 @@ fn from_kubeconfig(global: &mut Global) -> std::result::Result<Config, Kubeconfi
     Ok(config)
 }
 
+/// The current client, and what is needed to renew its credentials.
 struct Session {
     global: Global,
     /// The configuration at the start.

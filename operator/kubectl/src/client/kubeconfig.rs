@@ -20,7 +20,7 @@ pub(super) fn read(explicit: Option<&Path>) -> Result<Kubeconfig> {
         .filter(|path| path.exists())
         .collect();
     if existing.is_empty() {
-        // If files are listed, the error names the first.
+        // This reads the default file, or fails with the name of the first listed one.
         return Kubeconfig::read();
     }
     existing
@@ -33,7 +33,7 @@ pub(super) fn read(explicit: Option<&Path>) -> Result<Kubeconfig> {
         })
 }
 
-/// The configuration of the context `name`. Its proxy is only the cluster's `proxy-url`.
+/// The configuration of the context `name`. It has a proxy only if the cluster's entry sets `proxy-url`.
 pub(super) fn select(kubeconfig: Kubeconfig, name: &str) -> Result<Config> {
     let context = kubeconfig
         .contexts
@@ -64,11 +64,8 @@ pub(super) fn select(kubeconfig: Kubeconfig, name: &str) -> Result<Config> {
         .as_deref()
         .map(certificates);
     config.auth_info = user.and_then(|named| named.auth_info).unwrap_or_default();
-    if let Some(exec) = config
-        .auth_info
-        .exec
-        .as_mut()
-        .filter(|exec| exec.provide_cluster_info)
+    if let Some(exec) = &mut config.auth_info.exec
+        && exec.provide_cluster_info
     {
         exec.cluster = Some(cluster_info);
     }
@@ -85,7 +82,7 @@ pub(super) fn select(kubeconfig: Kubeconfig, name: &str) -> Result<Config> {
     Ok(config)
 }
 
-/// Like kubectl, this skips what is not a certificate.
+/// Parses the certificates in `pem`. Like kubectl, it skips anything else.
 fn certificates(pem: &[u8]) -> Vec<Vec<u8>> {
     let certificates = CertificateDer::pem_slice_iter(pem).flatten();
     certificates

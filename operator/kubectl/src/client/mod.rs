@@ -3,6 +3,7 @@
 
 pub mod apply;
 pub mod connect;
+pub mod forward;
 mod kubeconfig;
 mod proxy;
 pub mod report;
@@ -26,12 +27,12 @@ use standby_api::backup::COMPONENT_BACKUP;
 use standby_api::names;
 use standby_api::v1alpha1::StandbyCluster;
 
+use self::forward::Kubectl;
 use crate::cluster::full_name;
 use crate::document::OperatorDocument;
 use crate::error::{Error, Result};
 use crate::limits::{self, ms};
 use crate::request::PodIdentity;
-use crate::transfer::forward::Kubectl;
 
 /// The field manager of every patch.
 pub const MANAGER: &str = "kubectl-standby";

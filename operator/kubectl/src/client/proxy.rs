@@ -36,11 +36,10 @@ pub(super) fn from_environment(
     let port = server.port_u16().unwrap_or(default_port);
     let is_local = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
     let exceptions = first_set("NO_PROXY").unwrap_or_default().to_lowercase();
-    if is_local
-        || exceptions
-            .split(',')
-            .any(|entry| is_exempt(entry.trim(), &host, port))
-    {
+    let is_excepted = exceptions
+        .split(',')
+        .any(|entry| is_exempt(entry.trim(), &host, port));
+    if is_local || is_excepted {
         return None;
     }
     let scheme = if proxy.contains("://") { "" } else { "http://" };
@@ -70,13 +69,14 @@ fn is_exempt(entry: &str, host: &str, port: u16) -> bool {
     }
 }
 
-/// Builds the client, which runs the exec plugin if there is one.
+/// Builds a client that connects through the proxy in `config`. This runs the exec plugin, if there is
+/// one.
 pub(super) fn client(config: Config) -> kube::Result<Client> {
     let is_socks = |proxy: &&Uri| matches!(proxy.scheme_str(), Some("socks5" | "socks5h"));
     let Some(proxy) = config.proxy_url.as_ref().filter(is_socks) else {
         return Client::try_from(config);
     };
-    // kube-client's own SOCKS client has neither a login nor the default port.
+    // kube-client's own SOCKS connector supports neither a login nor a default port.
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
     tcp.set_connect_timeout(config.connect_timeout);
@@ -84,8 +84,7 @@ pub(super) fn client(config: Config) -> kube::Result<Client> {
     let port = proxy.port_u16().unwrap_or(SOCKS_PORT);
     let address = Uri::builder()
         .scheme("socks5")
-        .authority(format!("{host}:{port}"));
-    let address = address
+        .authority(format!("{host}:{port}"))
         .path_and_query("/")
         .build()
         .map_err(kube::Error::HttpError)?;
@@ -99,14 +98,13 @@ pub(super) fn client(config: Config) -> kube::Result<Client> {
         socks = socks.with_auth(decode(user), decode(password));
     }
     let connector = config.rustls_https_connector_with_connector(socks)?;
+    let http = hyper_util::client::legacy::Client::builder(TokioExecutor::new()).build(connector);
     let service = ServiceBuilder::new()
         .layer(config.base_uri_layer())
         .option_layer(config.auth_layer()?)
         .layer(config.extra_headers_layer()?)
         .map_err(BoxError::from)
-        .service(
-            hyper_util::client::legacy::Client::builder(TokioExecutor::new()).build(connector),
-        );
+        .service(http);
     Ok(Client::new(service, config.default_namespace))
 }
 

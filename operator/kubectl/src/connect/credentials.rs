@@ -103,13 +103,14 @@ pub(crate) async fn login(
     password_file: Option<&Path>,
 ) -> Result<Option<Login>> {
     let password = match password_file {
-        Some(path) => Some(password_in(&std::fs::read(path).map_err(|source| {
-            Error::Local {
+        Some(path) => {
+            let contents = std::fs::read(path).map_err(|source| Error::Local {
                 what: format!("read {}", path.display()),
                 flag: "--password-file",
                 source,
-            }
-        })?)),
+            })?;
+            Some(password_in(&contents))
+        }
         None => root_password(api, cluster).await?,
     };
     let user = user.unwrap_or("root").to_owned();
@@ -126,7 +127,7 @@ async fn root_password(api: &ApiClient, cluster: &StandbyCluster) -> Result<Opti
     Ok(Some(password_in(secret.get(&source.key)?)))
 }
 
-/// The nodes ignore a byte order mark and line ends.
+/// The password in a file. Like the nodes, this ignores a byte order mark and trailing line ends.
 fn password_in(file: &[u8]) -> String {
     let text = String::from_utf8_lossy(file);
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);

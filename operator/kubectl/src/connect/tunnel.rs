@@ -14,11 +14,11 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::client::ApiClient;
+use crate::client::forward::Forward;
 use crate::cluster::{full_name, no_primary};
 use crate::error::{Error, Result};
 use crate::limits::{CONNECT_CLIENTS_MAX, CONNECT_DRAIN_MS, CONNECT_HOLD_MS, CONNECT_POLL_MS, ms};
 use crate::output::ProgressLine;
-use crate::transfer::forward::Forward;
 
 /// A single node keeps its name and role when it moves, so the host is a part of its identity.
 #[derive(Clone, PartialEq, Eq)]

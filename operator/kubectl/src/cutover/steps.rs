@@ -203,7 +203,9 @@ impl<'a> Steps<'a> {
                 self.freeze = before;
             }
             if written?.is_some() {
-                self.freeze.take_if(|_| step == CutoverStep::Abort);
+                if step == CutoverStep::Abort {
+                    self.freeze = None;
+                }
                 return Ok(request);
             }
         }
@@ -222,7 +224,8 @@ impl<'a> Steps<'a> {
     }
 }
 
-/// Whether `step` shares the token of a freeze. One that is canceled can be finished until it ends.
+/// Whether `step` uses the same token as the freeze before it. `Cancel` does, so that the cutover can
+/// still be finished for as long as the source stays frozen.
 fn continues_freeze(step: CutoverStep) -> bool {
     step.freezes() || step == CutoverStep::Cancel
 }

@@ -14,7 +14,7 @@ use crate::cli::Diagnosis;
 use crate::client::ApiClient;
 use crate::connect::login;
 use crate::error::{Error, Result};
-use crate::render::one_line;
+use crate::text::one_line;
 use crate::transfer::{Target, open};
 
 pub(super) struct Nodes<'a> {
@@ -36,13 +36,8 @@ impl<'a> Nodes<'a> {
             let problem = "--depth, --user and --password-file apply only to interface: Etcd";
             return Err(Error::Usage(problem.to_owned()));
         }
-        let login = login(
-            api,
-            cluster,
-            args.user.as_deref(),
-            args.password_file.as_deref(),
-        )
-        .await?;
+        let password_file = args.password_file.as_deref();
+        let login = login(api, cluster, args.user.as_deref(), password_file).await?;
         let grouping = Grouping {
             prefix: args.prefix.clone().unwrap_or_default().into(),
             depth: args.depth.unwrap_or(DEPTH_DEFAULT),
@@ -61,7 +56,7 @@ impl<'a> Nodes<'a> {
     }
 
     pub async fn usage(&self, node: &str) -> Result<Usage> {
-        if let Some(target) = self.zeo(node).await? {
+        if let Some(target) = self.zeo_target(node).await? {
             let scan = async |client: &mut _| zeo::usage(client, &self.query, self.is_quiet).await;
             return target.session(self.api, scan).await;
         }
@@ -71,7 +66,7 @@ impl<'a> Nodes<'a> {
     }
 
     pub async fn top(&self, node: &str) -> Result<Report> {
-        let Some(target) = self.zeo(node).await? else {
+        let Some(target) = self.zeo_target(node).await? else {
             return self.fetch(node, TOP, drop).await;
         };
         let count = async |client: &mut _| zeo::top(client, &self.query).await;
@@ -80,16 +75,11 @@ impl<'a> Nodes<'a> {
     }
 
     /// The node's read-only port, if the cluster serves ZEO.
-    async fn zeo(&self, node: &str) -> Result<Option<Target>> {
+    async fn zeo_target(&self, node: &str) -> Result<Option<Target>> {
         let Some(port) = self.cluster.spec.interface.profile().read_only_port else {
             return Ok(None);
         };
-        let target = Target::at(
-            self.api,
-            self.cluster.clone(),
-            (node.to_owned(), port),
-            true,
-        );
+        let target = Target::at(self.api, self.cluster.clone(), node.to_owned(), port, true);
         target.await.map(Some)
     }
 

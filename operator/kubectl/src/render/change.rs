@@ -2,8 +2,8 @@
 
 use standby_api::OrderOutcome;
 
-use super::table::one_line;
 use crate::document::{ChangeDocument, OutcomeDocument};
+use crate::text::one_line;
 
 /// Renders the request, its notes, the patch of a dry run, and the outcome if there is one.
 pub(super) fn change(document: &ChangeDocument) -> String {

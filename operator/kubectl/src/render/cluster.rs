@@ -10,11 +10,12 @@ use standby_api::v1alpha1::{
     StandbyClusterStatus,
 };
 
-use super::table::{NONE, one_line, or_none, pairs, table, yes_no};
+use super::table::{NONE, or_none, pairs, table, yes_no};
 use super::{NO_CLUSTER, age, backups, locations, pending_requests};
 use crate::cluster::condition;
 use crate::document::{Header, OperatorDocument, StatusDocument};
 use crate::request::command;
+use crate::text::one_line;
 
 /// One cluster in full.
 pub(super) fn status(document: &StatusDocument, now: Timestamp) -> String {

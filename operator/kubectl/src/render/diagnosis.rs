@@ -6,8 +6,9 @@ use standby_diagnosis::top::{Load, Row, Table};
 use standby_diagnosis::usage::{Size, Usage};
 
 use super::table::{NONE, or_none, pairs, table};
-use super::{Render, locations, one_line};
+use super::{Render, locations};
 use crate::diagnosis::{TopDocument, UsageDocument};
+use crate::text::one_line;
 
 /// The width of a bar that stands for the whole.
 const BAR_CELLS: u64 = 24;
@@ -25,12 +26,16 @@ fn scaled(part: u64, whole: u64, scale: u64) -> usize {
     usize::try_from((part * u128::from(scale) + whole / 2) / whole).unwrap_or(0)
 }
 
-/// The share of `part`, with a bar that is solid for the amount `solid`.
+/// Shows `part` of `whole` as a percentage and a bar. Within the bar, the amount `solid` is dark.
 fn bar(solid: u64, part: u64, whole: u64) -> String {
-    let [solid, cells] = [solid, part].map(|amount| scaled(amount, whole, BAR_CELLS));
+    let dark_cells = scaled(solid, whole, BAR_CELLS);
+    let light_cells = scaled(part, whole, BAR_CELLS).saturating_sub(dark_cells);
     let percent = scaled(part, whole, 100);
-    let light = cells.saturating_sub(solid);
-    format!("{percent:3}% {}{}", "█".repeat(solid), "░".repeat(light))
+    format!(
+        "{percent:3}% {}{}",
+        "█".repeat(dark_cells),
+        "░".repeat(light_cells)
+    )
 }
 
 /// Joins the sections that have any text.
@@ -99,8 +104,13 @@ impl Render for UsageDocument {
                 bar(size.live_bytes, size.bytes(), usage.total.bytes()),
             ]
         });
-        let largest = (usage.largest.iter()).map(|key| vec![key.name.clone(), bytes(key.bytes)]);
-        let rewritten = (usage.most_rewritten.iter())
+        let largest = usage
+            .largest
+            .iter()
+            .map(|key| vec![key.name.clone(), bytes(key.bytes)]);
+        let rewritten = usage
+            .most_rewritten
+            .iter()
             .map(|key| vec![key.name.clone(), key.versions.to_string(), bytes(key.bytes)]);
         sections([
             self.summary(&keys.to_lowercase()),
@@ -112,16 +122,27 @@ impl Render for UsageDocument {
     }
 }
 
-/// A column of figures.
-type Column = (&'static str, fn(&Load) -> String);
+/// A column of figures in a table of `top`.
+#[derive(Clone, Copy)]
+struct Column {
+    title: &'static str,
+    cell: fn(&Load) -> String,
+}
 
-const CALLS: Column = ("CALLS", |load| load.calls.to_string());
-const IN: Column = ("IN", |load| bytes(load.received_bytes));
-const OUT: Column = ("OUT", |load| bytes(load.sent_bytes));
-const TIME: Column = ("TIME", |load| format!("{} ms", load.micros / 1_000));
-const FAILED: Column = ("FAILED", |load| load.failures.to_string());
-const LOCKED: Column = ("LOCK HELD", TIME.1);
-const CONFLICTS: Column = ("CONFLICTS", FAILED.1);
+impl Column {
+    const fn new(title: &'static str, cell: fn(&Load) -> String) -> Self {
+        Self { title, cell }
+    }
+}
+
+const CALLS: Column = Column::new("CALLS", |load| load.calls.to_string());
+const IN: Column = Column::new("IN", |load| bytes(load.received_bytes));
+const OUT: Column = Column::new("OUT", |load| bytes(load.sent_bytes));
+const TIME: Column = Column::new("TIME", |load| format!("{} ms", load.micros / 1_000));
+const FAILED: Column = Column::new("FAILED", |load| load.failures.to_string());
+// ZEO reports the time for which the commit lock was held, and its failures are conflicts.
+const LOCKED: Column = Column::new("LOCK HELD", TIME.cell);
+const CONFLICTS: Column = Column::new("CONFLICTS", FAILED.cell);
 
 /// Renders a table whose rows start with the cells of `names`, for which `titles` are the headers.
 fn loads(
@@ -132,14 +153,15 @@ fn loads(
 ) -> String {
     let total = rows.total();
     let mut header = titles.to_vec();
-    header.extend(columns.iter().map(|column| column.0).chain(["SHARE"]));
+    header.extend(columns.iter().map(|column| column.title).chain(["SHARE"]));
     let mut rest = vec![NONE.to_owned(); titles.len()];
     REST.clone_into(&mut rest[0]);
     let rest = (rows.rest != Load::default()).then_some((rest, rows.rest));
     let listed = rows.rows.iter().map(|row| (names(row), row.load));
     let rows = listed.chain(rest).map(|(mut cells, load)| {
-        cells.extend(columns.iter().map(|column| column.1(&load)));
+        cells.extend(columns.iter().map(|column| (column.cell)(&load)));
         let (part, whole) = match load.share(&total) {
+            // The table of conflicts counts nothing but failures.
             0 if total.calls == 0 => (load.failures, total.failures),
             share => (share, 1_000),
         };
@@ -186,13 +208,14 @@ impl Render for TopDocument {
                 loads(&report.methods, &["METHOD"], name, &columns),
             ]
         };
-        let missing = (self.missing.iter()).map(|(node, why)| format!("{node} is left out: {why}"));
+        let missing = self
+            .missing
+            .iter()
+            .map(|(node, why)| format!("{node} is left out: {why}"));
         let summary = one_line(&format!("{cluster}: {seconds} s on {nodes}")) + "\n";
-        sections(
-            [summary]
-                .into_iter()
-                .chain(tables)
-                .chain([warnings(missing)]),
-        )
+        let mut parts = vec![summary];
+        parts.extend(tables);
+        parts.push(warnings(missing));
+        sections(parts)
     }
 }

@@ -18,7 +18,6 @@ use jiff::Timestamp;
 
 pub use change::outcome;
 pub use report::manifest;
-pub(crate) use table::one_line;
 
 use crate::document::{
     BackupsDocument, ChangeDocument, ListDocument, PlanDocument, ReportDocument, StatusDocument,

@@ -1,11 +1,12 @@
 //! Renders `plan`.
 
-use standby_api::v1alpha1::UpgradeState;
+use standby_api::v1alpha1::{UpgradeState, UpgradeStatus};
 
 use super::cluster::options;
 use super::pending_requests;
-use super::table::{one_line, pairs, table};
+use super::table::{pairs, table};
 use crate::document::PlanDocument;
+use crate::text::one_line;
 
 /// Renders the operator's next steps with their reasons.
 pub(super) fn plan(document: &PlanDocument) -> String {
@@ -51,18 +52,19 @@ pub(super) fn plan(document: &PlanDocument) -> String {
 
 /// Renders each cluster's place in an upgrade of the node image, unless all have completed it.
 pub(super) fn upgrade(documents: &[PlanDocument]) -> String {
-    let all = documents.iter();
-    let mut all: Vec<_> = all
+    let mut upgrades: Vec<(&PlanDocument, &UpgradeStatus)> = documents
+        .iter()
         .filter_map(|document| Some((document, document.upgrade.as_ref()?)))
         .collect();
-    if all
+    let complete = UpgradeState::Complete.as_str();
+    if upgrades
         .iter()
-        .all(|(_, upgrade)| upgrade.state == UpgradeState::Complete.as_str())
+        .all(|(_, upgrade)| upgrade.state == complete)
     {
         return String::new();
     }
-    all.sort_by_key(|(document, _)| document.wave);
-    let rows = all.into_iter().map(|(document, upgrade)| {
+    upgrades.sort_by_key(|(document, _)| document.wave);
+    let rows = upgrades.into_iter().map(|(document, upgrade)| {
         vec![
             document.wave.to_string(),
             document.header.full_name(),

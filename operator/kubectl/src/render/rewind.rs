@@ -6,18 +6,20 @@ use standby_rewind::report::Row;
 
 use super::Render;
 use super::diagnosis::{bytes, sections, table_if_any, warnings};
-use super::table::{NONE, one_line, or_none, pairs};
+use super::table::{NONE, or_none, pairs};
 use crate::rewind::RewindDocument;
+use crate::text::one_line;
 
-/// The line after a table that shows only some of `all` rows.
-fn rest(shown: usize, all: u64) -> String {
-    match all.saturating_sub(shown as u64) {
+/// The line that says how many of `total` rows a table leaves out, or nothing if it shows all.
+fn omitted_rows(shown: usize, total: u64) -> String {
+    match total.saturating_sub(shown as u64) {
         0 => String::new(),
         more => format!("and {more} more; --limit shows up to 1000\n"),
     }
 }
 
-fn rows(header: [&str; 2], rows: &[Row], all: u64) -> String {
+/// Renders `rows`, which are the first of `total` changed or skipped keys or objects.
+fn change_table(action_title: &str, name_title: &str, rows: &[Row], total: u64) -> String {
     let size = |size: Option<u64>| size.map_or(NONE.to_owned(), bytes);
     let cells = rows.iter().map(|row| {
         let action = format!("{:?}", row.action).to_lowercase();
@@ -28,7 +30,8 @@ fn rows(header: [&str; 2], rows: &[Row], all: u64) -> String {
             size(row.bytes_after),
         ]
     });
-    table_if_any(&[header[0], header[1], "BEFORE", "AFTER"], cells) + &rest(rows.len(), all)
+    let header = [action_title, name_title, "BEFORE", "AFTER"];
+    table_if_any(&header, cells) + &omitted_rows(rows.len(), total)
 }
 
 impl RewindDocument {
@@ -41,29 +44,28 @@ impl RewindDocument {
             (Some(target), None) => format!("{unit} {target}"),
             (None, _) => or_none(self.file.as_deref()),
         };
-        let (name, newer) = if is_zeo {
+        let (title, remove) = if is_zeo {
             ("Objects", "unlink")
         } else {
             ("Keys", "delete")
         };
         let changes = format!(
-            "{} to create, {} to update, {} to {newer} ({} to write)",
+            "{} to create, {} to update, {} to {remove} ({} to write)",
             counts.create,
             counts.update,
             counts.delete,
             bytes(report.bytes)
         );
-        let skipped = format!(
-            "{} leased, {} changed by other clients",
-            counts.leased, counts.conflict
-        );
-        let skipped = (!report.skipped.is_empty()).then_some(("Skipped", skipped));
         let cluster = format!("{} at {unit} {}", self.header.full_name(), report.before);
-        pairs(
-            [("Cluster", cluster), ("Target", target), (name, changes)]
-                .into_iter()
-                .chain(skipped),
-        )
+        let mut rows = vec![("Cluster", cluster), ("Target", target), (title, changes)];
+        if !report.skipped.is_empty() {
+            let skipped = format!(
+                "{} leased, {} changed by other clients",
+                counts.leased, counts.conflict
+            );
+            rows.push(("Skipped", skipped));
+        }
+        pairs(rows)
     }
 
     fn conclusion(&self) -> String {
@@ -89,36 +91,28 @@ impl Render for RewindDocument {
         let counts = self.report.counts;
         let is_zeo = self.interface == Interface::Zeo;
         let transactions = report.transactions.iter().map(|transaction| {
-            let [user, description] =
-                [&transaction.user, &transaction.description].map(|text| or_none(Some(text)));
             vec![
                 transaction.tid.clone(),
                 transaction.time.clone(),
-                user,
-                description,
+                or_none(Some(&transaction.user)),
+                or_none(Some(&transaction.description)),
             ]
         });
+        let header = ["LATER TRANSACTION", "TIME", "USER", "DESCRIPTION"];
+        let transactions = table_if_any(&header, transactions)
+            + &omitted_rows(report.transactions.len(), report.transaction_count);
         let changes = if is_zeo {
-            rows(
-                ["ACTION", "OBJECT"],
-                &report.changes,
-                counts.create + counts.update,
-            )
+            let written = counts.create + counts.update;
+            change_table("ACTION", "OBJECT", &report.changes, written)
         } else {
-            rows(["ACTION", "KEY"], &report.changes, report.changed())
+            change_table("ACTION", "KEY", &report.changes, report.changed())
         };
+        let skipped = counts.leased + counts.conflict;
         sections([
             self.summary(is_zeo),
-            table_if_any(
-                &["LATER TRANSACTION", "TIME", "USER", "DESCRIPTION"],
-                transactions,
-            ) + &rest(report.transactions.len(), report.transaction_count),
+            transactions,
             changes,
-            rows(
-                ["SKIPPED", "KEY"],
-                &report.skipped,
-                counts.leased + counts.conflict,
-            ),
+            change_table("SKIPPED", "KEY", &report.skipped, skipped),
             warnings(report.warnings.iter().cloned()) + &self.conclusion(),
         ])
     }

@@ -2,6 +2,8 @@
 
 use comfy_table::{ContentArrangement, Table, presets};
 
+use crate::text::one_line;
+
 /// Spaces between columns.
 const GAP: u16 = 2;
 
@@ -41,14 +43,6 @@ pub(super) fn or_none(text: Option<&str>) -> String {
 
 pub(super) fn yes_no(yes: bool) -> String {
     if yes { "yes" } else { "no" }.to_owned()
-}
-
-/// Replaces control characters, so that text from the cluster can neither break a row nor inject
-/// terminal escape sequences.
-pub(crate) fn one_line(text: &str) -> String {
-    text.chars()
-        .map(|c| if c.is_control() { ' ' } else { c })
-        .collect()
 }
 
 fn borderless() -> Table {

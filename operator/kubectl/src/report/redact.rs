@@ -43,7 +43,7 @@ static ASSIGNED: LazyLock<Regex> = LazyLock::new(|| {
 
 /// Marks the lines of a node's request log.
 const REQUEST_LOG: &str = "standby::requests";
-/// A key in such a line, in JSON or text. The end of a log may be cut off.
+/// An etcd key in a line of the request log, as JSON or text. Its closing quote may be cut off.
 static KEY: LazyLock<Regex> =
     LazyLock::new(|| pattern(r#"\b((?:key|range_end)"?[=:]")(?:[^"\\]|\\.)*"#));
 
@@ -78,7 +78,7 @@ pub fn text(text: &str) -> String {
 }
 
 fn without_keys(line: &str) -> Cow<'_, str> {
-    // A JSON line that was cut off lacks its target, which follows the key.
+    // In JSON, the marker comes after the key, so a line that was cut off may have lost it.
     let is_cut_off = line.starts_with("{\"") && !line.trim_end().ends_with('}');
     if !line.contains(REQUEST_LOG) && !is_cut_off {
         return line.into();

@@ -1,12 +1,13 @@
-//! The commands that continue or undo a rewind, and the cure for each refusal.
+//! Tells the user how to continue or undo a rewind, and what to do about each error.
 
 use std::path::Path;
 
 use kube::ResourceExt;
 use standby_api::v1alpha1::{Interface, StandbyCluster};
+use standby_rewind::etcd::Direction;
 use standby_rewind::{Error as Cause, Report};
 
-use super::last_tid;
+use super::flags;
 use crate::cli::Rewind;
 use crate::cluster::full_name;
 use crate::error::Error;
@@ -22,37 +23,54 @@ impl<'a> Advice<'a> {
         Self { cluster, args }
     }
 
+    /// The command that applies a rewind to `target`, which is given as flags.
     fn command(&self, target: &str) -> String {
         let name = full_name(self.cluster);
         format!("kubectl standby rewind {name} {target} --apply --cluster {name}")
     }
 
-    /// The command that writes the same side of `file` as this run, or the other.
-    fn file_command(&self, file: &Path, is_reverse: bool) -> String {
-        let undoes = self.args.undo.is_some() != is_reverse;
-        let mut flags = String::new();
-        let user = self.args.user.clone().map(|user| ("user", user));
-        let password = self
-            .args
-            .password_file
-            .as_ref()
-            .map(|path| ("password-file", path.display().to_string()));
-        let file = (
-            if undoes { "undo" } else { "resume" },
-            file.display().to_string(),
-        );
-        for (flag, value) in [file].into_iter().chain(user).chain(password) {
-            flags.extend([" --", flag, "=", &quoted(&value)]);
+    /// The command that resumes or undoes the rewind in `file`, as the same etcd user.
+    fn file_command(&self, file: &Path, direction: Direction) -> String {
+        let flag = match direction {
+            Direction::Resume => "--resume",
+            Direction::Undo => "--undo",
+        };
+        let mut words = vec![format!("{flag}={}", quoted(&file.display().to_string()))];
+        if let Some(user) = &self.args.user {
+            words.push(format!("--user={}", quoted(user)));
         }
-        self.command(flags.trim_start())
+        if let Some(path) = &self.args.password_file {
+            words.push(format!(
+                "--password-file={}",
+                quoted(&path.display().to_string())
+            ));
+        }
+        self.command(&words.join(" "))
+    }
+
+    /// The command that finishes what this run has begun to write from `file`.
+    fn continue_command(&self, file: &Path) -> String {
+        match self.args.undo {
+            Some(_) => self.file_command(file, Direction::Undo),
+            None => self.file_command(file, Direction::Resume),
+        }
+    }
+
+    /// The command that takes back what this run has written from `file`.
+    fn revert_command(&self, file: &Path) -> String {
+        match self.args.undo {
+            Some(_) => self.file_command(file, Direction::Resume),
+            None => self.file_command(file, Direction::Undo),
+        }
     }
 
     /// The command that undoes what `report` has written.
     pub fn undo(&self, report: &Report, file: Option<&Path>) -> Option<String> {
         let after = report.after.as_ref().filter(|_| report.changed() > 0)?;
         Some(match file {
-            Some(file) => self.file_command(file, true),
-            // The previous transaction may be so old that the next pack covers its ID.
+            Some(file) => self.revert_command(file),
+            // The command names the rewind's own transaction, because the one before it may be so
+            // old that the next pack covers its ID.
             None if self.args.skip_check => self.command(&format!("--before {after} --skip-check")),
             None => self.command(&format!("--before {after}")),
         })
@@ -62,11 +80,11 @@ impl<'a> Advice<'a> {
     pub fn restore(&self) -> String {
         let args = self.args;
         let name = self.cluster.name_any();
-        let (flag, value) = match (args.revision, args.time, last_tid(args)) {
+        let (flag, value) = match (args.revision, args.time, flags::last_tid(args)) {
             (Some(revision), ..) => ("--revision", revision.to_string()),
             (_, Some(time), _) => ("--time", time.to_string()),
             (.., Some(tid)) => ("--tid", format!("{tid:#018x}")),
-            // With --from, the target is the copy's present.
+            // With --from, the target is the copy's current state, so no backup is needed.
             _ => return "run the command again".to_owned(),
         };
         if self.cluster.spec.backup.is_none() {
@@ -88,10 +106,10 @@ impl<'a> Advice<'a> {
         )
     }
 
-    /// Adds the cure to an error. `begun` is the file of a rewind that may have written keys.
+    /// Adds advice to an error. `begun` is the file of a rewind that may already have written keys.
     pub fn explain(&self, cause: Cause, begun: Option<&Path>) -> Error {
         let is_zeo = self.cluster.spec.interface == Interface::Zeo;
-        let cure = match cause {
+        let fix = match cause {
             Cause::Gone(_) => Some(self.restore()),
             Cause::Future(_) => Some(format!(
                 "check the target. If the cluster has lost it in a restore or a forced promotion, \
@@ -116,7 +134,7 @@ impl<'a> Advice<'a> {
             ),
             Cause::TooLarge(_) => Some("raise spec.etcd.maxRequestSize".to_owned()),
             Cause::File { .. } if is_zeo => Some("choose another directory with TMPDIR".to_owned()),
-            Cause::File { .. } if super::saved(self.args).is_none() && begun.is_none() => {
+            Cause::File { .. } if flags::saved_file(self.args).is_none() && begun.is_none() => {
                 Some("choose another file with --file".to_owned())
             }
             _ => None,
@@ -124,13 +142,13 @@ impl<'a> Advice<'a> {
         let state = begun.map(|file| {
             format!(
                 "Some keys may have been written.\n  To go on: {}\n  To go back: {}",
-                self.file_command(file, false),
-                self.file_command(file, true)
+                self.continue_command(file),
+                self.revert_command(file)
             )
         });
-        let advice = match (cure, state) {
-            (Some(cure), Some(state)) => Some(format!("{cure}. {state}")),
-            (cure, state) => cure.or(state),
+        let advice = match (fix, state) {
+            (Some(fix), Some(state)) => Some(format!("{fix}. {state}")),
+            (fix, state) => fix.or(state),
         };
         Error::Rewind { cause, advice }
     }

@@ -7,15 +7,18 @@ use standby_api::v1alpha1::StandbyCluster;
 use standby_rewind::{Primary, Socket};
 
 use crate::client::ApiClient;
+use crate::client::forward::Forward;
 use crate::cluster::{full_name, no_primary};
 use crate::error::{Error, Result};
-use crate::transfer::forward::Forward;
 use crate::transfer::{endpoint, open};
 
+/// The way to a cluster's current primary.
 pub(super) struct Route<'a> {
     api: &'a ApiClient,
     cluster: &'a StandbyCluster,
+    /// The port forward of the latest connection, which ends when this is dropped.
     forward: Forward,
+    /// The connection that [`Self::open`] made, until it is used.
     first: Option<Box<dyn Socket>>,
 }
 
@@ -55,8 +58,8 @@ impl Primary for Route<'_> {
             return Ok(socket);
         }
         let reopened = Box::pin(self.reopen()).await;
-        let socket;
-        (self.forward, socket) = reopened.map_err(|error| io::Error::other(error.to_string()))?;
+        let (forward, socket) = reopened.map_err(|error| io::Error::other(error.to_string()))?;
+        self.forward = forward;
         Ok(socket)
     }
 }

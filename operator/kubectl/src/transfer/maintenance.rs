@@ -4,7 +4,8 @@ use jiff::Timestamp;
 use serde::Serialize;
 use standby_zeo_transfer::{self as zeo, CheckOptions, PackOptions};
 
-use super::{Target, TransferArgs};
+use super::Target;
+use crate::cli::TransferArgs;
 use crate::client::ApiClient;
 use crate::cluster::full_name;
 use crate::document::Header;

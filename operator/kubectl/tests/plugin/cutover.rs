@@ -45,7 +45,9 @@ fn following(exceptions: &'static [Answer]) -> Server {
     let operator = move |cluster: &mut Value| {
         let request = request(cluster);
         let mut answers = exceptions.iter().chain(&SUCCESS);
-        let (_, outcome, phase) = answers.find(|it| it.0 == request.step).expect("an answer");
+        let (_, outcome, phase) = answers
+            .find(|(step, ..)| *step == request.step)
+            .expect("an answer");
         cluster["status"]["mirror"]["phase"] = json!(phase);
         cluster["status"]["orders"] = json!([{
             "order": "cutover", "value": request.to_string(), "outcome": outcome,

@@ -277,7 +277,7 @@ fn promote_output() {
             &format!("{name}.txt"),
             &format!("error: {error}\nhint: {hint}\n"),
         );
-        assert_json(name, &error.document());
+        assert_json(name, &standby_kubectl::document::ErrorDocument::new(&error));
     }
 }
 

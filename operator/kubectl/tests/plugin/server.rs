@@ -11,7 +11,7 @@ use kube::Client;
 use kube::client::Body;
 use serde_json::{Value, json};
 use standby_kubectl::client::ApiClient;
-use standby_kubectl::transfer::Kubectl;
+use standby_kubectl::client::forward::Kubectl;
 use tower::service_fn;
 
 pub const CLUSTERS: &str = "/apis/standby.dev/v1alpha1/namespaces/shop/standbyclusters";

@@ -9,7 +9,8 @@ use crate::limits::{
     REPORT_SIZE_MAX,
 };
 
-/// Refuses positions, names and lists that no node has. Capping them could make a wrong node look right.
+/// Refuses positions, names and lists that are larger than any real node reports. They are not capped,
+/// because a capped value could make a faulty node look valid.
 pub(super) fn check(report: &v1::Report) -> Result<(), ReportError> {
     let view = report.view.as_ref();
     let feed = report.feed.as_ref();

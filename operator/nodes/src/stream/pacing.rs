@@ -7,9 +7,12 @@ use tokio::time::{Instant, sleep_until};
 use crate::clock::ms;
 use crate::limits::{REPORT_BURST_MS, REPORT_BYTES_PER_MS, REPORT_CHARGE_MS};
 
-/// The time up to which a stream's reports have been paid for. It outlasts reconnects.
+/// Limits the rate of one stream's reports. Each report is charged an amount of time, and the stream
+/// pauses while its charges are too far ahead of the clock.
 #[derive(Debug, Default)]
-pub(super) struct Pacing(Option<Instant>);
+pub(super) struct Pacing {
+    charged_until: Option<Instant>,
+}
 
 impl Pacing {
     /// Charges for `report`, and waits if the stream has used up its burst.
@@ -17,8 +20,9 @@ impl Pacing {
         let now = Instant::now();
         let for_size =
             u64::try_from(report.encoded_len() / REPORT_BYTES_PER_MS).unwrap_or(u64::MAX);
-        let charged_until = self.0.unwrap_or(now).max(now) + ms(REPORT_CHARGE_MS + for_size);
-        self.0 = Some(charged_until);
+        let charged_until =
+            self.charged_until.unwrap_or(now).max(now) + ms(REPORT_CHARGE_MS + for_size);
+        self.charged_until = Some(charged_until);
         if charged_until > now + ms(REPORT_BURST_MS) {
             sleep_until(charged_until - ms(REPORT_BURST_MS)).await;
         }

@@ -63,7 +63,7 @@ enum Done {
     Work(Box<WorkDone>),
     /// A batch for a route, the replica groups or the backup pods.
     Batch(Box<BatchDone>),
-    /// The task has panicked, so its lane would wait for ever.
+    /// The task has panicked. The actor then panics too, because it would wait for the result forever.
     Panicked(Panic),
 }
 
@@ -150,10 +150,9 @@ impl Actor {
     fn spawn(&self, task: impl Future<Output = Done> + Send + 'static) {
         let sender = self.done_sender.clone();
         let deliver = async move {
-            // Fails only if the actor has exited.
-            let _ = sender
-                .send(contain(task).await.unwrap_or_else(Done::Panicked))
-                .await;
+            let done = contain(task).await.unwrap_or_else(Done::Panicked);
+            // Sending fails only if the actor has exited.
+            let _ = sender.send(done).await;
         };
         tokio::spawn(deliver.in_current_span());
     }

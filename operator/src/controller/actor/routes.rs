@@ -15,13 +15,8 @@ use crate::controller::apply::{StepError, endpoints, routes};
 
 pub(super) async fn run(context: &Context, batch: RouteBatch) -> RouteDone {
     let write_slices = async || {
-        let written = publish(
-            context,
-            &batch.cluster,
-            batch.slices.as_ref()?,
-            batch.endpoints(),
-        )
-        .await;
+        let slices = batch.slices.as_ref()?;
+        let written = publish(context, &batch.cluster, slices, batch.endpoints()).await;
         Some(write_result(context, "routes", written))
     };
     let mut objects = None;

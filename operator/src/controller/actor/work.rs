@@ -68,7 +68,9 @@ impl WorkDone {
     fn check_write<T>(
         &mut self,
         context: &Context,
-        (step, writer, impact): (&'static str, Writer, Impact),
+        step: &'static str,
+        writer: Writer,
+        impact: Impact,
         result: Result<T, impl Into<StepError>>,
     ) -> Option<T> {
         let result: Result<T, StepError> = result.map_err(Into::into);
@@ -76,37 +78,28 @@ impl WorkDone {
         self.check(context, step, result)
     }
 
-    /// Records how the check of a replacement ended. The planner repeats a refused one at its own pace,
-    /// so the batch does not fail, which would delay the replacement of failed pods.
+    /// Records the outcome of the check that precedes the deletion of a working pod or PVC, and
+    /// returns any other error in `result`. A refused check does not fail the batch: the planner
+    /// repeats it at its own pace, and the batch's backoff would delay the replacement of failed pods.
     fn record_checks(
         &mut self,
         context: &Context,
         actions: &[PlannedAction],
         result: Result<(), StepError>,
     ) -> Result<(), StepError> {
-        let error = result.as_ref().err();
-        let check = match error {
-            Some(StepError::PodRefused { .. }) => Some(Writer::PodCheck),
-            Some(StepError::NoVolume { .. }) => Some(Writer::VolumeCheck),
-            Some(_) => return result,
-            None => actions.iter().find_map(|planned| match planned.action {
-                Action::DeletePod {
-                    replacement: Some(it),
-                    ..
-                } if it.dry_run => Some(Writer::PodCheck),
-                Action::DeletePvc {
-                    replacement_bytes: Some(_),
-                    ..
-                } => Some(Writer::VolumeCheck),
-                _ => None,
-            }),
+        let Err(error) = result else {
+            if let Some(check) = actions.iter().find_map(|planned| check_of(&planned.action)) {
+                self.outcomes.record(check, Impact::Indirect, None);
+            }
+            return Ok(());
         };
-        if let Some(check) = check {
-            self.outcomes.record(check, Impact::Indirect, error);
-        }
-        if let Some(error) = error {
-            self.report(context, "actions", error);
-        }
+        let check = match error {
+            StepError::PodRefused { .. } => Writer::PodCheck,
+            StepError::NoVolume { .. } => Writer::VolumeCheck,
+            _ => return Err(error),
+        };
+        self.outcomes.record(check, Impact::Indirect, Some(&error));
+        self.report(context, "actions", &error);
         Ok(())
     }
 
@@ -114,6 +107,21 @@ impl WorkDone {
     fn report(&mut self, context: &Context, step: &'static str, error: &StepError) {
         telemetry::step_failed(&context.metrics, step, error);
         self.events.extend(intervention_event(error));
+    }
+}
+
+/// The check that `action` begins with, if it deletes a working pod or PVC.
+fn check_of(action: &Action) -> Option<Writer> {
+    match action {
+        Action::DeletePod {
+            replacement: Some(replacement),
+            ..
+        } if replacement.dry_run => Some(Writer::PodCheck),
+        Action::DeletePvc {
+            replacement_bytes: Some(_),
+            ..
+        } => Some(Writer::VolumeCheck),
+        _ => None,
     }
 }
 
@@ -184,10 +192,18 @@ async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
     }
     if let Some(pods) = &work.objects {
         let outcome = actions::objects(context, &work.cluster, pods).await;
-        let step = ("objects", Writer::Objects, Impact::Indirect);
         let outcome = match outcome {
             Ok(outcome) => outcome,
-            failed => return drop(done.check_write(context, step, failed)),
+            failed => {
+                done.check_write(
+                    context,
+                    "objects",
+                    Writer::Objects,
+                    Impact::Indirect,
+                    failed,
+                );
+                return;
+            }
         };
         done.outcomes
             .record(Writer::Objects, outcome.impact, outcome.failed.as_ref());
@@ -204,8 +220,9 @@ async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
     if let Some(budget) = work.budget {
         let written = actions::budget(context, &work.cluster, budget.0).await;
         let unanswered = matches!(&written, Err(StepError::Api(error)) if !error.is_rejection());
-        let step = ("budget", Writer::Budget, Impact::Indirect);
-        done.budget = done.check_write(context, step, written).map(|()| budget);
+        let written =
+            done.check_write(context, "budget", Writer::Budget, Impact::Indirect, written);
+        done.budget = written.map(|()| budget);
         done.state_unknown |= done.budget.is_none();
         // Remove nothing until the budget is in place, or a drain could evict a second pod.
         if unanswered {
@@ -214,15 +231,26 @@ async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
     }
     let result = actions::actions(context, &work.cluster, &work.actions).await;
     let result = done.record_checks(context, &work.actions, result);
-    let step = ("actions", Writer::Actions, Impact::Indirect);
-    if done.check_write(context, step, result).is_some() {
+    let executed = done.check_write(
+        context,
+        "actions",
+        Writer::Actions,
+        Impact::Indirect,
+        result,
+    );
+    if executed.is_some() {
         done.actions.clone_from(&work.actions);
     }
     reload_identity(context, key, work, done).await;
     if let Some(slices) = &work.slices {
         let written = endpoints::write_slices(context, &work.cluster, &slices.changed).await;
-        let step = ("slices", Writer::ReadSlices, Impact::Clients);
-        let written = done.check_write(context, step, written);
+        let written = done.check_write(
+            context,
+            "slices",
+            Writer::ReadSlices,
+            Impact::Clients,
+            written,
+        );
         done.slices = written.map(|()| slices.all.clone());
         done.state_unknown |= done.slices.is_none();
     }

@@ -34,8 +34,9 @@ pub async fn orphan(
     }
 }
 
-/// Gives the cluster's Secrets their owners. Secrets are not cached, so the one that is adopted last
-/// stands for all: `authority`, the CA's, or the operator's if that one gets no owner.
+/// Makes the cluster the owner of its Secrets. Secrets are not cached, so only the one that is adopted
+/// last is checked: if it has an owner, all have. That is the CA's Secret, `authority`, or the
+/// operator's Secret if the CA is protected or foreign and so gets no owner.
 pub(super) async fn secrets(
     context: &Context,
     cluster: &ValidatedCluster,
@@ -102,7 +103,7 @@ pub(super) async fn retain_authorities(
             info!(secret = name, "retaining");
             let labels = json!({meta::LABEL_RELEASE: null});
             let metadata = json!({"uid": found.uid(), "ownerReferences": others, "labels": labels});
-            patch::<Secret>(context, cluster, ("retain", &name), metadata).await?;
+            patch::<Secret>(context, cluster, "retain", &name, metadata).await?;
         }
     }
     Ok(())
@@ -138,13 +139,14 @@ async fn own<K: Object>(
 ) -> Result<(), ApiError> {
     metadata["ownerReferences"] = json!([meta::owner(cluster)]);
     info!(kind = %K::kind(&()), name, "adopting");
-    patch::<K>(context, cluster, ("adopt", name), metadata).await
+    patch::<K>(context, cluster, "adopt", name, metadata).await
 }
 
 async fn patch<K: Object>(
     context: &Context,
     cluster: &ValidatedCluster,
-    (verb, name): (&str, &str),
+    verb: &str,
+    name: &str,
     metadata: Value,
 ) -> Result<(), ApiError> {
     let patch = Patch::Merge(json!({"metadata": metadata}));

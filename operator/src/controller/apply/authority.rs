@@ -52,7 +52,7 @@ impl Ca {
 /// How far a revocation of certificates has come.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Revocation {
-    /// There is none, or it has failed.
+    /// No revocation is requested, or its last step has failed.
     #[default]
     Idle,
     /// Further steps follow.
@@ -109,12 +109,8 @@ pub(super) async fn load(
     let mut found = read().await?;
     if found.is_none() {
         let created = ca.generate(cluster)?;
-        match create(
-            context,
-            &secret::named_authority(cluster, name.clone(), &created),
-        )
-        .await
-        {
+        let new_secret = secret::named_authority(cluster, name.clone(), &created);
+        match create(context, &new_secret).await {
             Ok(_) => {
                 info!(secret = name, "created a CA");
                 return Ok((created, None));
@@ -140,7 +136,8 @@ pub(super) async fn load(
     Ok((Authority::from_secret(&found)?, Some(found)))
 }
 
-/// Whether the cluster has certificates from a CA of this name, as earlier releases issued without asking.
+/// Whether the cluster already has certificates from this CA. Earlier releases used any Secret with a
+/// CA's name, and their clusters must keep working.
 async fn is_in_use(
     context: &Context,
     cluster: &ValidatedCluster,
@@ -194,8 +191,8 @@ pub(super) async fn rotate(
     let name = &cluster.name;
     let namespace = &cluster.namespace;
     let now = Timestamp::now();
-    if let Some(request) =
-        request.filter(|request| ca_rotation::last_revocation(stored) != Some(request))
+    if let Some(request) = request
+        && ca_rotation::last_revocation(stored) != Some(request)
     {
         info!(secret = stored.name_any(), "revoking all certificates");
         let start = ca_rotation::start_revocation(stored, request, name, namespace, now)?;
@@ -225,12 +222,12 @@ pub(super) async fn revoke_feed(
         return Ok(());
     };
     let name = Ca::Feed.secret_name(cluster);
-    let stored = get(context, &cluster.namespace, &name).await?;
-    let Some(stored) =
-        stored.filter(|stored| ca_rotation::last_revocation(stored) != Some(request))
-    else {
+    let Some(stored) = get(context, &cluster.namespace, &name).await? else {
         return Ok(());
     };
+    if ca_rotation::last_revocation(&stored) == Some(request) {
+        return Ok(());
+    }
     if meta::is_own(cluster, &stored.metadata) {
         info!(secret = name, "replacing the feed CA");
         let replacement = ca_rotation::replace(&stored, request, &Ca::Feed.generate(cluster)?);

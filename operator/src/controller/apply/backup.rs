@@ -57,7 +57,7 @@ async fn start(
     if let Some(claim) = objects.store_claim() {
         let found = read_claim(context, cluster, claim).await?;
         let labels = found.as_ref().map(ResourceExt::labels);
-        // Validation knows only the names of this cluster's nodes.
+        // Validation rejects the PVCs of this cluster's nodes, but cannot know those of other clusters.
         if labels.is_some_and(|labels| labels.contains_key(names::LABEL_INSTANCE)) {
             let claim = claim.to_owned();
             return Err(StepError::NodeVolume { claim });
@@ -90,12 +90,13 @@ pub async fn retention_warning(context: &Context, class: &str) -> Option<Event> 
     })
 }
 
-/// The warning for backups on a volume that is deleted with its PVC, and so with the namespace. What
-/// cannot be read gives none, and is read again for the next verification.
+/// Warns if the backups are on a volume that is deleted with its PVC, and so with the namespace. There
+/// is no warning if the reclaim policy cannot be read. The check is repeated at each verification.
 pub async fn store_volume_warning(context: &Context, cluster: &ValidatedCluster) -> Option<Event> {
     let store = &cluster.backups.archive.as_ref()?.store;
     let claim = &store.volume.as_ref()?.claim_name;
-    let spec = read_claim(context, cluster, claim).await.ok()??.spec?;
+    let pvc = read_claim(context, cluster, claim).await.ok().flatten()?;
+    let spec = pvc.spec?;
     let policy = if let Some(name) = spec.volume_name.filter(|name| !name.is_empty()) {
         let volumes: Api<PersistentVolume> = Api::all(context.client.clone());
         let what = format!("read PersistentVolume {name}");
@@ -103,7 +104,7 @@ pub async fn store_volume_warning(context: &Context, cluster: &ValidatedCluster)
         volume.spec?.persistent_volume_reclaim_policy?
     } else {
         let class = storage_class(context, &spec.storage_class_name?).await;
-        class.ok()??.reclaim_policy?
+        class.ok().flatten()?.reclaim_policy?
     };
     (policy != "Retain").then(|| {
         let message = format!(

@@ -59,7 +59,8 @@ pub fn read_slices(
     slices
 }
 
-/// Writes slices in the background. A foreign Service does not keep the others from theirs.
+/// Writes slices in the background. If one is refused because its name or its Service belongs to
+/// another owner, the others are still written, and the first such error is returned.
 pub async fn write_slices(
     context: &Context,
     cluster: &ValidatedCluster,

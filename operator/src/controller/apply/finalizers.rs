@@ -32,12 +32,14 @@ pub async fn release(context: &Context, cluster: &ValidatedCluster) -> Result<()
     if found.metadata.deletion_timestamp.is_none() || found.uid().as_deref() != Some(&cluster.uid) {
         return Ok(());
     }
-    // The cluster may have been paused since it became protected.
+    // The CAs may still have an owner, if the cluster has been paused since it became protected.
     if cluster.protected {
         let kept = adopt::retain_authorities(context, cluster).await;
         // Deleting the namespace removes the operator's role, and deletes the Secrets in any case.
-        if kept.is_err() && !namespace_is_terminating(context, &key.namespace).await {
-            kept?;
+        if let Err(error) = kept
+            && !namespace_is_terminating(context, &key.namespace).await
+        {
+            return Err(error.into());
         }
     }
     // Only after the live check above: the cache may show an earlier resource with this name.

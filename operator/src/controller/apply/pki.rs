@@ -61,6 +61,7 @@ impl ApplyOutcome {
                     (Some(StepError::Foreign(taken)), StepError::Foreign(more)) => {
                         taken.extend(more);
                     }
+                    // The known error is at least as serious, so it stays.
                     (Some(_), _) if impact <= self.impact => {}
                     (failed, error) => *failed = Some(error),
                 }

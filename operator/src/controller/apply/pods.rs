@@ -49,7 +49,8 @@ pub(super) async fn create(
     if submit(context, other, node, Mode::DryRun).await.is_err() {
         return Err(refusal);
     }
-    // A quota counts the deleted pod for a moment, which may have ended just now.
+    // A quota counts a deleted pod for a moment. The dry run may have passed only because that
+    // moment is over, so the planned spec gets another attempt.
     match submit(context, planned, node, Mode::Create).await {
         Err(refusal) if is_refusal(&refusal) => {
             warn!(node, %refusal, "creating the pod from the other spec");
@@ -71,7 +72,7 @@ pub(super) async fn check_replacement(
         return Ok(());
     };
     match refusal_message(&error) {
-        // Quotas still count the pod that is to go. They are checked last, so all else has passed.
+        // Quotas still count the old pod. They are checked last, so every other check has passed.
         Some(_) if exceeds_quota(&error) => Ok(()),
         Some(why) => Err(StepError::PodRefused {
             node: node.to_owned(),
@@ -179,7 +180,7 @@ async fn submit_one(
     };
     let what = format!("create Pod {node} as a dry run");
     match call_api(BACKGROUND, what, pods.create(&params, pod)).await {
-        // The name is checked after admission and validation.
+        // The old pod still has the name. That is checked last, so the new pod has been accepted.
         Err(error) if error.is_conflict() => Ok(()),
         result => Ok(result.map(drop)?),
     }
@@ -245,14 +246,14 @@ async fn mark(context: &Context, cluster: &ValidatedCluster, pod: &Pod) -> Resul
     annotate(context, cluster, pod, ANNOTATION_SAFE_TO_EVICT, value).await
 }
 
-/// Makes the kubelets update the files of the pods' Secrets now. They do that whenever a pod changes,
-/// and otherwise within 90 s, which is all that a failure costs.
+/// Annotates the pods, which makes the kubelets update the files of their Secrets at once. A failure
+/// is only logged, because the kubelets do that within 90 s anyway.
 pub(super) async fn refresh_secret_files(context: &Context, cluster: &ValidatedCluster) {
     for pod in context.caches.pods(&key_of(cluster)) {
         let now = Some(jiff::Timestamp::now().to_string());
-        if let Err(error) =
-            annotate(context, cluster, &pod, ANNOTATION_CERTIFICATES_CHANGED, now).await
-        {
+        let annotated =
+            annotate(context, cluster, &pod, ANNOTATION_CERTIFICATES_CHANGED, now).await;
+        if let Err(error) = annotated {
             warn!(%error, "cannot set {ANNOTATION_CERTIFICATES_CHANGED}");
         }
     }

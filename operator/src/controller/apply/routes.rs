@@ -44,12 +44,18 @@ pub async fn relay(context: &Context, cluster: &ValidatedCluster) -> Result<(), 
     } else {
         delete_own::<NetworkPolicy>(context, cluster, &policy_name).await?;
     }
+    // Relays are built from the last healthy spec. If an earlier release has already given them
+    // the newest image, they keep it.
     let specified = cluster.as_specified();
-    let is_ahead = running.is_some()
+    let has_newest_image = running.is_some()
         && specified.image != cluster.at(Revision::LastHealthy).image
         && relay_image(context, cluster, &name).await?.as_ref() == Some(&specified.image);
-    // Relays to which an earlier release has given the newest image do not go back.
-    if let Some(daemon_set) = relay::daemon_set(if is_ahead { &specified } else { cluster }) {
+    let settings = if has_newest_image {
+        &specified
+    } else {
+        cluster
+    };
+    if let Some(daemon_set) = relay::daemon_set(settings) {
         Box::pin(apply_daemon_set(context, cluster, daemon_set)).await?;
     } else if let Some(uid) = running {
         stop(context, cluster, &name, &uid).await?;
@@ -57,6 +63,7 @@ pub async fn relay(context: &Context, cluster: &ValidatedCluster) -> Result<(), 
     published
 }
 
+/// Applies the `DaemonSet`. If a policy refuses it, tries again with narrower tolerations.
 async fn apply_daemon_set(
     context: &Context,
     cluster: &ValidatedCluster,
@@ -80,22 +87,10 @@ async fn relay_image(
     name: &str,
 ) -> Result<Option<String>, StepError> {
     let api: Api<DaemonSet> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let found = call_api(
-        BACKGROUND,
-        format!("read DaemonSet {name}"),
-        api.get_opt(name),
-    )
-    .await?;
-    Ok(found.and_then(|daemon_set| {
-        daemon_set
-            .spec?
-            .template
-            .spec?
-            .containers
-            .into_iter()
-            .next()?
-            .image
-    }))
+    let what = format!("read DaemonSet {name}");
+    let found = call_api(BACKGROUND, what, api.get_opt(name)).await?;
+    let pod = found.and_then(|daemon_set| daemon_set.spec?.template.spec);
+    Ok(pod.and_then(|pod| pod.containers.into_iter().next()?.image))
 }
 
 /// Deletes the `DaemonSet` in the foreground, so that it exists until its last pod is gone.

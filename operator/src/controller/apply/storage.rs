@@ -55,7 +55,7 @@ pub(super) async fn check_replacement(
     size: u64,
 ) -> Result<(), StepError> {
     let named = cluster.for_node(node).storage.storage_class_name.as_deref();
-    match missing_source(context, named, size).await {
+    match why_no_volume(context, named, size).await {
         Ok(None) => Ok(()),
         Ok(Some(why)) => Err(StepError::NoVolume {
             node: node.to_owned(),
@@ -67,7 +67,9 @@ pub(super) async fn check_replacement(
     }
 }
 
-async fn missing_source(
+/// Why a PVC of the class `named`, or else of the default class, would get no volume of `size`.
+/// Returns `None` if it would get one.
+async fn why_no_volume(
     context: &Context,
     named: Option<&str>,
     size: u64,

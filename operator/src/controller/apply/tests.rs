@@ -49,7 +49,7 @@ async fn record(
         Some(object) => Some(object),
         None => view::read(context, &key(), call::FAILOVER).await?,
     };
-    let (write, change) = prepare_write(&cluster(), current, (next, precondition), &[])?;
+    let (write, change) = prepare_write(&cluster(), current, next, precondition, &[])?;
     let stored = view::write(context, &key(), &write).await?;
     Ok((change, known.on_written(stored, jiff::Timestamp::now())?))
 }

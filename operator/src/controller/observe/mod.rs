@@ -69,10 +69,10 @@ impl FirstSeen {
     }
 
     /// Drops the entries of deleted pods and PVCs.
-    fn retain_pods(&mut self, uids: &BTreeSet<&str>) {
+    fn retain_objects(&mut self, uids: &BTreeSet<&str>) {
         self.0.retain(|what, _| {
-            let about_pods = ["pod/", "deleting/", "ready/", "sandbox/", "held/"];
-            let uid = about_pods.iter().find_map(|kind| what.strip_prefix(kind));
+            let per_object = ["pod/", "deleting/", "ready/", "sandbox/", "held/"];
+            let uid = per_object.iter().find_map(|kind| what.strip_prefix(kind));
             uid.is_none_or(|uid| uids.contains(uid))
         });
     }
@@ -188,7 +188,7 @@ pub fn nodes(
         pod.cordoned = host.as_deref().is_some_and(is_cordoned);
         pod.zone = host.and_then(|host| host.labels().get(LABEL_ZONE).cloned());
         facts.never_promoted = meta::is_never_promoted(object.labels());
-        // A deleted PVC waits for its pod anyway.
+        // This replaces what holds the PVC, which cannot go away before its pod in any case.
         facts.held = held_by_finalizers("pod", &*object, seen, now);
         facts.pod = Some(pod);
     }
@@ -198,8 +198,18 @@ pub fn nodes(
     let pvcs = nodes
         .values()
         .filter_map(|facts| Some(facts.pvc.as_ref()?.uid.as_str()));
-    seen.retain_pods(&pods.chain(pvcs).collect());
+    seen.retain_objects(&pods.chain(pvcs).collect());
     nodes
+}
+
+/// The image of the node's container. The cache drops the containers from a pod's spec, and copies
+/// this image into the container's status.
+fn node_image(pod: &Pod) -> Option<String> {
+    let containers = pod.status.as_ref()?.container_statuses.as_ref()?;
+    let node = containers
+        .iter()
+        .find(|container| container.name == CONTAINER)?;
+    Some(node.image.clone()).filter(|image| !image.is_empty())
 }
 
 /// The finalizers of other controllers on a pod or PVC that is being deleted, if it has any.
@@ -347,12 +357,7 @@ fn pod_facts(pod: &Pod, seen: &mut FirstSeen, now: Micros) -> PodFacts {
         ready,
         role_label: pod.labels().get(names::LABEL_ROLE).cloned(),
         built_from: pod.annotations().get(names::ANNOTATION_BUILT_FROM).cloned(),
-        image: (status
-            .iter()
-            .flat_map(|status| &status.container_statuses)
-            .flatten())
-        .find(|container| container.name == CONTAINER && !container.image.is_empty())
-        .map(|container| container.image.clone()),
+        image: node_image(pod),
         cordoned: false,
         since: seen.since(format!("pod/{uid}"), now),
         created_at: pod.metadata.creation_timestamp.as_ref().map(|time| time.0),

@@ -269,7 +269,7 @@ fn deleted_pods_are_dropped() {
     seen.since("pod/one".into(), at(1));
     seen.since("deleting/two".into(), at(1));
     seen.since("away/host".into(), at(1));
-    seen.retain_pods(&["one"].into());
+    seen.retain_objects(&["one"].into());
     assert_eq!(seen.since("pod/one".into(), at(9)), at(1));
     assert_eq!(seen.since("deleting/two".into(), at(9)), at(9));
     assert_eq!(seen.since("away/host".into(), at(9)), at(1));

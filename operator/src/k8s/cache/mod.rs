@@ -219,18 +219,17 @@ impl Caches {
             return None;
         }
         let found = self.clusters.get(&key.namespace, &key.name)?;
-        let invalid = |error: &String, remainder| InvalidCluster {
-            error: error.clone(),
+        let DeserializeGuard(parsed) = &*found;
+        let (error, remainder) = match (parsed, found.annotations().get(ANNOTATION_OMITTED)) {
+            (Ok(cluster), None) => return Some(Ok(cluster.clone())),
+            (_, Some(omitted)) => (omitted.clone(), parsed.clone().ok()),
+            (Err(unparsable), None) => (unparsable.error.clone(), None),
+        };
+        Some(Err(Box::new(InvalidCluster {
+            error,
             metadata: found.meta().clone(),
             remainder,
-        };
-        Some(
-            match (&found.0, found.annotations().get(ANNOTATION_OMITTED)) {
-                (Ok(cluster), None) => Ok(cluster.clone()),
-                (parsed, Some(problem)) => Err(Box::new(invalid(problem, parsed.clone().ok()))),
-                (Err(unparsable), None) => Err(Box::new(invalid(&unparsable.error, None))),
-            },
-        )
+        })))
     }
 
     /// The cached view object. Use it only for immutable fields.

@@ -81,7 +81,8 @@ impl Prune for Pod {
             }),
             ..PodStatus::default()
         });
-        // The status has a place for the spec's image, where a `Container` would take a kilobyte.
+        // The spec's image is kept in the container's status, because keeping a `Container` in the
+        // spec just for that would take a kilobyte.
         let statuses = self
             .status
             .iter_mut()

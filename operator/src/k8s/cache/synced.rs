@@ -56,7 +56,9 @@ impl SyncTracker {
     pub async fn all(&self, report: impl Fn(String)) -> Vec<String> {
         let mut updates = self.0.subscribe();
         let all_synced = |caches: &SyncStates| {
-            let first = caches.iter().find_map(first_missing);
+            let first = caches
+                .iter()
+                .find_map(|(namespace, kinds)| first_missing(namespace.as_deref(), kinds));
             first.is_none_or(|first| {
                 report(format!("{first} have not been listed yet"));
                 false
@@ -113,9 +115,7 @@ fn missing(kinds: &BTreeMap<String, SyncState>) -> Option<&str> {
     missing.next().map(|(kind, _)| kind.as_str())
 }
 
-fn first_missing(
-    (namespace, kinds): (&Option<String>, &BTreeMap<String, SyncState>),
-) -> Option<String> {
+fn first_missing(namespace: Option<&str>, kinds: &BTreeMap<String, SyncState>) -> Option<String> {
     let kind = missing(kinds)?;
     Some(match namespace {
         Some(namespace) => format!("{kind} of namespace {namespace}"),

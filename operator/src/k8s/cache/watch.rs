@@ -163,14 +163,14 @@ impl Watch<'_> {
         };
         Scoped(
             apis.into_iter()
-                .map(|api| {
+                .map(|(namespace, api)| {
                     let key = key.clone();
                     let lists = lists.clone();
                     let change = move |object: &K, gone| key(object, gone).map(Change::Cluster);
                     let listed = move || {
                         lists.fetch_add(1, Ordering::Release);
                     };
-                    self.run(api, config.clone(), change, listed)
+                    self.run(namespace, api, config.clone(), change, listed)
                 })
                 .collect(),
         )
@@ -182,7 +182,8 @@ impl Watch<'_> {
         let changed = version.clone();
         let listed = known.clone();
         self.run(
-            (None, Api::<Parsed<Node>>::all(self.client.clone())),
+            None,
+            Api::<Parsed<Node>>::all(self.client.clone()),
             watcher::Config::default(),
             move |host, gone| {
                 if !known.lock().saw(host, gone) {
@@ -201,7 +202,8 @@ impl Watch<'_> {
 
     fn run<K>(
         &self,
-        (namespace, api): (Option<&str>, Api<Parsed<K>>),
+        namespace: Option<&str>,
+        api: Api<Parsed<K>>,
         config: watcher::Config,
         change: impl Fn(&K, bool) -> Option<Change> + Send + Sync + 'static,
         listed: impl Fn() + Send + Sync + 'static,

@@ -19,11 +19,14 @@ pub const ANNOTATION_OMITTED: &str = "operator.standby.dev/omitted";
 
 /// Kubernetes' names for times end in one of these.
 const TIME_KEY_ENDINGS: [&str; 6] = ["time", "Time", "Timestamp", "At", "Added", "since"];
-/// These stand in for times out of range, and leave space for arithmetic.
+/// The substitutes for times that are out of range. Arithmetic on them does not overflow.
 const EARLIEST_TIME: &str = "0001-01-01T00:00:00Z";
 const LATEST_TIME: &str = "9000-01-01T00:00:00Z";
-/// A Secret's `data` is flat, and the API server limits it to 1 MiB.
+/// The top-level field that is never left out. A Secret's `data` is flat, and the API server limits
+/// it to 1 MiB.
 const EXEMPT_FIELD: &str = "data";
+/// The name of the section that holds the fields outside `metadata`, `spec` and `status`.
+const TOP_LEVEL: &str = "";
 
 /// The fields of a JSON object, with their values unparsed.
 type Fields = BTreeMap<String, Box<RawValue>>;
@@ -82,7 +85,8 @@ impl Size {
     }
 }
 
-/// Returns `json` itself if it is an ordinary object, or if it is malformed, which its parser reports.
+/// Replaces the times that are out of range, and leaves out the fields that exceed the limits.
+/// Malformed JSON keeps all its fields, so that its parser reports the error.
 pub(super) fn sanitize(mut json: Vec<u8>) -> Vec<u8> {
     if let Some((replaced, time)) = replace_times(&json) {
         json = replaced;
@@ -133,7 +137,8 @@ fn replace_times(json: &[u8]) -> Option<(Vec<u8>, String)> {
     Some((replaced, first))
 }
 
-/// `before` is the text that precedes the string `value`.
+/// Whether the string `value` is a time that `jiff` cannot parse. `before` is the text that precedes
+/// it, which must end with the key of a time.
 fn is_unparsable_time(before: &[u8], value: &[u8]) -> bool {
     let is_time_byte = |byte: &u8| byte.is_ascii_digit() || b"-:.TZ".contains(byte);
     let looks_like_time =
@@ -146,7 +151,7 @@ fn is_unparsable_time(before: &[u8], value: &[u8]) -> bool {
 }
 
 /// Leaves out `managedFields`, and then the heaviest fields of `metadata`, `spec` and `status` until the
-/// rest is within the limits. Also returns the reason for the first of the latter.
+/// rest is within the limits. Also returns why the heaviest of those fields was left out.
 fn omit_fields(json: &[u8]) -> serde_json::Result<(Vec<u8>, Option<String>)> {
     let mut others: Fields = serde_json::from_slice(json)?;
     let mut sections = BTreeMap::new();
@@ -159,18 +164,18 @@ fn omit_fields(json: &[u8]) -> serde_json::Result<(Vec<u8>, Option<String>)> {
             sections.insert(name, fields);
         }
     }
-    // They mirror the rest of the object, and nothing depends on them in one of this size.
+    // Managed fields repeat the structure of the object, and nothing needs them in one of this size.
     sections
         .entry("metadata")
         .or_default()
         .remove("managedFields");
-    sections.insert("", others);
+    sections.insert(TOP_LEVEL, others);
 
     let mut fields = Vec::new();
     for (&section, members) in &sections {
         let counted = members
             .iter()
-            .filter(|(name, _)| (section, name.as_str()) != ("", EXEMPT_FIELD));
+            .filter(|(name, _)| (section, name.as_str()) != (TOP_LEVEL, EXEMPT_FIELD));
         fields.extend(
             counted.map(|(name, raw)| (Size::of(raw.get().as_bytes()), section, name.clone())),
         );
@@ -185,11 +190,12 @@ fn omit_fields(json: &[u8]) -> serde_json::Result<(Vec<u8>, Option<String>)> {
             depth: size.depth,
         };
         if let Some(excess) = with_field.excess() {
-            // The heaviest comes last, and is the one to name.
-            omitted = Some(format!(
-                "{} {excess}",
-                format!("{section}.{name}").trim_start_matches('.')
-            ));
+            // The fields are sorted by weight, so the heaviest one ends up in the message.
+            let path = match section {
+                TOP_LEVEL => name.clone(),
+                _ => format!("{section}.{name}"),
+            };
+            omitted = Some(format!("{path} {excess}"));
             sections.entry(section).or_default().remove(&name);
         } else {
             kept = with_field;
@@ -199,7 +205,7 @@ fn omit_fields(json: &[u8]) -> serde_json::Result<(Vec<u8>, Option<String>)> {
     if let Some(problem) = &omitted {
         annotate(sections.entry("metadata").or_default(), problem)?;
     }
-    let mut object = sections.remove("").unwrap_or_default();
+    let mut object = sections.remove(TOP_LEVEL).unwrap_or_default();
     for (name, members) in sections {
         object.insert(name.to_owned(), to_raw_value(&members)?);
     }

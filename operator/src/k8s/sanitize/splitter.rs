@@ -36,6 +36,7 @@ impl Splitter {
         output
     }
 
+    /// Notices the start of `items` or `object`, and passes on the text before an object in them.
     fn on_open(&mut self, byte: u8, output: &mut Vec<u8>) {
         let depth = self.scanner.depth;
         if depth == 2 {
@@ -54,6 +55,7 @@ impl Splitter {
         }
     }
 
+    /// Sanitizes an object that has just ended, and resets the state at the end of a document.
     fn on_close(&mut self, output: &mut Vec<u8>) {
         let closed_at = self.scanner.depth + 1;
         let ends_object = match self.wrapped_at {
@@ -61,12 +63,13 @@ impl Splitter {
             None => closed_at == 1,
         };
         if ends_object {
-            // Taken, so that a watch does not keep the memory of its largest object.
+            // The buffer is given away, so that a watch does not keep the memory of its largest object.
             output.append(&mut sanitize(std::mem::take(&mut self.pending)));
         }
         if closed_at == 1 {
             output.append(&mut self.pending);
-            (self.wrapped_at, self.in_wrapper_field) = (None, false);
+            self.wrapped_at = None;
+            self.in_wrapper_field = false;
         }
     }
 }

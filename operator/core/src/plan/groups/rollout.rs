@@ -66,7 +66,8 @@ impl Planner<'_> {
             let may_work = due.may_recover || group.is_serving(name);
             let is_silent = observation.live_by_name(name).is_none();
             let is_held = due.hold.is_some() && !due.is_dead();
-            !(is_held || is_silent && may_work) && group.blocker(name).is_none()
+            let may_be_partitioned = is_silent && may_work;
+            !is_held && !may_be_partitioned && group.blocker(name).is_none()
         };
         if let Some((name, due)) = queue.iter().find(may_go) {
             let replace = Action::replace_pod(name, due.pod, due.replacement(due.is_dead()));
@@ -75,7 +76,9 @@ impl Planner<'_> {
                 .checked_uid()
                 .and_then(|uid| refusals.group_check(uid));
             return match self.refused_check(refusal) {
-                Some((why, false)) => self.plan.defer(what, format!("waiting: {why}")),
+                Some(refused) if !refused.is_retry_due => {
+                    self.plan.defer(what, format!("waiting: {}", refused.why));
+                }
                 _ => self.plan.act(replace, due.why()),
             };
         }

@@ -93,8 +93,8 @@ impl GroupLane {
         let results = writes.chain([&acted]).chain(&done.removals);
         let succeeded = results.clone().all(Result::is_ok);
         let events = record(refusals, Writer::Groups, results, now);
-        // Only the first failure is known. An object whose check has passed is gone, so it does no harm
-        // to blame that one too.
+        // Only the batch's first failure is known, so it is recorded for every checked deletion.
+        // That does no harm, because an object whose check passed no longer exists.
         for uid in actions
             .iter()
             .filter_map(|planned| planned.action.checked_uid())

@@ -11,9 +11,9 @@ use standby_api::migration::EtcdSource;
 use crate::resources::limits;
 use crate::spec::validate::ValidatedCluster;
 
-/// The name under which a store's PVC is in a pod, and in the flag `--volume-dir`.
+/// The name of the pod's volume for a store on a PVC. It also names the flag `--volume-dir`.
 pub(super) const STORE_VOLUME: &str = "volume";
-/// Where it is mounted.
+/// The directory at which a store's PVC is mounted.
 const STORE_DIR: &str = "/mnt/backups";
 
 /// The URL of `directory` below that of the store.

@@ -67,7 +67,8 @@ pub(super) fn container(cluster: &ValidatedCluster, name: &str) -> Container {
     }
 }
 
-/// An older image would refuse a flag, but ignores a variable.
+/// Passes the service delay in an environment variable, because an older image would refuse an
+/// unknown flag.
 fn service_delay(cluster: &ValidatedCluster) -> Option<EnvVar> {
     (!cluster.service_delay.is_zero()).then(|| EnvVar {
         name: "STANDBY_SERVICE_DELAY_MS".to_owned(),

@@ -21,7 +21,8 @@ pub const LAYOUT_VERSION: u32 = 1;
 ///
 /// The hash covers what the user set, not the finished pod, and omits fields left at their default.
 /// Changing a default or adding a field therefore restarts no pod unless [`LAYOUT_VERSION`] is
-/// raised. A field that is added here also belongs in [`last_healthy`](crate::spec::last_healthy).
+/// raised. A field that is added here must also be added to `spec/pod_fields.rs` and to
+/// `ValidatedCluster::with_pod_spec`, or a rollback would not restore it.
 #[must_use]
 pub fn built_from(cluster: &ValidatedCluster) -> String {
     let mut parts = cluster.interface_options.hashed.clone();

@@ -2,9 +2,16 @@
 
 use standby_core::View;
 
-use super::due::is_not_running;
 use crate::health::connectivity::{no_report_reason, peer_alive};
 use crate::model::{LinkState, NodeFacts, NodeReport, NodeRole, Observation, PodFacts};
+
+/// Whether Kubernetes and the operator agree that no process runs in the pod.
+pub(crate) fn is_not_running(facts: &NodeFacts) -> bool {
+    facts.live().is_none()
+        && facts
+            .active_pod()
+            .is_some_and(|pod| pod.is_terminated() || pod.container.running.is_none())
+}
 
 /// A cluster whose primary is in its role, in a view that can acknowledge writes.
 #[derive(Clone, Copy)]

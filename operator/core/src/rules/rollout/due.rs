@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::availability::is_not_running;
 use super::trial::{self, Hold};
 use crate::limits;
 use crate::model::{NodeFacts, Observation, PodFacts, PvcFacts, Replacement};
@@ -62,12 +63,18 @@ impl Due<'_> {
         }
     }
 
-    /// The pod that is to follow. `is_broken` means that losing the current one costs nothing.
+    /// Describes the pod that replaces this one. Unless this one `is_broken`, it is deleted only
+    /// after a dry run of its replacement.
     pub(crate) fn replacement(&self, is_broken: bool) -> Replacement {
         Replacement {
             revision: self.revision,
             dry_run: !is_broken,
         }
+    }
+
+    /// Describes the replacement of a pod that is known to be broken.
+    pub(crate) fn replacement_of_broken_pod(&self) -> Replacement {
+        self.replacement(true)
     }
 
     /// Whether the replacement waits for a maintenance window.
@@ -114,6 +121,7 @@ pub(crate) fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due
     } else if pod.cordoned {
         Cause::Cordoned
     } else if outdated && !(resize_pending && hold.is_some()) {
+        // A held pod that needs a remount is replaced for that instead, which no trial delays.
         Cause::Outdated
     } else if resize_pending {
         Cause::ResizePending
@@ -123,17 +131,21 @@ pub(crate) fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due
     // A replacement would wait for the cordoned host. The current pod, working or not, also keeps
     // that host and its volume from being removed.
     let role_only = cause == Cause::Cordoned && !may_leave_host(observation, facts);
-    let just_exited = pod.container.exited && pod.waiting_reason.is_empty();
     let fallback = trial::fallback(observation, name).filter(|_| outdated);
-    let takes_current_spec = match (cause, &hold) {
-        _ if fallback.is_none() => true,
-        (Cause::Cordoned | Cause::ResizePending, _) => false,
-        (Cause::Requested, Some(Hold::RolledBack | Hold::ClusterFirst)) | (_, None) => true,
-        (_, Some(hold)) => is_not_running(facts) && !hold.applies_to_broken_pods(),
+    let revision = match fallback {
+        Some(_) => revision_during_trial(cause, hold.as_ref(), facts),
+        None => Revision::Desired,
     };
-    // The planner gives such a pod time to start before it tries the current spec.
+    // A pod of the last healthy spec gets time to start before `plan/trials.rs` tries the current
+    // spec on it.
     let has_healthy_spec =
         cause == Cause::Outdated && fallback.is_some() && pod.built_from.as_ref() == fallback;
+    let may_still_start = has_healthy_spec && is_not_running(facts);
+    let just_exited = pod.container.exited && pod.waiting_reason.is_empty();
+    let is_left_to_kubelet = !requested
+        && !pod.finished
+        && pod.container.has_started()
+        && (just_exited || updated_pod_is_failing(observation, name));
     Some(Due {
         name,
         facts,
@@ -141,18 +153,27 @@ pub(crate) fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due
         cause,
         role_only,
         update_blocked: role_only && (outdated || resize_pending),
-        may_recover: (has_healthy_spec && is_not_running(facts))
-            || (!requested
-                && !pod.finished
-                && pod.container.has_started()
-                && (just_exited || updated_pod_is_failing(observation, name))),
+        may_recover: may_still_start || is_left_to_kubelet,
         hold: hold.filter(|_| cause == Cause::Outdated),
-        revision: if takes_current_spec {
-            Revision::Desired
-        } else {
-            Revision::LastHealthy
-        },
+        revision,
     })
+}
+
+/// The spec for the replacement of an outdated pod, while the current spec has not passed its trial.
+fn revision_during_trial(cause: Cause, hold: Option<&Hold>, facts: &NodeFacts) -> Revision {
+    match (cause, hold) {
+        // A drain or a remount must not depend on an untried spec.
+        (Cause::Cordoned | Cause::ResizePending, _) => Revision::LastHealthy,
+        // Without a hold, this pod goes under trial. The user can override two of the holds by
+        // requesting a restart.
+        (_, None) | (Cause::Requested, Some(Hold::RolledBack | Hold::ClusterFirst)) => {
+            Revision::Desired
+        }
+        (_, Some(hold)) if is_not_running(facts) && !hold.applies_to_broken_pods() => {
+            Revision::Desired
+        }
+        (_, Some(_)) => Revision::LastHealthy,
+    }
 }
 
 /// Whether a pod may be deleted so that it is rescheduled on another host.
@@ -191,12 +212,4 @@ fn needs_remount(observation: &Observation, pvc: &PvcFacts, pod: &PodFacts) -> b
             && pod.created_at.is_some_and(|created_at| created_at < since)
             && waited.is_ok_and(|waited| waited >= timeout)
     })
-}
-
-/// Whether Kubernetes and the operator agree that no process runs in the pod.
-pub(crate) fn is_not_running(facts: &NodeFacts) -> bool {
-    facts.live().is_none()
-        && facts
-            .active_pod()
-            .is_some_and(|pod| pod.is_terminated() || pod.container.running.is_none())
 }

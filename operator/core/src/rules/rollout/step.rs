@@ -131,6 +131,7 @@ pub(crate) fn next_step(observation: &Observation) -> RolloutStep {
     let Some(serving) = Serving::of(observation) else {
         return RolloutStep::waiting(left, None, "the primary is not in its role".into());
     };
+    // Held pods are skipped. If no others are left, the rollout waits for the trial.
     let hold = queue.iter().find_map(|due| due.hold.clone());
     queue.retain(|due| due.hold.is_none());
     if let Some(hold) = hold.filter(|_| queue.is_empty()) {

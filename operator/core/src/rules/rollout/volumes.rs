@@ -7,7 +7,7 @@ use standby_api::{Interface, NodeRole};
 
 use super::availability::check_others_stable;
 use crate::limits::VOLUME_HEADROOM_BYTES;
-use crate::model::{NodeFacts, Observation, role_in};
+use crate::model::{NodeFacts, NodeReport, Observation, PvcFacts, role_in};
 use crate::rules::damage::{self, Delay};
 use crate::spec::policy::MayMove;
 
@@ -88,30 +88,20 @@ pub(crate) fn check_data_fits(observation: &Observation, name: &str) -> Result<(
     let (Some(pvc), Some(own)) = (&facts.pvc, &facts.report) else {
         return Ok(());
     };
-    // A class may provide more than the PVC asks for, and the next one may not.
+    // A volume that is no smaller than the old one is enough. A storage class may provide more than
+    // a PVC requests, so the requested sizes are comparable only within one class.
     let is_same_class = !pvc.lacks_class(desired.storage_class.as_deref());
     if bytes >= own.disk_total_bytes || (is_same_class && bytes >= pvc.reached_bytes()) {
         return Ok(());
     }
     let source = observation.live_primary().unwrap_or(own);
-    // What a shared file system has in use says nothing about the database.
-    let is_shared = pvc.shares_file_system(own.disk_total_bytes);
-    let used = (!is_shared).then(|| own.disk_total_bytes.saturating_sub(own.disk_free_bytes));
-    let reported = Some(source.storage.data_bytes).filter(|bytes| *bytes > 0);
-    let needed = match desired.interface {
-        // The default quota is half of what the headroom leaves.
-        Interface::Etcd => reported.or(used).map(|bytes| bytes.saturating_mul(2)),
-        Interface::Zeo => {
-            used.or_else(|| Some(reported?.saturating_add(source.storage.blob_bytes?)))
-        }
-    };
-    let needed = needed.ok_or_else(|| {
-        Delay::Blocked(format!(
+    let Some(needed) = space_for_data(desired.interface, pvc, own, source) else {
+        return Err(Delay::Blocked(format!(
             "{} does not report the size of the data yet: if that lasts, update its image",
             source.node.name
-        ))
-    })?;
-    // A tenth is for the file system's own use, and for the writes until the move is done.
+        )));
+    };
+    // Another tenth covers the file system's overhead, and the writes until the resync is done.
     let needed = needed.saturating_add(VOLUME_HEADROOM_BYTES);
     let needed = needed.saturating_add(needed / 10).min(own.disk_total_bytes);
     if bytes >= needed {
@@ -125,24 +115,52 @@ pub(crate) fn check_data_fits(observation: &Observation, name: &str) -> Result<(
     )))
 }
 
+/// The space that the data needs, if that is known. `own` is the report of the node with `pvc`, and
+/// `source` is the report of the node that it will resync from.
+fn space_for_data(
+    interface: Interface,
+    pvc: &PvcFacts,
+    own: &NodeReport,
+    source: &NodeReport,
+) -> Option<u64> {
+    // The usage of a shared file system says nothing about the database.
+    let is_shared = pvc.shares_file_system(own.disk_total_bytes);
+    let used = (!is_shared).then(|| own.disk_total_bytes.saturating_sub(own.disk_free_bytes));
+    let reported = Some(source.storage.data_bytes).filter(|bytes| *bytes > 0);
+    match interface {
+        // etcd's default quota is half of the volume without the headroom.
+        Interface::Etcd => reported.or(used).map(|bytes| bytes.saturating_mul(2)),
+        Interface::Zeo => {
+            used.or_else(|| Some(reported?.saturating_add(source.storage.blob_bytes?)))
+        }
+    }
+}
+
 /// Checks that no volume of the new class has turned out too small.
 fn check_moved_volumes(observation: &Observation) -> Result<(), Delay> {
-    let shortage = observation.nodes.iter().find_map(|(name, facts)| {
+    let Some(primary) = observation.live_primary() else {
+        return Ok(());
+    };
+    for (name, facts) in &observation.nodes {
         let class = observation
             .cluster
             .desired_for(name)
             .storage_class
             .as_deref();
-        facts.pvc.as_ref().filter(|pvc| !pvc.lacks_class(class))?;
-        facts
-            .live()?
-            .lacks_space_unlike(observation.live_primary()?)
-    });
-    shortage.map_or(Ok(()), |why| {
-        Err(Delay::Blocked(format!(
-            "{why}: raise storage.size, or change storageClassName back"
-        )))
-    })
+        let has_moved = facts
+            .pvc
+            .as_ref()
+            .is_some_and(|pvc| !pvc.lacks_class(class));
+        if has_moved
+            && let Some(report) = facts.live()
+            && let Some(why) = report.lacks_space_unlike(primary)
+        {
+            return Err(Delay::Blocked(format!(
+                "{why}: raise storage.size, or change storageClassName back"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Why the node `name` must leave its role now for a new volume, if it must.

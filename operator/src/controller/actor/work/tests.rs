@@ -139,7 +139,7 @@ async fn refusal_of_an_object_is_rated_by_what_clients_lack() {
         let outcomes = run(&context, &key(), work).await.outcomes.0;
         let refused = outcomes
             .iter()
-            .filter_map(|(by, refusal)| Some((*by, refusal.as_ref()?.0)));
+            .filter_map(|(writer, refusal)| refusal.as_ref().map(|(impact, _)| (*writer, *impact)));
         assert_eq!(
             refused.collect::<Vec<_>>(),
             [(writer, expected)],

@@ -4,14 +4,14 @@ use standby_api::reasons::Phase;
 use standby_api::site::Token;
 use standby_core::Epoch;
 
+use super::{Verdict, accepted, done, expired, past_epoch, refused, waiting};
 use crate::assess::Situation;
 use crate::model::Observation;
-use crate::plan::requests::{Verdict, accepted, done, expired, past_epoch, refused, waiting};
 use crate::rules::site::{self, Blocked, Promotion};
 use crate::spec::requests::SiteApproval;
 
 /// The verdict on the request with this short name, if it is one of these.
-pub(in crate::plan) fn verdict(
+pub(super) fn verdict(
     observation: &Observation,
     situation: &Situation,
     name: &str,

@@ -1,0 +1,62 @@
+//! Interprets the flags of `rewind`.
+
+use std::path::Path;
+
+use standby_rewind::etcd::{Direction, Keys};
+
+use crate::cli::Rewind;
+
+/// The first of the given flags that applies only to etcd.
+pub(super) fn first_for_etcd(args: &Rewind) -> Option<&'static str> {
+    first_given(&[
+        ("--key", args.key.is_some()),
+        ("--prefix", args.prefix.is_some()),
+        ("--revision", args.revision.is_some()),
+        ("--resume", args.resume.is_some()),
+        ("--undo", args.undo.is_some()),
+        ("--missing-only", args.missing_only),
+        ("--skip-conflicts", args.skip_conflicts),
+        ("--file", args.file.is_some()),
+        ("--password-file", args.password_file.is_some()),
+    ])
+}
+
+/// The first of the given flags that applies only to ZEO. `--time` is not among them, because etcd
+/// users get advice of their own for it.
+pub(super) fn first_for_zeo(args: &Rewind) -> Option<&'static str> {
+    first_given(&[
+        ("--tid", args.tid.is_some()),
+        ("--before", args.before.is_some()),
+        ("--skip-check", args.skip_check),
+    ])
+}
+
+fn first_given(flags: &[(&'static str, bool)]) -> Option<&'static str> {
+    let (flag, _) = flags.iter().find(|(_, is_given)| *is_given)?;
+    Some(flag)
+}
+
+/// The keys that `--key`, `--prefix` or `--all` selects.
+pub(super) fn keys(args: &Rewind) -> Option<Keys> {
+    if let Some(key) = &args.key {
+        Some(Keys::One(key.to_vec()))
+    } else if let Some(prefix) = &args.prefix {
+        Some(Keys::Prefix(prefix.to_vec()))
+    } else {
+        args.all.then_some(Keys::All)
+    }
+}
+
+/// The file of an earlier run that `--resume` or `--undo` names, and which of the two was given.
+pub(super) fn saved_file(args: &Rewind) -> Option<(&Path, Direction)> {
+    match (&args.resume, &args.undo) {
+        (Some(file), _) => Some((file, Direction::Resume)),
+        (None, Some(file)) => Some((file, Direction::Undo)),
+        (None, None) => None,
+    }
+}
+
+/// The highest transaction ID that `--tid` or `--before` keeps.
+pub(super) fn last_tid(args: &Rewind) -> Option<u64> {
+    args.tid.or(args.before.map(|tid| tid.saturating_sub(1)))
+}
