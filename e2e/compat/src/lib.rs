@@ -93,6 +93,15 @@ pub fn surface(root: &Path) -> Result<Surface> {
     Ok(items.into_iter().collect())
 }
 
+/// The parts of messages that one program recognizes in another, as `string shared "TEXT"` items.
+pub fn shared_texts(root: &Path) -> Result<Vec<Item>> {
+    let source = Source::read(&root.join("node/core/src/texts.rs"))?;
+    let texts = source.items().flat_map(source::string_constants);
+    Ok(texts
+        .map(|text| Item::new(format!("string shared {text:?}")))
+        .collect())
+}
+
 /// Every string literal of the operator and the plugin, as a `string PROGRAM TEXT` item.
 ///
 /// Metric label values and document kinds are plain literals that nothing marks as public, so the
@@ -116,12 +125,12 @@ pub fn strings(root: &Path) -> Result<Vec<Item>> {
 
 /// The reasons and faults of the `standby-api` that this crate is built with.
 fn reasons() -> impl Iterator<Item = Item> {
-    let conditions = (ConditionReason::ALL.iter().map(|it| it.as_str()))
-        .chain(BackupReason::ALL.iter().map(|it| it.as_str()))
-        .chain(GroupReason::ALL.iter().map(|it| it.as_str()))
-        .chain(RelayReason::ALL.iter().map(|it| it.as_str()))
-        .chain(StorageReason::ALL.iter().map(|it| it.as_str()))
-        .chain(SiteReason::ALL.iter().map(|it| it.as_str()))
+    let conditions = (ConditionReason::ALL.iter().map(|reason| reason.as_str()))
+        .chain(BackupReason::ALL.iter().map(|reason| reason.as_str()))
+        .chain(GroupReason::ALL.iter().map(|reason| reason.as_str()))
+        .chain(RelayReason::ALL.iter().map(|reason| reason.as_str()))
+        .chain(StorageReason::ALL.iter().map(|reason| reason.as_str()))
+        .chain(SiteReason::ALL.iter().map(|reason| reason.as_str()))
         .map(|reason| Item::new(format!("reason condition {reason}")));
     let faults = Fault::ALL.map(|fault| Item::new(format!("reason fault {fault}")));
     let events = EventReason::ALL.iter().map(|reason| {

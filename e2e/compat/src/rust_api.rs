@@ -121,7 +121,7 @@ fn describe(prefix: &str, item: &syn::Item) -> Vec<Item> {
 fn exhaustive(attributes: &[Attribute], members: usize) -> Option<String> {
     let is_open = attributes
         .iter()
-        .any(|it| it.path().is_ident("non_exhaustive"));
+        .any(|attribute| attribute.path().is_ident("non_exhaustive"));
     (!is_open).then(|| format!("exhaustive with {members}"))
 }
 

@@ -52,7 +52,7 @@ impl Source {
     pub fn into_library_types(mut self) -> Vec<File> {
         for file in &mut self.files {
             file.items
-                .retain(|it| matches!(it, syn::Item::Struct(_) | syn::Item::Enum(_)));
+                .retain(|item| matches!(item, syn::Item::Struct(_) | syn::Item::Enum(_)));
         }
         self.files
     }
@@ -177,6 +177,18 @@ pub fn string_literals(tokens: TokenStream) -> Vec<String> {
             other => Vec::from_iter(string_literal(&other)),
         })
         .collect()
+}
+
+/// The value of `item` if it is a string constant, or those of the constants in it if it is a module.
+pub fn string_constants(item: &syn::Item) -> Vec<String> {
+    match item {
+        syn::Item::Const(constant) => string_literals(constant.expr.to_token_stream()),
+        syn::Item::Mod(module) => {
+            let items = module.content.iter().flat_map(|(_, items)| items);
+            items.flat_map(string_constants).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 pub fn is_number(type_name: &str) -> bool {

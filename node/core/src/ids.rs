@@ -93,14 +93,6 @@ impl fmt::Display for ClusterId {
     }
 }
 
-/// Part of the error that a node exits with when its volume belongs to another cluster. Such a node
-/// sends no report, so the operator searches its termination message for this text.
-pub const FOREIGN_VOLUME_MESSAGE: &str = "data directory belongs to cluster";
-
-/// Part of the error with which a node refuses a volume of another interface (etcd, ZEO). The
-/// operator finds it in the pod's termination message.
-pub const OTHER_INTERFACE_MESSAGE: &str = "the volume holds data of another interface";
-
 /// The random identifier of a volume, generated on first use. 16 hexadecimal digits.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]

@@ -20,15 +20,14 @@ mod latency;
 pub mod log_index;
 pub mod message;
 pub mod replica;
+pub mod texts;
 pub mod view;
 
 pub use backoff::Backoff;
 pub use entry::{CLOCK_EVERY_MS, Entry, EntryKind, NewHistory, Position};
-pub use ids::{
-    ClusterId, Epoch, FOREIGN_VOLUME_MESSAGE, Index, Micros, NodeId, OTHER_INTERFACE_MESSAGE,
-    ParseNodeIdError, VolumeId,
-};
+pub use ids::{ClusterId, Epoch, Index, Micros, NodeId, ParseNodeIdError, VolumeId};
 pub use latency::Latency;
 pub use log_index::{LogIndex, LogOutline};
 pub use message::{Hello, Message, RejectReason};
+pub use texts::{FOREIGN_VOLUME_MESSAGE, OTHER_INTERFACE_MESSAGE};
 pub use view::{Loss, View, ViewChange, ViewError};

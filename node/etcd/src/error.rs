@@ -2,6 +2,10 @@
 
 mod auth;
 
+use standby_core::texts::etcd::{
+    COMPACTED, DOES_NOT_FIT, FUTURE_REVISION, LARGER_THAN, MIRRORING, SPACE_EXCEEDED,
+    STANDBY_PREFIX, TOO_LARGE, TOO_MANY_OPERATIONS, TOO_MANY_REQUESTS,
+};
 use standby_interface::{LevelError, ReplicationError};
 use tonic::{Code, Status};
 
@@ -20,17 +24,17 @@ pub enum EtcdError {
     ValueProvided,
     #[error("etcdserver: lease is provided")]
     LeaseProvided,
-    #[error("etcdserver: too many operations in txn request")]
+    #[error("etcdserver: {TOO_MANY_OPERATIONS} in txn request")]
     TooManyOps,
     #[error("etcdserver: duplicate key given in txn request")]
     DuplicateKey,
     #[error("etcdserver: invalid sort option")]
     InvalidSortOption,
-    #[error("etcdserver: mvcc: required revision has been compacted")]
+    #[error("etcdserver: mvcc: required revision {COMPACTED}")]
     Compacted,
-    #[error("etcdserver: mvcc: required revision is a future revision")]
+    #[error("etcdserver: mvcc: required revision is a {FUTURE_REVISION}")]
     FutureRevision,
-    #[error("etcdserver: mvcc: database space exceeded")]
+    #[error("etcdserver: mvcc: {SPACE_EXCEEDED}")]
     NoSpace,
     #[error("etcdserver: corrupt cluster")]
     Corrupt,
@@ -40,9 +44,9 @@ pub enum EtcdError {
     LeaseExists,
     #[error("etcdserver: too large lease TTL")]
     LeaseTtlTooLarge,
-    #[error("etcdserver: request is too large")]
+    #[error("etcdserver: request is {TOO_LARGE}")]
     RequestTooLarge,
-    #[error("etcdserver: too many requests")]
+    #[error("etcdserver: {TOO_MANY_REQUESTS}")]
     TooManyRequests,
     #[error("etcdserver: no leader")]
     NoLeader,
@@ -66,42 +70,44 @@ pub enum EtcdError {
     #[error("etcdserver: rpc not supported for learner")]
     NotSupportedForLearner,
     /// Specific to Standby; etcd allows deeper nesting.
-    #[error("standby: transactions are nested more than {MAX_TXN_LEVELS} levels deep")]
+    #[error("{STANDBY_PREFIX} transactions are nested more than {MAX_TXN_LEVELS} levels deep")]
     TxnTooDeep,
     #[error(transparent)]
     Auth(#[from] AuthError),
     /// Specific to Standby: a node is too old for the command, or the operator is down.
-    #[error("standby: {0}")]
+    #[error("{STANDBY_PREFIX} {0}")]
     Level(#[from] LevelError),
     /// Specific to Standby: only the mirror changes the state.
     #[error(
-        "standby: the cluster follows another etcd, and serves only watches and serializable reads \
+        "{STANDBY_PREFIX} the cluster {MIRRORING}, and serves only watches and serializable reads \
          until the cutover"
     )]
     Mirroring,
     /// Specific to Standby; etcd would run out of memory.
     #[error(
-        "standby: the response does not fit in the node's free memory; read fewer keys at a time \
+        "{STANDBY_PREFIX} the response {DOES_NOT_FIT} in the node's free memory; read fewer keys at a time \
          with a limit, or raise the memory limit"
     )]
     ResponseTooLarge,
     /// Specific to Standby in its wording. etcd refuses such a message too.
     #[error(
-        "standby: the response is larger than gRPC's limit of 2 GiB; read fewer keys at a time with a limit"
+        "{STANDBY_PREFIX} the response is {LARGER_THAN} gRPC's limit of 2 GiB; read fewer keys at a time with a limit"
     )]
     ListingTooLarge,
     /// Specific to Standby: a compaction's deletions could no longer wait for a listing, or a resync
     /// replaced the state.
-    #[error("standby: the listing's revision was removed before it was read to its end; retry")]
+    #[error(
+        "{STANDBY_PREFIX} the listing's revision was removed before it was read to its end; retry"
+    )]
     ListingExpired,
     /// Specific to Standby: the response outgrew the memory only after the write was committed.
     #[error(
-        "standby: the write was applied, but its response does not fit in the node's free memory"
+        "{STANDBY_PREFIX} the write was applied, but its response {DOES_NOT_FIT} in the node's free memory"
     )]
     ResponseDropped,
     /// Specific to Standby: the engine failed. This fails a read, and is fatal to the process while
     /// applying.
-    #[error("standby: storage failed: {0}")]
+    #[error("{STANDBY_PREFIX} storage failed: {0}")]
     Storage(String),
 }
 

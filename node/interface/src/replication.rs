@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use standby_core::texts::DISK_TOO_FULL;
 use standby_core::{ClusterId, Epoch, NodeId, Position};
 use tokio::sync::watch;
 
@@ -88,7 +89,9 @@ pub enum ReplicationError {
         most_bytes: usize,
     },
     /// The disk is too full; nothing was written. Reads and commands that free space still work.
-    #[error("the disk is too full: {free_bytes} bytes free, {needed_bytes} are kept in reserve")]
+    #[error(
+        "the disk is {DISK_TOO_FULL}: {free_bytes} bytes free, {needed_bytes} are kept in reserve"
+    )]
     DiskFull {
         /// The free disk space.
         free_bytes: u64,

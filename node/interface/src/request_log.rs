@@ -13,7 +13,7 @@ use prometheus::{IntCounterVec, Opts, Registry};
 use crate::limits::{REQUEST_LOG_QUEUE_LINES, REQUEST_LOG_WINDOW};
 
 /// The `tracing` target of every line. Support bundles redact `key` and `range_end` in these.
-pub const TARGET: &str = "standby::requests";
+pub const TARGET: &str = standby_core::texts::REQUEST_LOG_TARGET;
 
 /// What a line is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

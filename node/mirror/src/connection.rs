@@ -18,6 +18,9 @@ use standby_archive::{Error, Result};
 use standby_control::mirror::{
     SOURCE_ACCESS_DENIED, SOURCE_COMPACTED, SOURCE_UNREACHABLE, SOURCE_UNSUPPORTED,
 };
+use standby_core::texts::etcd::{
+    AUTH_FAILED, COMPACTED, PERMISSION_DENIED, USER_EMPTY, USER_NOT_FOUND,
+};
 use standby_interface::Stream;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
@@ -137,18 +140,13 @@ pub(crate) async fn within<T>(
 pub(crate) fn status_error(doing: &str, status: &Status) -> Error {
     let message = status.message();
     let has = |texts: &[&str]| texts.iter().any(|text| message.contains(text));
-    let denials = [
-        "permission denied",
-        "authentication failed",
-        "user name is empty",
-        "user name not found",
-    ];
+    let denials = [PERMISSION_DENIED, AUTH_FAILED, USER_EMPTY, USER_NOT_FOUND];
     let (reason, advice) = if has(&denials) {
         (
             SOURCE_ACCESS_DENIED,
             "; give the credentials of a user with the root role",
         )
-    } else if has(&["has been compacted"]) {
+    } else if has(&[COMPACTED]) {
         (SOURCE_COMPACTED, "")
     } else if status.code() == Code::Unimplemented
         || is_oversized(status)
@@ -167,7 +165,7 @@ pub(crate) fn status_error(doing: &str, status: &Status) -> Error {
     }
 }
 
-/// Whether a response exceeded the client's limit.
+/// Whether a response exceeded the client's limit. The text is that of this process's own tonic.
 pub(crate) fn is_oversized(status: &Status) -> bool {
     status.code() == Code::OutOfRange && status.message().contains("too large")
 }

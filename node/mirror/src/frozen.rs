@@ -13,7 +13,7 @@ use futures::stream::FuturesUnordered;
 use standby_archive::{Error, Result, trusting};
 use standby_control::mirror::{CUTOVER_ABORTED, SOURCE_AUTH_CHANGED, SOURCE_UNREACHABLE};
 use standby_control::v1::FeedSource;
-use standby_etcd::error::EtcdError;
+use standby_core::texts::etcd::{ETCD_PREFIX, MIRRORING, STANDBY_PREFIX};
 use standby_etcd::pb::etcdserverpb::LeaseTimeToLiveRequest;
 use standby_etcd::pb::etcdserverpb::lease_client::LeaseClient;
 use standby_etcd::pb::mirrorpb::Mirroring;
@@ -44,7 +44,7 @@ pub(crate) fn is_freeze_lost(error: &Error) -> bool {
 /// Whether `error` means that no server answered. A sidecar proxy may answer in place of a stopped
 /// etcd, but without the prefix that etcd's and Standby's messages have.
 fn is_silence(error: &Error) -> bool {
-    let is_from_server = ["etcdserver:", "standby:"]
+    let is_from_server = [ETCD_PREFIX, STANDBY_PREFIX]
         .iter()
         .any(|prefix| error.message.contains(prefix));
     error.reason == SOURCE_UNREACHABLE && !is_from_server
@@ -156,7 +156,7 @@ async fn is_mirroring(endpoint: &Endpoint, credentials: &Credentials) -> bool {
     let mut client = LeaseClient::new(connection);
     let request = LeaseTimeToLiveRequest::default();
     let reply = call("read a lease", client.lease_time_to_live(request)).await;
-    reply.is_err_and(|error| error.message.contains(&EtcdError::Mirroring.to_string()))
+    reply.is_err_and(|error| error.message.contains(MIRRORING))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use standby_control::mirror::{
     HASH_MISMATCH, SOURCE_ACCESS_DENIED, SOURCE_ALARM, SOURCE_AUTH_CHANGED, SOURCE_CHANGED,
     SOURCE_COMPACTED, SOURCE_UNREACHABLE, SOURCE_UNSUPPORTED,
 };
+use standby_core::texts::etcd::FUTURE_REVISION;
 use standby_etcd::pb::etcdserverpb::alarm_request::AlarmAction;
 use standby_etcd::pb::etcdserverpb::auth_client::AuthClient;
 use standby_etcd::pb::etcdserverpb::kv_client::KvClient;
@@ -362,7 +363,7 @@ impl Source {
         };
         let probe = async {
             match self.kv().range(request).await {
-                Err(status) if status.message().contains("future revision") => {
+                Err(status) if status.message().contains(FUTURE_REVISION) => {
                     Ok(status.code() == Code::Unknown)
                 }
                 reply => reply.map(|_| false),

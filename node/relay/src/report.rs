@@ -7,6 +7,7 @@
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
+use standby_core::texts::readiness::{BEFORE_EPOCH, PRIMARY, STEPPED_DOWN};
 
 /// The byte that requests a report. No HTTP request starts with it.
 pub const PING: u8 = 0x05;
@@ -60,10 +61,10 @@ impl Readiness {
             return Some(Self::Streams);
         }
         // The newline shows that the epoch is not truncated.
-        let (role, epoch) = body.strip_suffix('\n')?.rsplit_once(", epoch ")?;
+        let (role, epoch) = body.strip_suffix('\n')?.rsplit_once(BEFORE_EPOCH)?;
         Some(Self::Polled(Report {
             epoch: epoch.parse().ok()?,
-            primary: role.starts_with("primary") && !role.contains("stepped down"),
+            primary: role.starts_with(PRIMARY) && !role.contains(STEPPED_DOWN),
             reply: true,
             ..Report::default()
         }))

@@ -1,5 +1,9 @@
 //! The errors of authentication and authorization.
 
+use standby_core::texts::etcd::{
+    AUTH_FAILED, AUTH_NOT_ENABLED, AUTH_STORE_OLD, INVALID_TOKEN, PERMISSION_DENIED,
+    STANDBY_PREFIX, USER_EMPTY, USER_NOT_FOUND,
+};
 use tonic::{Code, Status};
 
 use crate::limits::{AUTH_NAME_BYTES_MAX, PASSWORD_BYTES_MAX};
@@ -8,7 +12,7 @@ use crate::limits::{AUTH_NAME_BYTES_MAX, PASSWORD_BYTES_MAX};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs)]
 pub enum AuthError {
-    #[error("etcdserver: authentication is not enabled")]
+    #[error("etcdserver: {AUTH_NOT_ENABLED}")]
     NotEnabled,
     #[error("etcdserver: root user does not exist")]
     RootUserMissing,
@@ -17,9 +21,9 @@ pub enum AuthError {
     #[error("etcdserver: user name already exists")]
     UserExists,
     /// Also the answer to a request without credentials.
-    #[error("etcdserver: user name is empty")]
+    #[error("etcdserver: {USER_EMPTY}")]
     UserEmpty,
-    #[error("etcdserver: user name not found")]
+    #[error("etcdserver: {USER_NOT_FOUND}")]
     UserNotFound,
     #[error("etcdserver: role name already exists")]
     RoleExists,
@@ -27,38 +31,40 @@ pub enum AuthError {
     RoleNotFound,
     #[error("etcdserver: role name is empty")]
     RoleEmpty,
-    #[error("etcdserver: authentication failed, invalid user ID or password")]
+    #[error("etcdserver: {AUTH_FAILED}, invalid user ID or password")]
     Failed,
     #[error("etcdserver: permission not given")]
     PermissionNotGiven,
-    #[error("etcdserver: permission denied")]
+    #[error("etcdserver: {PERMISSION_DENIED}")]
     PermissionDenied,
     #[error("etcdserver: role is not granted to the user")]
     RoleNotGranted,
     #[error("etcdserver: permission is not granted to the role")]
     PermissionNotGranted,
-    #[error("etcdserver: invalid auth token")]
+    #[error("etcdserver: {INVALID_TOKEN}")]
     InvalidToken,
     #[error("etcdserver: invalid auth management")]
     InvalidManagement,
-    #[error("etcdserver: revision of auth store is old")]
+    #[error("etcdserver: revision of {AUTH_STORE_OLD}")]
     OldRevision,
-    #[error("auth: authentication failed, password was given for no password user")]
+    #[error("auth: {AUTH_FAILED}, password was given for no password user")]
     NoPasswordUser,
     #[error("auth: token signing attempted with verify-only key")]
     VerifyOnly,
     #[error("bcrypt: password length exceeds {PASSWORD_BYTES_MAX} bytes")]
     PasswordTooLong,
-    #[error("standby: the name of a user or role must have at most {AUTH_NAME_BYTES_MAX} bytes")]
+    #[error(
+        "{STANDBY_PREFIX} the name of a user or role must have at most {AUTH_NAME_BYTES_MAX} bytes"
+    )]
     NameTooLong,
-    #[error("standby: authentication is required, and the primary has not enabled it yet")]
+    #[error("{STANDBY_PREFIX} authentication is required, and the primary has not enabled it yet")]
     NotReady,
     #[error(
-        "standby: spec.etcd.auth (--root-password-file) keeps authentication enabled and sets \
+        "{STANDBY_PREFIX} spec.etcd.auth (--root-password-file) keeps authentication enabled and sets \
          root's password; change it there"
     )]
     Managed,
-    #[error("standby: the user may no longer read a watched key")]
+    #[error("{STANDBY_PREFIX} the user may no longer read a watched key")]
     WatchRevoked,
 }
 

@@ -11,6 +11,7 @@ use futures::stream;
 use http::{HeaderMap, HeaderValue, Request, Response, header};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
+use standby_core::texts::etcd::LARGER_THAN;
 use tonic::Status;
 use tonic::body::Body;
 
@@ -108,7 +109,7 @@ fn decompress(message: &[u8], max_bytes: usize) -> Result<Bytes, Status> {
     })?;
     if length > max_bytes {
         return Err(Status::resource_exhausted(format!(
-            "grpc: received message after decompression larger than max {max_bytes}"
+            "grpc: received message after decompression {LARGER_THAN} max {max_bytes}"
         )));
     }
     messages::finish(framed, false)

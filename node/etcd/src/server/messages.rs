@@ -3,6 +3,7 @@
 use bytes::{Buf as _, Bytes};
 use http::HeaderMap;
 use http_body_util::BodyExt as _;
+use standby_core::texts::etcd::TOO_LARGE;
 use tonic::Status;
 use tonic::body::Body;
 
@@ -13,7 +14,8 @@ use crate::error::EtcdError;
 /// Fills in the prefix of a message that follows [`PREFIX_BYTES`] placeholders.
 pub(crate) fn finish(mut framed: Vec<u8>, is_compressed: bool) -> Result<Bytes, Status> {
     let length = u32::try_from(framed.len() - PREFIX_BYTES);
-    let length = length.map_err(|_| Status::resource_exhausted("grpc: message too large"))?;
+    let length =
+        length.map_err(|_| Status::resource_exhausted(format!("grpc: message {TOO_LARGE}")))?;
     framed[0] = is_compressed.into();
     framed[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
     Ok(framed.into())

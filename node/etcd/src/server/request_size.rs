@@ -6,6 +6,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame};
+use standby_core::texts::etcd::LARGER_THAN;
 use tonic::Status;
 
 use super::operations::OperationCounter;
@@ -69,7 +70,7 @@ impl MessageLimits {
 }
 
 fn too_large(given: u64, max: usize) -> Status {
-    let text = format!("grpc: received message larger than max ({given} vs. {max})");
+    let text = format!("grpc: received message {LARGER_THAN} max ({given} vs. {max})");
     Status::resource_exhausted(text)
 }
 

@@ -10,7 +10,7 @@ use standby_api::v1alpha1::reasons::{BackupReason, Phase};
 
 use super::{Inputs, Pass, State};
 use crate::limits::LEVEL_BACKUPS;
-use crate::model::role_in;
+use crate::model::{Deferred, role_in};
 use crate::resources::backup::{self, Task};
 use crate::spec::backup::Archive;
 
@@ -47,7 +47,7 @@ impl Inputs<'_> {
             return None;
         }
         let mut deferred = self.plan.deferred.iter();
-        let raise = deferred.find(|step| step.what.contains("format level"));
+        let raise = deferred.find(|step| step.what.starts_with(Deferred::RAISE_LEVEL));
         Some(match raise {
             Some(step) => State::fails(
                 BackupReason::AwaitingFormatLevel,

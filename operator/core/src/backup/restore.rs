@@ -249,7 +249,7 @@ fn failure(inputs: Inputs<'_>, exit: &Exit) -> State {
     // A process that the kernel killed has had no chance to name the cause.
     let bootstrap = inputs.cluster.backups.bootstrap.as_ref();
     let copies_etcd = !is_own && bootstrap.is_some_and(|bootstrap| bootstrap.etcd.is_some());
-    if copies_etcd && exit.message.starts_with("OOMKilled") {
+    if copies_etcd && exit.is_out_of_memory {
         let message = format!("raise spec.resources.limits.memory: {}", exit.message);
         return State::fails(Reason::SourceExceedsMemory, message);
     }

@@ -114,6 +114,9 @@ pub struct Exit {
     /// The exit code was zero.
     #[serde(skip)]
     pub succeeded: bool,
+    /// The kernel killed the process for lack of memory, before it could give a reason.
+    #[serde(skip)]
+    pub is_out_of_memory: bool,
     /// The cause of a failure, in `CamelCase`. Empty if the process gave none.
     pub reason: String,
     /// What was done, or why it failed.
@@ -149,6 +152,7 @@ impl Exit {
         });
         exit.succeeded = code == 0;
         if exit.reason.is_empty() {
+            exit.is_out_of_memory = cause == "OOMKilled";
             let message = format!("{cause}, exit code {code}: {}", exit.message);
             message
                 .trim_end_matches([':', ' '])

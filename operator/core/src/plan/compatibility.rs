@@ -7,7 +7,7 @@ use standby_core::View;
 use super::planner::Planner;
 use crate::health::compatibility::mismatches;
 use crate::limits::LEVEL_SEGMENTS;
-use crate::model::{NodeFacts, NodeReport, Observation, Precondition};
+use crate::model::{Deferred, NodeFacts, NodeReport, Observation, Precondition};
 use crate::rules::rollout;
 
 impl Planner<'_> {
@@ -39,7 +39,7 @@ impl Planner<'_> {
             return;
         };
         let is_for_client = for_clients == Some(level);
-        let what = format!("raise the format level to {level}");
+        let what = format!("{} to {level}", Deferred::RAISE_LEVEL);
         if let Err(blocker) = check_all_support(observation, level) {
             // The call times out, and the deferred step then leaves the status.
             if is_for_client {

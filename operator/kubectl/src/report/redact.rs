@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 
 use regex_lite::Regex;
 use serde_json::{Map, Value};
+use standby_core::texts::REQUEST_LOG_TARGET;
 
 /// The replacement for a redacted value.
 pub const REDACTED: &str = "(redacted)";
@@ -41,8 +42,6 @@ static ASSIGNED: LazyLock<Regex> = LazyLock::new(|| {
     pattern(&format!(r#"(?i)\b({words}"?\s*[=:]\s*"?)[^\s",}}]+"#))
 });
 
-/// Marks the lines of a node's request log.
-const REQUEST_LOG: &str = "standby::requests";
 /// An etcd key in a line of the request log, as JSON or text. Its closing quote may be cut off.
 static KEY: LazyLock<Regex> =
     LazyLock::new(|| pattern(r#"\b((?:key|range_end)"?[=:]")(?:[^"\\]|\\.)*"#));
@@ -80,7 +79,7 @@ pub fn text(text: &str) -> String {
 fn without_keys(line: &str) -> Cow<'_, str> {
     // In JSON, the marker comes after the key, so a line that was cut off may have lost it.
     let is_cut_off = line.starts_with("{\"") && !line.trim_end().ends_with('}');
-    if !line.contains(REQUEST_LOG) && !is_cut_off {
+    if !line.contains(REQUEST_LOG_TARGET) && !is_cut_off {
         return line.into();
     }
     KEY.replace_all(line, format!("${{1}}{REDACTED}"))

@@ -101,10 +101,10 @@ fn ordinary_log_lines_are_unchanged() {
 #[test]
 fn keys_are_removed_from_the_request_log() {
     let line = |key, target| json!({"key": key, "range_end": key, "count": 2, "target": target});
-    let hidden = line(REDACTED, REQUEST_LOG);
+    let hidden = line(REDACTED, REQUEST_LOG_TARGET);
     let other = line("kept", "other");
     for key in ["/users/ada", r#"a","b\\"#, "key=\"token=1"] {
-        let log = format!("{}\n{other}\n", line(key, REQUEST_LOG));
+        let log = format!("{}\n{other}\n", line(key, REQUEST_LOG_TARGET));
         assert_eq!(text(&log), format!("{hidden}\n{other}\n"));
     }
     assert_eq!(
