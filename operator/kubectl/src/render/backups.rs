@@ -5,6 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use standby_api::backup::BackupStatus;
 
 use super::age;
+use super::locations::bytes;
 use super::table::{or_none, pairs, table};
 use crate::document::BackupsDocument;
 
@@ -23,7 +24,7 @@ pub(super) fn backups(document: &BackupsDocument, now: Timestamp) -> String {
             format!("{status}, {reason}: {}", condition.message),
         )
     }));
-    rows.extend(backup.stored_bytes.map(|bytes| ("Size", size(bytes))));
+    rows.extend(backup.stored_bytes.map(|size| ("Size", bytes(Some(size)))));
     rows.extend(backup.verification.as_ref().map(|last| {
         let result = if last.succeeded { "passed" } else { "FAILED" };
         let ago = age(last.time.0, now);
@@ -47,7 +48,7 @@ pub(super) fn backups(document: &BackupsDocument, now: Timestamp) -> String {
             base.name.clone(),
             format!("{:.0}", base.time.0),
             or_none(revision.or(base.tid.clone()).as_deref()),
-            size(base.bytes),
+            bytes(Some(base.bytes)),
             ago(base.verified.as_ref(), now),
         ]
     });
@@ -78,12 +79,4 @@ fn ago(time: Option<&Time>, now: Timestamp) -> String {
     time.map_or("never".to_owned(), |time| {
         format!("{} ago", age(time.0, now))
     })
-}
-
-/// Formats a size in the largest unit that leaves at least two digits.
-fn size(bytes: i64) -> String {
-    let units = [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")];
-    let unit = units.into_iter().find(|(shift, _)| bytes >> shift >= 10);
-    let (shift, unit) = unit.unwrap_or((0, "B"));
-    format!("{} {unit}", bytes >> shift)
 }

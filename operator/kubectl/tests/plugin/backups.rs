@@ -58,8 +58,8 @@ fn backups_and_status_show_what_can_be_restored() {
     let text = BackupsDocument::new(&cluster).unwrap().render(now());
     for part in [
         "2026-11-20T02:00:00.120Z  2026-11-21T11:59:52.004Z  0",
-        "second  2026-11-21T02:00:00Z  52113     40 MiB  never",
-        "first   2026-11-20T02:00:00Z  17004     9000 B  32h ago",
+        "second  2026-11-21T02:00:00Z  52113     40.0MiB  never",
+        "first   2026-11-20T02:00:00Z  17004     8.7KiB   32h ago",
         "True, Archiving",
     ] {
         assert!(text.contains(part), "{part:?} is not in\n{text}");
