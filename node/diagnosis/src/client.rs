@@ -49,10 +49,13 @@ async fn in_time<T>(step: impl Future<Output = T>) -> Result<T, Error> {
     timeout(MESSAGE_TIMEOUT, step).await.map_err(silent)
 }
 
-/// Requests `path` over `socket`. Dropping the future closes the socket, which stops the work.
+/// Requests `path` over `socket`, and passes each progress message to `show`.
+///
+/// Dropping the future closes the socket, which stops the work.
 pub async fn fetch<T: DeserializeOwned>(
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    (path, query): (&str, &Query),
+    path: &str,
+    query: &Query,
     login: Option<&Login>,
     mut show: impl FnMut(Progress),
 ) -> Result<T, Error> {

@@ -19,20 +19,20 @@ pub const TOP: &str = "/standby/top";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Message<T> {
-    /// The work goes on.
+    /// The work is still running.
     Progress(Progress),
-    /// It is done.
+    /// The work is done.
     Result(T),
-    /// It has failed.
+    /// The work has failed.
     Error(String),
 }
 
-/// Bytes of a scan, or milliseconds of a run.
+/// The progress of a scan in bytes, or of a run of `top` in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// So far.
+    /// The amount that is done.
     pub done: u64,
-    /// In all. For a scan this is an estimate.
+    /// The whole amount. For a scan this is an estimate.
     pub total: u64,
 }
 
@@ -64,7 +64,10 @@ impl Query {
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let number = |max: usize| {
-                let number = value.parse().ok().filter(|it| (1..=max).contains(it));
+                let number = value
+                    .parse()
+                    .ok()
+                    .filter(|number| (1..=max).contains(number));
                 let value = escape(value.as_bytes());
                 number.ok_or_else(|| format!("{name} must be from 1 to {max}, was \"{value}\""))
             };

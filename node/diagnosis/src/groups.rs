@@ -1,7 +1,8 @@
 //! Groups keys by prefix, and sums up figures by group in bounded memory.
 //!
-//! A full table moves its lighter half into a remainder. The total stays exact, and a heavy group
-//! survives however many light ones come before it. A group that returns has lost its earlier part.
+//! When the table is full, the lighter half of its groups is merged into a remainder. So the total
+//! stays exact, and a heavy group survives however many light ones come before it. If a merged group
+//! is counted again, its new row lacks what went into the remainder.
 
 use std::collections::HashMap;
 
@@ -42,9 +43,9 @@ impl Grouping {
         let key = shorten(key);
         let rest = key.strip_prefix(&self.prefix[..])?;
         // A leading slash ends no segment.
-        let ends = (1..rest.len()).filter(|at| rest[*at] == b'/');
+        let ends = (1..rest.len()).filter(|index| rest[*index] == b'/');
         let end = ends.take(self.depth).last();
-        Some(end.map_or(key, |at| &key[..=self.prefix.len() + at]))
+        Some(end.map_or(key, |end| &key[..=self.prefix.len() + end]))
     }
 }
 
@@ -59,6 +60,7 @@ pub(crate) trait Figures: Copy + Default {
 pub(crate) struct Groups<F> {
     by_name: HashMap<Box<[u8]>, F>,
     capacity: usize,
+    /// The sum of the groups that are no longer in the table.
     pub rest: F,
     /// Whether any group was moved into the remainder.
     pub overflowed: bool,
@@ -90,7 +92,10 @@ impl<F: Figures> Groups<F> {
     /// remainder.
     pub fn take_heaviest(&mut self, count: usize) -> Vec<(Box<[u8]>, F)> {
         let mut all: Vec<_> = self.by_name.drain().collect();
-        all.sort_unstable_by(|a, b| (b.1.weight(), &a.0).cmp(&(a.1.weight(), &b.0)));
+        all.sort_unstable_by(|(name, figures), (other_name, other)| {
+            let heaviest_first = other.weight().cmp(&figures.weight());
+            heaviest_first.then_with(|| name.cmp(other_name))
+        });
         for (_, figures) in all.drain(count.min(all.len())..) {
             self.rest.add(&figures);
         }

@@ -1,5 +1,7 @@
-//! What fills a database ([`usage`]) and who loads it ([`top`]), as nodes count it and the plugin
-//! reads it. No report holds a value, and every name in one is [escaped](text::escape).
+//! The reports of which keys take up a database's space ([`usage`]) and which clients cause its load
+//! ([`top`]). Nodes produce them, and the plugin reads them.
+//!
+//! A report never contains a stored value, and every name in it is [escaped](text::escape).
 
 #![forbid(unsafe_code)]
 

@@ -14,13 +14,13 @@ pub const ROWS_MAX: usize = 1_000;
 pub const ROWS_DEFAULT: usize = 20;
 /// The default number of key segments that name a group.
 pub const DEPTH_DEFAULT: usize = 2;
-/// The most such segments.
+/// The most key segments that may name a group.
 pub const DEPTH_MAX: usize = 64;
 /// The most concurrent runs of `top` on a node.
 pub const TOP_RUNS_MAX: usize = 4;
 /// The default duration of `top`.
 pub const TOP_DEFAULT: Duration = Duration::from_secs(10);
-/// Its longest duration.
+/// The longest duration of `top`.
 pub const TOP_MAX: Duration = Duration::from_mins(10);
 /// Interval between a node's progress messages.
 pub const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);

@@ -31,7 +31,7 @@ pub fn escape(name: &[u8]) -> String {
     text
 }
 
-/// As much of `name` as [`escape`] needs.
+/// Truncates `name` to what [`escape`] needs, including one more byte that shows it was longer.
 pub fn shorten(name: &[u8]) -> &[u8] {
     &name[..name.len().min(NAME_BYTES_MAX + 1)]
 }

@@ -1,5 +1,7 @@
-//! Who loads a database. Each connection is a [`Source`] of load, which is counted only while a
-//! [`Run`] exists. Otherwise counting costs one atomic read.
+//! Counts a node's load by client, by method and by key, for the command `top`.
+//!
+//! Each connection is a [`Source`] of load, which is counted only while a [`Run`] exists. At other
+//! times, counting costs one atomic read.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -22,7 +24,7 @@ use crate::text::{escape, shorten};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Load {
-    /// Calls that ended.
+    /// The number of completed calls.
     pub calls: u64,
     /// Bytes from clients.
     pub received_bytes: u64,
@@ -35,7 +37,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// `duration`, and nothing else.
+    /// A load that consists only of time.
     pub fn of_time(duration: Duration) -> Self {
         Self {
             micros: u64::try_from(duration.as_micros()).unwrap_or(u64::MAX),
@@ -43,10 +45,10 @@ impl Load {
         }
     }
 
-    /// Its largest share of the calls, the bytes or the time in `total`, in
-    /// thousandths. A client that only receives events thus ranks beside one that only writes.
+    /// The largest of this load's shares of the calls, the bytes and the time in `total`, in
+    /// thousandths. This lets a client that only receives events be ranked against one that only writes.
     pub fn share(&self, total: &Self) -> u64 {
-        let bytes = |it: &Self| it.received_bytes.saturating_add(it.sent_bytes);
+        let bytes = |load: &Self| load.received_bytes.saturating_add(load.sent_bytes);
         let shares = [
             (self.calls, total.calls),
             (bytes(self), bytes(total)),
@@ -70,7 +72,8 @@ impl Figures for Load {
         }
     }
 
-    /// Roughly the microseconds that it costs, since shares are known only at the end.
+    /// Estimates the cost in microseconds. [`Load::share`] cannot be used here, because the total is known
+    /// only at the end of a run.
     fn weight(&self) -> u64 {
         self.micros
             + (self.calls + self.failures) * 100
@@ -91,17 +94,45 @@ pub struct Row {
     pub load: Load,
 }
 
+impl Row {
+    fn named(name: &[u8], load: Load) -> Self {
+        Self {
+            name: escape(name),
+            user: None,
+            load,
+        }
+    }
+
+    /// Splits a name in [`Tables::clients`] into the address and the user.
+    fn of_client(name: &[u8], load: Load) -> Self {
+        let mut parts = name.splitn(2, |byte| *byte == b' ');
+        Self {
+            name: escape(parts.next().unwrap_or_default()),
+            user: parts.next().map(escape),
+            load,
+        }
+    }
+}
+
 /// One breakdown of the load.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Table {
     /// The heaviest rows.
     pub rows: Vec<Row>,
-    /// All others.
+    /// The sum of all other rows.
     pub rest: Load,
 }
 
 impl Table {
+    fn of(mut groups: Groups<Load>, row: fn(&[u8], Load) -> Row) -> Self {
+        let heaviest = groups.take_heaviest(ROWS_MAX).into_iter();
+        Self {
+            rows: heaviest.map(|(name, load)| row(&name, load)).collect(),
+            rest: groups.rest,
+        }
+    }
+
     /// The sum of the rows and the remainder.
     pub fn total(&self) -> Load {
         let mut total = self.rest;
@@ -119,13 +150,16 @@ impl Table {
                 sums.entry((name, user)).or_default().add(load);
             }
         }
-        merged.rows.extend(sums.into_iter().map(|(key, load)| Row {
-            name: key.0.clone(),
-            user: key.1.clone(),
-            load,
-        }));
+        for ((name, user), load) in sums {
+            merged.rows.push(Row {
+                name: name.clone(),
+                user: user.clone(),
+                load,
+            });
+        }
         let total = merged.total();
-        (merged.rows).sort_by_key(|row| Reverse((row.load.share(&total), row.load.failures)));
+        let rank = |row: &Row| Reverse((row.load.share(&total), row.load.failures));
+        merged.rows.sort_by_key(rank);
         for row in merged.rows.drain(rows.min(merged.rows.len())..) {
             merged.rest.add(&row.load);
         }
@@ -139,11 +173,11 @@ impl Table {
 pub struct Report {
     /// For how long the load was counted.
     pub millis: u64,
-    /// By address and user. The bytes are all that the connections carried.
+    /// The load by client address and user. The bytes include everything that the connections carried.
     pub clients: Table,
-    /// By method.
+    /// The load by method.
     pub methods: Table,
-    /// By key prefix or class.
+    /// The load by key prefix or class.
     pub groups: Table,
     /// ZEO's unresolved conflicts by class, as `failures`.
     pub conflicts: Table,
@@ -154,16 +188,20 @@ impl Report {
     pub fn merge(reports: &[Self], rows: usize) -> Self {
         let table = |of: fn(&Self) -> &Table| Table::merge(reports.iter().map(of), rows);
         Self {
-            millis: reports.iter().map(|it| it.millis).max().unwrap_or(0),
-            clients: table(|it| &it.clients),
-            methods: table(|it| &it.methods),
-            groups: table(|it| &it.groups),
-            conflicts: table(|it| &it.conflicts),
+            millis: reports
+                .iter()
+                .map(|report| report.millis)
+                .max()
+                .unwrap_or(0),
+            clients: table(|report| &report.clients),
+            methods: table(|report| &report.methods),
+            groups: table(|report| &report.groups),
+            conflicts: table(|report| &report.conflicts),
         }
     }
 }
 
-/// A node's runs. Clones share them.
+/// The runs of `top` on one node. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Top(Arc<Shared>);
 
@@ -176,7 +214,7 @@ struct Shared {
 #[derive(Debug)]
 struct Tables {
     grouping: Grouping,
-    /// Named by the address, and a space and the user if there is one.
+    /// The name of a client is its address, followed by a space and its user if it has one.
     clients: Groups<Load>,
     methods: Groups<Load>,
     groups: Groups<Load>,
@@ -213,7 +251,10 @@ impl Top {
         let address = peer.parse::<SocketAddr>();
         Arc::new(Source {
             top: self.clone(),
-            host: address.map_or_else(|_| peer.clone(), |it| it.ip().to_canonical().to_string()),
+            host: address.map_or_else(
+                |_| peer.clone(),
+                |address| address.ip().to_canonical().to_string(),
+            ),
             peer,
             user: Mutex::default(),
         })
@@ -235,30 +276,15 @@ pub struct Run {
 impl Run {
     /// Stops counting.
     pub fn finish(mut self) -> Report {
-        let Some(mut tables) = self.stop() else {
+        let Some(tables) = self.stop() else {
             return Report::default();
-        };
-        let table = |groups: &mut Groups<Load>, has_users: bool| {
-            let rows = groups.take_heaviest(ROWS_MAX).into_iter();
-            let rows = rows.map(|(name, load)| {
-                let space = name.iter().position(|it| has_users && *it == b' ');
-                Row {
-                    name: escape(&name[..space.unwrap_or(name.len())]),
-                    user: space.map(|at| escape(&name[at + 1..])),
-                    load,
-                }
-            });
-            Table {
-                rows: rows.collect(),
-                rest: groups.rest,
-            }
         };
         Report {
             millis: u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX),
-            clients: table(&mut tables.clients, true),
-            methods: table(&mut tables.methods, false),
-            groups: table(&mut tables.groups, false),
-            conflicts: table(&mut tables.conflicts, false),
+            clients: Table::of(tables.clients, Row::of_client),
+            methods: Table::of(tables.methods, Row::named),
+            groups: Table::of(tables.groups, Row::named),
+            conflicts: Table::of(tables.conflicts, Row::named),
         }
     }
 
@@ -302,7 +328,7 @@ impl Source {
     pub fn set_user(&self, name: &str) -> Arc<[u8]> {
         let mut user = self.user.lock();
         let name = shorten(name.as_bytes());
-        user.take_if(|it| **it != *name);
+        user.take_if(|known| **known != *name);
         Arc::clone(user.get_or_insert_with(|| name.into()))
     }
 
@@ -311,7 +337,7 @@ impl Source {
         self.top.0.is_running.load(Ordering::Relaxed)
     }
 
-    /// Adds `load` to the client, as `user` or else as the connection's latest one.
+    /// Adds `load` to the row of this client and `user`. The default is the connection's latest user.
     pub fn count_client(&self, user: Option<Arc<[u8]>>, load: &Load) {
         if !self.is_counted() {
             return;
@@ -348,7 +374,8 @@ impl Source {
             .count(|run| run.conflicts.add(shorten(class), &load));
     }
 
-    /// Counts the connection's bytes, which include streams that were opened before a run.
+    /// Wraps the connection's socket so that its bytes are counted. Counting there also covers the streams
+    /// that were opened before a run began.
     pub fn meter<S: AsyncRead + AsyncWrite + Unpin>(
         self: &Arc<Self>,
         socket: S,

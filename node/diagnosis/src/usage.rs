@@ -1,4 +1,6 @@
-//! What fills a database. A key is an etcd key or a ZODB object, and a group a prefix or a class.
+//! Sums up the space that a database's keys take, for the command `usage`.
+//!
+//! For etcd, keys are grouped by prefix. For ZEO, a key is an object, and objects are grouped by class.
 
 use serde::{Deserialize, Serialize};
 
@@ -19,7 +21,7 @@ pub struct Size {
     pub live_bytes: u64,
     /// The replaced versions and the deletions that are still stored.
     pub history_versions: u64,
-    /// Their size.
+    /// The size of the replaced versions and the deletions.
     pub history_bytes: u64,
 }
 
@@ -58,7 +60,7 @@ pub struct Group {
 pub struct Large {
     /// The key.
     pub name: String,
-    /// The size of that version.
+    /// The size of its current version.
     pub bytes: u64,
 }
 
@@ -67,9 +69,9 @@ pub struct Large {
 pub struct Rewritten {
     /// The key.
     pub name: String,
-    /// The number of those versions.
+    /// The number of its versions in the history.
     pub versions: u64,
-    /// Their size.
+    /// The size of its versions in the history.
     pub bytes: u64,
 }
 
@@ -108,7 +110,7 @@ pub struct Usage {
     pub total: Size,
     /// The largest groups.
     pub groups: Vec<Group>,
-    /// All other groups.
+    /// The sum of all other groups.
     pub rest: Size,
     /// The largest keys.
     pub largest: Vec<Large>,
@@ -146,7 +148,7 @@ impl Tally {
         self.groups.add(shorten(group), &size);
         if size.keys > 0 {
             let bytes = size.live_bytes;
-            let at = self.largest.partition_point(|it| it.bytes >= bytes);
+            let at = self.largest.partition_point(|large| large.bytes >= bytes);
             if at < self.rows {
                 self.largest.truncate(self.rows - 1);
                 let name = escape(key);
@@ -163,41 +165,36 @@ impl Tally {
 
     /// The report, without the facts about the database as a whole.
     pub fn finish(mut self) -> Usage {
-        let groups = self.groups.take_heaviest(self.rows).into_iter();
-        let rewritten = self.rewritten.take_heaviest(self.rows).into_iter();
-        let overflows = [
-            (self.groups.overflowed, "groups"),
-            (self.rewritten.overflowed, "keys with history"),
-        ];
-        let warning = |what| {
+        let mut usage = Usage {
+            total: self.total,
+            largest: self.largest,
+            ..Usage::default()
+        };
+        for (name, size) in self.groups.take_heaviest(self.rows) {
+            let name = escape(&name);
+            usage.groups.push(Group { name, size });
+        }
+        usage.rest = self.groups.rest;
+        for (name, history) in self.rewritten.take_heaviest(self.rows) {
+            usage.most_rewritten.push(Rewritten {
+                name: escape(&name),
+                versions: history.versions,
+                bytes: history.bytes,
+            });
+        }
+        let overflow_warning = |what| {
             format!(
                 "there are more than {USAGE_GROUPS_MAX} {what}, so their rows are lower bounds; \
                  the total is exact, and a longer prefix narrows the scan"
             )
         };
-        Usage {
-            total: self.total,
-            groups: groups
-                .map(|(name, size)| Group {
-                    name: escape(&name),
-                    size,
-                })
-                .collect(),
-            rest: self.groups.rest,
-            largest: self.largest,
-            most_rewritten: rewritten
-                .map(|(name, History { versions, bytes })| Rewritten {
-                    name: escape(&name),
-                    versions,
-                    bytes,
-                })
-                .collect(),
-            warnings: (overflows.into_iter())
-                .filter(|(overflowed, _)| *overflowed)
-                .map(|(_, what)| warning(what))
-                .collect(),
-            ..Usage::default()
+        if self.groups.overflowed {
+            usage.warnings.push(overflow_warning("groups"));
         }
+        if self.rewritten.overflowed {
+            usage.warnings.push(overflow_warning("keys with history"));
+        }
+        usage
     }
 }
 

@@ -16,14 +16,17 @@ use standby_testkit::{LoopbackCluster, peak_mib};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-struct Node(String, TlsConnector);
+struct Node {
+    address: String,
+    tls: TlsConnector,
+}
 
 impl Primary for Node {
     async fn connect(&mut self) -> io::Result<Box<dyn Socket>> {
-        let socket = TcpStream::connect(&self.0).await?;
+        let socket = TcpStream::connect(&self.address).await?;
         socket.set_nodelay(true)?;
         let name = "node-0".try_into().map_err(io::Error::other)?;
-        Ok(Box::new(self.1.connect(name, socket).await?))
+        Ok(Box::new(self.tls.connect(name, socket).await?))
     }
 }
 
@@ -49,14 +52,17 @@ async fn main() -> Result<()> {
     let binary = arguments
         .next()
         .context("usage: measure PATH/TO/standby-node [KEYS]")?;
-    let keys = arguments.next().map_or(Ok(100_000), |it| it.parse())?;
+    let keys = arguments.next().map_or(Ok(100_000), |text| text.parse())?;
     let cluster = LoopbackCluster::start_with_tls(Path::new(&binary), &["server-only"; 2]).await?;
     let mut client = cluster.client(0).await;
     let target = write(&mut client, keys).await?;
     write(&mut client, keys).await?;
 
     let tls = cluster.require_certificates()?.anonymous()?;
-    let node = Node(cluster.node(0).client_address(), tls.into());
+    let node = Node {
+        address: cluster.node(0).client_address(),
+        tls: tls.into(),
+    };
     let rows = 20;
     let quiet = false;
     let mut etcd = Etcd::new(node, None, Display { rows, quiet });

@@ -14,13 +14,13 @@ pub trait Socket: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Socket for T {}
 
-/// The way to a cluster's primary.
+/// Opens connections to a cluster's primary.
 pub trait Primary {
     /// Connects to the node that is the primary now. The previous connection is no longer used.
     fn connect(&mut self) -> impl Future<Output = io::Result<Box<dyn Socket>>>;
 }
 
-/// Paces the attempts during one outage.
+/// Paces the attempts to reconnect during one outage, and limits their total time.
 pub(crate) struct Outage {
     deadline: Option<Instant>,
     is_quiet: bool,

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 /// A result with [`Error`].
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// Each message names the cause. The advice that needs a cluster's name is left to the caller.
+/// The failure of a rewind. Each message names the cause, and the caller adds any advice that needs
+/// the cluster's name.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The history no longer has the target, but a backup may.

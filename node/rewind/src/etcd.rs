@@ -1,9 +1,11 @@
 //! Rewinds a range of etcd keys.
 //!
-//! Two listings at fixed revisions are merged into a difference. Both of its sides are saved in a
-//! file before the first write, because the rewind's own writes can trigger the compaction of
-//! either. The file never changes: each key's current value shows how far a run has come, so the
-//! same pass applies, resumes and undoes it.
+//! The keys are listed at the target revision and at the current one, and the two listings are
+//! merged into a difference. The old and the new value of each key are saved in a file before the
+//! first write, because the rewind's own writes can trigger the compaction of either revision.
+//!
+//! The file never changes. A key's current value shows whether it has been written yet, so the same
+//! pass over the file applies a rewind, resumes it and undoes it.
 
 mod apply;
 mod gateway;
@@ -14,6 +16,7 @@ use std::cmp::Ordering;
 use std::path::Path;
 
 use serde_json::json;
+use standby_core::texts::etcd::NO_SPACE_ALARM;
 use standby_diagnosis::client::Login;
 use standby_diagnosis::text::escape;
 use standby_zeo_transfer::Progress;
@@ -21,7 +24,6 @@ use standby_zeo_transfer::Progress;
 use self::gateway::{Gateway, KeyValue, Status};
 use self::journal::{Change, Journal, Writer};
 use self::listing::Listing;
-use crate::limits::QUOTA_KEY_OVERHEAD_BYTES;
 use crate::report::Action;
 use crate::{Display, Error, Primary, Report, Result};
 
@@ -30,22 +32,23 @@ use crate::{Display, Error, Primary, Report, Result};
 pub enum Keys {
     /// One key.
     One(Vec<u8>),
-    /// Those that start with these bytes.
+    /// The keys that start with these bytes.
     Prefix(Vec<u8>),
-    /// All of them.
+    /// Every key.
     All,
 }
 
 /// Where the old values are.
 pub enum Source<P> {
-    /// In the cluster's history.
+    /// The cluster's own history, at this revision.
     Revision(i64),
-    /// In another cluster, as it is now.
+    /// The current state of another cluster.
     Copy(Etcd<P>),
 }
 
 impl<P: Primary> Source<P> {
-    /// The copy, if there is one, and the revision to read.
+    /// Returns the client of the copy, if there is one, and the revision to read. `last` is the
+    /// cluster's current revision.
     async fn resolve(self, keys: &Keys, last: i64) -> Result<(Option<Gateway<P>>, i64)> {
         match self {
             Self::Copy(Etcd { mut gateway, .. }) => {
@@ -62,11 +65,11 @@ impl<P: Primary> Source<P> {
 
 /// What to compare.
 pub struct Request<'a, P> {
-    /// The keys.
+    /// The keys to rewind.
     pub keys: Keys,
-    /// Their old values.
+    /// Where the old values are.
     pub source: Source<P>,
-    /// Only bring back keys that do not exist now.
+    /// Whether to restore only the keys that do not exist now.
     pub missing_only: bool,
     /// The new file for the difference. Without one, the plan cannot be applied.
     pub file: Option<&'a Path>,
@@ -81,29 +84,39 @@ pub enum Direction {
     Undo,
 }
 
-/// A difference that has been checked.
+/// Where the file of a plan comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    /// This run has just saved it, so the revisions in it are probably still current.
+    New,
+    /// An earlier run saved it.
+    Reopened(Direction),
+}
+
+/// A difference that is ready to be previewed or applied.
 pub struct Plan {
     report: Report,
     journal: Option<Journal>,
-    /// `None` for a new file, whose revisions are probably still current.
-    direction: Option<Direction>,
-    /// Why it cannot be applied.
+    origin: Origin,
+    /// The error with which [`Etcd::apply`] refuses the plan.
     obstacle: Option<Error>,
 }
 
 impl Plan {
-    /// The file, if [`Etcd::apply`] would write anything.
+    /// The file with the difference, if [`Etcd::apply`] would write anything.
     pub fn file(&self) -> Option<&Path> {
-        let is_due = self.obstacle.is_none() && self.report.changed() > 0;
-        self.journal.as_ref().filter(|_| is_due).map(Journal::path)
+        if self.obstacle.is_some() || self.report.changed() == 0 {
+            return None;
+        }
+        self.journal.as_ref().map(Journal::path)
     }
 
-    /// What [`Etcd::apply`] would do.
+    /// Reports what [`Etcd::apply`] would do.
     pub fn preview(mut self) -> Report {
-        let obstacle = self
-            .obstacle
-            .map(|it| format!("--apply would refuse: {it}"));
-        self.report.warnings.extend(obstacle);
+        if let Some(obstacle) = self.obstacle {
+            let warning = format!("--apply would refuse: {obstacle}");
+            self.report.warnings.push(warning);
+        }
         self.report
     }
 }
@@ -112,14 +125,15 @@ impl Plan {
 pub struct Etcd<P> {
     gateway: Gateway<P>,
     display: Display,
-    /// Leave the keys that other clients have changed, instead of stopping at the first.
+    /// Whether to skip the keys that other clients have changed, instead of stopping at the first.
     pub skips_conflicts: bool,
-    /// Ties a file to its cluster. The default is etcd's cluster ID, which a forced promotion changes.
+    /// The ID that ties a file to its cluster. The default is etcd's cluster ID, which a forced
+    /// promotion changes.
     pub identity: Option<String>,
 }
 
 impl<P: Primary> Etcd<P> {
-    /// Connects with the first call.
+    /// Creates a client, which connects when it makes its first call.
     pub fn new(primary: P, login: Option<Login>, display: Display) -> Self {
         Self {
             gateway: Gateway::new(primary, login, display.quiet),
@@ -148,41 +162,41 @@ impl<P: Primary> Etcd<P> {
         };
         let mut wanted = Listing::new(keys, target);
         let mut current = Listing::new(keys, now.revision);
-        if wanted
-            .peek(copy.as_mut().unwrap_or(&mut self.gateway))
-            .await?
-            .is_none()
-        {
+        let source = copy.as_mut().unwrap_or(&mut self.gateway);
+        if wanted.peek(source).await?.is_none() {
             return Err(empty_source(keys, target, copy.is_some()));
         }
         let mut progress = Progress::start("comparing", 0, self.display.quiet);
         let mut cost = 0;
         loop {
             let source = copy.as_mut().unwrap_or(&mut self.gateway);
-            let order = match (
-                wanted.peek(source).await?,
-                current.peek(&mut self.gateway).await?,
-            ) {
+            let wanted_key = wanted.peek(source).await?;
+            let current_key = current.peek(&mut self.gateway).await?;
+            let order = match (wanted_key, current_key) {
                 (None, None) => break,
                 (Some(wanted), Some(current)) => wanted.cmp(current),
                 (Some(_), None) => Ordering::Less,
                 (None, Some(_)) => Ordering::Greater,
             };
-            let pair = [
-                current.take_if(order.is_ge()),
-                wanted.take_if(order.is_le()),
-            ];
+            // The smaller key comes next, from both listings if both have it.
+            let before = current.take_if(order.is_ge());
+            let after = wanted.take_if(order.is_le());
             progress.set_of(
                 wanted.bytes + current.bytes,
                 wanted.estimate() + current.estimate(),
             );
-            let Some((action, change)) = difference(pair, request.missing_only) else {
+            if request.missing_only && before.is_some() {
+                continue;
+            }
+            let Some((action, change)) = difference(before, after) else {
                 continue;
             };
             report.add(action, &change.key, change.sizes(), self.display.rows);
             if action != Action::Leased {
-                cost += quota_cost(&change);
-                writer.as_mut().map(|it| it.add(change)).transpose()?;
+                cost += change.quota_cost();
+                if let Some(writer) = &mut writer {
+                    writer.add(change)?;
+                }
             }
         }
         let obstacle = self.lack_of_space(cost).await?;
@@ -190,12 +204,13 @@ impl<P: Primary> Etcd<P> {
         Ok(Plan {
             journal: writer.map(Writer::finish).transpose()?,
             report,
-            direction: None,
+            origin: Origin::New,
             obstacle,
         })
     }
 
-    /// The refusal of puts that cost this much. It does not count on a compaction.
+    /// Returns the reason to refuse writes that take `cost` bytes of the quota, if they do not fit.
+    /// Space that a compaction might free does not count.
     async fn lack_of_space(&mut self, cost: u64) -> Result<Option<Error>> {
         if cost == 0 {
             return Ok(None);
@@ -203,10 +218,11 @@ impl<P: Primary> Etcd<P> {
         let status: Status = self.gateway.call("maintenance/status", &json!({})).await?;
         let size = status.db_size.unsigned_abs();
         let quota = status.db_size_quota.unsigned_abs();
+        let mut alarms = status.errors.iter();
         let why = if quota > 0 && size + cost >= quota {
             let free = quota.saturating_sub(size);
             format!("not enough space: the rewind needs {cost} bytes, and the quota leaves {free}")
-        } else if status.errors.iter().any(|error| error.contains("NOSPACE")) {
+        } else if alarms.any(|alarm| alarm.contains(NO_SPACE_ALARM)) {
             "not enough space: the alarm NOSPACE is raised".to_owned()
         } else {
             return Ok(None);
@@ -215,22 +231,23 @@ impl<P: Primary> Etcd<P> {
     }
 }
 
-/// What turns a key's current version into the wanted one.
-fn difference(pair: [Option<KeyValue>; 2], missing_only: bool) -> Option<(Action, Change)> {
-    let [current, wanted] = pair;
-    let is_leased = current.iter().chain(&wanted).any(|it| it.lease != 0);
-    let is_same = (current.as_ref().zip(wanted.as_ref()))
-        .is_some_and(|(a, b)| a.value == b.value && a.lease == b.lease);
-    if is_same || (missing_only && current.is_some()) {
+/// The change that turns a key's current version into the wanted one, unless they are the same.
+fn difference(current: Option<KeyValue>, wanted: Option<KeyValue>) -> Option<(Action, Change)> {
+    if let (Some(current), Some(wanted)) = (&current, &wanted)
+        && current.value == wanted.value
+        && current.lease == wanted.lease
+    {
         return None;
     }
+    let mut versions = current.iter().chain(&wanted);
+    let is_leased = versions.any(|version| version.lease != 0);
     let change = Change {
         key: current.as_ref().or(wanted.as_ref())?.key.clone(),
-        mod_revision: current.as_ref().map_or(0, |it| it.mod_revision),
-        before: current.map(|it| it.value),
-        after: wanted.map(|it| it.value),
+        mod_revision: current.as_ref().map_or(0, |current| current.mod_revision),
+        before: current.map(|current| current.value),
+        after: wanted.map(|wanted| wanted.value),
     };
-    // Without its lease, a dead client's lock would return for good.
+    // A leased key is left alone. Restored without its lease, a dead client's lock would never expire.
     let action = if is_leased {
         Action::Leased
     } else {
@@ -239,14 +256,8 @@ fn difference(pair: [Option<KeyValue>; 2], missing_only: bool) -> Option<(Action
     Some((action, change))
 }
 
-fn quota_cost(change: &Change) -> u64 {
-    let [_, after] = change.sizes();
-    after.map_or(0, |size| {
-        QUOTA_KEY_OVERHEAD_BYTES + change.key.len() as u64 + size
-    })
-}
-
-/// A mistyped target or the wrong copy must not delete everything.
+/// The error for a source that has none of the keys. Such a source is probably a mistyped target or
+/// the wrong copy, and a rewind to it would delete every key.
 fn empty_source(keys: &Keys, revision: i64, is_copy: bool) -> Error {
     let which = match keys {
         Keys::One(key) => format!("no key \"{}\"", escape(key)),

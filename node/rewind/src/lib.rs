@@ -1,4 +1,4 @@
-//! Puts data back as it was, in a running cluster.
+//! Restores the data of a running cluster to an earlier state.
 //!
 //! A rewind writes the old state forward as an ordinary client. History is not rewritten, so
 //! watches, caches, replicas and archives stay valid, and the rewind can itself be undone.
@@ -16,11 +16,11 @@ pub use connection::{Primary, Socket};
 pub use error::{Error, Result};
 pub use report::Report;
 
-/// What a rewind shows.
+/// How much a rewind reports.
 #[derive(Clone, Copy, Debug)]
 pub struct Display {
-    /// The length of each list in the report.
+    /// The maximum number of rows in each list of the report.
     pub rows: usize,
-    /// No progress on standard error.
+    /// Whether to hide the progress on standard error.
     pub quiet: bool,
 }

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 /// How long a rewind tries to reach a primary after it has lost one.
 pub const RECONNECT_TIMEOUT: Duration = Duration::from_mins(2);
-/// The pause before each of those attempts.
+/// The pause before each attempt to reconnect.
 pub const RECONNECT_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a node may be silent.
+/// How long a node may send nothing before its connection counts as lost.
 pub const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The most attempts of a write that other clients keep overtaking.
+/// How often a write is attempted while other clients keep changing the same data.
 pub const WRITE_ATTEMPTS: u32 = 10;
 
-/// The keys in the first page of a listing, when their size is unknown.
+/// The number of keys in the first page of a listing. It is small because their size is unknown.
 pub const PAGE_KEYS_FIRST: usize = 16;
 /// The most keys in a page. This is Kubernetes' default.
 pub const PAGE_KEYS_MAX: usize = 500;
@@ -28,13 +28,13 @@ pub const LINE_BYTES_MAX: u64 = 2 * RESPONSE_BYTES_MAX as u64;
 /// What a node charges to the quota for a put, besides its key and value.
 pub const QUOTA_KEY_OVERHEAD_BYTES: u64 = 256;
 
-/// The objects that are requested in one round trip.
+/// The number of ZODB objects that are requested in one round trip.
 pub const BATCH_OBJECTS: usize = 256;
 /// How long a ZEO vote or commit may take. It may wait for the lock, and a huge one is slow.
 pub const COMMIT_TIMEOUT: Duration = Duration::from_mins(10);
-/// How often an open transaction takes in new commits before it votes.
+/// How often an open ZEO transaction catches up with other clients' commits before it votes.
 pub const CATCH_UP_ROUNDS_MAX: u32 = 50;
 /// The most connections that a ZEO rewind may lose. It starts over on each new one.
 pub const DISCONNECTS_MAX: u32 = 10;
-/// How far the last transaction may be ahead of the local clock for a time to select a target.
+/// A target cannot be given as a time if the last transaction is further ahead of the local clock.
 pub const CLOCK_SKEW_MAX: Duration = Duration::from_mins(1);

@@ -6,11 +6,11 @@ use standby_diagnosis::text::escape;
 /// What happens to a key or object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Action {
-    /// It is missing, and comes back.
+    /// It is missing, and is created again.
     Create,
     /// It gets its old value.
     Update,
-    /// It is newer than the target. A ZODB object is only left for the next pack.
+    /// It did not exist at the target. A ZODB object only becomes unreachable, until a pack removes it.
     Delete,
     /// It stays, because one of its two versions has a lease.
     Leased,
@@ -64,28 +64,35 @@ pub struct Report {
     pub target: Option<String>,
     /// The cluster's position before the rewind.
     pub before: String,
-    /// Its position afterwards, if anything was written.
+    /// The cluster's position after the rewind, if anything was written.
     pub after: Option<String>,
     /// How many keys or objects differ.
     pub counts: Counts,
     /// The size of the values to write.
     pub bytes: u64,
-    /// The first ones that change.
+    /// The first keys or objects that change.
     pub changes: Vec<Row>,
-    /// The first ones that differ, but stay.
+    /// The first keys that differ from the target, but are left as they are.
     pub skipped: Vec<Row>,
     /// For ZEO, the number of transactions whose changes are reverted.
     pub transaction_count: u64,
-    /// The oldest of them.
+    /// The oldest of the reverted transactions.
     pub transactions: Vec<Transaction>,
     /// What else the user should know.
     pub warnings: Vec<String>,
 }
 
+/// The size of a value before and after the rewind. `None` means that it does not exist.
+#[derive(Clone, Copy)]
+pub(crate) struct Sizes {
+    pub before: Option<u64>,
+    pub after: Option<u64>,
+}
+
 impl Action {
-    /// The action that turns a value of the size `before` into one of the size `after`.
-    pub(crate) fn of([before, after]: [Option<u64>; 2]) -> Self {
-        match (before, after) {
+    /// The action for a value that differs from the target.
+    pub(crate) fn of(sizes: Sizes) -> Self {
+        match (sizes.before, sizes.after) {
             (None, _) => Self::Create,
             (_, None) => Self::Delete,
             _ => Self::Update,
@@ -99,15 +106,9 @@ impl Report {
         self.counts.create + self.counts.update + self.counts.delete
     }
 
-    /// Counts a key or object, and lists it among the first `rows`.
-    pub(crate) fn add(
-        &mut self,
-        action: Action,
-        name: &[u8],
-        sizes: [Option<u64>; 2],
-        rows: usize,
-    ) {
-        let ([bytes_before, bytes_after], counts) = (sizes, &mut self.counts);
+    /// Counts a key or object, and lists it unless its list already has `rows` entries.
+    pub(crate) fn add(&mut self, action: Action, name: &[u8], sizes: Sizes, rows: usize) {
+        let counts = &mut self.counts;
         let (count, list) = match action {
             Action::Create => (&mut counts.create, &mut self.changes),
             Action::Update => (&mut counts.update, &mut self.changes),
@@ -117,14 +118,14 @@ impl Report {
         };
         *count += 1;
         if matches!(action, Action::Create | Action::Update) {
-            self.bytes += bytes_after.unwrap_or(0);
+            self.bytes += sizes.after.unwrap_or(0);
         }
         if list.len() < rows {
             list.push(Row {
                 action,
                 name: escape(name),
-                bytes_before,
-                bytes_after,
+                bytes_before: sizes.before,
+                bytes_after: sizes.after,
             });
         }
     }

@@ -1,21 +1,30 @@
 //! Rewinds a whole ZODB database in one transaction.
 //!
 //! The transaction stores the old record and blob of every object that differs from the target.
-//! Newer objects become unreachable. Serial checks would miss commits to other objects, and the
-//! server merges some conflicts, so the transaction finishes only if, under the commit lock, the
-//! last transaction is still the one that was compared. Commits that arrive earlier are taken in.
+//! Objects that were created after the target become unreachable.
+//!
+//! Other clients may commit meanwhile. ZODB's serial checks do not protect the rewind from them: they
+//! miss commits to other objects, and the server merges some conflicts. So the open transaction
+//! keeps adding the objects that others write. After its vote, while it holds the commit lock, it
+//! finishes only if the database's last transaction is still the last one that it has compared.
 
 mod difference;
 mod session;
+mod time;
 
 use std::time::SystemTime;
 
+use standby_core::texts::DISK_TOO_FULL;
+use standby_core::texts::zeo::{
+    CONFLICT_ERROR, OUT_OF_INODES, READ_ONLY_ERROR, STORAGE_ERROR, TRANSACTION_ERROR,
+};
 use standby_zeo_protocol::Tid;
 use standby_zeo_transfer::history::transaction_after;
 use standby_zeo_transfer::{CheckOptions, ClientError, TransferError, check_as_of};
 
 use self::difference::Difference;
 use self::session::{Session, Status};
+use self::time::describe;
 use crate::connection::Outage;
 use crate::limits::{
     CATCH_UP_ROUNDS_MAX, CLOCK_SKEW_MAX, COMMIT_TIMEOUT, DISCONNECTS_MAX, SILENCE_TIMEOUT,
@@ -25,7 +34,7 @@ use crate::{Display, Error, Primary, Report, Result};
 
 /// A ZEO cluster.
 pub struct Zeo<P> {
-    /// The way to it.
+    /// Opens connections to its primary.
     pub primary: P,
     /// The name of its storage.
     pub storage: String,
@@ -33,29 +42,30 @@ pub struct Zeo<P> {
 
 /// Where the old state is.
 pub enum Source<P> {
-    /// In the history, after this transaction.
+    /// The cluster's own history, just after this transaction.
     Tid(u64),
-    /// In the history, just before this transaction.
+    /// The cluster's own history, just before this transaction.
     Before(u64),
-    /// In the history, at this Unix time.
+    /// The cluster's own history, at this Unix time.
     Time(f64),
-    /// In another cluster, as it is now.
+    /// The current state of another cluster.
     Copy(Zeo<P>),
 }
 
 /// How to rewind.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Commit the difference, instead of only reporting it.
+    /// Whether to commit the difference, instead of only reporting it.
     pub apply: bool,
-    /// Do not check first that all that the root reaches at the target can be loaded.
+    /// Whether to skip the check that every object which is reachable at the target can be loaded.
     pub skip_check: bool,
-    /// What to show.
+    /// How much to report.
     pub display: Display,
 }
 
-/// A transaction whose finish was sent.
-struct Sent {
+/// A transaction whose `tpc_finish` was sent but not answered, so it may or may not be committed.
+struct InDoubt {
+    /// The last transaction before it.
     previous: Tid,
     description: String,
     report: Report,
@@ -65,7 +75,7 @@ struct Run<P> {
     cluster: Zeo<P>,
     source: Source<P>,
     options: Options,
-    in_doubt: Option<Sent>,
+    in_doubt: Option<InDoubt>,
 }
 
 /// Compares a cluster with `source`, and commits the difference if asked. The commit is atomic.
@@ -83,7 +93,7 @@ pub async fn rewind<P: Primary>(
     let result = Box::pin(run.through_failovers()).await;
     result.map_err(|error| match run.in_doubt {
         None => error,
-        Some(Sent { previous, .. }) => Error::Failed(format!(
+        Some(InDoubt { previous, .. }) => Error::Failed(format!(
             "{error}. The rewind may have been committed after transaction {previous}; the same \
              command without --apply shows whether anything is left"
         )),
@@ -91,23 +101,28 @@ pub async fn rewind<P: Primary>(
 }
 
 impl<P: Primary> Run<P> {
+    /// Starts the rewind over on a new connection whenever it loses one.
     async fn through_failovers(&mut self) -> Result<Report> {
         let mut session = self.connect().await?;
         let mut disconnects = 0;
         loop {
-            let mut cause = match self.attempt(session).await {
+            let cause = match self.attempt(session).await {
                 Err(Error::Unavailable(cause)) if disconnects < DISCONNECTS_MAX => cause,
                 result => return result,
             };
             disconnects += 1;
-            let mut outage = Outage::new(self.options.display.quiet);
-            session = loop {
-                outage.pause(cause).await?;
-                cause = match self.connect().await {
-                    Err(Error::Unavailable(cause)) => cause,
-                    connected => break connected?,
-                };
-            };
+            session = self.reconnect(cause).await?;
+        }
+    }
+
+    async fn reconnect(&mut self, mut cause: String) -> Result<Session> {
+        let mut outage = Outage::new(self.options.display.quiet);
+        loop {
+            outage.pause(cause).await?;
+            match self.connect().await {
+                Err(Error::Unavailable(next_cause)) => cause = next_cause,
+                connected => return connected,
+            }
         }
     }
 
@@ -145,7 +160,7 @@ impl<P: Primary> Run<P> {
         )))
     }
 
-    /// The source's transaction ID, and the cluster's status.
+    /// Returns the transaction ID of the target in the source, and the cluster's status at the start.
     async fn target(&self, session: &mut Session) -> Result<(Tid, Status)> {
         let start = Status::of(&mut session.cluster, Tid::MAX).await?;
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
@@ -154,14 +169,15 @@ impl<P: Primary> Run<P> {
             Source::Copy(_) => session.source().last_transaction().await?,
             Source::Tid(tid) if Tid(tid) <= last => Tid(tid),
             Source::Before(tid) if Tid(tid) <= last => Tid(tid).previous(),
-            // Transaction IDs never go back, so they stay ahead after one wrong clock.
+            // Transaction IDs never decrease. After one commit under a clock that ran ahead, the later
+            // IDs no longer show when their transactions were committed.
             Source::Time(_)
                 if self.options.apply && last.to_unix() > (now + CLOCK_SKEW_MAX).as_secs_f64() =>
             {
                 return Err(Error::Refused(format!(
                     "the last transaction, {}, is ahead of this machine's clock, so a time may select \
                      too early a state; name the first wrong transaction with --before",
-                    difference::describe(last)
+                    describe(last)
                 )));
             }
             Source::Time(time) if time <= now.as_secs_f64().max(last.to_unix()) => {
@@ -170,7 +186,7 @@ impl<P: Primary> Run<P> {
             Source::Tid(_) | Source::Before(_) | Source::Time(_) => {
                 return Err(Error::Future(format!(
                     "the target is in the future: the last transaction is {}",
-                    difference::describe(last)
+                    describe(last)
                 )));
             }
         };
@@ -181,27 +197,30 @@ impl<P: Primary> Run<P> {
         Ok((target, start))
     }
 
+    /// Fails unless every object that is reachable at `target` can be loaded.
     async fn check(&self, session: &mut Session, target: Tid) -> Result<()> {
         let quiet = self.options.display.quiet;
         let checked = check_as_of(session.source(), target, &CheckOptions { quiet }).await?;
         session.source().set_timeout(SILENCE_TIMEOUT);
-        checked.problems.first().map_or(Ok(()), |first| {
-            Err(Error::Damaged(format!(
-                "the target is damaged or incomplete in {} places; the first: {first}. \
-                 --skip-check rewinds to it as it is",
-                checked.problem_count
-            )))
-        })
+        let Some(first) = checked.problems.first() else {
+            return Ok(());
+        };
+        Err(Error::Damaged(format!(
+            "the target is damaged or incomplete in {} places; the first: {first}. \
+             --skip-check rewinds to it as it is",
+            checked.problem_count
+        )))
     }
 
-    /// `None` if another commit came first.
+    /// Makes one attempt to commit the difference. Returns `None` if another client's commit got in
+    /// the way, in which case nothing was written.
     async fn commit(
         &mut self,
         session: &mut Session,
         difference: &mut Difference,
         start: &Status,
     ) -> Result<Option<Report>> {
-        let description = format!("Rewind to {}", difference::describe(difference.target));
+        let description = format!("Rewind to {}", describe(difference.target));
         let id = session.cluster.begin_with(&description);
         let mut objects = difference.objects();
         for _ in 0..CATCH_UP_ROUNDS_MAX {
@@ -220,19 +239,18 @@ impl<P: Primary> Run<P> {
         }
         session.cluster.set_timeout(COMMIT_TIMEOUT);
         match session.cluster.vote(id).await {
-            Err(error)
-                if matches!(error, ClientError::Conflict(_)) || error.is("ConflictError") =>
-            {
+            Err(error) if matches!(error, ClientError::Conflict(_)) || error.is(CONFLICT_ERROR) => {
                 return Ok(None);
             }
             voted => voted?,
         }
-        // After an error, closing the connection aborts the transaction.
+        // The vote holds the commit lock, so the last transaction is final. If this call fails,
+        // closing the connection aborts the transaction.
         if session.verify(difference.target, start).await? != difference.last {
             session.cluster.abort(id).await?;
             return Ok(None);
         }
-        self.in_doubt = Some(Sent {
+        self.in_doubt = Some(InDoubt {
             previous: difference.last,
             description,
             report: difference.report(),
@@ -241,6 +259,7 @@ impl<P: Primary> Run<P> {
         Ok(self.committed(tid))
     }
 
+    /// Ends the doubt about the sent transaction, which was committed as `tid`, and returns its report.
     fn committed(&mut self, tid: Tid) -> Option<Report> {
         self.in_doubt.take().map(|sent| Report {
             after: Some(tid.to_string()),
@@ -250,11 +269,13 @@ impl<P: Primary> Run<P> {
 
     /// The report of a commit whose reply was lost, if it took effect.
     async fn resolve_doubt(&mut self, session: &mut Session) -> Result<Option<Report>> {
-        let (Some(sent), client) = (&self.in_doubt, &mut session.cluster) else {
+        let Some(sent) = &self.in_doubt else {
             return Ok(None);
         };
+        let client = &mut session.cluster;
         if Status::of(client, Tid::MAX).await?.last == sent.previous {
-            // The old connection may still finish, until it has lost the commit lock.
+            // The old connection can still commit while it holds the commit lock. An empty vote waits
+            // for that lock, and the status call then waits for any queued commit.
             client.set_timeout(COMMIT_TIMEOUT);
             let id = client.begin();
             client.vote(id).await?;
@@ -283,10 +304,12 @@ impl From<ClientError> for Error {
             },
             ClientError::Greeting(_) => Self::Unavailable(text),
             _ if error.is_disconnect() => Self::Unavailable(text),
-            _ if error.is("ReadOnlyError") => Self::Refused("the database is read-only".to_owned()),
-            _ if error.is("StorageError") => Self::Damaged(text),
-            _ if text.contains("too full") || text.contains("out of inodes") => Self::NoSpace(text),
-            _ if error.is("StorageTransactionError") => Self::Refused(text),
+            _ if error.is(READ_ONLY_ERROR) => Self::Refused("the database is read-only".to_owned()),
+            _ if error.is(STORAGE_ERROR) => Self::Damaged(text),
+            _ if text.contains(DISK_TOO_FULL) || text.contains(OUT_OF_INODES) => {
+                Self::NoSpace(text)
+            }
+            _ if error.is(TRANSACTION_ERROR) => Self::Refused(text),
             _ => Self::Failed(error.to_string()),
         }
     }

@@ -37,7 +37,8 @@ async fn ask<T: DeserializeOwned>(
         user: user.to_owned(),
         password: password.to_owned(),
     });
-    fetch(socket.expect("connect"), request, login.as_ref(), drop).await
+    let (path, query) = request;
+    fetch(socket.expect("connect"), path, query, login.as_ref(), drop).await
 }
 
 fn lasting(duration: Duration) -> Query {

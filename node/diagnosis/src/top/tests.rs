@@ -43,7 +43,11 @@ fn merged_clients_rank_by_their_largest_share() {
         node(&[("10.0.0.1:2", load(30, 1)), ("10.0.0.3:1", load(0, 97))]),
     ];
     let merged = Report::merge(&reports, 2).clients;
-    let rows: Vec<_> = merged.rows.iter().map(|it| (&*it.name, it.load)).collect();
+    let rows: Vec<_> = merged
+        .rows
+        .iter()
+        .map(|row| (&*row.name, row.load))
+        .collect();
     assert_eq!(rows, [("10.0.0.3", load(0, 97)), ("10.0.0.1", load(60, 2))]);
     assert_eq!(merged.total(), load(100, 100));
 }

@@ -17,9 +17,9 @@ fn more_groups_than_fit_leave_the_total_and_the_largest_keys_exact() {
     assert_eq!(usage.total.keys, count);
     assert_eq!(usage.total.live_bytes, count * (count - 1) / 2);
     let mut sum = usage.rest;
-    usage.groups.iter().for_each(|it| sum.add(&it.size));
+    usage.groups.iter().for_each(|group| sum.add(&group.size));
     assert_eq!(sum, usage.total);
-    let largest: Vec<_> = usage.largest.iter().map(|it| &*it.name).collect();
+    let largest: Vec<_> = usage.largest.iter().map(|large| &*large.name).collect();
     assert_eq!(largest, ["29999", "29998"]);
     assert_eq!(usage.groups[0].name, "29999");
     assert!(matches!(&usage.warnings[..], [only] if only.contains("10000 groups")));

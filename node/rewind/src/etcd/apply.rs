@@ -1,4 +1,4 @@
-//! Passes over a rewind file in batches, to find what is left of it or to write that.
+//! Reads a rewind file in batches, either to find the changes that are still due or to write them.
 //!
 //! Each put or deletion is guarded by the revision at which the key had the value to be replaced.
 //! So a batch whose outcome is unknown can be repeated, and no other client's value is lost.
@@ -11,28 +11,31 @@ use standby_zeo_transfer::Progress;
 
 use super::gateway::{Header, KeyValue, Reply};
 use super::journal::{Change, Journal, Reader};
-use super::{Direction, Etcd, Keys, Plan, listing, quota_cost};
+use super::{Direction, Etcd, Keys, Origin, Plan, listing};
 use crate::limits::{BATCH_BYTES, BATCH_KEYS_MAX, WRITE_ATTEMPTS};
 use crate::report::{Action, Counts};
 use crate::{Error, Primary, Report, Result};
 
+/// How a key's current value relates to its change in the file.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// The key has the value to be replaced, since this revision.
+    /// The key still has the value to be replaced, which was written at this revision.
     Due(i64),
+    /// The key already has the wanted value.
     Done,
+    /// Another client has given the key a third value, or a lease.
     Conflict,
 }
 
 impl State {
     fn of(change: &Change, current: Option<&KeyValue>) -> Self {
-        let value = current.map(|it| &it.value);
-        if current.is_some_and(|it| it.lease != 0) {
+        let value = current.map(|current| &current.value);
+        if current.is_some_and(|current| current.lease != 0) {
             Self::Conflict
         } else if value == change.after.as_ref() {
             Self::Done
         } else if value == change.before.as_ref() {
-            Self::Due(current.map_or(0, |it| it.mod_revision))
+            Self::Due(current.map_or(0, |current| current.mod_revision))
         } else {
             Self::Conflict
         }
@@ -41,7 +44,9 @@ impl State {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Pass {
+    /// Only find out which changes are due.
     Inspect,
+    /// Write the changes that are due.
     Write,
 }
 
@@ -59,57 +64,69 @@ impl<P: Primary> Etcd<P> {
                 escape(saved.as_bytes()),
             )));
         }
-        let mut report = Report::default();
-        let direction = Some(direction);
-        report.before = now.revision.to_string();
+        let mut report = Report {
+            before: now.revision.to_string(),
+            ..Report::default()
+        };
+        let origin = Origin::Reopened(direction);
         let cost = self
-            .pass(&journal, direction, Pass::Inspect, &mut report)
+            .pass(&journal, origin, Pass::Inspect, &mut report)
             .await?;
-        let obstacle = match report.counts.conflict {
-            count @ 1.. if !self.skips_conflicts => Some(Error::Conflict(format!(
-                "other clients have changed {count} of the keys since the file was saved"
-            ))),
-            _ => self.lack_of_space(cost).await?,
+        let conflicts = report.counts.conflict;
+        let obstacle = if conflicts > 0 && !self.skips_conflicts {
+            Some(Error::Conflict(format!(
+                "other clients have changed {conflicts} of the keys since the file was saved"
+            )))
+        } else {
+            self.lack_of_space(cost).await?
         };
         Ok(Plan {
             report,
             journal: Some(journal),
-            direction,
+            origin,
             obstacle,
         })
     }
 
-    /// Reads a key of `journal`, because the user may have no permission for others.
+    /// Reads the cluster's ID and revision. It requests the first key of `journal`, because the user
+    /// may have no permission for other keys.
     async fn header(&mut self, journal: &Journal) -> Result<Header> {
-        let first = journal.read()?.next()?.map(|it| Keys::One(it.key.0));
-        listing::header(&mut self.gateway, &first.unwrap_or(Keys::All)).await
+        let keys = match journal.read()?.next()? {
+            Some(first) => Keys::One(first.key.to_vec()),
+            None => Keys::All,
+        };
+        listing::header(&mut self.gateway, &keys).await
     }
 
-    /// Writes a plan. After an error, its file resumes or undoes what was written.
+    /// Writes a plan. After an error, the plan's file can be used to resume or to undo the rewind.
     ///
     /// # Panics
     /// If the plan has changes, but its request named no file.
     pub async fn apply(&mut self, plan: Plan) -> Result<Report> {
         let mut report = plan.report;
-        let direction = plan.direction;
-        plan.obstacle.map_or(Ok(()), Err)?;
+        let origin = plan.origin;
+        if let Some(obstacle) = plan.obstacle {
+            return Err(obstacle);
+        }
         if report.changed() == 0 {
             return Ok(report);
         }
         let journal = plan.journal.expect("the difference was saved");
-        // They are counted again as they are written.
+        // The pass counts the keys again as it writes them. Leased keys are not in the file.
         report.counts = Counts {
             leased: report.counts.leased,
             ..Counts::default()
         };
-        (report.bytes, report.changes) = (0, Vec::new());
+        report.bytes = 0;
+        report.changes.clear();
         report.skipped.retain(|row| row.action == Action::Leased);
-        let history = self.header(&journal).await?.cluster_id;
+        let cluster_id = self.header(&journal).await?.cluster_id;
         let reconnects = self.gateway.reconnects;
-        self.pass(&journal, direction, Pass::Write, &mut report)
+        self.pass(&journal, origin, Pass::Write, &mut report)
             .await?;
+        // Only a forced promotion changes etcd's cluster ID, and it also breaks the connection.
         if self.gateway.reconnects > reconnects
-            && self.header(&journal).await?.cluster_id != history
+            && self.header(&journal).await?.cluster_id != cluster_id
         {
             let why = "a forced promotion may have lost some of the writes";
             return Err(Error::Failed(why.to_owned()));
@@ -117,38 +134,40 @@ impl<P: Primary> Etcd<P> {
         Ok(report)
     }
 
-    /// Adds to `report` what is due or was written, and returns its cost in quota.
+    /// Goes through the file once. Adds the changes that are due, or that it wrote, to `report`, and
+    /// returns how many bytes of the quota they take.
     async fn pass(
         &mut self,
         journal: &Journal,
-        direction: Option<Direction>,
+        origin: Origin,
         pass: Pass,
         report: &mut Report,
     ) -> Result<u64> {
         let mut reader = journal.read()?;
-        let activity = if pass == Pass::Write {
-            "writing"
-        } else {
-            "comparing"
+        let activity = match pass {
+            Pass::Inspect => "comparing",
+            Pass::Write => "writing",
         };
         let mut progress = Progress::start(activity, reader.size, self.display.quiet);
         let mut queue = Vec::new();
         let mut limit = BATCH_KEYS_MAX;
         let mut cost = 0;
         loop {
-            fill(&mut queue, &mut reader, direction)?;
+            fill(&mut queue, &mut reader, origin)?;
             let batch = &queue[..queue.len().min(limit)];
+            if batch.is_empty() {
+                return Ok(cost);
+            }
             let states = match pass {
-                _ if batch.is_empty() => return Ok(cost),
                 Pass::Inspect => self.read(batch).await,
-                Pass::Write => self.write(batch, direction.is_none(), report).await,
+                Pass::Write => self.write(batch, origin, report).await,
             };
             let states = match (states, batch) {
                 (Err(Error::TooLarge(why)), [only]) => {
                     let key = escape(&only.key);
                     return Err(Error::TooLarge(format!("key \"{key}\": {why}")));
                 }
-                // A node may have lower limits than etcd's defaults.
+                // The node may have lower limits than etcd's defaults, so a smaller batch is tried.
                 (Err(Error::TooLarge(_)), _) => {
                     limit = batch.len() / 2;
                     continue;
@@ -160,7 +179,7 @@ impl<P: Primary> Etcd<P> {
                     State::Done => continue,
                     State::Conflict => Action::Conflict,
                     State::Due(_) => {
-                        cost += quota_cost(&change);
+                        cost += change.quota_cost();
                         Action::of(change.sizes())
                     }
                 };
@@ -171,6 +190,7 @@ impl<P: Primary> Etcd<P> {
         }
     }
 
+    /// Reads the keys of `batch` in one transaction, and returns the state of each.
     async fn read(&mut self, batch: &[Change]) -> Result<Vec<State>> {
         let read = |change: &Change| json!({"request_range": {"key": change.key}});
         let request = json!({"success": batch.iter().map(read).collect::<Value>()});
@@ -178,25 +198,28 @@ impl<P: Primary> Etcd<P> {
         if reply.responses.len() != batch.len() {
             return Err(Error::Failed("the node did not read every key".to_owned()));
         }
-        let found = reply
-            .responses
+        let states = batch
             .iter()
-            .map(|it| it.response_range.kvs.first());
-        let states = batch.iter().zip(found).map(|(a, b)| State::of(a, b));
+            .zip(&reply.responses)
+            .map(|(change, response)| State::of(change, response.response_range.kvs.first()));
         Ok(states.collect())
     }
 
-    /// Writes what is due. In the result, a key is due if this call has written it.
+    /// Writes the changes of `batch` that are due, in one transaction. Returns the state that each
+    /// key had before the write, so the keys that this call wrote are [`State::Due`].
     async fn write(
         &mut self,
         batch: &[Change],
-        is_new: bool,
+        origin: Origin,
         report: &mut Report,
     ) -> Result<Vec<State>> {
-        let mut outcomes = if is_new {
-            batch.iter().map(|it| State::Due(it.mod_revision)).collect()
-        } else {
-            self.read(batch).await?
+        let mut outcomes: Vec<State> = match origin {
+            // The guards catch any key that has changed, so the batch need not be read first.
+            Origin::New => batch
+                .iter()
+                .map(|change| State::Due(change.mod_revision))
+                .collect(),
+            Origin::Reopened(_) => self.read(batch).await?,
         };
         let mut states = outcomes.clone();
         for _ in 0..WRITE_ATTEMPTS {
@@ -205,7 +228,8 @@ impl<P: Primary> Etcd<P> {
             for ((change, state), outcome) in batch.iter().zip(states).zip(&mut outcomes) {
                 let key = &change.key;
                 match state {
-                    // It was found done, or an attempt whose response was lost has written it.
+                    // The outcome stays as it is, because this call may have written the key in an
+                    // attempt whose response was lost.
                     State::Done => continue,
                     State::Conflict if self.skips_conflicts => {}
                     State::Conflict => {
@@ -241,29 +265,17 @@ impl<P: Primary> Etcd<P> {
     }
 }
 
-/// Reads changes until `queue` holds a batch. For an undo, their sides are swapped.
-fn fill(
-    queue: &mut Vec<Change>,
-    reader: &mut Reader<'_>,
-    direction: Option<Direction>,
-) -> Result<()> {
-    let size = |it: &Change| {
-        it.key.len()
-            + it.before
-                .iter()
-                .chain(&it.after)
-                .map(|it| it.len())
-                .sum::<usize>()
-    };
-    let mut bytes: usize = queue.iter().map(size).sum();
+/// Reads changes until `queue` holds a batch. For an undo, it swaps their old and new values.
+fn fill(queue: &mut Vec<Change>, reader: &mut Reader<'_>, origin: Origin) -> Result<()> {
+    let mut bytes: usize = queue.iter().map(Change::bytes).sum();
     while queue.len() < BATCH_KEYS_MAX
         && bytes < BATCH_BYTES
         && let Some(mut change) = reader.next()?
     {
-        if direction == Some(Direction::Undo) {
+        if origin == Origin::Reopened(Direction::Undo) {
             std::mem::swap(&mut change.before, &mut change.after);
         }
-        bytes += size(&change);
+        bytes += change.bytes();
         queue.push(change);
     }
     Ok(())

@@ -12,6 +12,7 @@ use hyper_util::rt::TokioIo;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Value, json};
+use standby_core::texts::etcd as texts;
 use standby_diagnosis::client::Login;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
@@ -20,7 +21,7 @@ use crate::connection::Outage;
 use crate::limits::{RESPONSE_BYTES_MAX, SILENCE_TIMEOUT};
 use crate::{Error, Primary, Result};
 
-/// Bytes, which JSON holds in base64.
+/// A byte string, which the gateway encodes in base64.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Binary(pub Vec<u8>);
 
@@ -110,15 +111,17 @@ pub(super) struct Gateway<P> {
     login: Option<Login>,
     is_quiet: bool,
     session: Option<Session>,
-    /// Until the first response, a failure is more likely a wrong setting than a failover.
+    /// Whether a call has succeeded. Until then nothing is retried, because a failure is more likely
+    /// a wrong setting than a failover.
     has_answered: bool,
+    /// The number of connections that were lost.
     pub reconnects: u64,
 }
 
 struct Session {
     requests: SendRequest<Full<Bytes>>,
     token: Option<String>,
-    /// A response was abandoned, which closes the connection.
+    /// Whether a response was not read to its end, after which the connection cannot be used again.
     is_spent: bool,
     _connection: AbortOnDropHandle<hyper::Result<()>>,
 }
@@ -179,7 +182,7 @@ impl<P: Primary> Gateway<P> {
             let body = json!({"name": user, "password": password}).to_string();
             session.token = match session.post("auth/authenticate", body.into()).await {
                 Ok(Authenticated { token }) => Some(token),
-                Err(Error::Failed(why)) if why.contains("authentication is not enabled") => None,
+                Err(Error::Failed(why)) if why.contains(texts::AUTH_NOT_ENABLED) => None,
                 Err(error) => return Err(error),
             };
         }
@@ -198,7 +201,8 @@ impl Session {
         let request = request.body(Full::new(body)).map_err(malformed)?;
         in_time(self.requests.ready()).await?;
         let response = in_time(self.requests.send_request(request)).await?;
-        let ((head, mut body), mut bytes) = (response.into_parts(), Vec::new());
+        let (head, mut body) = response.into_parts();
+        let mut bytes = Vec::new();
         while let Some(frame) = in_time(async { body.frame().await.transpose() }).await? {
             let data = frame.into_data().unwrap_or_default();
             if bytes.len() + data.len() > RESPONSE_BYTES_MAX {
@@ -223,13 +227,14 @@ fn malformed(cause: impl std::fmt::Display) -> Error {
     Error::Failed(format!("the node sent an invalid response: {cause}"))
 }
 
+/// Awaits one step of an HTTP exchange. A failure or a long silence counts as an outage.
 async fn in_time<T>(step: impl Future<Output = hyper::Result<T>>) -> Result<T> {
     let silent = |_| unavailable(format!("the node was silent for {SILENCE_TIMEOUT:?}"));
     let result = timeout(SILENCE_TIMEOUT, step).await.map_err(silent)?;
     result.map_err(unavailable)
 }
 
-/// Classifies by the message, as etcd's clients do, because the codes are ambiguous.
+/// Classifies an error response by its message, as etcd's clients do, because the codes are ambiguous.
 fn failure(status: StatusCode, body: &[u8]) -> Error {
     let body: Value = serde_json::from_slice(body).unwrap_or_default();
     let message = body["message"].as_str();
@@ -237,29 +242,29 @@ fn failure(status: StatusCode, body: &[u8]) -> Error {
     let has = |parts: &[&str]| parts.iter().any(|part| text.contains(part));
     if status == StatusCode::NOT_FOUND {
         Error::Refused("the node has no JSON gateway; upgrade it".to_owned())
-    } else if has(&["follows another etcd"]) {
+    } else if has(&[texts::MIRRORING]) {
         Error::Refused(text)
-    } else if has(&["has been compacted"]) {
+    } else if has(&[texts::COMPACTED]) {
         Error::Gone(text)
-    } else if has(&["database space exceeded"]) {
+    } else if has(&[texts::SPACE_EXCEEDED]) {
         Error::NoSpace(text)
     } else if has(&[
-        "too many operations",
-        "too large",
-        "larger than",
-        "does not fit",
+        texts::TOO_MANY_OPERATIONS,
+        texts::TOO_LARGE,
+        texts::LARGER_THAN,
+        texts::DOES_NOT_FIT,
     ]) {
         Error::TooLarge(text)
     } else if has(&[
-        "permission denied",
-        "authentication failed",
-        "user name is empty",
+        texts::PERMISSION_DENIED,
+        texts::AUTH_FAILED,
+        texts::USER_EMPTY,
     ]) {
         Error::Denied(text)
-    } else if status == StatusCode::SERVICE_UNAVAILABLE
-        // A new connection logs in again.
-        || has(&["too many requests", "invalid auth token", "auth store is old"])
-    {
+    } else if status == StatusCode::SERVICE_UNAVAILABLE || has(&[texts::TOO_MANY_REQUESTS]) {
+        Error::Unavailable(text)
+    } else if has(&[texts::INVALID_TOKEN, texts::AUTH_STORE_OLD]) {
+        // This counts as an outage, because the next connection logs in again.
         Error::Unavailable(text)
     } else {
         Error::Failed(text)

@@ -8,25 +8,43 @@ use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
 use super::gateway::Binary;
-use crate::limits::LINE_BYTES_MAX;
+use crate::limits::{LINE_BYTES_MAX, QUOTA_KEY_OVERHEAD_BYTES};
+use crate::report::Sizes;
 use crate::{Error, Result};
 
 const VERSION: u32 = 1;
 
-/// A missing value is a key that does not exist.
+/// A key with its value before and after the rewind. `None` means that the key does not exist.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Change {
     pub key: Binary,
-    /// That of `before`, or zero.
+    /// The revision that wrote `before`, or zero if the key did not exist.
     pub mod_revision: i64,
     pub before: Option<Binary>,
     pub after: Option<Binary>,
 }
 
 impl Change {
-    pub fn sizes(&self) -> [Option<u64>; 2] {
-        [&self.before, &self.after].map(|value| value.as_ref().map(|it| it.len() as u64))
+    pub fn sizes(&self) -> Sizes {
+        Sizes {
+            before: self.before.as_ref().map(|value| value.len() as u64),
+            after: self.after.as_ref().map(|value| value.len() as u64),
+        }
+    }
+
+    /// The size of the key and both of its values.
+    pub fn bytes(&self) -> usize {
+        let values = self.before.iter().chain(&self.after);
+        self.key.len() + values.map(|value| value.len()).sum::<usize>()
+    }
+
+    /// How many bytes of the quota the write takes. A deletion takes none.
+    pub fn quota_cost(&self) -> u64 {
+        match &self.after {
+            Some(value) => QUOTA_KEY_OVERHEAD_BYTES + (self.key.len() + value.len()) as u64,
+            None => 0,
+        }
     }
 }
 
@@ -39,13 +57,13 @@ enum Line {
         cluster_id: String,
     },
     Change(Change),
-    /// Has the checksum of all earlier lines.
+    /// The last line, with the checksum of all earlier ones.
     End {
         crc32c: u32,
     },
 }
 
-fn at(path: &Path) -> impl Fn(io::Error) -> Error {
+fn file_error(path: &Path) -> impl Fn(io::Error) -> Error {
     move |cause| Error::File {
         path: path.to_owned(),
         cause,
@@ -53,11 +71,13 @@ fn at(path: &Path) -> impl Fn(io::Error) -> Error {
 }
 
 fn directory(path: &Path) -> &Path {
-    let parent = path.parent().filter(|it| !it.as_os_str().is_empty());
+    let parent = path
+        .parent()
+        .filter(|parent| !parent.as_os_str().is_empty());
     parent.unwrap_or(Path::new("."))
 }
 
-/// A file that only its owner can read, and that gets its name once it is complete.
+/// Writes a rewind file. Only its owner can read it, and it gets its name once it is complete.
 pub(super) struct Writer {
     path: PathBuf,
     out: BufWriter<NamedTempFile>,
@@ -67,12 +87,12 @@ pub(super) struct Writer {
 impl Writer {
     pub fn create(path: &Path, cluster_id: &str) -> Result<Self> {
         if path.symlink_metadata().is_ok() {
-            return Err(at(path)(io::ErrorKind::AlreadyExists.into()));
+            return Err(file_error(path)(io::ErrorKind::AlreadyExists.into()));
         }
         let file = NamedTempFile::with_prefix_in("standby-rewind-unfinished-", directory(path));
         let mut writer = Self {
             path: path.to_owned(),
-            out: BufWriter::new(file.map_err(at(path))?),
+            out: BufWriter::new(file.map_err(file_error(path))?),
             crc32c: 0,
         };
         writer.write(&Line::StandbyRewind {
@@ -90,7 +110,7 @@ impl Writer {
         let mut bytes = serde_json::to_vec(line).expect("a line has only strings and integers");
         bytes.push(b'\n');
         self.crc32c = crc32c::crc32c_append(self.crc32c, &bytes);
-        self.out.write_all(&bytes).map_err(at(&self.path))
+        self.out.write_all(&bytes).map_err(file_error(&self.path))
     }
 
     /// Makes the file durable.
@@ -105,12 +125,13 @@ impl Writer {
             File::open(directory(&path))?.sync_all()?;
             Ok(file)
         };
-        let file = persist().map_err(at(&path))?;
+        let file = persist().map_err(file_error(&path))?;
         Ok(Journal { path, file })
     }
 }
 
-/// An open file, so that every pass reads the one that was checked.
+/// A complete rewind file. It stays open, so that every pass reads the same file even if its path is
+/// replaced.
 pub(super) struct Journal {
     path: PathBuf,
     file: File,
@@ -118,7 +139,7 @@ pub(super) struct Journal {
 
 impl Journal {
     pub fn open(path: &Path) -> Result<Self> {
-        let file = File::open(path).map_err(at(path))?;
+        let file = File::open(path).map_err(file_error(path))?;
         let path = path.to_owned();
         Ok(Self { path, file })
     }
@@ -128,12 +149,12 @@ impl Journal {
     }
 
     pub fn read(&self) -> Result<Reader<'_>> {
-        (&self.file).rewind().map_err(at(&self.path))?;
+        (&self.file).rewind().map_err(file_error(&self.path))?;
         let mut reader = Reader {
             path: &self.path,
             input: BufReader::new(&self.file),
             cluster_id: String::new(),
-            size: self.file.metadata().map_err(at(&self.path))?.len(),
+            size: self.file.metadata().map_err(file_error(&self.path))?.len(),
             offset: 0,
             crc32c: 0,
             has_ended: false,
@@ -143,10 +164,8 @@ impl Journal {
                 version: VERSION,
                 cluster_id,
             }) => {
-                return Ok(Reader {
-                    cluster_id,
-                    ..reader
-                });
+                reader.cluster_id = cluster_id;
+                return Ok(reader);
             }
             Some(Line::StandbyRewind { version, .. }) => {
                 format!("has version {version}, which needs a newer plugin")
@@ -187,10 +206,13 @@ impl Reader<'_> {
         }
     }
 
+    /// Reads the next line. Returns `None` if it is missing or malformed.
     fn line(&mut self) -> Result<Option<Line>> {
         let mut bytes = Vec::new();
         let mut input = self.input.by_ref().take(LINE_BYTES_MAX);
-        input.read_until(b'\n', &mut bytes).map_err(at(self.path))?;
+        input
+            .read_until(b'\n', &mut bytes)
+            .map_err(file_error(self.path))?;
         self.offset += bytes.len() as u64;
         self.crc32c = crc32c::crc32c_append(self.crc32c, &bytes);
         Ok(serde_json::from_slice(&bytes).ok())

@@ -9,12 +9,15 @@ use super::gateway::{Binary, Gateway, Header, KeyValue, Page, Reply};
 use crate::limits::{PAGE_BYTES, PAGE_KEYS_FIRST, PAGE_KEYS_MAX};
 use crate::{Error, Primary, Result};
 
-/// etcd's `key` and `range_end`.
+/// The `key` and `range_end` of a request for `keys`. To etcd, an end of `\0` means no upper bound.
 fn range(keys: &Keys) -> (Binary, Binary) {
     let (key, end) = match keys {
         Keys::One(key) => (key.clone(), [key, &[0][..]].concat()),
         Keys::Prefix(prefix) => match prefix.iter().rposition(|byte| *byte < 0xff) {
-            Some(at) => (prefix.clone(), [&prefix[..at], &[prefix[at] + 1]].concat()),
+            Some(last) => (
+                prefix.clone(),
+                [&prefix[..last], &[prefix[last] + 1]].concat(),
+            ),
             None => (prefix.clone(), vec![0]),
         },
         Keys::All => (vec![0], vec![0]),
@@ -22,9 +25,11 @@ fn range(keys: &Keys) -> (Binary, Binary) {
     (Binary(key), Binary(end))
 }
 
-/// The cluster's ID and current revision, from a read that a user with access to `keys` may make.
+/// Reads the cluster's ID and current revision. It requests the start of `keys`, because the user may
+/// have no permission for other keys.
 pub(super) async fn header(gateway: &mut Gateway<impl Primary>, keys: &Keys) -> Result<Header> {
-    let request = json!({"key": range(keys).0, "count_only": true});
+    let (start, _) = range(keys);
+    let request = json!({"key": start, "count_only": true});
     Ok(gateway.call::<Reply>("kv/range", &request).await?.header)
 }
 
@@ -33,12 +38,14 @@ pub(super) struct Listing {
     from: Option<Binary>,
     end: Binary,
     revision: i64,
+    /// The number of keys to request for the next page.
     limit: usize,
     page: VecDeque<KeyValue>,
-    /// The keys that have been fetched, and those that follow.
+    /// The number of keys that have been fetched.
     fetched: u64,
+    /// The number of keys after the last fetched page.
     left: u64,
-    /// The size of the former.
+    /// The size of the fetched keys and values.
     pub bytes: u64,
 }
 
@@ -57,14 +64,16 @@ impl Listing {
         }
     }
 
-    /// The size of the whole listing.
+    /// Estimates the size of the whole listing from the average size of the keys so far.
     pub fn estimate(&self) -> u64 {
         self.bytes + (self.bytes / self.fetched.max(1)).saturating_mul(self.left)
     }
 
-    /// The next key, which stays the next until it is taken.
+    /// Returns the next key without taking it, and fetches a page if necessary.
     pub async fn peek(&mut self, gateway: &mut Gateway<impl Primary>) -> Result<Option<&[u8]>> {
-        while let Some(from) = self.from.as_ref().filter(|_| self.page.is_empty()) {
+        while self.page.is_empty()
+            && let Some(from) = &self.from
+        {
             let revision = self.revision;
             let limit = self.limit;
             let request = json!({"key": from, "range_end": self.end,
@@ -79,11 +88,12 @@ impl Listing {
                 page => self.accept(page?)?,
             }
         }
-        Ok(self.page.front().map(|it| &*it.key))
+        Ok(self.page.front().map(|next| &*next.key))
     }
 
-    pub fn take_if(&mut self, is_due: bool) -> Option<KeyValue> {
-        self.page.pop_front_if(|_| is_due)
+    /// Takes the key that [`Listing::peek`] has returned, if `condition` holds.
+    pub fn take_if(&mut self, condition: bool) -> Option<KeyValue> {
+        self.page.pop_front_if(|_| condition)
     }
 
     fn accept(&mut self, Page { kvs, more, count }: Page) -> Result<()> {
@@ -92,7 +102,11 @@ impl Listing {
             Some(last) => Some(Binary([&*last.key, &[0]].concat())),
             None => return Err(Error::Failed("the node sent an empty page".to_owned())),
         };
-        let bytes: usize = kvs.iter().map(|it| it.key.len() + it.value.len()).sum();
+        let bytes: usize = kvs
+            .iter()
+            .map(|entry| entry.key.len() + entry.value.len())
+            .sum();
+        // The next page aims for `PAGE_BYTES`, but grows slowly in case later values are larger.
         let fitting = PAGE_BYTES * kvs.len() / bytes.max(1);
         self.limit = fitting.clamp(1, PAGE_KEYS_MAX.min(4 * self.limit));
         self.left = count.unsigned_abs().saturating_sub(kvs.len() as u64);

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::io::{self, Seek as _, Write};
 
-use jiff::Timestamp;
 use ring::digest::{Context, SHA256};
 use roaring::RoaringTreemap;
+use standby_core::texts::zeo::POS_KEY_ERROR;
 use standby_diagnosis::text::escape;
 use standby_diagnosis::usage::UNKNOWN_CLASS;
 use standby_zeo_protocol::{Oid, Tid, Value, record};
@@ -15,20 +15,10 @@ use standby_zeo_transfer::remote::{BlobState, Remote};
 use standby_zeo_transfer::{Client, ClientError, Progress};
 
 use super::session::Session;
+use super::time::time_of;
 use crate::limits::BATCH_OBJECTS;
-use crate::report::{Action, Transaction};
+use crate::report::{Action, Sizes, Transaction};
 use crate::{Display, Error, Report, Result};
-
-fn time_of(tid: Tid) -> String {
-    let time = std::time::Duration::try_from_secs_f64(tid.to_unix()).unwrap_or_default();
-    let time = Timestamp::UNIX_EPOCH.saturating_add(time);
-    format!("{:.3}", time.unwrap_or(Timestamp::MAX))
-}
-
-/// A transaction ID with its time.
-pub(super) fn describe(tid: Tid) -> String {
-    format!("{tid} ({})", time_of(tid))
-}
 
 /// What is kept of an object's revision while it is compared.
 #[derive(Clone, Copy)]
@@ -38,7 +28,7 @@ struct Summary {
     may_have_blob: bool,
 }
 
-/// An object in the cluster and at the target.
+/// An object's current revision in the cluster, and its revision at the target.
 struct Pair {
     oid: Oid,
     class: Option<String>,
@@ -47,6 +37,7 @@ struct Pair {
     is_equal: bool,
 }
 
+/// The objects that differ between the cluster and the target.
 pub(super) struct Difference {
     pub target: Tid,
     /// The cluster's last transaction that has been compared.
@@ -55,7 +46,7 @@ pub(super) struct Difference {
     serials: BTreeMap<Oid, Tid>,
     /// The objects that did not exist at the target.
     newer: RoaringTreemap,
-    /// Whether an object has the same revision on both sides.
+    /// Whether any object has the same revision in the cluster and at the target.
     shares_revisions: bool,
     report: Report,
     display: Display,
@@ -63,9 +54,7 @@ pub(super) struct Difference {
 
 impl Difference {
     pub async fn find(session: &mut Session, target: Tid, display: Display) -> Result<Self> {
-        let root = session
-            .source()
-            .request("loadBefore", (Oid::ROOT, target.next()));
+        let root = request_revision(session.source(), Oid::ROOT, target);
         if revision(session.source(), root).await?.is_none() {
             return Err(Error::Refused("the target is an empty database".to_owned()));
         }
@@ -80,24 +69,10 @@ impl Difference {
         };
         let mut candidates = RoaringTreemap::new();
         if let Some(copy) = &mut session.copy {
-            // A pack may have removed any of the copy's objects from the cluster.
+            // Every object of the copy is compared, because a pack may have removed any of them from
+            // the cluster.
             let size = session.source_remote.size;
-            let mut progress = Progress::start("scanning the copy", size, display.quiet);
-            let mut history = History::open(copy, Tid::ZERO, target).await?;
-            let mut tid = Tid::ZERO;
-            let mut bytes = 0;
-            while let Some(item) = history.next(copy).await? {
-                match item {
-                    Item::Transaction(transaction) => tid = transaction.tid,
-                    // The empty transaction that ends a restore is not part of the shared history.
-                    Item::Record(record) => {
-                        difference.last = tid;
-                        candidates.insert(record.oid.0);
-                        bytes += record.data.map_or(0, |data| data.len() as u64);
-                    }
-                }
-                progress.set(bytes);
-            }
+            candidates = difference.scan_copy(copy, size).await?;
         }
         candidates |= difference.scan(session).await?;
         difference.compare(session, &candidates).await?;
@@ -107,6 +82,28 @@ impl Difference {
             difference.report.warnings.push(warning.to_owned());
         }
         Ok(difference)
+    }
+
+    /// Returns all objects of the copy, and sets `last` to the copy's last transaction with a record.
+    /// The empty transaction that ends a restore is not part of the history that both clusters share.
+    async fn scan_copy(&mut self, copy: &mut Client, size: u64) -> Result<RoaringTreemap> {
+        let mut progress = Progress::start("scanning the copy", size, self.display.quiet);
+        let mut history = History::open(copy, Tid::ZERO, self.target).await?;
+        let mut objects = RoaringTreemap::new();
+        let mut tid = Tid::ZERO;
+        let mut bytes = 0;
+        while let Some(item) = history.next(copy).await? {
+            match item {
+                Item::Transaction(transaction) => tid = transaction.tid,
+                Item::Record(record) => {
+                    self.last = tid;
+                    objects.insert(record.oid.0);
+                    bytes += record.data.map_or(0, |data| data.len() as u64);
+                }
+            }
+            progress.set(bytes);
+        }
+        Ok(objects)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -119,15 +116,17 @@ impl Difference {
 
     pub fn report(&self) -> Report {
         let mut report = self.report.clone();
-        (report.target, report.before) = (Some(self.target.to_string()), self.last.to_string());
-        // Otherwise the newer objects are unreachable already.
+        report.target = Some(self.target.to_string());
+        report.before = self.last.to_string();
+        // If no older object differs, nothing refers to the newer ones, so they do not count.
         if !self.is_empty() {
             report.counts.delete = self.newer.len();
         }
         report
     }
 
-    /// Takes in the commits since the last comparison. Returns the objects to store, or store again.
+    /// Compares the objects that other clients have written since the last comparison. Returns those
+    /// that the open transaction must store, whether or not it has stored them before.
     pub async fn catch_up(&mut self, session: &mut Session) -> Result<Vec<Oid>> {
         let changed = self.scan(session).await?;
         self.compare(session, &changed).await?;
@@ -173,6 +172,7 @@ impl Difference {
         Ok(changed)
     }
 
+    /// Adds those of `candidates` that differ from the target to the difference.
     async fn compare(&mut self, session: &mut Session, candidates: &RoaringTreemap) -> Result<()> {
         let mut progress = Progress::start("comparing", 0, self.display.quiet);
         let mut rest = candidates.iter().map(Oid);
@@ -185,23 +185,33 @@ impl Difference {
                 let oid = pair.oid;
                 compare_blobs(session, &mut pair).await?;
                 let Some(wanted) = pair.wanted else {
-                    self.newer.extend(pair.current.map(|_| oid.0));
+                    if pair.current.is_some() {
+                        self.newer.insert(oid.0);
+                    }
                     continue;
                 };
                 bytes += wanted.size;
-                self.shares_revisions |= pair.current.is_some_and(|it| it.tid == wanted.tid);
-                // The open transaction may have stored it with an earlier serial.
+                self.shares_revisions |= pair
+                    .current
+                    .is_some_and(|current| current.tid == wanted.tid);
+                // An equal object is stored all the same if it is already part of the difference,
+                // because the open transaction may have stored it with a serial that is now outdated.
                 if pair.is_equal && !self.serials.contains_key(&oid) {
                     continue;
                 }
-                let serial = pair.current.map_or(Tid::ZERO, |it| it.tid);
+                let serial = pair.current.map_or(Tid::ZERO, |current| current.tid);
                 if self.serials.insert(oid, serial).is_none() {
                     let name = format!("{oid} {}", pair.class.as_deref().unwrap_or(UNKNOWN_CLASS));
-                    let sizes = [pair.current.map(|it| it.size), Some(wanted.size)];
+                    let sizes = Sizes {
+                        before: pair.current.map(|current| current.size),
+                        after: Some(wanted.size),
+                    };
                     self.report
                         .add(Action::of(sizes), name.as_bytes(), sizes, self.display.rows);
                 }
-                deleted.extend(pair.current.is_none().then_some(oid));
+                if pair.current.is_none() {
+                    deleted.push(oid);
+                }
             }
             self.find_deletions(&mut session.cluster, deleted).await?;
             done += oids.len() as u64;
@@ -212,24 +222,18 @@ impl Difference {
 
     /// Loads both revisions of each object in one round trip, holding two records at a time.
     async fn load(&self, session: &mut Session, oids: &[Oid]) -> Result<Vec<Pair>> {
-        let request = |&oid: &Oid| {
-            let current = session
-                .cluster
-                .request("loadBefore", (oid, self.last.next()));
-            (
-                oid,
-                current,
-                session
-                    .source()
-                    .request("loadBefore", (oid, self.target.next())),
-            )
-        };
-        let requests = oids.iter().map(request).collect::<Vec<_>>();
+        let mut requests = Vec::new();
+        for &oid in oids {
+            let current = request_revision(&mut session.cluster, oid, self.last);
+            let wanted = request_revision(session.source(), oid, self.target);
+            requests.push((oid, current, wanted));
+        }
         let mut pairs = Vec::new();
         for (oid, current, wanted) in requests {
             let current = revision(&mut session.cluster, current).await?;
             let wanted = revision(session.source(), wanted).await?;
-            let data = [&current, &wanted].map(|it| it.as_ref().map(|it| &it.data));
+            let current_data = current.as_ref().map(|revision| &revision.data);
+            let wanted_data = wanted.as_ref().map(|revision| &revision.data);
             let summary = |revision: &Revision| Summary {
                 tid: revision.start,
                 size: revision.data.len() as u64,
@@ -237,8 +241,8 @@ impl Difference {
             };
             pairs.push(Pair {
                 oid,
-                class: data[1].and_then(|data| record::class_name(data)),
-                is_equal: data[0] == data[1],
+                class: wanted_data.and_then(|data| record::class_name(data)),
+                is_equal: current_data == wanted_data,
                 current: current.as_ref().map(summary),
                 wanted: wanted.as_ref().map(summary),
             });
@@ -246,17 +250,20 @@ impl Difference {
         Ok(pairs)
     }
 
-    /// The serial of an object that an undo has deleted is that of the deletion.
+    /// Looks up the serials of objects that the cluster cannot load. If an undo has deleted one, its
+    /// serial is the ID of that undo. Otherwise it stays zero, as for a new object.
     async fn find_deletions(&mut self, client: &mut Client, oids: Vec<Oid>) -> Result<()> {
         let request = |oid| (oid, client.request("history", (oid, 1)));
         for (oid, request) in oids.into_iter().map(request).collect::<Vec<_>>() {
-            let tid = |reply: &Value| match reply.as_slice()? {
+            let newest_tid = |reply: &Value| match reply.as_slice()? {
                 [] => Some(Tid::ZERO),
                 [newest, ..] => newest.get("tid")?.as_tid(),
             };
             match client.reply(request).await {
-                Err(error) if error.is("POSKeyError") => {}
-                reply => _ = self.serials.insert(oid, parse(&reply?, tid)?),
+                Err(error) if error.is(POS_KEY_ERROR) => {}
+                reply => {
+                    self.serials.insert(oid, parse(&reply?, newest_tid)?);
+                }
             }
         }
         Ok(())
@@ -272,14 +279,7 @@ impl Difference {
         let mut progress = Progress::start("writing", self.report.bytes, self.display.quiet);
         let mut bytes = 0;
         for batch in oids.chunks(BATCH_OBJECTS) {
-            let request = |&oid: &Oid| {
-                (
-                    oid,
-                    session
-                        .source()
-                        .request("loadBefore", (oid, self.target.next())),
-                )
-            };
+            let request = |&oid: &Oid| (oid, request_revision(session.source(), oid, self.target));
             for (oid, request) in batch.iter().map(request).collect::<Vec<_>>() {
                 let lost = || Error::Damaged(format!("object {oid} of the target is lost"));
                 let old = revision(session.source(), request)
@@ -299,9 +299,15 @@ impl Difference {
     }
 }
 
+/// Requests the revision that `oid` had just after the transaction `tid`.
+fn request_revision(client: &mut Client, oid: Oid, tid: Tid) -> Pending {
+    client.request("loadBefore", (oid, tid.next()))
+}
+
+/// Awaits the reply to [`request_revision`]. Returns `None` if the object did not exist.
 async fn revision(client: &mut Client, request: Pending) -> Result<Option<Revision>> {
     match client.reply(request).await {
-        Err(error) if error.is("POSKeyError") => Ok(None),
+        Err(error) if error.is(POS_KEY_ERROR) => Ok(None),
         reply => Ok(Revision::from_reply(&reply?)?),
     }
 }
@@ -315,7 +321,8 @@ fn blob_size(state: &BlobState, (oid, tid): (Oid, Tid)) -> Result<Option<u64>> {
     }
 }
 
-/// Copies a revision's blob into a temporary file. An encrypted record may have one too.
+/// Copies a revision's blob into a temporary file, if it has one. An encrypted record does not show
+/// whether it has a blob, so the server is asked for each.
 async fn download(
     session: &mut Session,
     oid: Oid,
@@ -338,37 +345,45 @@ async fn download(
     }
 }
 
-/// Adds the blobs to the sizes and to the comparison. All blobs have the same record.
+/// Adds an object's blobs to its sizes and to its comparison. The records alone show no difference,
+/// because every blob has the same record.
 async fn compare_blobs(session: &mut Session, pair: &mut Pair) -> Result<()> {
     let oid = pair.oid;
     let remote = session.remote;
     let source_remote = session.source_remote;
-    let Some(wanted) = pair.wanted.as_mut().filter(|it| it.may_have_blob) else {
+    let Some(wanted) = pair.wanted.as_mut().filter(|wanted| wanted.may_have_blob) else {
         return Ok(());
     };
-    if pair.is_equal && pair.current.is_some_and(|it| it.tid == wanted.tid) {
+    if pair.is_equal
+        && pair
+            .current
+            .is_some_and(|current| current.tid == wanted.tid)
+    {
         return Ok(());
     }
-    let old = measure(session.source(), source_remote, (oid, wanted.tid)).await?;
-    wanted.size += old.unwrap_or(0);
+    let wanted_size = measure(session.source(), source_remote, (oid, wanted.tid)).await?;
+    wanted.size += wanted_size.unwrap_or(0);
     let Some(current) = &mut pair.current else {
         return Ok(());
     };
-    let new = measure(&mut session.cluster, remote, (oid, current.tid)).await?;
-    current.size += new.unwrap_or(0);
-    pair.is_equal &= old == new;
-    if pair.is_equal && old.is_some() {
-        let old = digest(session.source(), source_remote, (oid, wanted.tid)).await?;
-        pair.is_equal = old == digest(&mut session.cluster, remote, (oid, current.tid)).await?;
+    let current_size = measure(&mut session.cluster, remote, (oid, current.tid)).await?;
+    current.size += current_size.unwrap_or(0);
+    pair.is_equal &= wanted_size == current_size;
+    if pair.is_equal && wanted_size.is_some() {
+        let wanted_digest = digest(session.source(), source_remote, (oid, wanted.tid)).await?;
+        let current_digest = digest(&mut session.cluster, remote, (oid, current.tid)).await?;
+        pair.is_equal = wanted_digest == current_digest;
     }
     Ok(())
 }
 
+/// Asks the server for the size of a revision's blob.
 async fn measure(client: &mut Client, remote: Remote, revision: (Oid, Tid)) -> Result<Option<u64>> {
     let states = remote.blobs(client, vec![revision], false).await?;
     blob_size(&states[0], revision)
 }
 
+/// Downloads a revision's blob, and returns its SHA-256.
 async fn digest(client: &mut Client, remote: Remote, revision: (Oid, Tid)) -> Result<Vec<u8>> {
     struct Hasher(Context);
     impl Write for Hasher {
@@ -382,9 +397,8 @@ async fn digest(client: &mut Client, remote: Remote, revision: (Oid, Tid)) -> Re
         }
     }
     let mut hasher = Hasher(Context::new(&SHA256));
-    blob_size(
-        &remote.download(client, revision, &mut hasher).await?,
-        revision,
-    )?;
+    let state = remote.download(client, revision, &mut hasher).await?;
+    // This fails if the blob is damaged.
+    blob_size(&state, revision)?;
     Ok(hasher.0.finish().as_ref().to_vec())
 }

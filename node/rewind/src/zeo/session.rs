@@ -7,11 +7,11 @@ use standby_zeo_transfer::remote::Remote;
 use standby_zeo_transfer::{Client, ClientOptions};
 
 use super::Zeo;
-use super::difference::describe;
+use super::time::describe;
 use crate::limits::SILENCE_TIMEOUT;
 use crate::{Error, Primary, Result};
 
-/// A primary's history, including the commits and packs that were queued.
+/// The state of a primary's history, once the commits and packs that were queued have been applied.
 #[expect(clippy::struct_excessive_bools, reason = "the fields of a reply")]
 pub(super) struct Status {
     pub last: Tid,
@@ -20,50 +20,55 @@ pub(super) struct Status {
     /// Whether garbage is still to be removed, which may be so after the pack has ended.
     is_compacting: bool,
     is_importing: bool,
-    /// Whether revisions after the given transaction are missing.
+    /// Whether revisions are missing after the transaction that was passed to [`Status::of`].
     has_holes: bool,
 }
 
 impl Status {
     pub async fn of(client: &mut Client, tid: Tid) -> Result<Self> {
-        Ok(parse(
-            &client.call("history_status", (tid,)).await?,
-            |reply| {
-                let flag = |name| reply.get(name).map(Value::is_true);
-                Some(Self {
-                    last: reply.get("last")?.as_tid()?,
-                    packed: reply.get("packed")?.as_tid()?,
-                    is_packing: flag("packing")?,
-                    is_compacting: flag("compacting")?,
-                    is_importing: flag("importing")?,
-                    has_holes: flag("holes")?,
-                })
-            },
-        )?)
+        let reply = client.call("history_status", (tid,)).await?;
+        Ok(parse(&reply, Self::from_reply)?)
     }
 
-    /// Fails unless the state as of `tid` is whole, and is not about to lose objects.
+    fn from_reply(reply: &Value) -> Option<Self> {
+        let flag = |name| reply.get(name).map(Value::is_true);
+        Some(Self {
+            last: reply.get("last")?.as_tid()?,
+            packed: reply.get("packed")?.as_tid()?,
+            is_packing: flag("packing")?,
+            is_compacting: flag("compacting")?,
+            is_importing: flag("importing")?,
+            has_holes: flag("holes")?,
+        })
+    }
+
+    /// Fails unless the state as of `tid` is complete, and no pack is about to remove parts of it.
+    /// `name` is what the error calls the database.
     fn check(&self, tid: Tid, name: &str) -> Result<()> {
-        Err(if self.is_importing {
-            Error::Refused(format!("an import into {name} is in progress"))
-        } else if tid < self.packed {
+        if self.is_importing {
+            return Err(Error::Refused(format!(
+                "an import into {name} is in progress"
+            )));
+        }
+        if tid < self.packed {
             let packed = describe(self.packed);
-            Error::Gone(format!(
+            return Err(Error::Gone(format!(
                 "{name} has been packed beyond the target, up to {packed}"
-            ))
-        } else if self.has_holes {
-            Error::Gone(
+            )));
+        }
+        if self.has_holes {
+            return Err(Error::Gone(
                 "the primary's history has a hole after the target, because it caught up by fast \
                  recovery. Another node may have all of it, and a switchover makes that the primary"
                     .to_owned(),
-            )
-        } else if self.is_packing {
-            Error::Refused(format!(
+            ));
+        }
+        if self.is_packing {
+            return Err(Error::Refused(format!(
                 "a pack is already running in {name}; wait for its end"
-            ))
-        } else {
-            return Ok(());
-        })
+            )));
+        }
+        Ok(())
     }
 }
 
@@ -71,11 +76,15 @@ pub(super) fn packed_meanwhile() -> Error {
     Error::Refused("the database was packed during the rewind; run the command again".to_owned())
 }
 
+/// The connections of one attempt.
 pub(super) struct Session {
+    /// The connection to the cluster that is rewound.
     pub cluster: Client,
+    /// The connection to the other cluster, if the target is in one.
     pub copy: Option<Client>,
+    /// What the cluster's server reports about its database.
     pub remote: Remote,
-    /// That of the copy, or else the same again.
+    /// What the server behind [`Session::source`] reports about its database.
     pub source_remote: Remote,
 }
 
@@ -100,7 +109,10 @@ impl Session {
     pub async fn open<P: Primary>(cluster: &mut Zeo<P>, copy: Option<&mut Zeo<P>>) -> Result<Self> {
         let (cluster, remote) = connect(cluster).await?;
         let (copy, source_remote) = match copy {
-            Some(copy) => connect(copy).await.map(|(client, it)| (Some(client), it))?,
+            Some(copy) => {
+                let (client, copy_remote) = connect(copy).await?;
+                (Some(client), copy_remote)
+            }
             None => (None, remote),
         };
         Ok(Self {
@@ -111,15 +123,16 @@ impl Session {
         })
     }
 
-    /// The connection that has the target.
+    /// The connection from which the target is read: the copy if there is one, or else the cluster.
     pub fn source(&mut self) -> &mut Client {
         self.copy.as_mut().unwrap_or(&mut self.cluster)
     }
 
-    /// Fails unless the history has `tid`. One of another cluster, or one that a forced promotion
-    /// has lost, would otherwise count as a time.
+    /// Fails unless the history has the transaction `tid`. An ID from another cluster, or one that a
+    /// forced promotion has lost, would otherwise silently select the state at the time it encodes.
     pub async fn require(&mut self, tid: Tid) -> Result<()> {
         let status = Status::of(&mut self.cluster, tid.previous()).await?;
+        // A pack or a hole may have removed the transaction, so its absence proves nothing.
         if tid <= status.packed || status.has_holes {
             return Ok(());
         }
@@ -131,7 +144,8 @@ impl Session {
         }
     }
 
-    /// Passes on what was read, unless a pack has overlapped it. That also explains most errors.
+    /// Returns the result of a read, unless [`Session::verify`] fails. Its error also replaces that of
+    /// the read, because a concurrent pack is the likely cause of both.
     pub async fn verified<T>(&mut self, read: Result<T>, target: Tid, start: &Status) -> Result<T> {
         if !matches!(read, Err(Error::Unavailable(_) | Error::File { .. })) {
             self.verify(target, start).await?;
@@ -139,16 +153,19 @@ impl Session {
         read
     }
 
-    /// Fails unless all that was read since `start` still holds. Returns the last transaction.
+    /// Fails if a pack or an import may have invalidated what was read since `start`. Returns the
+    /// cluster's last transaction.
     pub async fn verify(&mut self, target: Tid, start: &Status) -> Result<Tid> {
         let Some(copy) = &mut self.copy else {
             let status = Status::of(&mut self.cluster, target).await?;
-            return status.check(target, "the database").map(|()| status.last);
+            status.check(target, "the database")?;
+            return Ok(status.last);
         };
         Status::of(copy, target).await?.check(target, "the copy")?;
         let status = Status::of(&mut self.cluster, Tid::MAX).await?;
         status.check(Tid::MAX, "the database")?;
-        // Garbage that equals the copy's objects is not stored again, so none may be on its way out.
+        // An unreachable object that equals the copy's is not stored again, so no pack may be about to
+        // remove it.
         if status.is_compacting {
             let why = "the last pack is still removing garbage from the database; wait for its end";
             return Err(Error::Refused(why.to_owned()));

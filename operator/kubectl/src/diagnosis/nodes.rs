@@ -90,7 +90,7 @@ impl<'a> Nodes<'a> {
         show: impl FnMut(Progress),
     ) -> Result<T> {
         let (_forward, socket) = open(self.api, self.cluster, node).await?;
-        let fetched = fetch(socket, (path, &self.query), self.login.as_ref(), show);
+        let fetched = fetch(socket, path, &self.query, self.login.as_ref(), show);
         Box::pin(fetched)
             .await
             .map_err(|error| explain(node, &error))

@@ -9,8 +9,8 @@ fn changes() -> Vec<Change> {
     let change = |key: &[u8], mod_revision, before: Option<&str>, after: Option<&str>| Change {
         key: Binary(key.to_vec()),
         mod_revision,
-        before: before.map(|it| Binary(it.into())),
-        after: after.map(|it| Binary(it.into())),
+        before: before.map(|value| Binary(value.into())),
+        after: after.map(|value| Binary(value.into())),
     };
     vec![
         change(b"/a", 0, None, Some("")),
