@@ -76,7 +76,8 @@ impl Scratch {
         copy(&self.data_dir.join("engine"), &self.checkpoint())
     }
 
-    /// As after a power loss: the engine is back at its checkpoint, and only the log has the tail.
+    /// Writes the fixture as a power loss would leave it: the engine is back at its checkpoint, and only
+    /// the log has the later writes.
     fn finish(self, contents: &str, fixture: &Path) -> Result<()> {
         let engine = self.data_dir.join("engine");
         std::fs::remove_dir_all(&engine)?;

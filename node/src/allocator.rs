@@ -6,8 +6,10 @@
 use std::ptr::null_mut;
 use std::time::Duration;
 
-/// The bounds of the interval between checks of the resident memory, in milliseconds.
-const CHECK_EVERY_MS: (u64, u64) = (10, 250);
+/// The shortest interval between checks of the resident memory.
+const CHECK_EVERY_MIN_MS: u64 = 10;
+/// The longest interval between checks of the resident memory.
+const CHECK_EVERY_MAX_MS: u64 = 250;
 /// The next check comes before growth at this rate could reach the limit.
 const GROWTH_BYTES_PER_MS: u64 = 4 << 20;
 /// Free pages are returned while more than this share of the limit is resident.
@@ -31,9 +33,9 @@ pub fn purge_near(limit_bytes: u64) -> std::io::Result<()> {
             if resident > threshold_bytes && !purge() {
                 return tracing::warn!("cannot return free memory to the system");
             }
-            let (min, max) = CHECK_EVERY_MS;
             let pause_ms = limit_bytes.saturating_sub(resident) / GROWTH_BYTES_PER_MS;
-            std::thread::sleep(Duration::from_millis(pause_ms.clamp(min, max)));
+            let pause_ms = pause_ms.clamp(CHECK_EVERY_MIN_MS, CHECK_EVERY_MAX_MS);
+            std::thread::sleep(Duration::from_millis(pause_ms));
         }
     };
     let thread = std::thread::Builder::new().name("purge".into());

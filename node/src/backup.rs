@@ -16,7 +16,8 @@ use standby_core::VolumeId;
 use crate::config::STANDALONE_CLUSTER;
 use crate::limits::RESTORE_THREADS_MAX;
 
-/// The name of a standalone node's archive. All such nodes have the same cluster ID.
+/// The name of a standalone node's archive. It includes the volume's ID, because all standalone nodes
+/// have the same cluster ID.
 fn standalone_archive_id(volume: &VolumeId) -> String {
     format!("{STANDALONE_CLUSTER}-{volume}")
 }
@@ -61,14 +62,15 @@ fn termination() -> Result<impl Future<Output = ()> + Send + 'static> {
     })
 }
 
-/// Finds the archive to read. `ids` are those of the source and of the new cluster, if given.
+/// Finds the archive to read. `source_id` and `new_id` are the IDs of the archived cluster and of the
+/// one that is restored from it, if they were given.
 async fn open_source(
     store: Store,
-    ids: (Option<&str>, Option<&str>),
+    source_id: Option<&str>,
+    new_id: Option<&str>,
     interface: &str,
     require_encryption: bool,
 ) -> Result<(Archive, Cluster)> {
-    let (source_id, new_id) = ids;
     let (mut archive, cluster) = standby_archive::find_source(store, source_id, new_id).await?;
     archive.check_interface(&cluster, interface)?;
     if require_encryption {

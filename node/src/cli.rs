@@ -24,10 +24,10 @@ enum Command {
     Transfer(Box<transfer::Command>),
     #[command(flatten)]
     Backup(Box<backup::Command>),
-    /// Make a stopped node's data directory start again after damage to its log or metadata.
+    /// Salvage the damaged data directory of a stopped node, so that the node starts again.
     ///
     /// This keeps every write that the state and the log still have without a gap, and deletes
-    /// nothing. Without --accept-data-loss, it makes only a repair that loses nothing.
+    /// nothing. Without --accept-data-loss, it salvages the directory only if nothing is lost.
     Repair(Box<RepairOptions>),
     /// Proxy clients on this host to a cluster's primary, through failovers.
     ///

@@ -480,7 +480,9 @@ impl Config {
     /// in etcd.
     fn check_name(&self) -> Result<(), String> {
         let name = &self.name;
-        let in_label = |it: char| it.is_ascii_lowercase() || it.is_ascii_digit() || it == '-';
+        let in_label = |character: char| {
+            character.is_ascii_lowercase() || character.is_ascii_digit() || character == '-'
+        };
         let (max, is_valid, valid) = if self.standalone {
             (
                 255,

@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod advice;
 mod backup;
 pub mod cli;
 pub mod config;

@@ -113,7 +113,7 @@ pub const DISK_RESERVE_MIN_BYTES: u64 = 96 << 20;
 /// Minimum disk size: enough for the log, the state, the reserve and some data. A 512 MiB volume
 /// has this much after formatting.
 pub const DISK_MIN_BYTES: u64 = 448 << 20;
-/// Applying pauses below this much free space, because running out inside the engine takes a restart.
+/// Applying pauses below this much free space, because an engine that runs out needs a restart.
 pub const APPLY_MIN_FREE_BYTES: u64 = 40 << 20;
 /// With this much free space at the last poll, applying does not check it again.
 pub const DISK_AMPLE_BYTES: u64 = 4 << 30;
@@ -121,7 +121,7 @@ pub const DISK_AMPLE_BYTES: u64 = 4 << 30;
 pub const CHECKPOINT_MIN_FREE_BYTES: u64 = 8 << 20;
 /// How long to wait for disk space for already accepted work before the process exits.
 pub const DISK_SPACE_TIMEOUT_MS: u64 = 600_000;
-/// The pause before a node restarts to recover from a full disk, while the space is still doubtful.
+/// The pause before a node restarts after a full disk, if the failed write may fail again.
 pub const DISK_RESTART_PAUSE_MS: u64 = 30_000;
 /// A log or state machine operation that runs this long is reported to the operator.
 pub const STALL_REPORT_MS: u64 = 1_000;
@@ -166,7 +166,7 @@ pub const CONNECTION_STABLE_MS: u64 = 1_000;
 pub const PRESSURE_EVERY_MS: u64 = 1_000;
 /// The number of readings over which packet loss, traffic and idle CPU time are taken.
 pub const PRESSURE_WINDOW: usize = 10;
-/// Upper bound of the time for which a shortage has lasted, and so of its effect after it has ended.
+/// The longest time that is reported for a shortage. It also bounds how long the report outlasts it.
 pub const PRESSURE_LASTED_MAX_MS: u64 = 20_000;
 /// Interval between the packets that test a link between two followers.
 pub const LOSS_PROBE_EVERY_MS: u64 = 10;
@@ -249,7 +249,7 @@ pub const ARCHIVE_BASE_EVERY_MS: u64 = 86_400_000;
 pub const ARCHIVE_IDLE_INTERVALS: u32 = 6;
 /// An archiver lists its whole archive and applies the retention at least this often.
 pub const ARCHIVE_LIST_EVERY_MS: u64 = 3_600_000;
-/// Timeout for finding the other archives at the URL, before each such listing.
+/// Timeout for an archiver's search for other archives at its URL.
 pub const ARCHIVE_UNRELATED_MS: u64 = 10_000;
 /// An archiver's initial backoff after a failure.
 pub const ARCHIVE_RETRY_MIN_MS: u64 = 50;

@@ -1,12 +1,13 @@
 //! Reads the kernel's counters of CPU shortage and packet loss once a second, for the reports.
 //!
-//! A node only says what it lacks and for how long. The operator compares the nodes and decides.
+//! A node only reports what it lacks and for how long. The operator compares the nodes and decides.
 //! A counter that cannot be read is left out, which the operator takes as no evidence.
 
 mod counters;
 mod cpu;
 mod links;
 mod tcp_info;
+mod window;
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -17,12 +18,13 @@ use parking_lot::Mutex;
 use standby_control::v1;
 use tokio_util::sync::CancellationToken;
 
-use self::counters::{CpuCounters, Quota};
+use self::counters::{CpuCounters, Quota, Traffic};
 use self::cpu::CpuMeter;
 use self::links::Links;
 pub use self::tcp_info::Endpoints;
 use self::tcp_info::Segments;
-use crate::limits::{PRESSURE_EVERY_MS, PRESSURE_LASTED_MAX_MS, PRESSURE_WINDOW};
+use self::window::push;
+use crate::limits::PRESSURE_EVERY_MS;
 use crate::replication::Shared;
 
 /// The connections to measure, and the latest results.
@@ -56,7 +58,7 @@ impl Pressure {
             last: Mutex::default(),
         });
         let mut connections = self.connections.lock();
-        connections.retain(|it| it.strong_count() > 0);
+        connections.retain(|connection| connection.strong_count() > 0);
         connections.push(Arc::downgrade(&connection));
         Measured {
             _connection: connection,
@@ -113,49 +115,18 @@ fn run(pressure: &Pressure, shutdown: &CancellationToken) {
         std::thread::sleep(Duration::from_millis(PRESSURE_EVERY_MS));
         let now = Instant::now();
         let elapsed = now - std::mem::replace(&mut last, now);
-        push(&mut traffic, (now, counters::traffic_bytes(root)));
-        let (since, before) = traffic[0];
-        let after = traffic[traffic.len() - 1].1;
-        let bytes = [0, 1].map(|direction| after[direction].saturating_sub(before[direction]));
+        let latest = Traffic::read(root);
+        push(&mut traffic, (now, latest));
+        let (since, oldest) = traffic[0];
+        let received = latest.received_bytes.saturating_sub(oldest.received_bytes);
+        let sent = latest.sent_bytes.saturating_sub(oldest.sent_bytes);
         let report = v1::Pressure {
             cpu: CpuCounters::read(root).and_then(|counters| cpu.record(counters, elapsed)),
             links: pressure.read_links(elapsed),
-            traffic_bytes_per_second: bytes[0].max(bytes[1]) / (now - since).as_secs().max(1),
+            traffic_bytes_per_second: received.max(sent) / (now - since).as_secs().max(1),
         };
         *pressure.report.lock() = Some(report);
     }
-}
-
-/// Adds a reading to a window of the latest ones.
-fn push<T>(window: &mut VecDeque<T>, reading: T) {
-    if window.len() == PRESSURE_WINDOW {
-        window.pop_front();
-    }
-    window.push_back(reading);
-}
-
-/// Grows while a shortage holds, and shrinks while it does not.
-#[derive(Clone, Copy, Debug, Default)]
-struct Lasted(Duration);
-
-impl Lasted {
-    /// One reading counts for two intervals at most, so that a pause of the process is no shortage.
-    fn record(&mut self, holds: bool, elapsed: Duration) {
-        self.0 = if holds {
-            let step = elapsed.min(Duration::from_millis(2 * PRESSURE_EVERY_MS));
-            (self.0 + step).min(Duration::from_millis(PRESSURE_LASTED_MAX_MS))
-        } else {
-            self.0.saturating_sub(elapsed)
-        };
-    }
-
-    fn micros(self) -> u64 {
-        micros(self.0)
-    }
-}
-
-fn micros(duration: Duration) -> u64 {
-    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use prometheus::{Encoder as _, Registry, TextEncoder};
+use standby_core::texts::readiness::{BEFORE_EPOCH, PRIMARY, STEPPED_DOWN};
 use standby_interface::{Role, RoleInfo, Slot, Slots};
 use standby_relay::report::{FEATURE_HEADER, PING};
 use tokio::net::{TcpListener, TcpStream};
@@ -64,7 +65,7 @@ pub async fn serve(
         let router = router.clone();
         let relays = Arc::clone(&relays);
         let shutdown = shutdown.clone();
-        // No client authenticates here, and a request takes a moment, so any connection may be evicted.
+        // No client authenticates here and requests are short, so any connection may be evicted.
         let eviction = slot.eviction();
         tokio::spawn(async move {
             tokio::select! {
@@ -121,39 +122,31 @@ async fn answer(stream: TcpStream, router: Router, deadline: Instant) {
 async fn ready(State(probes): State<Probes>) -> impl IntoResponse {
     let info = probes.role.borrow().clone();
     let never_promoted = probes.shared.feed.never_promoted;
-    let (status, text) = match info.role {
-        // Such a node exists to answer reads during a partition (V12).
-        _ if never_promoted && probes.shared.is_readable() => (StatusCode::OK, "read-only copy"),
-        _ if never_promoted => (
-            StatusCode::SERVICE_UNAVAILABLE,
-            "read-only copy that has no data yet",
-        ),
-        Role::Primary => (StatusCode::OK, "primary"),
-        Role::Follower if info.primary_alive && probes.shared.applied().0 == 0 => (
-            StatusCode::SERVICE_UNAVAILABLE,
-            "follower that has no data yet",
-        ),
-        Role::Follower if info.primary_alive => (StatusCode::OK, "follower"),
-        Role::Follower => (
-            StatusCode::SERVICE_UNAVAILABLE,
-            "follower without a connection to its primary",
-        ),
-        Role::PrimaryWaiting => (
-            StatusCode::SERVICE_UNAVAILABLE,
-            "primary that cannot serve yet: no synchronous standby is recorded, or its lease has \
-             not begun",
-        ),
-        Role::SteppedDown => (
-            StatusCode::SERVICE_UNAVAILABLE,
-            "primary that has stepped down: waiting for the next view",
-        ),
-        Role::Unassigned => (
-            StatusCode::SERVICE_UNAVAILABLE,
-            "no role yet: waiting for the operator's view",
-        ),
+    let respond = |status, role: &str| {
+        let body = format!("{role}{BEFORE_EPOCH}{}\n", info.epoch);
+        (status, [FEATURE_HEADER], body)
     };
-    let body = format!("{text}, epoch {}\n", info.epoch);
-    (status, [FEATURE_HEADER], body)
+    let ready = |role: &str| respond(StatusCode::OK, role);
+    let not_ready = |role: &str| respond(StatusCode::SERVICE_UNAVAILABLE, role);
+    match info.role {
+        // Such a node exists to answer reads during a partition (V12).
+        _ if never_promoted && probes.shared.is_readable() => ready("read-only copy"),
+        _ if never_promoted => not_ready("read-only copy that has no data yet"),
+        Role::Primary => ready(PRIMARY),
+        Role::Follower if info.primary_alive && probes.shared.applied().0 == 0 => {
+            not_ready("follower that has no data yet")
+        }
+        Role::Follower if info.primary_alive => ready("follower"),
+        Role::Follower => not_ready("follower without a connection to its primary"),
+        Role::PrimaryWaiting => not_ready(&format!(
+            "{PRIMARY} that cannot serve yet: no synchronous standby is recorded, or its lease has \
+             not begun"
+        )),
+        Role::SteppedDown => not_ready(&format!(
+            "{PRIMARY} that has {STEPPED_DOWN}: waiting for the next view"
+        )),
+        Role::Unassigned => not_ready("no role yet: waiting for the operator's view"),
+    }
 }
 
 async fn metrics_text(State(probes): State<Probes>) -> Result<String, StatusCode> {

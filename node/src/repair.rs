@@ -1,8 +1,8 @@
-//! The command `repair`: makes a stopped node's volume start again.
+//! The command `repair`, which salvages the damaged volume of a stopped node so that it starts again.
 //!
-//! A repair takes every fact from the volume or from a flag, and deletes nothing. A volume that may
+//! A salvage takes every fact from the volume or from a flag, and deletes nothing. A volume that may
 //! have lost acknowledged entries or its view gets a new ID first (V2, V11). The cluster then
-//! treats it as a new node, which leads only after a forced promotion. An interrupted repair can
+//! treats it as a new node, which leads only after a forced promotion. An interrupted salvage can
 //! therefore be repeated, and leaves no volume that claims more than it has.
 
 mod plan;
@@ -12,27 +12,22 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::{Args, ValueEnum as _};
 use standby_core::{Index, NodeId, VolumeId};
 use standby_store::log::Log;
 use standby_store::volume::{Committed, MetadataFile, Restore, Volume, VolumeError};
 
 use self::plan::{Findings, Plan};
-use self::state::{State, Stopped, damaged_zeo_files, has_files};
+use self::state::{State, StoppedVolume, damaged_zeo_files, has_files};
+use crate::advice::{SALVAGE_ADVICE, STATE_LOST, STATE_LOST_ADVICE};
 use crate::config::InterfaceName;
 use crate::replication::Capabilities;
 use crate::state::is_corruption;
 
-/// What to do about a volume that `repair` can fix.
-pub(crate) const ADVICE: &str = "keep this volume unless another node is in sync; `standby-node \
-    repair` makes it start again (see \"The only copy is damaged\" in docs/troubleshooting.md)";
-const STATE_LOST: &str = "the state is damaged or lost, and the log cannot rebuild it";
-const STATE_LOST_ADVICE: &str = "keep this volume until another node, a backup or a volume \
-    snapshot has replaced it (see \"The only copy is damaged\" in docs/troubleshooting.md)";
-const REPAIRED_WITH_LOSS: &str = "repaired, with a new volume ID: approve its forced promotion or, \
+const SALVAGED_WITH_LOSS: &str = "salvaged, with a new volume ID: approve its forced promotion or, \
     if the node is standalone, restart its clients";
-const DAMAGE_REMAINS: &str = "these files cannot be repaired from this volume; the node serves what \
+const DAMAGE_REMAINS: &str = "these files cannot be salvaged from this volume; the node serves what \
     is intact (see \"Damaged data\" in docs/zeo.md)";
 
 /// The flags of `repair`.
@@ -59,21 +54,21 @@ pub(crate) struct RepairOptions {
     #[arg(long, value_name = "DIR")]
     zeo_blob_dir: Option<PathBuf>,
 
-    /// Also repair a volume that may have lost acknowledged writes. It gets a new ID, so a cluster
+    /// Also salvage a volume that may have lost acknowledged writes. It gets a new ID, so a cluster
     /// continues from it only after a forced promotion.
     #[arg(long)]
     accept_data_loss: bool,
 
-    /// Also repair an etcd state whose users may be lost, so that it starts without authentication.
+    /// Also salvage an etcd state whose users may be lost, so that it starts without authentication.
     #[arg(long, requires = "accept_data_loss")]
     accept_auth_off: bool,
 }
 
 impl RepairOptions {
-    /// Runs the repair and reports its outcome.
+    /// Runs the salvage and reports its outcome.
     pub fn run(&self) -> ExitCode {
         // The exit code still reports the outcome if the output is closed.
-        match self.repair() {
+        match self.salvage() {
             Ok(report) => {
                 let _ = writeln!(std::io::stdout(), "{}", report.join("\n"));
                 ExitCode::SUCCESS
@@ -85,28 +80,13 @@ impl RepairOptions {
         }
     }
 
-    fn repair(&self) -> anyhow::Result<Vec<String>> {
+    /// Returns the lines of the report.
+    fn salvage(&self) -> anyhow::Result<Vec<String>> {
         let (mut volume, has_identity) =
             Volume::open_for_repair(&self.data_dir).context("--data-dir")?;
         let (found, state) = self.examine(&volume, has_identity)?;
         let plan = plan::plan(&found, self.claimed().as_ref())?;
-        let lacks_flag = state.may_disable_auth && !self.accept_auth_off;
-        let flag = if state.may_disable_auth {
-            " --accept-auth-off"
-        } else {
-            ""
-        };
-        let cause = if state.losses.is_empty() {
-            String::new()
-        } else {
-            format!("{STATE_LOST}: ")
-        };
-        ensure!(
-            plan.losses.is_empty() || (self.accept_data_loss && !lacks_flag),
-            "{cause}{}. Nothing was changed. If no other node has every acknowledged write, repeat this \
-             command with --accept-data-loss{flag}",
-            plan.losses.join("; ")
-        );
+        self.check_losses_accepted(&plan, &state)?;
         let has_lost = !plan.losses.is_empty();
         let mut report = apply(&mut volume, &found, plan, state)?;
         let remaining = match found.interface {
@@ -114,26 +94,47 @@ impl RepairOptions {
             InterfaceName::Zeo => damaged_zeo_files(&volume, self.zeo_blob_dir.as_deref())?,
         };
         if has_lost {
-            report.push(REPAIRED_WITH_LOSS.to_owned());
+            report.push(SALVAGED_WITH_LOSS.to_owned());
         } else if remaining.is_empty() {
             let outcome = if report.is_empty() {
-                "found nothing to repair"
+                "found nothing to salvage"
             } else {
-                "repaired without loss"
+                "salvaged without loss"
             };
             report.push(outcome.to_owned());
         }
         if !remaining.is_empty() {
-            report.extend(
-                remaining
-                    .iter()
-                    .map(|file| format!("{} is damaged", file.display())),
-            );
+            for file in remaining {
+                report.push(format!("{} is damaged", file.display()));
+            }
             report.push(DAMAGE_REMAINS.to_owned());
         }
         Ok(report)
     }
 
+    /// Fails if the plan loses something that the flags do not accept, and names the flags to add.
+    fn check_losses_accepted(&self, plan: &Plan, state: &State) -> anyhow::Result<()> {
+        let is_accepted =
+            self.accept_data_loss && (self.accept_auth_off || !state.may_disable_auth);
+        if plan.losses.is_empty() || is_accepted {
+            return Ok(());
+        }
+        let mut losses = plan.losses.join("; ");
+        if !state.losses.is_empty() {
+            losses = format!("{STATE_LOST}: {losses}");
+        }
+        let flags = if state.may_disable_auth {
+            "--accept-data-loss --accept-auth-off"
+        } else {
+            "--accept-data-loss"
+        };
+        bail!(
+            "{losses}. Nothing was changed. If no other node has every acknowledged write, repeat this \
+             command with {flags}"
+        )
+    }
+
+    /// The node ID that `--name` and `--volume` give.
     fn claimed(&self) -> Option<NodeId> {
         Some(NodeId {
             name: self.name.clone()?,
@@ -141,27 +142,34 @@ impl RepairOptions {
         })
     }
 
+    /// Finds out what is damaged, and which state and log entries the volume can continue from.
     fn examine(&self, volume: &Volume, has_identity: bool) -> anyhow::Result<(Findings, State)> {
         let mut damaged = Vec::new();
-        let view = intact(volume.load_view(), MetadataFile::View, &mut damaged)?;
-        let feed = intact(volume.load_feed(), MetadataFile::Feed, &mut damaged)?;
-        let restore = intact(volume.load_restore(), MetadataFile::Restore, &mut damaged)?;
+        let view = note_damage(volume.load_view(), MetadataFile::View, &mut damaged)?;
+        let feed = note_damage(volume.load_feed(), MetadataFile::Feed, &mut damaged)?;
+        let restore = note_damage(volume.load_restore(), MetadataFile::Restore, &mut damaged)?;
         let restored_level = match restore {
             Some(Restore::Finished { level, .. }) => level,
             Some(Restore::Unfinished) => {
-                anyhow::bail!("the volume holds an unfinished restore; run that restore again")
+                bail!("the volume holds an unfinished restore; run that restore again")
             }
             None => 0,
         };
-        let stored_level = view.as_ref().map_or(Ok(0), |_| volume.load_level())?;
+        // The level is stored in the view's file, so it cannot be read if that is damaged.
+        let stored_level = if view.is_some() {
+            volume.load_level()?
+        } else {
+            0
+        };
         Capabilities::own().check_level(stored_level.max(restored_level))?;
 
         let identity = volume.identity().clone();
-        let recorded =
-            has_identity.then(|| InterfaceName::from_str(identity.interface_name(), false));
-        let recorded = recorded
-            .transpose()
-            .map_err(|error| anyhow!("identity: {error}"))?;
+        let recorded = if has_identity {
+            let parsed = InterfaceName::from_str(identity.interface_name(), false);
+            Some(parsed.map_err(|error| anyhow!("identity: {error}"))?)
+        } else {
+            None
+        };
         let files = interfaces_with_files(volume);
         let interface = plan::interface(&files, recorded, self.interface)?;
 
@@ -170,22 +178,31 @@ impl RepairOptions {
         } else {
             Log::inspect(&volume.log_dir())?
         };
-        let stopped = Stopped {
+        let stopped = StoppedVolume {
             volume,
             interface,
             log: &log,
             blob_dir: self.zeo_blob_dir.as_deref(),
         };
         let state = stopped.state()?;
-        let needs_salvage =
+        let needs_new_log =
             log.damaged.is_some() || state.applied.index < log.base.index || state.needs_new_log();
-        let salvage = || Log::salvage(&volume.log_dir(), state.applied, state.through, None);
-        let salvaged = needs_salvage.then(salvage);
-        let salvaged = salvaged.transpose()?;
-        ensure!(
-            state.jumps_to.is_some() || salvaged.is_none_or(|it| it.last.index > Index(0)),
-            "{STATE_LOST}; {STATE_LOST_ADVICE}"
-        );
+        let salvaged = if needs_new_log {
+            // Without a destination, this only finds out which entries the new log would have.
+            Some(Log::salvage(
+                &volume.log_dir(),
+                state.applied,
+                state.through,
+                None,
+            )?)
+        } else {
+            None
+        };
+        let is_nothing_left = salvaged.is_some_and(|salvaged| salvaged.last.index == Index(0));
+        if is_nothing_left && state.jumps_to.is_none() {
+            bail!("{STATE_LOST}; {STATE_LOST_ADVICE}");
+        }
+        let last_in_log = salvaged.map_or(log.last, |salvaged| salvaged.last);
         let findings = Findings {
             identity,
             has_identity,
@@ -193,7 +210,7 @@ impl RepairOptions {
             view: view.map(|stored| stored.view),
             committed: feed.committed,
             damaged,
-            last: (state.jumps_to).unwrap_or(salvaged.map_or(log.last, |it| it.last)),
+            last: state.jumps_to.unwrap_or(last_in_log),
             salvaged,
             state_losses: state.losses.clone(),
         };
@@ -204,11 +221,13 @@ impl RepairOptions {
 fn interfaces_with_files(volume: &Volume) -> Vec<InterfaceName> {
     let dir = volume.engine_dir();
     let all = InterfaceName::value_variants().iter().copied();
-    all.filter(|it| has_files(&dir, *it)).collect()
+    all.filter(|interface| has_files(&dir, *interface))
+        .collect()
 }
 
-/// A file's contents, or those of a missing one if it is damaged.
-fn intact<T: Default>(
+/// Passes on the result of reading `file`. A damaged file is added to `damaged`, and reads as if it
+/// were missing.
+fn note_damage<T: Default>(
     read: Result<T, VolumeError>,
     file: MetadataFile,
     damaged: &mut Vec<MetadataFile>,
@@ -220,7 +239,7 @@ fn intact<T: Default>(
     read
 }
 
-/// Makes the changes, and describes them.
+/// Makes the changes, and returns a line for each loss and each change.
 fn apply(
     volume: &mut Volume,
     found: &Findings,
@@ -228,8 +247,9 @@ fn apply(
     mut state: State,
 ) -> anyhow::Result<Vec<String>> {
     let mut report = plan.losses;
-    // First, because only these need much disk space.
-    let is_built = state.prepare(volume, &mut report)?;
+    // The new state and the new log are written first, next to the old ones. Only they need much disk
+    // space, so a full disk stops the salvage before anything has been replaced.
+    let has_new_engine = state.prepare(volume, &mut report)?;
     if let Some(mut salvaged) = found.salvaged {
         salvaged.last = found.last;
         let applied = state.jumps_to.unwrap_or(state.applied);
@@ -255,7 +275,15 @@ fn apply(
         volume.update_feed(|feed| feed.committed = Some(Committed::Through(found.last)))?;
         report.push(format!("kept the log up to entry {}", found.last.index));
     }
-    state.install(volume, is_built.then_some(found.interface), &mut report)?;
+    if state.is_quarantined {
+        state::restore_quarantined(volume)?;
+        report.push("brought the quarantined state back".to_owned());
+    }
+    if has_new_engine {
+        let kept = state::install_engine(volume, found.interface)?;
+        let kept = kept.display();
+        report.push(format!("wrote a new engine; the old one is {kept}"));
+    }
     if found.salvaged.is_some() {
         let last = found.last.index;
         let kept = volume.replace_log()?;
@@ -267,13 +295,13 @@ fn apply(
     Ok(report)
 }
 
-/// Adds the cure to an error that stopped a node's start, if its volume is damaged.
+/// Adds advice to an error that stopped a node's start, if the cause is a damaged volume.
 pub(crate) fn advise(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref() {
         Some(VolumeError::Damaged { .. } | VolumeError::IdentityMissing { .. }) => {
-            anyhow!("{error:#}; {ADVICE}")
+            anyhow!("{error:#}; {SALVAGE_ADVICE}")
         }
-        _ if is_corruption(&error) => anyhow!("{STATE_LOST}: {error:#}; {ADVICE}"),
+        _ if is_corruption(&error) => anyhow!("{STATE_LOST}: {error:#}; {SALVAGE_ADVICE}"),
         _ => error,
     }
 }

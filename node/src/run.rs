@@ -117,7 +117,7 @@ async fn serve<I: Interface>(
         return Ok(());
     }
     if let Some(control) = ports.control {
-        engine.replicate(config, ports.peer, tls.clone(), (&tasks, &shutdown));
+        engine.replicate(config, ports.peer, tls.clone(), &tasks, &shutdown);
         let control = move_to_runtime(control, control_runtime)?;
         let server =
             crate::control::serve(engine.session(), control, tls.clone(), shutdown.clone());
@@ -151,7 +151,7 @@ async fn serve<I: Interface>(
     engine.shared.serves_clients.store(true, Ordering::Relaxed);
     if config.standalone {
         engine.lead_alone();
-        engine.feed_archivers(config, (&tasks, &shutdown))?;
+        engine.feed_archivers(config, &tasks, &shutdown)?;
     }
     tracing::info!(node = %engine.node, cluster = %engine.cluster_id, interface = I::NAME, %address, read_only,
         epoch = engine.stored_epoch.0, "node started");
@@ -216,7 +216,8 @@ impl<I: Interface> Engine<I> {
         config: &Config,
         peer: Option<TcpListener>,
         tls: Option<Tls>,
-        (tasks, shutdown): (&TaskTracker, &CancellationToken),
+        tasks: &TaskTracker,
+        shutdown: &CancellationToken,
     ) {
         let context = Arc::new(PeerContext {
             driver: self.handles.driver.clone(),
@@ -246,8 +247,13 @@ impl<I: Interface> Engine<I> {
         tokio::spawn(view_task);
         crate::pressure::start(Arc::clone(&self.shared), shutdown.clone());
         let name = self.node.name.clone();
-        let known = (follow.clone(), addresses.clone());
-        tokio::spawn(loss_probe::run(Arc::clone(&context), name, known));
+        let probe_task = loss_probe::run(
+            Arc::clone(&context),
+            name,
+            follow.clone(),
+            addresses.clone(),
+        );
+        tokio::spawn(probe_task);
         let driver_thread = &self.handles.driver_thread;
         driver_thread.spawn(dialer::run(Arc::clone(&context), Tcp, follow, addresses));
         tasks.spawn_on(
@@ -260,7 +266,8 @@ impl<I: Interface> Engine<I> {
     fn feed_archivers(
         &self,
         config: &Config,
-        tasks: (&TaskTracker, &CancellationToken),
+        tasks: &TaskTracker,
+        shutdown: &CancellationToken,
     ) -> anyhow::Result<()> {
         let Some(address) = config.feed_listen else {
             return Ok(());
@@ -275,7 +282,7 @@ impl<I: Interface> Engine<I> {
             .feed
             .settings
             .send_replace(Some(FeedSettings::default()));
-        self.replicate(config, None, None, tasks);
+        self.replicate(config, None, None, tasks, shutdown);
         Ok(())
     }
 
@@ -289,8 +296,8 @@ impl<I: Interface> Engine<I> {
         let node = self.node.clone();
         let read_port = move || {
             let is_standby = |view: &View| view.synchronous.contains(&node);
-            let is_passive = view.borrow().as_ref().is_some_and(is_standby);
-            read_only_port.filter(|_| shared.is_readable() && !is_passive)
+            let is_synchronous = view.borrow().as_ref().is_some_and(is_standby);
+            read_only_port.filter(|_| shared.is_readable() && !is_synchronous)
         };
         let sources = probe::ReportSources {
             cluster_id: self.cluster_id.clone(),

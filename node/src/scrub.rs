@@ -1,5 +1,5 @@
 //! The scrub thread, which verifies the log and the state in the background, and hashes the state
-//! for a comparison between nodes. It only reports: the operator decides what to repair.
+//! for a comparison between nodes. It only reports: the operator decides which volume to rebuild.
 
 mod scan;
 mod schedule;
@@ -198,7 +198,7 @@ impl Scrubber {
     /// Checks the findings whose files may have been replaced or removed.
     fn recheck_findings(&mut self, parts: &[Box<dyn Scrubbable>]) -> io::Result<()> {
         let findings = self.schedule.stored.findings.clone();
-        let is_damaged = |file: &String| findings.iter().any(|it| it.file == *file);
+        let is_damaged = |file: &String| findings.iter().any(|finding| finding.file == *file);
         self.checked_inodes.retain(|file, _| is_damaged(file));
         for finding in findings {
             let path = self.file.data_dir().join(&finding.file);
@@ -262,7 +262,8 @@ impl Scrubber {
             self.attempted_revision = 0;
             return;
         }
-        let is_idle = |it: &Self| it.schedule.stored.pass.is_none() && !it.is_paused();
+        let is_idle =
+            |scrubber: &Self| scrubber.schedule.stored.pass.is_none() && !scrubber.is_paused();
         if revision == self.attempted_revision
             || !is_idle(self)
             || !stored.findings.is_empty()

@@ -17,8 +17,8 @@ use standby_store::volume::Volume;
 pub(crate) use self::checked::tolerate_damage_on_this_thread;
 use self::checked::{Checked, DamagePolicy};
 use self::quarantine::Quarantine;
+use crate::advice::SALVAGE_ADVICE;
 use crate::disk_watch::{restart, retry_while_disk_full};
-use crate::repair::ADVICE;
 use crate::replication::{Fatal, LogSpace, Rebuildable, ScrubShared, exit_fatally, fatal};
 
 /// A file in the state's directory that records damage found at run time, because a start does not
@@ -44,7 +44,8 @@ pub(crate) struct EngineFlags {
 pub(crate) fn open<I: Interface>(
     volume: &Volume,
     options: &I::Options,
-    (can_rebuild, replays): (bool, &dyn Fn(Position) -> bool),
+    can_rebuild: bool,
+    replays: &dyn Fn(Position) -> bool,
     flags: &EngineFlags,
 ) -> anyhow::Result<(I, I::Machine)> {
     let dir = volume.engine_dir();
@@ -116,17 +117,12 @@ fn truncate_journal<I: Interface>(
     })
 }
 
-/// Opens the state for a process that is no node. A damaged one is left in place.
+/// Opens the state for a command other than `serve`. A damaged one is left in place.
 pub(crate) fn open_offline<I: Interface>(
     volume: &Volume,
     options: &I::Options,
 ) -> anyhow::Result<(I, I::Machine)> {
-    open::<I>(
-        volume,
-        options,
-        (false, &|_| false),
-        &EngineFlags::default(),
-    )
+    open::<I>(volume, options, false, &|_| false, &EngineFlags::default())
 }
 
 /// Like [`open_offline`], for a state in another directory of the volume.
@@ -212,7 +208,7 @@ impl StateDir for Directory {
 }
 
 /// Exits because the state cannot be written. If its engine is damaged and nothing can rebuild it,
-/// every run may end like this one, so the error names the cure.
+/// every run may end like this one, so the error advises a salvage.
 pub(crate) fn exit_unwritable(
     what: &'static str,
     error: &MachineError,
@@ -221,7 +217,7 @@ pub(crate) fn exit_unwritable(
     let is_damaged = matches!(error, MachineError::Storage(cause)
         if cause.downcast_ref().is_some_and(EngineError::is_corruption));
     if is_damaged && !rebuildable.holds() {
-        let error = format!("{error}; {ADVICE}");
+        let error = format!("{error}; {SALVAGE_ADVICE}");
         exit_fatally(&Fatal { what, error })
     }
     fatal(what, error)

@@ -63,7 +63,8 @@ pub enum TlsError {
 }
 
 impl TlsError {
-    /// Logs a failed handshake. Idle connections time out by the hundred, so those are no warning.
+    /// Logs a failed handshake. Idle connections time out by the hundred, so a timeout is
+    /// logged only at debug level.
     pub fn log(&self, message: &str) {
         if matches!(self, Self::Slow(_)) {
             tracing::debug!(error = %self, "{message}");

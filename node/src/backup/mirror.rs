@@ -107,9 +107,9 @@ impl Process {
         }
     }
 
-    fn report(&self, answers: u64, refused: &str) -> v1::Report {
+    /// A report that answers no command.
+    fn report(&self) -> v1::Report {
         v1::Report {
-            answers,
             cluster_id: self.options.cluster_id.clone(),
             run: self.run.clone(),
             version: env!("CARGO_PKG_VERSION").into(),
@@ -117,7 +117,6 @@ impl Process {
                 .map(str::to_owned)
                 .into(),
             level_max: LEVEL_MAX,
-            refused: refused.to_owned(),
             mirror: Some(self.mirror.report()),
             ..v1::Report::default()
         }
@@ -132,11 +131,11 @@ impl Responder for Process {
         let mut operator = NodeSession::new(io);
         let mut changes = self.mirror.changes();
         let limit = Duration::from_millis(CONTROL_SILENT_MS);
-        let mut answer = (0, "");
+        let mut report = self.report();
         loop {
-            operator.send(&self.report(answer.0, answer.1))?;
-            answer = tokio::select! {
-                _ = changes.changed() => (0, ""),
+            operator.send(&report)?;
+            report = tokio::select! {
+                _ = changes.changed() => self.report(),
                 order = tokio::time::timeout(limit, operator.recv()) => {
                     let Some(order) = order.map_err(|_| CloseReason::Silent)?? else {
                         return Ok(());
@@ -146,7 +145,11 @@ impl Responder for Process {
                         Some(v1::order::Order::Ping(_)) => Ok(()),
                         _ => Err("a mirror does not take this command"),
                     };
-                    (order.sequence, taken.err().unwrap_or_default())
+                    v1::Report {
+                        answers: order.sequence,
+                        refused: taken.err().unwrap_or_default().to_owned(),
+                        ..self.report()
+                    }
                 }
             };
         }

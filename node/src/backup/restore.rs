@@ -153,7 +153,7 @@ fn leave_untouched(options: &Options, volume: &Volume) -> Result<Outcome> {
     })
 }
 
-/// Lets a node start on the volume, without anything that an earlier attempt has left.
+/// Removes what an earlier attempt has left, so that a node starts on the volume with an empty database.
 fn leave_empty(store: &Store, volume: &mut Volume) -> Result<Outcome> {
     FjallEngine::destroy(&volume.engine_dir()).map_err(volume_error)?;
     volume.remove_restore().map_err(volume_error)?;
@@ -172,7 +172,8 @@ fn empty_state<I: Interface>(
 ) -> Result<(I, I::Machine)> {
     FjallEngine::destroy(&volume.engine_dir()).map_err(volume_error)?;
     let (interface, mut machine) = open_state::<I>(volume, flags)?;
-    // No node opens the volume before the restore has stored its level.
+    // The state can use segments at once, because no node opens the volume before the restore has
+    // stored its level.
     if options.level() >= LEVEL_5 {
         machine.convert(true);
     }

@@ -56,9 +56,15 @@ pub(crate) fn run(options: &Options) -> Result<Outcome> {
         .start(options.source_cluster_id.as_deref(), "verify")
         .map_err(Error::configuration)?;
     let memory_limit = cgroup_memory_limit();
-    let mut etcd = EtcdOptions::default();
-    let mut zeo = ZeoOptions::default();
-    (etcd.memory_limit, zeo.memory_limit) = (memory_limit, memory_limit);
+    let etcd = EtcdOptions {
+        memory_limit,
+        ..EtcdOptions::default()
+    };
+    let zeo = ZeoOptions {
+        memory_limit,
+        ..ZeoOptions::default()
+    };
+
     match options.interface {
         InterfaceName::Etcd => block_on(verify::<Etcd>(options, &etcd)),
         InterfaceName::Zeo => block_on(verify::<Zeo>(options, &zeo)),
@@ -100,7 +106,7 @@ async fn verify<I: Interface>(options: &Options, flags: &I::Options) -> Result<O
     let store = Store::open(&options.store)?;
     let named = options.source_cluster_id.as_deref();
     let strict = options.require_encryption;
-    let (archive, _) = open_source(store, (named, None), I::NAME, strict).await?;
+    let (archive, _) = open_source(store, named, None, I::NAME, strict).await?;
     let mut catalog = archive.catalog().await?;
     let (latest, earlier) = target::verification(&catalog)?;
     let mut replayed = None;

@@ -257,22 +257,23 @@ impl Database {
         )?)
     }
 
-    /// Connects to the first of `servers` that accepts. Only the primary does on a read-write port.
+    /// Connects to the first of `servers` that accepts. On a read-write port, only the primary accepts.
     async fn connect(&self, servers: &str, options: &ClientOptions) -> anyhow::Result<Client> {
+        // The path of a Unix socket may contain commas.
         let is_path = servers.contains('/');
         let mut failures = Vec::new();
         for address in servers.split(|char| char == ',' && !is_path) {
             let mut options = options.clone();
-            if let (Some(tls), None, Some((host, _))) = (
-                &mut options.tls,
-                &self.tls_server_name,
-                address.rsplit_once(':'),
-            ) {
+            if let Some(tls) = &mut options.tls
+                && self.tls_server_name.is_none()
+                && let Some((host, _)) = address.rsplit_once(':')
+            {
                 let name = host.trim_matches(['[', ']']).to_owned().try_into();
                 tls.server_name = name.with_context(|| format!("--server {address}"))?;
             }
             match Client::connect(address, &options).await {
                 Ok(client) => return Ok(client),
+                // With only one address, its error needs no list around it.
                 Err(error) if address == servers => return Err(error.into()),
                 Err(error) => failures.push(format!("{address}: {error}")),
             }

@@ -152,7 +152,9 @@ impl ClientTlsOptions {
             (TlsVersion::Tls12, &rustls::version::TLS12),
             (TlsVersion::Tls13, &rustls::version::TLS13),
         ];
-        let all = all.into_iter().filter(|(it, _)| accepted.contains(it));
+        let all = all
+            .into_iter()
+            .filter(|(candidate, _)| accepted.contains(candidate));
         all.map(|(_, version)| version).collect()
     }
 

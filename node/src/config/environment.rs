@@ -30,10 +30,11 @@ pub(super) fn warning(command: &clap::Command, name: &str) -> Option<String> {
         pairs.take_while(|(a, b)| a == b).count()
     };
     let closest = known.filter_map(OsStr::to_str).max_by_key(shared_prefix);
-    let hint = match closest.filter(|it| 4 * shared_prefix(it) >= 3 * own.len().max(it.len())) {
-        Some(closest) => format!("did you mean {closest}?"),
-        None => "--help lists the settings".to_owned(),
-    };
+    let hint =
+        match closest.filter(|known| 4 * shared_prefix(known) >= 3 * own.len().max(known.len())) {
+            Some(closest) => format!("did you mean {closest}?"),
+            None => "--help lists the settings".to_owned(),
+        };
     Some(format!(
         "the environment variable {name} is ignored; {hint}"
     ))

@@ -67,10 +67,10 @@ pub(super) fn report(shared: &Shared) -> Option<v1::FeedReport> {
         subscription: current.map(|current| subscription(current, shared)),
         listening: feed.listening.load(Ordering::Relaxed),
         subscribers: feed.subscribers().into_iter().map(subscriber).collect(),
-        superseded_by: superseded.map(|it| v1::Superseded {
-            site: it.site,
-            epoch: it.epoch.0,
-            may_take_over: it.may_take_over,
+        superseded_by: superseded.map(|rival| v1::Superseded {
+            site: rival.site,
+            epoch: rival.epoch.0,
+            may_take_over: rival.may_take_over,
         }),
         announced: feed.announced.load(Ordering::Relaxed),
     })
@@ -105,7 +105,7 @@ fn subscription(current: Subscription, shared: &Shared) -> v1::Subscription {
     };
     v1::Subscription {
         state: state.into(),
-        source: current.source.map(|it| it.name).unwrap_or_default(),
+        source: current.source.map(|source| source.name).unwrap_or_default(),
         lag_ms: current.lag.as_millis(),
         lag_unknown: current.lag_unknown,
         lag_bytes: current.lag_bytes,

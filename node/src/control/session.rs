@@ -134,8 +134,8 @@ impl Session {
         match order.order {
             Some(v1::order::Order::PushView(push)) => {
                 let raised = self.raise_level(push.level);
-                (self.shared.may_convert)
-                    .store(push.may_convert, std::sync::atomic::Ordering::Relaxed);
+                let may_convert = &self.shared.may_convert;
+                may_convert.store(push.may_convert, std::sync::atomic::Ordering::Relaxed);
                 let taken = raised.and(self.configure_feed(&push));
                 let taken = taken.and(self.configure_scrub(&push));
                 // The view is taken regardless, because it may fence this node (V2).

@@ -1,5 +1,5 @@
-//! Measures the disk space of ZEO's blobs. The index does not have their sizes, and what a shared file
-//! system has in use says nothing about them.
+//! Measures the disk space of ZEO's blobs by walking their directory. The index does not have their
+//! sizes, and the file system's own total may include the files of other volumes.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -32,11 +32,12 @@ pub fn start(dir: PathBuf, shared: Arc<Shared>) -> io::Result<()> {
         .map(drop)
 }
 
-/// The space of `path` and everything below it. What a pack removes meanwhile counts as nothing.
+/// The disk space of `path` and everything below it. A file that a pack removes meanwhile counts as empty.
 fn disk_usage(path: &Path) -> io::Result<u64> {
     let measure = || {
         let metadata = fs::symlink_metadata(path)?;
-        // A file system that compresses or delays allocation reports fewer blocks than another one needs.
+        // The length is a lower bound, because a file system that compresses or delays allocation reports
+        // fewer blocks than a copy on another file system would need.
         let mut bytes = metadata.len().max(metadata.blocks() * BLOCK_BYTES);
         if metadata.is_dir() {
             for entry in fs::read_dir(path)? {

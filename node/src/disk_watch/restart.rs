@@ -30,6 +30,7 @@ static ALLOWED: AtomicBool = AtomicBool::new(false);
 static MONITORED: AtomicBool = AtomicBool::new(false);
 /// Whether the disk has been full, which the engine may notice much later.
 static WAS_FULL: AtomicBool = AtomicBool::new(false);
+/// Whether a write has failed on the full disk, and waits for the restart.
 static REQUESTED: AtomicBool = AtomicBool::new(false);
 static ENGINE: Mutex<Option<Weak<dyn AsRef<FjallEngine> + Send + Sync>>> = Mutex::new(None);
 
@@ -38,7 +39,7 @@ pub(crate) fn allow(allowed: bool) {
     ALLOWED.store(allowed, SeqCst);
 }
 
-/// Names the state's engine, so that a failure is noticed without a further write.
+/// Registers the state's engine with the [`Monitor`], so that a failure is noticed without a further write.
 pub(crate) fn watch(engine: &Arc<impl AsRef<FjallEngine> + Send + Sync + 'static>) {
     *ENGINE.lock() = Some(Arc::downgrade(engine) as _);
 }
@@ -46,7 +47,8 @@ pub(crate) fn watch(engine: &Arc<impl AsRef<FjallEngine> + Send + Sync + 'static
 /// Requests a restart if a full disk caused `error`, and returns whether it did.
 pub(crate) fn request(error: &(dyn Error + 'static)) -> bool {
     let mut causes = iter::successors(Some(error), |&error| error.source());
-    let is_poisoned = causes.any(|it| it.downcast_ref().is_some_and(EngineError::is_poisoned));
+    let is_poisoned =
+        causes.any(|cause| cause.downcast_ref().is_some_and(EngineError::is_poisoned));
     let applies = ALLOWED.load(SeqCst)
         && MONITORED.load(SeqCst)
         && (is_disk_full(error) || (is_poisoned && WAS_FULL.load(SeqCst)));
@@ -69,7 +71,8 @@ pub(super) fn delay(space: &DiskSpace, unused_bytes: u64, was_full: bool) -> Opt
     if was_full && !is_short(space) {
         return Some(Duration::ZERO);
     }
-    // The write may well fail again, here or because another file system is the full one.
+    // The write may fail again, because this disk is still nearly full or another file system is the full
+    // one. The pause keeps the node from restarting in a tight loop.
     let fits = space.free_bytes.saturating_add(unused_bytes) >= APPLY_MIN_FREE_BYTES;
     (fits && !space.inodes.are_exhausted()).then_some(Duration::from_millis(DISK_RESTART_PAUSE_MS))
 }
@@ -77,7 +80,7 @@ pub(super) fn delay(space: &DiskSpace, unused_bytes: u64, was_full: bool) -> Opt
 /// Performs the restart, on the thread that polls the disk.
 pub(super) struct Monitor {
     was_short: bool,
-    /// Since when the state has been known to need a restart that it has the space for.
+    /// Since when the state has needed a restart and the disk has had enough space for one.
     ready_since: Option<Instant>,
 }
 
@@ -92,11 +95,16 @@ impl Monitor {
 
     pub(super) fn poll(&mut self, space: &DiskSpace) {
         let is_short = is_short(space);
-        let is_suspect = std::mem::replace(&mut self.was_short, is_short) || is_short;
+        // The engine may have failed since the last poll, even if the space has been freed meanwhile.
+        let is_suspect = self.was_short || is_short;
+        self.was_short = is_short;
         if !ALLOWED.load(SeqCst) || !(is_suspect || REQUESTED.load(SeqCst)) {
             return;
         }
-        let was_full = WAS_FULL.fetch_or(is_short, SeqCst) || is_short;
+        if is_short {
+            WAS_FULL.store(true, SeqCst);
+        }
+        let was_full = WAS_FULL.load(SeqCst);
         let Some(engine) = ENGINE.lock().as_ref().and_then(Weak::upgrade) else {
             return;
         };
@@ -104,12 +112,12 @@ impl Monitor {
         // The engine is asked last, because asking on a completely full disk could poison it.
         let due = delay(space, engine.unused_bytes(), was_full)
             .filter(|_| REQUESTED.load(SeqCst) || engine.is_poisoned());
-        match due {
-            None => self.ready_since = None,
-            Some(delay) if self.ready_since.get_or_insert_with(Instant::now).elapsed() >= delay => {
-                restart()
-            }
-            Some(_) => {}
+        let Some(delay) = due else {
+            self.ready_since = None;
+            return;
+        };
+        if self.ready_since.get_or_insert_with(Instant::now).elapsed() >= delay {
+            restart();
         }
     }
 }

@@ -54,7 +54,9 @@ async fn announce_to_all<O: Send + 'static>(
     let cluster_id = offer.cluster_id;
     let epoch = offer.history;
     let request = Request::Announce { cluster_id, epoch };
-    let attempts = endpoints.iter().map(|it| attempt(context, it, &request));
+    let attempts = endpoints
+        .iter()
+        .map(|endpoint| attempt(context, endpoint, &request));
     futures::future::join_all(attempts).await.contains(&true)
 }
 

@@ -40,7 +40,8 @@ impl Client {
     /// the time, and the index after which the source keeps its log, within bounds.
     pub async fn connect(
         source: &Source,
-        (site_dir, interface): (Option<&Path>, String),
+        site_dir: Option<&Path>,
+        interface: String,
         request: &Request,
         ping: impl Fn() -> (Micros, Index) + Send + 'static,
     ) -> Result<Self, Failure> {
@@ -48,7 +49,8 @@ impl Client {
             let Some(dir) = site_dir else {
                 return dial(source).await.map(Either::Left);
             };
-            let credential = SiteCredential::load(dir).map_err(|it| credential_failure(&it))?;
+            let credential =
+                SiteCredential::load(dir).map_err(|error| credential_failure(&error))?;
             connect_as_site(source, credential).await
         };
         let stream = timeout(Duration::from_micros(DIAL_TIMEOUT.0), connect).await;
@@ -94,7 +96,7 @@ impl Client {
                     // A failed writer shows as a closed connection.
                     let _ = self
                         .outgoing
-                        .try_send(cursor.map_err(|it| undecodable(&it))?);
+                        .try_send(cursor.map_err(|error| undecodable(&error))?);
                 }
                 packet => return Ok(packet),
             }

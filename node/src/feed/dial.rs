@@ -53,7 +53,9 @@ impl<O: Send + 'static> FeedContext<O> {
         };
         let loaded = tokio::task::spawn_blocking(move || SiteCredential::load(&dir)).await;
         let loaded = loaded.map_err(|error| Failure::unreachable(error.to_string()))?;
-        let expires = loaded.as_ref().map_or(0, |it| it.expires_unix);
+        let expires = loaded
+            .as_ref()
+            .map_or(0, |credential| credential.expires_unix);
         let published = &self.feed().credential_expires_unix;
         published.store(expires, Ordering::Relaxed);
         loaded.map_err(|error| credential_failure(&error))

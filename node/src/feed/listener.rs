@@ -53,7 +53,7 @@ async fn listen<O: Send + 'static>(context: &Arc<FeedContext<O>>) {
     tracing::info!(%address, "opened the feed port");
     context.feed().listening.store(true, Ordering::Relaxed);
     context.report_now();
-    // Subscribers keep their slot, so there are always enough left for handshakes.
+    // A subscriber keeps its slot after the handshake, so the limit covers both kinds of connection.
     let slots = Slots::new(HANDSHAKES_MAX + FEED_SUBSCRIBERS_MAX);
     let subscribers = Arc::new(Semaphore::new(FEED_SUBSCRIBERS_MAX));
     let mut connections = JoinSet::new();
@@ -125,7 +125,7 @@ async fn admit<O: Send + 'static>(
     let is_unlisted = |settings: &Option<FeedSettings>| {
         let mut listed = settings.iter().flat_map(|settings| &settings.sites);
         site.as_ref()
-            .is_some_and(|site| !listed.any(|it| it.name == site.name))
+            .is_some_and(|site| !listed.any(|entry| entry.name == site.name))
     };
     let unlisted = is_unlisted(&settings.borrow());
     if let Some(site) = site.as_ref().filter(|_| unlisted) {

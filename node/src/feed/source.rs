@@ -142,8 +142,9 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
                 };
                 let apply_jobs = &self.context.node.apply_jobs;
                 let build = self.subscriber.as_ref().map(|(_, build)| build);
-                let losses = build.is_some_and(|it| it.capabilities.has(features::LOSSES));
-                let snapshot = Snapshot::open(apply_jobs, at_least, cursor.bytes, losses)?;
+                let allows_losses =
+                    build.is_some_and(|build| build.capabilities.has(features::LOSSES));
+                let snapshot = Snapshot::open(apply_jobs, at_least, cursor.bytes, allows_losses)?;
                 self.sending = Sending::Snapshot(snapshot);
                 Ok(())
             }

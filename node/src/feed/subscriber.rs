@@ -140,7 +140,7 @@ impl<O: Send + 'static> Connection<O> {
         let mut restorer = Reader::new(node, self.session, link.clone(), None);
         while let Some(frame) = frames.next().await {
             let frame = frame.map_err(|error| classify(&self.source, &error))?;
-            let passed = match wire::decode(frame.freeze()).map_err(|it| undecodable(&it))? {
+            let passed = match wire::decode(frame.freeze()).map_err(|error| undecodable(&error))? {
                 Packet::Reply(reply) => {
                     let appends = matches!(reply, Reply::Entries { .. });
                     self.input(feed::Input::Reply(self.session, reply));

@@ -38,7 +38,7 @@ pub enum Packet {
     CursorWanted,
     /// To an archiver: the snapshot that follows, and the stamp of the log before it if known.
     BaseInfo(BaseInfo, Option<Stamp>),
-    /// To an archiver, before the snapshot's end: how many parts it names as lost, if any.
+    /// To an archiver, before the end of a snapshot with losses: the number of lost parts.
     Losses(u64),
     /// A packet of the peer protocol other than entries.
     Peer(peer::Packet),

@@ -1,4 +1,4 @@
-//! The count of log lines that standard error did not take.
+//! The metric for log lines that could not be written to standard error.
 
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
@@ -6,7 +6,7 @@ use prometheus::{IntCounter, Result};
 
 /// Reads the count at each scrape.
 pub(super) struct DroppedLogLines {
-    /// Only describes the metric.
+    /// Provides the metric's description. It is never incremented.
     template: IntCounter,
 }
 

@@ -40,7 +40,7 @@ pub async fn run<O: Send + 'static, D: Dial>(
             }
             continue;
         };
-        let attempt = dial_and_run(&context, &network, (&target, &address), &mut last_error);
+        let attempt = dial_and_run(&context, &network, &target, &address, &mut last_error);
         tokio::pin!(attempt);
         let outcome = loop {
             tokio::select! {
@@ -134,7 +134,8 @@ impl LastError {
 async fn dial_and_run<O: Send + 'static, D: Dial>(
     context: &Arc<PeerContext<O>>,
     network: &D,
-    (target, address): (&NodeId, &str),
+    target: &NodeId,
+    address: &str,
     last_error: &mut LastError,
 ) -> Result<Duration, Refused> {
     let stream = match connect(network, address).await {
@@ -146,7 +147,8 @@ async fn dial_and_run<O: Send + 'static, D: Dial>(
     };
     let started = Instant::now();
     let pressure = &context.shared.pressure;
-    let _measured = D::endpoints(&stream).map(|it| pressure.measure(&target.name, it));
+    let _measured =
+        D::endpoints(&stream).map(|endpoints| pressure.measure(&target.name, endpoints));
     let Some(tls) = &context.tls else {
         *last_error = LastError::default();
         connection::run(Arc::clone(context), stream, true, None, None).await;

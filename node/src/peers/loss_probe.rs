@@ -1,4 +1,4 @@
-//! Sends packets to the other followers while the link to the primary loses some.
+//! Sends packets to the other followers while the link to the primary is losing packets.
 //!
 //! Followers otherwise exchange nothing, so the operator could not tell a bad host from a bad
 //! network. The kernel counts what is lost. Each packet is an acknowledgement for epoch 0, which
@@ -29,11 +29,14 @@ const PAUSE: Duration = Duration::from_millis(PRESSURE_EVERY_MS);
 pub async fn run<O: Send + 'static>(
     context: Arc<PeerContext<O>>,
     name: String,
-    (follow, addresses): (watch::Receiver<Option<NodeId>>, Addresses),
+    follow: watch::Receiver<Option<NodeId>>,
+    addresses: Addresses,
 ) {
     let targets = || {
         let primary = follow.borrow().clone();
-        let Some(primary) = primary.filter(|it| context.shared.pressure.suspects(&it.name)) else {
+        let Some(primary) =
+            primary.filter(|primary| context.shared.pressure.suspects(&primary.name))
+        else {
             return Vec::new();
         };
         let mut peers = addresses.borrow().0.clone();
@@ -67,7 +70,7 @@ async fn keep_probing<O>(context: &PeerContext<O>, peer: &PeerAddress) {
 async fn probe<O>(context: &PeerContext<O>, peer: &PeerAddress) -> Result<(), CloseReason> {
     let stream = connect(&Tcp, &peer.peer).await?;
     let pressure = &context.shared.pressure;
-    let _measured = Endpoints::of(&stream).map(|it| pressure.measure(&peer.name, it));
+    let _measured = Endpoints::of(&stream).map(|endpoints| pressure.measure(&peer.name, endpoints));
     let limit = Duration::from_millis(HANDSHAKE_MS);
     match &context.tls {
         Some(tls) => send_packets(tls.connect(stream, &peer.name, limit).await?).await,
@@ -75,7 +78,7 @@ async fn probe<O>(context: &PeerContext<O>, peer: &PeerAddress) -> Result<(), Cl
     }
 }
 
-/// The socket's own timeout ends a send to a peer that has vanished.
+/// Sends packets until the connection fails. If the peer vanishes, the socket's own timeout ends it.
 async fn send_packets(stream: impl AsyncWrite + Unpin) -> Result<(), CloseReason> {
     let packet = wire::encode(&Message::Ack {
         epoch: Epoch(0),

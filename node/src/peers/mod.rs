@@ -73,7 +73,7 @@ impl<O> PeerContext<O> {
         };
         shared.rebuildable.set_from_log(false);
         shared.scrub.read_failed.store(true, Ordering::Relaxed);
-        // The apply thread has yet to read it, and exits if it cannot.
+        // No snapshot has the entry yet. The apply thread will read it too, and exits if it cannot.
         if unreadable > shared.applied().min(shared.commit()) {
             return Err(error);
         }
@@ -83,7 +83,9 @@ impl<O> PeerContext<O> {
             "cannot read the log for another node; it gets a snapshot"
         );
         // The driver stops only when the process exits.
-        let _ = (self.driver).send(Command::Input(Input::Released(unreadable)));
+        let _ = self
+            .driver
+            .send(Command::Input(Input::Released(unreadable)));
         let first = unreadable.next();
         Err(LogError::Released { requested, first })
     }

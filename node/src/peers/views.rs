@@ -63,7 +63,7 @@ pub async fn run<O: Send + 'static, D: Dial>(
             continue;
         }
         let known = addresses.borrow().0.clone();
-        let query = querier.query_next(&context, &network, (&known, round), answered);
+        let query = querier.query_next(&context, &network, &known, round, answered);
         match tokio::time::timeout(pause, query).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::debug!(%error, "view query failed"),
@@ -93,7 +93,8 @@ impl Querier {
         &self,
         context: &PeerContext<O>,
         network: &D,
-        (known, round): (&[PeerAddress], usize),
+        known: &[PeerAddress],
+        round: usize,
         answered: bool,
     ) -> Result<(), Failure> {
         let (reply, status) = oneshot::channel();

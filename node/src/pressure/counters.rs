@@ -20,7 +20,8 @@ impl Quota {
     pub fn read(root: &Path) -> Option<Self> {
         let membership = read_to_string(root.join("proc/self/cgroup")).ok()?;
         let lowest = |line: &str| {
-            let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+            let (_hierarchy, rest) = line.split_once(':')?;
+            let (controllers, path) = rest.split_once(':')?;
             let (mount, files): (_, &[&str]) = if controllers.is_empty() {
                 ("sys/fs/cgroup", &["cpu.max"])
             } else if controllers.split(',').any(|name| name == "cpu") {
@@ -32,17 +33,20 @@ impl Quota {
                 return None;
             };
             let groups = Path::new(path.trim_start_matches('/')).ancestors();
-            let quotas = groups.filter_map(|it| Self::of_group(&root.join(mount).join(it), files));
+            let quotas =
+                groups.filter_map(|group| Self::of_group(&root.join(mount).join(group), files));
             quotas.min_by_key(|quota| quota.millicores)
         };
         membership.lines().find_map(lowest)
     }
 
-    /// `files` hold the quota and the period. No quota reads `max` or `-1`.
+    /// Reads one cgroup, whose `files` hold the quota and the period. Returns `None` if it is unlimited,
+    /// which the kernel writes as `max` or `-1`.
     fn of_group(group: &Path, files: &[&str]) -> Option<Self> {
         let read = |name: &&str| read_to_string(group.join(name)).unwrap_or_default();
         let limit = files.iter().map(read).collect::<Vec<_>>().join(" ");
-        let [quota_us, period_us] = [number(&limit, 0)?, number(&limit, 1)?];
+        let quota_us = number(&limit, 0)?;
+        let period_us = number(&limit, 1)?;
         let statistics = read(&"cpu.stat");
         let mut lines = statistics.lines();
         let periods = lines.find_map(|line| number(line.strip_prefix("nr_throttled ")?, 0));
@@ -53,13 +57,19 @@ impl Quota {
     }
 }
 
+/// How long a thread has run on a CPU, and how long it has waited for one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct ThreadTimes {
+    pub running_us: u64,
+    pub waiting_us: u64,
+}
+
 /// One reading of the CPU counters, which only grow.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct CpuCounters {
     pub quota: Option<Quota>,
-    /// For each thread, the time on a CPU and the time spent waiting for one, in microseconds.
-    /// Empty if the kernel keeps no scheduler statistics.
-    pub threads: BTreeMap<OsString, [u64; 2]>,
+    /// The times of each thread, by its ID. Empty if the kernel keeps no scheduler statistics.
+    pub threads: BTreeMap<OsString, ThreadTimes>,
     /// The idle time of the host, summed over its CPUs.
     pub host_idle_us: u64,
 }
@@ -72,8 +82,11 @@ impl CpuCounters {
         let tasks = std::fs::read_dir(root.join("proc/self/task")).ok()?;
         let threads = tasks.flatten().filter_map(|task| {
             let text = read_to_string(task.path().join("schedstat")).ok()?;
-            let nanoseconds = [number(&text, 0)?, number(&text, 1)?];
-            Some((task.file_name(), nanoseconds.map(|time| time / 1_000)))
+            let times = ThreadTimes {
+                running_us: number(&text, 0)? / 1_000,
+                waiting_us: number(&text, 1)? / 1_000,
+            };
+            Some((task.file_name(), times))
         });
         Some(Self {
             quota: Quota::read(root),
@@ -84,15 +97,28 @@ impl CpuCounters {
 }
 
 /// The bytes that the pod has received and sent, other than on loopback.
-pub(super) fn traffic_bytes(root: &Path) -> [u64; 2] {
-    let text = read_to_string(root.join("proc/self/net/dev")).unwrap_or_default();
-    [0, 8].map(|column| {
-        let devices = text.lines().filter_map(|line| line.split_once(':'));
-        let devices = devices.filter(|(name, _)| name.trim() != "lo");
-        devices.filter_map(|(_, row)| number(row, column)).sum()
-    })
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Traffic {
+    pub received_bytes: u64,
+    pub sent_bytes: u64,
 }
 
+impl Traffic {
+    pub fn read(root: &Path) -> Self {
+        let text = read_to_string(root.join("proc/self/net/dev")).unwrap_or_default();
+        let sum_of_column = |column| {
+            let devices = text.lines().filter_map(|line| line.split_once(':'));
+            let devices = devices.filter(|(name, _)| name.trim() != "lo");
+            devices.filter_map(|(_, row)| number(row, column)).sum()
+        };
+        Self {
+            received_bytes: sum_of_column(0),
+            sent_bytes: sum_of_column(8),
+        }
+    }
+}
+
+/// Parses the field at `position` of a line whose fields are separated by whitespace.
 fn number(text: &str, position: usize) -> Option<u64> {
     text.split_whitespace().nth(position)?.parse().ok()
 }

@@ -2,7 +2,7 @@
 //!
 //! It is *throttled* while its cgroup's quota runs out. It is *starved* while it gets little CPU and
 //! waits for more, behind other processes or a limit that it cannot see. A process that is merely
-//! busy also waits, but for its own threads, and so it gets much.
+//! busy also has waiting threads, but they wait for each other, so the process gets a lot of CPU.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use standby_control::v1;
 
 use super::counters::CpuCounters;
-use super::{Lasted, micros, push};
+use super::window::{Lasted, micros, push};
 
 /// The share of the time, in thousandths, from which throttling or waiting counts.
 const DELAYED_MIN: u64 = 500;
@@ -33,13 +33,17 @@ impl CpuMeter {
     pub fn record(&mut self, now: CpuCounters, elapsed: Duration) -> Option<v1::CpuPressure> {
         let before = self.last.replace(now)?;
         let now = self.last.as_ref()?;
+        // Rates are in thousandths of the elapsed time, which for CPU time is millicores.
         let rate = |us: u64| us.saturating_mul(1_000) / micros(elapsed).max(1);
-        let [used, waiting] = [0, 1].map(|at| {
-            let threads = now.threads.iter().map(|(id, times)| {
-                times[at].saturating_sub(before.threads.get(id).map_or(0, |times| times[at]))
-            });
-            rate(threads.sum())
-        });
+        let mut running_us = 0;
+        let mut waiting_us = 0;
+        for (id, times) in &now.threads {
+            let earlier = before.threads.get(id).copied().unwrap_or_default();
+            running_us += times.running_us.saturating_sub(earlier.running_us);
+            waiting_us += times.waiting_us.saturating_sub(earlier.waiting_us);
+        }
+        let used = rate(running_us);
+        let waiting = rate(waiting_us);
         let exhausted = now.quota.zip(before.quota).map_or(0, |(now, before)| {
             rate(now.exhausted_us.saturating_sub(before.exhausted_us))
         });

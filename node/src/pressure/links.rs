@@ -9,11 +9,12 @@ use std::time::Duration;
 use standby_control::v1;
 
 use super::tcp_info::Segments;
-use super::{Lasted, push};
+use super::window::{Lasted, push};
+use crate::limits::PRESSURE_WINDOW;
 
 /// A link is lossy if it loses one in this many segments.
 const LOSSY_ONE_IN: u64 = 50;
-/// It is suspect if one in this many is lost, or arrives out of order.
+/// A link is suspect if one in this many segments is lost, or arrives out of order.
 const SUSPECT_ONE_IN: u64 = 200;
 /// A lossy link stays so only while it has lost a segment in this many of the last readings. One
 /// burst would otherwise count for the whole window.
@@ -27,22 +28,24 @@ struct Link {
 }
 
 impl Link {
+    /// Sums one counter over the latest `readings`.
     fn sum(&self, readings: usize, count: fn(&Segments) -> u32) -> u64 {
         let latest = self.window.iter().rev().take(readings).flatten();
-        latest.map(|it| u64::from(count(it))).sum()
+        latest.map(|segments| u64::from(count(segments))).sum()
     }
 
     fn total(&self, count: fn(&Segments) -> u32) -> u64 {
-        self.sum(usize::MAX, count)
+        self.sum(PRESSURE_WINDOW, count)
     }
 
     fn lost(&self, readings: usize) -> u64 {
-        let retransmitted = self.sum(readings, |it| it.retransmitted);
-        retransmitted.saturating_sub(self.sum(readings, |it| it.duplicates))
+        let retransmitted = self.sum(readings, |segments| segments.retransmitted);
+        retransmitted.saturating_sub(self.sum(readings, |segments| segments.duplicates))
     }
 }
 
-/// A single loss says nothing, however few segments there were.
+/// Whether `count` is at least one in `one_in` of `total`. A single loss never is, however few segments
+/// there were.
 fn reaches(count: u64, total: u64, one_in: u64) -> bool {
     count > 1 && count * one_in >= total
 }
@@ -68,8 +71,8 @@ impl Links {
             link.window.iter().any(Option::is_some)
         });
         let report = |(peer, link): (&String, &mut Link)| {
-            let sent = link.total(|it| it.sent);
-            let lost = link.lost(usize::MAX);
+            let sent = link.total(|segments| segments.sent);
+            let lost = link.lost(PRESSURE_WINDOW);
             let is_lossy = reaches(lost, sent, LOSSY_ONE_IN);
             if !is_lossy || link.lost(RECENT_READINGS) > 0 {
                 link.lossy.record(is_lossy, elapsed);
@@ -84,16 +87,15 @@ impl Links {
         self.0.iter_mut().map(report).collect()
     }
 
-    /// A segment that is lost on the way here shows only in that later ones arrive before it.
+    /// Whether the link to `peer` shows signs of loss in either direction. The only sign of an incoming
+    /// segment that was lost is that later ones arrive before it.
     pub fn suspects(&self, peer: &str) -> bool {
         self.0.get(peer).is_some_and(|link| {
-            let outgoing = (link.lost(usize::MAX), link.total(|it| it.sent));
-            let incoming = (
-                link.total(|it| it.out_of_order),
-                link.total(|it| it.received),
-            );
-            let mut directions = [outgoing, incoming].into_iter();
-            directions.any(|(count, total)| reaches(count, total, SUSPECT_ONE_IN))
+            let sent = link.total(|segments| segments.sent);
+            let received = link.total(|segments| segments.received);
+            let out_of_order = link.total(|segments| segments.out_of_order);
+            reaches(link.lost(PRESSURE_WINDOW), sent, SUSPECT_ONE_IN)
+                || reaches(out_of_order, received, SUSPECT_ONE_IN)
         })
     }
 }

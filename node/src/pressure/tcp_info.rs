@@ -18,7 +18,7 @@ const TCP_ESTABLISHED: u8 = 1;
 const INET_DIAG_INFO: u16 = 2;
 /// The size of `nlmsghdr`.
 const HEADER_BYTES: usize = 16;
-/// The size of that and `inet_diag_req_v2`.
+/// The size of a request: `nlmsghdr` and `inet_diag_req_v2`.
 const REQUEST_BYTES: u32 = 72;
 /// The size of `inet_diag_msg`, which the attributes follow.
 const MESSAGE_BYTES: usize = 72;

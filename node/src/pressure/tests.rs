@@ -1,7 +1,9 @@
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
+use super::counters::ThreadTimes;
 use super::*;
+use crate::limits::PRESSURE_WINDOW;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -16,7 +18,7 @@ fn root_with(files: &[(&str, &str)]) -> tempfile::TempDir {
 }
 
 fn quota(files: &[(&str, &str)]) -> Option<(u64, u64)> {
-    Quota::read(root_with(files).path()).map(|it| (it.millicores, it.exhausted_us))
+    Quota::read(root_with(files).path()).map(|quota| (quota.millicores, quota.exhausted_us))
 }
 
 #[test]
@@ -69,11 +71,22 @@ fn threads_idle_time_and_traffic_are_read_from_proc() {
     ]);
     let expected = CpuCounters {
         quota: None,
-        threads: [("7".into(), [1_787, 38_148])].into(),
+        threads: [(
+            "7".into(),
+            ThreadTimes {
+                running_us: 1_787,
+                waiting_us: 38_148,
+            },
+        )]
+        .into(),
         host_idle_us: 812_050_000,
     };
     assert_eq!(CpuCounters::read(root.path()), Some(expected));
-    assert_eq!(counters::traffic_bytes(root.path()), [1_200, 3_400]);
+    let traffic = Traffic {
+        received_bytes: 1_200,
+        sent_bytes: 3_400,
+    };
+    assert_eq!(Traffic::read(root.path()), traffic);
     assert_eq!(CpuCounters::read(root_with(&[]).path()), None);
 }
 
@@ -86,7 +99,14 @@ fn cpu_after(seconds: impl IntoIterator<Item = [u64; 4]>) -> v1::CpuPressure {
     for second in [[0; 4]].into_iter().chain(seconds) {
         totals = [0, 1, 2, 3].map(|at| totals[at] + second[at] * 1_000);
         let counters = CpuCounters {
-            threads: [("1".into(), [totals[0], totals[1]])].into(),
+            threads: [(
+                "1".into(),
+                ThreadTimes {
+                    running_us: totals[0],
+                    waiting_us: totals[1],
+                },
+            )]
+            .into(),
             quota: Some(Quota {
                 millicores: 40,
                 exhausted_us: totals[2],
@@ -180,7 +200,7 @@ async fn the_kernel_counts_the_segments_of_one_connection() {
         server.read_u8().await.unwrap();
     }
     let ends = [&client, &server].map(|stream| Endpoints::of(stream).unwrap());
-    let [sender, receiver] = ends.map(|it| tcp_info::read(it).unwrap());
+    let [sender, receiver] = ends.map(|endpoints| tcp_info::read(endpoints).unwrap());
     assert_eq!(
         (sender.sent - sender.retransmitted, sender.received),
         (3, 0)

@@ -1,4 +1,4 @@
-//! Decides what a repair changes, without I/O.
+//! Decides what a salvage changes, without I/O.
 
 use anyhow::{bail, ensure};
 use standby_core::{ClusterId, Index, NodeId, Position, View};
@@ -10,15 +10,16 @@ use crate::state::recovery::has_lost_view;
 
 /// What a volume holds.
 pub(super) struct Findings {
-    /// The stored identity or, without one, a new one.
+    /// The stored identity, or a new one if `has_identity` is false.
     pub identity: Identity,
     pub has_identity: bool,
     pub interface: InterfaceName,
     pub view: Option<View>,
     /// The feed file's record of committed entries.
     pub committed: Option<Committed>,
+    /// The metadata files that cannot be read.
     pub damaged: Vec<MetadataFile>,
-    /// The last entry of the log, after a repair.
+    /// The last entry that the log will have after the salvage.
     pub last: Position,
     /// What remains of the log, if it must be replaced.
     pub salvaged: Option<Salvaged>,
@@ -29,14 +30,15 @@ pub(super) struct Findings {
 /// The changes to make, besides setting the damaged files aside and replacing the log.
 pub(super) struct Plan {
     pub identity: Identity,
-    /// Whether to record the log as committed. Without its view, the node then starts, and lets no
-    /// replaced primary truncate the log.
+    /// Whether to record the whole log as committed. That lets a node start although its view is lost,
+    /// and keeps a replaced primary from truncating its log.
     pub marks_committed: bool,
     /// Why the volume gets a new ID. Each needs the administrator's approval.
     pub losses: Vec<String>,
 }
 
-/// Chooses the interface from the states that the volume has files of, and from the identity.
+/// Determines the volume's interface. `files` lists the interfaces whose files the volume has,
+/// `recorded` is the one in its identity, and `given` is that of `--interface`.
 pub(super) fn interface(
     files: &[InterfaceName],
     recorded: Option<InterfaceName>,
@@ -52,7 +54,8 @@ pub(super) fn interface(
     }
 }
 
-/// `claimed` is the ID that the administrator gives for a volume without an identity.
+/// Decides on the volume's identity, and lists what it has lost. `claimed` is the ID that the
+/// administrator gives for a volume without an identity.
 pub(super) fn plan(found: &Findings, claimed: Option<&NodeId>) -> anyhow::Result<Plan> {
     let view = found.view.as_ref();
     let interface = found.interface.to_string();
@@ -71,7 +74,7 @@ pub(super) fn plan(found: &Findings, claimed: Option<&NodeId>) -> anyhow::Result
 
     let mut losses = found.state_losses.clone();
     losses.extend(found.salvaged.as_ref().and_then(lost_entries));
-    // No other node relies on the promises of a standalone one.
+    // A standalone node can lose its view or its ID without harm, because no other node relies on them.
     if identity.cluster_id != Some(ClusterId(STANDALONE_CLUSTER.to_owned())) {
         if is_view_lost {
             losses.push("the latest stored view is lost".to_owned());
@@ -93,12 +96,15 @@ pub(super) fn plan(found: &Findings, claimed: Option<&NodeId>) -> anyhow::Result
     })
 }
 
+/// Describes the log entries that are lost, if any.
 fn lost_entries(salvaged: &Salvaged) -> Option<String> {
+    if salvaged.is_lossless() {
+        return None;
+    }
     let last = salvaged.last.index;
     let highest = salvaged.highest;
     let more = if salvaged.has_end { "" } else { " or more" };
     match highest.0.saturating_sub(last.0) {
-        _ if salvaged.is_lossless() => None,
         0 => Some(format!("any log entries after {last} are lost")),
         count => Some(format!("{count}{more} log entries after {last} are lost")),
     }

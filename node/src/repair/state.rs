@@ -1,4 +1,4 @@
-//! Finds the state that a volume continues from, and repairs it if it is damaged.
+//! Finds the state that a volume continues from, and salvages it if it is damaged.
 //!
 //! A state that has lost something is no longer the result of its log. It therefore moves to a
 //! position that no other node has, so that they all resync from it, and to a revision that no
@@ -17,14 +17,15 @@ use standby_store::log::{Log, Recovered};
 use standby_store::volume::Volume;
 use standby_zeo_store::Salvage as ZeoSalvage;
 
-use super::{STATE_LOST, STATE_LOST_ADVICE};
+use crate::advice::{STATE_LOST, STATE_LOST_ADVICE};
 use crate::config::InterfaceName;
 use crate::interfaces::{Etcd, EtcdOptions, Zeo, ZeoOptions};
 use crate::state::quarantine::Quarantine;
 use crate::state::recovery::continues;
 use crate::state::{forget_damage, is_corruption, open_offline_in};
 
-/// How far the index and the revision jump. etcd's manual suggests as much for a restore.
+/// How far the log index and the revision of a state with losses move ahead. etcd's manual suggests
+/// the same number for a restore.
 const JUMP_ENTRIES: u64 = 1_000_000_000;
 
 /// The directory of a state's key-value engine.
@@ -35,12 +36,14 @@ fn engine_in(dir: &Path, interface: InterfaceName) -> PathBuf {
     }
 }
 
+/// Whether `dir` has any file of a state of `interface`.
 pub(super) fn has_files(dir: &Path, interface: InterfaceName) -> bool {
     FjallEngine::exists(&engine_in(dir, interface))
         || (interface == InterfaceName::Zeo && ZeoSalvage::has_record_files(dir))
 }
 
-/// Verifies the record files and blobs of a state that the log cannot rebuild.
+/// Lists the damaged record files and blobs of a ZEO state. The list is empty if the log still has
+/// every entry, because the node can then recreate the state.
 pub(super) fn damaged_zeo_files(
     volume: &Volume,
     blob_dir: Option<&Path>,
@@ -69,29 +72,42 @@ enum Salvage {
 pub(super) struct State {
     /// The position from which the log is replayed.
     pub applied: Position,
-    /// The last entry that it can apply, if there is a limit.
+    /// The last entry that the state can apply, if a damaged stage file blocks the later ones.
     pub through: Option<Index>,
-    /// Where it moves after the replay.
+    /// The position to which the state moves after the replay, if it is no longer the result of its log.
     pub jumps_to: Option<Position>,
+    /// Whether this is the quarantined state, which must be moved back.
     pub is_quarantined: bool,
+    /// A description of each thing that is or may be lost.
     pub losses: Vec<String>,
+    /// Whether etcd's users may be lost, so that the node could start without authentication.
     pub may_disable_auth: bool,
+    /// The work that a damaged state needs, until [`State::prepare`] has done it.
     salvage: Option<Salvage>,
 }
 
+/// A state that needs a salvage.
+struct Damaged {
+    state: State,
+    /// A log index that the state is known to have reached.
+    reached: Option<Index>,
+}
+
 /// A stopped node's volume.
-pub(super) struct Stopped<'a> {
+pub(super) struct StoppedVolume<'a> {
     pub volume: &'a Volume,
     pub interface: InterfaceName,
     pub log: &'a Recovered,
     pub blob_dir: Option<&'a Path>,
 }
 
-impl Stopped<'_> {
-    /// Chooses between the state and the quarantined one that it was to replace.
+impl StoppedVolume<'_> {
+    /// Returns the current state, unless a quarantined state has more. That is so if the node was
+    /// stopped before it had copied a replacement from another node.
     pub fn state(&self) -> anyhow::Result<State> {
         let mut state = self.examine(&self.volume.engine_dir())?;
         let is_continued = continues(self.log, state.applied);
+        // This is how far the current state gets by replaying the log.
         let reach = if is_continued {
             self.log.last
         } else {
@@ -101,14 +117,14 @@ impl Stopped<'_> {
             return Ok(state);
         }
         match self.examine(&self.volume.damaged_engine_dir()) {
-            Ok(mut older) if older.applied > reach => {
+            Ok(mut quarantined) if quarantined.applied > reach => {
                 let loss = format!(
                     "the state is an unfinished copy, and the quarantined one ends at entry {}",
-                    older.applied.index
+                    quarantined.applied.index
                 );
-                older.losses.insert(0, loss);
-                older.is_quarantined = true;
-                Ok(older)
+                quarantined.losses.insert(0, loss);
+                quarantined.is_quarantined = true;
+                Ok(quarantined)
             }
             Err(error) if reach == Position::START => Err(error.context("the quarantined state")),
             Err(error) => {
@@ -120,23 +136,26 @@ impl Stopped<'_> {
         }
     }
 
+    /// Finds out what is left of the state in `dir`. The default [`State`] means that the whole log is
+    /// replayed onto an empty one.
     fn examine(&self, dir: &Path) -> anyhow::Result<State> {
         // Opening a missing state would create one.
         if !has_files(dir, self.interface) {
             return Ok(State::default());
         }
-        // The node quarantines a damaged state, and rebuilds it from a log that has every entry.
+        // If the log begins with the first entry, a damaged state may need no salvage: the node
+        // quarantines it when it starts, and recreates it from the log.
         let log = self.log;
-        let rebuilds = dir == self.volume.engine_dir() && log.base == Position::START;
-        let is_log_whole = rebuilds && log.damaged.is_none() && log.last != Position::START;
-        // This comes first, because opening a damaged journal truncates it.
+        let can_recreate = dir == self.volume.engine_dir() && log.base == Position::START;
+        let is_log_whole = can_recreate && log.damaged.is_none() && log.last != Position::START;
+        // The files are examined before the state is opened, because that truncates a damaged journal.
         let damaged = match self.interface {
             _ if is_log_whole => None,
             InterfaceName::Etcd => self.salvage_etcd(dir)?,
             InterfaceName::Zeo => self.salvage_zeo(dir)?,
         };
-        if let Some((state, at_least)) = damaged {
-            let is_in_log = rebuilds && at_least.is_some_and(|it| it <= log.last.index);
+        if let Some(Damaged { state, reached }) = damaged {
+            let is_in_log = can_recreate && reached.is_some_and(|index| index <= log.last.index);
             return Ok(if is_in_log { State::default() } else { state });
         }
         let applied = match self.interface {
@@ -144,7 +163,7 @@ impl Stopped<'_> {
             InterfaceName::Zeo => self.checkpoint::<Zeo>(dir, &zeo_options(self.blob_dir)),
         };
         match applied {
-            Err(error) if is_corruption(&error) && rebuilds => Ok(State::default()),
+            Err(error) if is_corruption(&error) && can_recreate => Ok(State::default()),
             Err(error) if is_corruption(&error) => {
                 Err(anyhow!("{STATE_LOST}: {error:#}; {STATE_LOST_ADVICE}"))
             }
@@ -165,14 +184,15 @@ impl Stopped<'_> {
         Ok(state.checkpoint()?)
     }
 
+    /// A position far beyond both `applied` and the end of the log, which no other node has.
     fn beyond(&self, applied: Position) -> Position {
         let last = self.log.last;
         let index = Index(applied.index.max(last.index).0 + JUMP_ENTRIES);
         Position::new(applied.epoch.max(last.epoch), index)
     }
 
-    /// Returns a damaged state, with an index that it is known to have reached.
-    fn salvage_etcd(&self, dir: &Path) -> anyhow::Result<Option<(State, Option<Index>)>> {
+    /// Plans the salvage of the etcd state in `dir`. Returns `None` if it is intact.
+    fn salvage_etcd(&self, dir: &Path) -> anyhow::Result<Option<Damaged>> {
         let read = |after| {
             Remains::read(dir, HOT_KEYS_FROM, after)
                 .with_context(|| format!("cannot read {}", dir.display()))
@@ -184,15 +204,19 @@ impl Stopped<'_> {
         let replays = |applied| continues(self.log, applied);
         let is_earlier = remains.is_earlier_state;
         let mut salvage = EtcdSalvage::plan(remains, &replays)?;
-        // A restored journal begins with another cluster's positions, which may equal this log's.
+        // The journal up to its break is an earlier state, which loses nothing if the log continues it.
+        // Otherwise the writes after the break are kept too. They are also kept on a restored volume,
+        // whose journal begins with another cluster's positions that may equal this log's.
         let is_restored = !matches!(self.volume.load_restore(), Ok(None));
         if is_earlier && (is_restored || !salvage.applied.is_some_and(replays)) {
             drop(salvage);
             salvage = EtcdSalvage::plan(read(AfterBreak::Keep)?, &replays)?;
         }
-        // An entry adds at most one revision.
-        let at_least = Index(salvage.revision.unsigned_abs());
-        let at_least = salvage.applied.map_or(at_least, |it| it.index);
+        let reached = match salvage.applied {
+            Some(applied) => applied.index,
+            // An entry adds at most one revision, so there were at least as many entries.
+            None => Index(salvage.revision.unsigned_abs()),
+        };
         let applied = salvage.applied.unwrap_or(self.log.last);
         let state = State {
             applied,
@@ -202,12 +226,16 @@ impl Stopped<'_> {
             salvage: Some(Salvage::Etcd(salvage.into())),
             ..State::default()
         };
-        Ok(Some((state, Some(at_least))))
+        Ok(Some(Damaged {
+            state,
+            reached: Some(reached),
+        }))
     }
 
-    fn salvage_zeo(&self, dir: &Path) -> anyhow::Result<Option<(State, Option<Index>)>> {
+    /// Plans the salvage of the ZEO state in `dir`. Returns `None` if its index and stages are intact.
+    fn salvage_zeo(&self, dir: &Path) -> anyhow::Result<Option<Damaged>> {
         let log = |after, visit: &mut dyn FnMut(Entry)| read_log(self.volume, after, visit);
-        let salvage = match ZeoSalvage::plan((dir, self.blob_dir), self.log.base, &log) {
+        let salvage = match ZeoSalvage::plan(dir, self.blob_dir, self.log.base, &log) {
             Ok(Some(salvage)) => salvage,
             Ok(None) => return Ok(None),
             Err(error) if error.is_corruption() => {
@@ -215,17 +243,17 @@ impl Stopped<'_> {
             }
             Err(error) => return Err(error.into()),
         };
-        let known = salvage.applied;
+        let reached = salvage.applied.map(|applied| applied.index);
         let applied = salvage.applied.unwrap_or(self.log.last);
         let state = State {
             applied,
             through: salvage.applies_through(),
-            jumps_to: known.is_none().then(|| self.beyond(applied)),
+            jumps_to: salvage.applied.is_none().then(|| self.beyond(applied)),
             losses: salvage.losses.clone(),
             salvage: Some(Salvage::Zeo(salvage.into())),
             ..State::default()
         };
-        Ok(Some((state, known.map(|it| it.index))))
+        Ok(Some(Damaged { state, reached }))
     }
 }
 
@@ -244,6 +272,7 @@ fn zeo_options(blob_dir: Option<&Path>) -> ZeoOptions {
     }
 }
 
+/// Passes each readable log entry after the position `after` to `visit`.
 fn read_log(volume: &Volume, after: Position, visit: &mut dyn FnMut(Entry)) -> io::Result<()> {
     let disk = DirectoryDisk::open(&volume.log_dir())?;
     let read = Log::salvage_on(&disk, after, &mut |entry| {
@@ -259,7 +288,8 @@ impl State {
         self.is_quarantined || self.jumps_to.is_some() || self.through.is_some()
     }
 
-    /// Makes the changes that lose nothing. Returns whether it has built a new engine.
+    /// Makes the changes that lose nothing: it rewrites ZEO's stage files, and writes a new engine next
+    /// to a damaged one. Returns whether there is such an engine for [`install_engine`].
     pub fn prepare(&mut self, volume: &Volume, report: &mut Vec<String>) -> anyhow::Result<bool> {
         match self.salvage.take() {
             None => return Ok(false),
@@ -273,8 +303,8 @@ impl State {
                 if !salvage.has_damaged_index() {
                     return Ok(false);
                 }
-                let jump = self.jumps_to.map(|position| (position, JUMP_ENTRIES));
-                let written = salvage.write_index(&volume.begin_state_replacement()?, jump);
+                let dir = volume.begin_state_replacement()?;
+                let written = salvage.write_index(&dir, self.jumps_to, JUMP_ENTRIES);
                 written.context("cannot write the new index")?;
             }
         }
@@ -304,26 +334,19 @@ impl State {
         state.checkpoint()?;
         Ok(())
     }
+}
 
-    /// Puts this state in place, with the engine that [`State::prepare`] has built, if any.
-    pub fn install(
-        &self,
-        volume: &Volume,
-        built: Option<InterfaceName>,
-        report: &mut Vec<String>,
-    ) -> anyhow::Result<()> {
-        let dir = volume.engine_dir();
-        if self.is_quarantined {
-            forget_damage(&volume.damaged_engine_dir())?;
-            volume.restore_quarantined()?;
-            report.push("brought the quarantined state back".to_owned());
-        }
-        if let Some(interface) = built {
-            let kept = volume.replace_engine(&engine_in(&dir, interface))?;
-            forget_damage(&dir)?;
-            let kept = kept.display();
-            report.push(format!("rebuilt the engine; the old one is {kept}"));
-        }
-        Ok(())
-    }
+/// Makes the quarantined state the current one again.
+pub(super) fn restore_quarantined(volume: &Volume) -> anyhow::Result<()> {
+    forget_damage(&volume.damaged_engine_dir())?;
+    volume.restore_quarantined()?;
+    Ok(())
+}
+
+/// Replaces the engine by the one that [`State::prepare`] has written. Returns where the old one is kept.
+pub(super) fn install_engine(volume: &Volume, interface: InterfaceName) -> anyhow::Result<PathBuf> {
+    let dir = volume.engine_dir();
+    let kept = volume.replace_engine(&engine_in(&dir, interface))?;
+    forget_damage(&dir)?;
+    Ok(kept)
 }

@@ -214,7 +214,8 @@ impl<M: StateMachine> ApplyThread<M> {
     /// Takes one step of the state's cleanup, and returns when the next one is due.
     fn clean_up(&mut self, snapshots: &Snapshots) -> Instant {
         let mut pause_ms = CLEANUP_POLL_MS;
-        // Also during a resync and on a full disk, so that the node gives up its turn.
+        // This also runs during a resync and on a full disk, so that the node reports when it has stopped
+        // converting, and the operator can let another node convert.
         self.convert();
         if !snapshots.is_restoring() && may_apply(&self.shared) {
             self.shared.applying.start();
@@ -313,7 +314,7 @@ impl<M: StateMachine> ApplyThread<M> {
         bytes
     }
 
-    /// Blocks while disk space is low. Running out inside the engine takes a restart, which would
+    /// Blocks while disk space is low. An engine that runs out needs a restart, which would
     /// find the same disk. Reads of applied data continue meanwhile. Returns `false` if the wait
     /// was `canceled`.
     fn wait_for_space(&self, canceled: impl Fn() -> bool) -> bool {

@@ -255,12 +255,14 @@ impl LogThread {
                 }
             }
             LogJob::RaiseLevel(level) => self.raise_level(level),
-            LogJob::StoreFeed(settings) => self.write_file("storing the feed's settings", |it| {
-                it.update_feed(|feed| feed.settings.clone_from(&settings))
-            }),
-            LogJob::MarkCommittedOnly => self.write_file("marking the log as committed", |it| {
-                it.update_feed(|feed| feed.committed = Some(Committed::All))
-            }),
+            LogJob::StoreFeed(settings) => self
+                .write_file("storing the feed's settings", |volume| {
+                    volume.update_feed(|feed| feed.settings.clone_from(&settings))
+                }),
+            LogJob::MarkCommittedOnly => self
+                .write_file("marking the log as committed", |volume| {
+                    volume.update_feed(|feed| feed.committed = Some(Committed::All))
+                }),
             LogJob::Release {
                 checkpoint,
                 peers,

@@ -96,16 +96,20 @@ impl<O> Pending<O> {
 
     /// Whether a command is at or before `index`.
     pub fn starts_by(&self, index: Index) -> bool {
-        self.waiting.front().is_some_and(|it| it.index <= index)
+        self.waiting
+            .front()
+            .is_some_and(|waiting| waiting.index <= index)
     }
 
     /// Removes the commands up to and including `index`, and returns the local clients among them.
     pub fn through(&mut self, index: Index) -> Vec<(Index, Reply<O>)> {
-        let count = self.waiting.partition_point(|it| it.index <= index);
+        let count = self
+            .waiting
+            .partition_point(|waiting| waiting.index <= index);
         let taken: Vec<_> = self.waiting.drain(..count).collect();
-        self.bytes -= taken.iter().map(|it| it.bytes).sum::<usize>();
-        let local = |it: Waiting<O>| match it.client {
-            Client::Local(reply) => Some((it.index, reply)),
+        self.bytes -= taken.iter().map(|waiting| waiting.bytes).sum::<usize>();
+        let local = |waiting: Waiting<O>| match waiting.client {
+            Client::Local(reply) => Some((waiting.index, reply)),
             Client::Forwarded(_) => None,
         };
         taken.into_iter().filter_map(local).collect()

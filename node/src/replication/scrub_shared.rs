@@ -20,7 +20,7 @@ pub struct ScrubShared {
     pub sending: Arc<()>,
     /// A read has met damage, and the node kept running.
     pub read_failed: AtomicBool,
-    /// The state has a loss that this run did not know.
+    /// The state has a loss that no scrub of this run has been told about.
     pub has_new_loss: AtomicBool,
     /// The latest report.
     pub report: Mutex<v1::ScrubReport>,

@@ -159,7 +159,7 @@ pub struct Shared {
     pub(super) wanted_levels: Mutex<Vec<u32>>,
     /// Whether it is this node's turn to convert its state.
     pub may_convert: AtomicBool,
-    /// How far that conversion is.
+    /// The progress of the state's conversion.
     pub conversion: Mutex<Conversion>,
     /// The node has no operator and no peers.
     pub standalone: bool,

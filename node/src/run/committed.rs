@@ -5,8 +5,8 @@ use standby_core::Micros;
 use standby_core::replica::{Replica, Start};
 use standby_store::volume::{Committed, Volume};
 
+use crate::advice::SALVAGE_ADVICE;
 use crate::disk_watch::retry_while_disk_full;
-use crate::repair::ADVICE;
 use crate::state::recovery::{committed_through, has_lost_view};
 
 pub(super) fn start_replica(
@@ -21,7 +21,7 @@ pub(super) fn start_replica(
         never_promoted || !has_lost_view(start.view.as_ref(), last, marked),
         "--data-dir: the log has entries of epoch {}, which is later than the stored view: the \
          latest stored view was lost, so this node could accept writes from a replaced primary; \
-         {ADVICE}",
+         {SALVAGE_ADVICE}",
         last.epoch
     );
     if marked == Some(Committed::All) && !never_promoted {

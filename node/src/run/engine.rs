@@ -13,11 +13,11 @@ use standby_store::volume::{StoredView, Volume};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 
+use crate::advice::SALVAGE_ADVICE;
 use crate::config::{Config, InterfaceName, Reads, STANDALONE_CLUSTER};
 use crate::disk_watch::{self, retry_while_disk_full};
 use crate::limits::{LOG_RETAIN_BYTES, LOG_RETAIN_DISK_DIVISOR};
 use crate::peers::dialer;
-use crate::repair::ADVICE;
 use crate::replication::memory::buffer_bytes;
 use crate::replication::{
     ApplyJob, ApplyThread, Capabilities, Clock, Command, Driver, DriverParts, LogJob, LogThread,
@@ -63,11 +63,11 @@ pub(super) fn start<I: Interface>(
     let can_rebuild =
         config.never_promote || recovery::is_rebuildable(&log, stored.as_ref(), &volume);
     let replays = |applied| recovery::continues(&recovered, applied);
-    let (interface, state) = state::open::<I>(&volume, options, (can_rebuild, &replays), &flags)?;
+    let (interface, state) = state::open::<I>(&volume, options, can_rebuild, &replays, &flags)?;
     let reconciled = reconcile(&volume, state.applied(), &mut log, &recovered)?;
     if let Some(refusal) = reconciled.refusal.as_ref().filter(|_| config.standalone) {
         // No other node will ever resync this one, so its clients would wait without end.
-        anyhow::bail!("{refusal}; {ADVICE}");
+        anyhow::bail!("{refusal}; {SALVAGE_ADVICE}");
     }
     let is_intact = reconciled.refusal.is_none();
     let clock = Clock::start();
@@ -112,7 +112,7 @@ pub(super) fn start<I: Interface>(
         retain_bytes: retain_bytes(config, &shared),
     };
     let client_url = config.client_url();
-    let handles = start_threads(parts, &shared, (clock, &client_url, &interface), servers)?;
+    let handles = start_threads(parts, &shared, clock, &client_url, &interface, servers)?;
     disk_watch::start(
         config.data_dir.clone(),
         Arc::clone(&shared),
@@ -145,7 +145,7 @@ fn open_volume(config: &Config, interface: &str) -> anyhow::Result<(Volume, Clus
     volume.bind(&cluster_id).context("--cluster-id")?;
     volume.ensure_view_durable()?;
     if config.standalone {
-        // The next view stores it. Until then, only `level` may be used.
+        // The raised level becomes durable with the next view. Until then, only `level` may be used.
         let is_new = !volume.identity().view_stored && !volume.engine_dir().exists();
         let default = (is_new && config.interface == InterfaceName::Etcd).then_some(LEVEL_5);
         volume.raise_level(config.format_level.or(default).unwrap_or(level));
@@ -165,7 +165,7 @@ fn reconcile(
     Quarantine::of(volume).record_extent(last.unwrap_or_default());
     let reconciled = recovery::reconcile(log, recovered, applied)?;
     if let Some(refusal) = &reconciled.refusal {
-        tracing::error!(doubt = %refusal, advice = ADVICE, "this volume cannot become primary");
+        tracing::error!(doubt = %refusal, advice = SALVAGE_ADVICE, "this volume cannot become primary");
     }
     Ok(reconciled)
 }
@@ -179,11 +179,17 @@ fn shared(
 ) -> anyhow::Result<Shared> {
     let mut shared = Shared::new(state.applied().index);
     shared.disk = Some(volume.log_dir());
-    // Set before the quarantine and the scrub start.
+    // The quarantine and the scrub read the losses as soon as they start.
     shared.losses = state.losses().into();
-    (flags.scrub.has_new_loss).store(state.losses() > 0, Ordering::Relaxed);
-    (shared.log_space, shared.rebuildable) = (flags.log_space, flags.rebuildable);
-    (shared.memory.limit, shared.standalone) = (config.memory_limit, config.standalone);
+    let has_losses = state.losses() > 0;
+    flags
+        .scrub
+        .has_new_loss
+        .store(has_losses, Ordering::Relaxed);
+    shared.log_space = flags.log_space;
+    shared.rebuildable = flags.rebuildable;
+    shared.memory.limit = config.memory_limit;
+    shared.standalone = config.standalone;
     shared.scrub = flags.scrub;
     shared.feed.never_promoted = replica.is_never_promoted();
     shared.feed.subscription = replica.subscription(Micros(0)).into();
@@ -212,17 +218,18 @@ fn open_log(config: &Config, volume: &Volume) -> anyhow::Result<(LogWriter, LogR
         cache_bytes: usize::try_from(cache_bytes)?,
         ..default
     };
-    // The log is opened before the first view is stored.
+    // The log is created before the first view is stored, so a volume with a view must have one.
     let open = if volume.identity().view_stored {
         Log::open_existing
     } else {
         Log::open
     };
-    let opened = retry_while_disk_full("opening the log", || open(&dir, options))?;
-    if let Some(torn) = &opened.2.torn {
+    let (writer, reader, recovered) =
+        retry_while_disk_full("opening the log", || open(&dir, options))?;
+    if let Some(torn) = &recovered.torn {
         tracing::info!(after = %torn.after, bytes = torn.bytes, "truncated a torn tail of the log");
     }
-    Ok(opened)
+    Ok((writer, reader, recovered))
 }
 
 /// Bytes of log to retain for returning nodes: the configured value, or what the disk can spare.
@@ -262,7 +269,9 @@ pub(super) struct Handles<O> {
 fn start_threads<I: Interface>(
     parts: Parts<I::Machine>,
     shared: &Arc<Shared>,
-    (clock, client_url, interface): (Clock, &str, &Arc<I>),
+    clock: Clock,
+    client_url: &str,
+    interface: &Arc<I>,
     servers: &Handle,
 ) -> anyhow::Result<Handles<OutcomeOf<I>>> {
     // Unbounded, because the driver must never block. The in-flight limits and the log backlog

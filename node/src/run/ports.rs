@@ -37,7 +37,9 @@ impl Ports {
             .map(|address| reserve("--read-only-listen", &address))
             .transpose()?;
         let ha = config.ha_address();
-        let ha = ha.map(|it| reserve("--ha-listen", &it)).transpose()?;
+        let ha = ha
+            .map(|address| reserve("--ha-listen", &address))
+            .transpose()?;
         let mut peer = None;
         let mut control = None;
         let mut probe = None;

@@ -35,7 +35,7 @@ impl Signals {
                 _ = terminate.recv() => {}
                 _ = interrupt.recv() => {}
             }
-            // A new process would not know of the signal.
+            // A restarted process would not know of the signal, and would keep running.
             restart::allow(false);
             if !serving.load(Ordering::SeqCst) {
                 tracing::info!("termination requested during startup");

@@ -93,7 +93,12 @@ impl Scan for PartScan<'_> {
         scrubber.shared.counters.verified_bytes.inc_by(bytes);
         let rate = scrubber.schedule.stored.bytes_per_second;
         self.pacer.pace(bytes.max(SCRUB_READ_COST_BYTES), rate);
-        let pass = |it: &Scrubber| (it.schedule.begun, it.schedule.stored.pass.is_some());
+        let pass = |scrubber: &Scrubber| {
+            (
+                scrubber.schedule.begun,
+                scrubber.schedule.stored.pass.is_some(),
+            )
+        };
         let before = pass(scrubber);
         scrubber.poll();
         self.is_interrupted = scrubber.is_paused() || pass(scrubber) != before;

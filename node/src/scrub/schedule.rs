@@ -51,7 +51,11 @@ impl Schedule {
         self.requests = config.requests;
         let running = stored.pass.iter().flat_map(|pass| &pass.requests);
         let known: Vec<_> = running.chain(&stored.answered).collect();
-        if self.requests.iter().any(|it| !known.contains(&it)) {
+        if self
+            .requests
+            .iter()
+            .any(|request| !known.contains(&request))
+        {
             self.begin(false);
         }
     }
@@ -90,7 +94,10 @@ impl Schedule {
     /// Records a damaged file, and returns whether it is new. `random` may become the damage's ID.
     pub fn record(&mut self, finding: ScrubFinding, random: u64) -> bool {
         let findings = &mut self.stored.findings;
-        if let Some(known) = findings.iter_mut().find(|it| it.file == finding.file) {
+        if let Some(known) = findings
+            .iter_mut()
+            .find(|stored| stored.file == finding.file)
+        {
             *known = finding;
             return false;
         }
@@ -99,7 +106,7 @@ impl Schedule {
         }
         if findings.len() < SCRUB_FINDINGS_MAX {
             findings.push(finding);
-        } else if let Some(inherited) = findings.iter_mut().find(|it| it.is_inherited) {
+        } else if let Some(inherited) = findings.iter_mut().find(|stored| stored.is_inherited) {
             *inherited = finding;
         } else {
             return false;
@@ -111,12 +118,17 @@ impl Schedule {
     /// Drops the finding of a file that is intact or gone. It may have hidden other damage, so only
     /// another pass shows that the node is clean.
     pub fn withdraw(&mut self, file: &str) {
-        self.stored.findings.retain(|it| it.file != file);
+        self.stored.findings.retain(|finding| finding.file != file);
         self.is_dirty = true;
         if self.stored.findings.is_empty() {
             self.stored.damage_id.clear();
         }
-        if self.stored.findings.iter().all(|it| it.is_inherited) {
+        if self
+            .stored
+            .findings
+            .iter()
+            .all(|finding| finding.is_inherited)
+        {
             self.distrust();
         }
     }
@@ -124,11 +136,13 @@ impl Schedule {
     pub fn finish(&mut self, now_unix: i64) {
         let stored = &mut self.stored;
         let requests = stored.pass.take().unwrap_or_default().requests;
-        stored.answered.retain(|it| !requests.contains(it));
+        stored
+            .answered
+            .retain(|request| !requests.contains(request));
         stored.answered.extend(requests);
         let excess = stored.answered.len().saturating_sub(2 * SCRUB_REQUESTS_MAX);
         stored.answered.drain(..excess);
-        stored.findings.retain(|it| !it.is_inherited);
+        stored.findings.retain(|finding| !finding.is_inherited);
         (stored.waited_ms, stored.head_start_percent) = (0, 0);
         stored.last_finished_unix = now_unix;
         if stored.findings.is_empty() {
@@ -140,9 +154,9 @@ impl Schedule {
 
     pub fn report(&self, paused: bool) -> v1::ScrubReport {
         let stored = &self.stored;
-        let findings = stored.findings.iter().map(|it| v1::ScrubFinding {
-            file: it.file.clone(),
-            problem: it.problem.clone(),
+        let findings = stored.findings.iter().map(|finding| v1::ScrubFinding {
+            file: finding.file.clone(),
+            problem: finding.problem.clone(),
         });
         v1::ScrubReport {
             pass: stored.pass.as_ref().map(|pass| v1::ScrubPass {

@@ -47,7 +47,7 @@ impl Fixture {
 
     fn segment(&self, at: usize) -> PathBuf {
         let entries = fs::read_dir(&self.log.dir).unwrap();
-        let mut paths: Vec<_> = entries.map(|it| it.unwrap().path()).collect();
+        let mut paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
         paths.retain(|path| path.extension().is_some());
         paths.sort();
         paths.remove(at)
@@ -117,7 +117,12 @@ fn a_resync_pauses_the_pass_and_a_restart_continues_at_the_cursor() {
 fn a_request_during_a_pass_covers_the_files_behind_the_cursor() {
     let mut fixture = Fixture::new();
     request(&fixture.scrubber.shared, "a");
-    assert!(fixture.step_with(|it| request(it, "b")).answered.is_empty());
+    assert!(
+        fixture
+            .step_with(|shared| request(shared, "b"))
+            .answered
+            .is_empty()
+    );
     fixture.damage_first_segment();
     let report = fixture.step();
     assert_eq!(

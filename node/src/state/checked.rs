@@ -103,7 +103,7 @@ impl Checked {
         Ok(())
     }
 
-    /// Repeats `rewrite` if it lacks space that the log can give up.
+    /// Runs `rewrite`, and runs it once more if it lacked disk space that the log could release.
     fn with_log_space(
         &self,
         rewrite: impl Fn() -> Result<Reclaimed, EngineError>,
@@ -144,7 +144,8 @@ impl AsRef<FjallEngine> for Checked {
     }
 }
 
-/// Returns the result of a write, unless a full disk failed it. The caller then sees a stalled disk.
+/// Passes on the result of a write. If the write failed on a full disk, this blocks until the process
+/// restarts, so the caller sees only a stalled disk.
 fn written(result: Result<(), EngineError>) -> Result<(), EngineError> {
     result.inspect_err(|error| restart::await_if_disk_full(error))
 }

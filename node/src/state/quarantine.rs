@@ -22,7 +22,7 @@ use crate::replication::Shared;
 const EXTENT_FILE: &str = "extent";
 /// What precedes the index in that file: its kind and version.
 const EXTENT_PREFIX: &str = "standby-extent 1 ";
-/// An empty file in the quarantined state, once a replacement with losses is complete.
+/// An empty file that marks a quarantined state whose replacement is complete, but has losses.
 const REPLACED_FILE: &str = "replaced";
 /// The extent of a state that only a snapshot is sure to replace.
 const UNKNOWN_EXTENT: Index = Index(u64::MAX);
@@ -40,7 +40,7 @@ struct Replacement {
     snapshot_installed: bool,
     /// Data has arrived for it, and the disk is full.
     needs_space: bool,
-    /// It lacks parts that its source had lost.
+    /// Whether the replacement lacks parts that its source had lost.
     has_losses: bool,
 }
 
@@ -54,7 +54,7 @@ impl Replacement {
             durable: recovered.max(shared.checkpoint()),
             snapshot_installed: shared.snapshot_installed.load(Ordering::Relaxed),
             needs_space: has_begun && is_full,
-            // Read last, because a restore publishes it first.
+            // A resync publishes its losses before its completion, so they are read last.
             has_losses: shared.losses.load(Ordering::SeqCst) > 0,
         }
     }
@@ -88,7 +88,8 @@ impl Quarantine {
     /// replacement of a state that is here already, it is removed instead.
     pub fn take_state(&self) -> Result<bool, EngineError> {
         if self.state_dir.exists() && self.dir.join(REPLACED_FILE).exists() {
-            // Each of the two may have what the other lacks.
+            // The current state and the quarantined one may each have what the other lacks, so both
+            // are kept.
             let mut number = 1;
             let numbered = |number: u32| self.dir.with_added_extension(number.to_string());
             while numbered(number).exists() {

@@ -1,5 +1,5 @@
 //! Startup recovery: reconciles the log with the state, and decides whether the node may lead. A
-//! volume that cannot be continued is never repaired by guessing; it is resynced from the primary.
+//! volume that cannot be continued is never fixed by guessing; it is resynced from the primary.
 
 use anyhow::Context as _;
 use standby_core::replica::RefusalReason;
@@ -23,7 +23,7 @@ pub struct Reconciled {
 /// Whether a lost state could be rebuilt, from the log or from another complete node.
 pub fn is_rebuildable(log: &LogWriter, stored: Option<&StoredView>, volume: &Volume) -> bool {
     let own = &volume.identity().volume;
-    let another = |stored: &StoredView| stored.view.complete.iter().any(|it| it.volume != *own);
+    let another = |stored: &StoredView| stored.view.complete.iter().any(|node| node.volume != *own);
     log.is_complete() || stored.is_some_and(another)
 }
 
@@ -37,7 +37,7 @@ pub fn load_level(volume: &Volume, supported: &Capabilities) -> anyhow::Result<u
             anyhow::bail!("--data-dir holds an unfinished restore; run that restore again")
         }
     };
-    // `repair` may have set the file with the level aside.
+    // A salvage may have set the file with the level aside, but only level 5 has segments.
     let has_segments = FjallEngine::has_segments(&volume.engine_dir());
     let level = level.max(if has_segments { LEVEL_5 } else { 0 });
     let checked = supported.check_level(level);
@@ -56,9 +56,9 @@ pub fn committed_through(marked: Option<Committed>, last: Position) -> Position 
 
 /// Whether the log has entries newer than the stored view. A node stores a view before it accepts
 /// entries of that epoch (V2), so the latest view must have been lost. Entries from the feed may
-/// precede their view, and came with no promise to a primary.
+/// arrive before their view, so they do not count.
 pub fn has_lost_view(view: Option<&View>, last: Position, marked: Option<Committed>) -> bool {
-    committed_through(marked, last) != last && last.epoch > view.map_or(Epoch(0), |it| it.epoch)
+    committed_through(marked, last) != last && last.epoch > view.map_or(Epoch(0), |view| view.epoch)
 }
 
 fn outline(recovered: &Recovered) -> LogOutline {

@@ -36,7 +36,7 @@ fn used_volume(dir: &Path) -> Volume {
 fn opened(volume: &Volume, can_rebuild: bool) -> anyhow::Result<(EtcdState, bool)> {
     let options = EtcdOptions::default();
     let flags = EngineFlags::default();
-    let (_, state) = open::<Etcd>(volume, &options, (can_rebuild, &|_| false), &flags)?;
+    let (_, state) = open::<Etcd>(volume, &options, can_rebuild, &|_| false, &flags)?;
     Ok((state, volume.damaged_engine_dir().exists()))
 }
 
@@ -110,7 +110,7 @@ fn torn_journal_without_a_sync_mark_is_truncated_only_if_the_log_has_the_rest() 
         let replays = |applied: Position| applied.index.0 >= log_base;
         let options = EtcdOptions::default();
         let flags = EngineFlags::default();
-        let opened = open::<Etcd>(&volume, &options, (false, &replays), &flags);
+        let opened = open::<Etcd>(&volume, &options, false, &replays, &flags);
         assert_eq!(
             opened.ok().map(|(_, state)| state.applied().index.0),
             expected
@@ -223,7 +223,7 @@ fn damage_at_run_time_is_an_error_if_not_rebuildable() {
 }
 
 #[test]
-fn a_write_that_meets_damage_advises_a_repair_only_without_another_copy() {
+fn a_write_that_meets_damage_advises_a_salvage_only_without_another_copy() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let volume = used_volume(dir.path());
     damage(&volume.engine_dir(), "/current");
@@ -236,6 +236,9 @@ fn a_write_that_meets_damage_advises_a_repair_only_without_another_copy() {
             exit_unwritable("applying", &error, &rebuildable)
         }));
         let message = exit.expect_err("an exit").downcast::<String>();
-        assert_eq!(message.expect("a message").contains(ADVICE), !has_peer);
+        assert_eq!(
+            message.expect("a message").contains(SALVAGE_ADVICE),
+            !has_peer
+        );
     }
 }

@@ -477,7 +477,7 @@ impl Cluster {
         // A forwarded command is followed by its origin.
         let command_in = |payload: &Bytes| payload.slice(..payload.len().min(COMMAND_BYTES));
         let found = images[primary].commands.iter();
-        let found: BTreeMap<_, _> = found.map(|(at, it)| (*at, command_in(it))).collect();
+        let found: BTreeMap<_, _> = found.map(|(at, entry)| (*at, command_in(entry))).collect();
         for (position, command) in &self.acknowledged {
             assert_eq!(found.get(position), Some(command), "lost at {position}");
         }

@@ -75,7 +75,10 @@ fn follower_below_the_level_gets_nothing_until_it_is_upgraded() {
         assert_eq!((commands(&cluster, 2), level(&cluster, 2)), (5, Some(1)));
         assert_eq!(cluster.exits(2), 0);
         let replica = cluster.status(2).expect("the node is running");
-        assert_ne!(replica.primary_link.map(|it| it.state), Some(LinkState::Up));
+        assert_ne!(
+            replica.primary_link.map(|link| link.state),
+            Some(LinkState::Up)
+        );
         let peers = cluster.status(0).expect("the node is running").peers;
         assert_eq!(peers.len(), 1, "only the standby: {peers:?}");
         cluster.kill(2);

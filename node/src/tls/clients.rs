@@ -94,7 +94,7 @@ impl ClientPortTls {
         }
     }
 
-    /// Returns whether there are any.
+    /// Logs a warning for each trusted CA that has expired, and returns whether there was one.
     fn warn_of_expired_cas(&self) -> bool {
         let verifier = self.loaded().verifier.clone();
         verifier.is_some_and(|verifier| verifier.warn_of_expired_cas(UnixTime::now()))
@@ -110,14 +110,15 @@ impl ClientPortTls {
         }
         let loaded = Arc::new(self.settings.build(files)?);
         *self.current.write() = Arc::clone(&loaded);
-        if let Some(verifier) = loaded.verifier.clone().filter(|_| has_changed) {
-            let (trust, verifier): (_, Arc<dyn ClientCertVerifier>) = (self.trust(), verifier);
+        if has_changed && let Some(verifier) = loaded.verifier.clone() {
+            let verifier: Arc<dyn ClientCertVerifier> = verifier;
+            let trust = self.trust();
             tokio::task::spawn_blocking(move || trust.replace(&verifier));
         }
         Ok(())
     }
 
-    /// Closes the connections whose certificate the files no longer admit.
+    /// The guard that closes a connection once the files no longer admit its certificate.
     #[must_use]
     pub fn trust(&self) -> Trust {
         self.trust.clone()
@@ -143,7 +144,10 @@ impl ClientPortTls {
         let leaf = chain.first().filter(|_| names_user);
         ClientIdentity {
             common_name: leaf.and_then(|leaf| certificate::common_name(leaf)),
-            is_node: (loaded.verifier.as_ref()).is_some_and(|it| it.is_node(chain)),
+            is_node: loaded
+                .verifier
+                .as_ref()
+                .is_some_and(|verifier| verifier.is_node(chain)),
         }
     }
 }

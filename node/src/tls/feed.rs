@@ -106,6 +106,8 @@ impl Tls {
 
 /// When the first certificate of `chain` expires; zero if that cannot be read.
 fn expiry(chain: &[CertificateDer<'_>]) -> i64 {
-    let expiry = chain.first().and_then(|it| certificate::expires_unix(it));
+    let expiry = chain
+        .first()
+        .and_then(|leaf| certificate::expires_unix(leaf));
     expiry.unwrap_or(0)
 }

@@ -228,7 +228,7 @@ impl Volume {
             Ok(report) => match self.outcome::<W>().await {
                 Outcome::AllData => true,
                 Outcome::Wrong(_) => has_asked,
-                Outcome::Refusal(_) => report.contains("cannot be repaired"),
+                Outcome::Refusal(_) => report.contains("cannot be salvaged"),
             },
         };
         let failure = || format!("the node says: {refusal}\n  repair says: {report:?}");

@@ -145,7 +145,7 @@ async fn identity_and_feed_are_repaired_without_loss<W: Workload>() {
         assert_says(&repair(&data, &id, "").expect("repaired"), "without loss");
         assert_eq!(fs::read(data.join("identity")).expect("read"), original);
     }
-    assert_says(&repair(&data, &id, "").expect("run"), "nothing to repair");
+    assert_says(&repair(&data, &id, "").expect("run"), "nothing to salvage");
     serve_alone(&mut cluster, 1).await;
     assert_holds::<W>(&cluster, 1, KEYS).await;
     assert_says(&repair(&data, &id, "").expect_err("locked"), "in use");
@@ -244,7 +244,7 @@ async fn lost_view_needs_an_approval<W: Workload>() {
     assert_start_advises_repair(&mut cluster).await;
     assert_says(&repair(&data, &id, "").expect_err("refused"), ACCEPT);
     repair(&data, &id, ACCEPT).expect("repaired");
-    assert_says(&repair(&data, &id, "").expect("run"), "nothing to repair");
+    assert_says(&repair(&data, &id, "").expect("run"), "nothing to salvage");
     force_promotion(&mut cluster, &id).await;
     assert_holds::<W>(&cluster, 1, KEYS).await;
 }

@@ -28,7 +28,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use standby_diagnosis::top::Source;
-use standby_interface::Slot;
+use standby_interface::{Slot, Stream};
 use standby_zeo_protocol::{Call, Dict, Encode, Message, Tid, Value};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -36,7 +36,7 @@ use tokio_util::task::AbortOnDropHandle;
 use self::arguments::Arguments;
 use self::downloads::Download;
 use self::iterators::Iterators;
-use self::link::{Link, Stream};
+use self::link::Link;
 use self::loads::QueuedLoad;
 use self::writes::Open;
 use crate::commit::ClientId;
@@ -83,7 +83,7 @@ struct Connection {
     stalled: Option<Call>,
     loads: VecDeque<QueuedLoad>,
     open: Option<Open>,
-    /// Tells the socket whether `open` is set.
+    /// Whether `open` is set. The socket reads this to choose its timeout.
     in_transaction: Arc<AtomicBool>,
     /// Queued commits, with the message IDs of their `tpc_finish` calls.
     finishing: VecDeque<(Tid, Value)>,
@@ -108,7 +108,9 @@ pub(crate) async fn serve(
     let source = shared.top.source(peer.clone());
     let stream = Box::new(source.meter(stream));
     let greeted = ended.run_until_cancelled(handshake::greet(&shared, stream, &peer));
-    let Some(Some(Some(link))) = slot.eviction().run_until_cancelled(greeted).await else {
+    let greeted = slot.eviction().run_until_cancelled(greeted).await;
+    // There is no link if the client was evicted, the term has ended or the greeting has failed.
+    let Some(link) = greeted.flatten().flatten() else {
         return;
     };
     slot.identify();
@@ -187,7 +189,8 @@ impl Connection {
                 biased;
                 Some(answer) = self.background.next() => {
                     self.deliver()?;
-                    answer.map_err(|error| Failure::Closed(error.to_string()))?(self)?;
+                    let answer = answer.map_err(|error| Failure::Closed(error.to_string()))?;
+                    answer(self)?;
                 }
                 read = self.link.read(), if may_read => read?,
                 () = self.mailbox.wake.notified() => {}
@@ -368,9 +371,11 @@ impl Connection {
         });
     }
 
-    /// It is a task, so that it holds nothing up while the connection waits for its client.
+    /// Runs a call in a task of its own. It then finishes, and releases what it holds, even while the
+    /// connection is waiting for a slow client.
     fn in_background(&mut self, answer: impl Future<Output = Answer> + Send + 'static) {
-        (self.background).push(AbortOnDropHandle::new(tokio::spawn(answer)));
+        let task = AbortOnDropHandle::new(tokio::spawn(answer));
+        self.background.push(task);
     }
 
     /// Sends the published commits: the reply for one of this client's, an invalidation for others.

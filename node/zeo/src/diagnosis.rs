@@ -39,15 +39,26 @@ fn log_hold(message: &'static str, holder: Option<&Source>, duration: Duration, 
     });
 }
 
-/// Reports that a transaction has failed. `access` is `read` or `write`.
-pub(crate) fn conflict(source: &Source, access: &'static str, it: Conflict, class: Option<&str>) {
+/// Reports that a transaction has failed on a conflict. `access` is `read` or `write`.
+pub(crate) fn conflict(
+    source: &Source,
+    access: &'static str,
+    conflict: Conflict,
+    class: Option<&str>,
+) {
     let class = class.unwrap_or(UNKNOWN_CLASS).as_bytes();
     source.count_conflict(class);
     request_log::write(Kind::Conflict, || {
-        let ((address, label), class) = (client(source), escape(class));
+        let (address, label) = client(source);
+        let class = escape(class);
+        let Conflict {
+            oid,
+            read,
+            committed,
+        } = conflict;
         move || {
-            tracing::info!(target: TARGET, class, oid = %it.oid, access, address, label,
-                read = %it.read, committed = %it.committed, "unresolved conflict");
+            tracing::info!(target: TARGET, class, %oid, access, address, label,
+                %read, %committed, "unresolved conflict");
         }
     });
 }

@@ -2,6 +2,9 @@
 
 use std::fmt::Display;
 
+use standby_core::texts::zeo::{
+    CONFLICT_ERROR, POS_KEY_ERROR, READ_ONLY_ERROR, STORAGE_ERROR, TRANSACTION_ERROR, TYPE_ERROR,
+};
 use standby_interface::ReplicationError;
 use standby_zeo_protocol::{Exception, Oid, Value};
 use standby_zeo_store::StoreError;
@@ -58,7 +61,7 @@ fn with_message(class: &'static str, message: impl Display) -> Exception {
 }
 
 pub(crate) fn type_error(message: impl Display) -> Exception {
-    with_message("builtins.TypeError", message)
+    with_message(TYPE_ERROR, message)
 }
 
 pub(crate) fn value_error(message: impl Display) -> Exception {
@@ -66,22 +69,23 @@ pub(crate) fn value_error(message: impl Display) -> Exception {
 }
 
 pub(crate) fn storage_error(message: impl Display) -> Exception {
-    with_message("ZODB.POSException.StorageError", message)
+    with_message(STORAGE_ERROR, message)
 }
 
 pub(crate) fn transaction_error(message: impl Display) -> Exception {
-    with_message("ZODB.POSException.StorageTransactionError", message)
+    with_message(TRANSACTION_ERROR, message)
 }
 
-/// Applications retry a conflict, and clients rebuild no other transient error.
+/// An error after which the application retries its transaction. It is a `ConflictError`, because
+/// that is the only transient error whose class clients reconstruct.
 pub(crate) fn transient_error(message: &'static str) -> Exception {
     let unknown = ["oid", "class_name", "serials"].map(|name| (name, Value::None));
     let data = Value::dict([("message", message.into())].into_iter().chain(unknown));
-    Exception::new("ZODB.POSException.ConflictError", data)
+    Exception::new(CONFLICT_ERROR, data)
 }
 
 pub(crate) fn read_only_error() -> Exception {
-    Exception::new("ZODB.POSException.ReadOnlyError", Value::Tuple(Vec::new()))
+    Exception::new(READ_ONLY_ERROR, Value::Tuple(Vec::new()))
 }
 
 pub(crate) fn key_error(key: impl Into<Value>) -> Exception {
@@ -89,10 +93,7 @@ pub(crate) fn key_error(key: impl Into<Value>) -> Exception {
 }
 
 pub(crate) fn missing_object(oid: impl Into<Value>) -> Exception {
-    Exception::new(
-        "ZODB.POSException.POSKeyError",
-        Value::Tuple(vec![oid.into()]),
-    )
+    Exception::new(POS_KEY_ERROR, Value::Tuple(vec![oid.into()]))
 }
 
 /// Clients rebuild `MultipleUndoErrors`, but not its base class `UndoError`.
@@ -114,11 +115,9 @@ pub(crate) fn refusal_error(refusal: Refusal, class_name: Option<String>) -> Exc
         Exception::new(class, data)
     };
     match refusal {
-        Refusal::Conflict(conflict) => conflict_error(
-            "ZODB.POSException.ConflictError",
-            "database conflict error",
-            conflict,
-        ),
+        Refusal::Conflict(conflict) => {
+            conflict_error(CONFLICT_ERROR, "database conflict error", conflict)
+        }
         Refusal::ReadConflict(conflict) => conflict_error(
             "ZODB.POSException.ReadConflictError",
             "database read conflict error",

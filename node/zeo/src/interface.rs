@@ -89,7 +89,7 @@ impl Interface for Zeo {
         parts: ServeParts<()>,
     ) -> Result<impl Future<Output = Result<(), ServeError>> + Send + 'static, ServeError> {
         let (config, trust) = match self.standalone_tls()? {
-            // These files are read only once.
+            // A standalone server never reloads its files, so no certificate loses its trust.
             Some(config) => (Some(config), Trust::default()),
             None => (parts.tls, parts.host.client_trust()),
         };

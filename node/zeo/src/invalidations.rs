@@ -58,7 +58,10 @@ impl Mailbox {
 struct Queue {
     mailbox: Arc<Mailbox>,
     commits: Vec<Committed>,
+    /// The number of oids in `commits`.
     oids: usize,
+    /// Whether commits were dropped because the client was too far behind. It gets no further ones.
+    has_overflowed: bool,
 }
 
 /// The queues of the registered connections.
@@ -68,7 +71,7 @@ struct Queue {
 #[derive(Default)]
 pub struct Invalidations {
     queues: Mutex<BTreeMap<ClientId, Queue>>,
-    /// The memory for the queues' entries, and again for the oids that they share.
+    /// The memory for the entries of all queues. The oids that they share may take as much again.
     bytes_max: Option<usize>,
 }
 
@@ -82,11 +85,12 @@ impl Invalidations {
         }
     }
 
-    /// The most commits and oids that a queue may have before it gets more.
+    /// The numbers of commits and of oids above which a queue overflows. While all queues together
+    /// exceed their memory, each may have only an equal share of it.
     fn bounds(&self, queues: &BTreeMap<ClientId, Queue>) -> (usize, usize) {
         let bytes_max = self.bytes_max.unwrap_or(usize::MAX);
         let total_max = bytes_max / size_of::<Committed>();
-        let total: usize = queues.values().map(|it| it.commits.capacity()).sum();
+        let total: usize = queues.values().map(|queue| queue.commits.capacity()).sum();
         let commits = if total > total_max {
             total_max / queues.len()
         } else {
@@ -108,6 +112,7 @@ impl Invalidations {
             mailbox: Arc::clone(mailbox),
             commits: Vec::new(),
             oids: 0,
+            has_overflowed: false,
         };
         self.queues.lock().insert(id, queue);
         Subscription {
@@ -138,11 +143,12 @@ impl Observer for Invalidations {
         let (commits_max, oids_max) = self.bounds(&queues);
         for queue in queues.values_mut() {
             let mailbox = &queue.mailbox;
-            if queue.commits.len() > commits_max || queue.oids > oids_max {
-                // Closed first, so the connection never takes a list with a gap.
+            if queue.has_overflowed || queue.commits.len() > commits_max || queue.oids > oids_max {
+                // The connection is closed first, so that it never takes a list with a gap.
                 mailbox.close("the client is too far behind with invalidations");
                 mailbox.commits.raise();
-                (queue.commits, queue.oids) = (Vec::new(), usize::MAX);
+                queue.commits = Vec::new();
+                queue.has_overflowed = true;
                 continue;
             }
             queue.commits.extend_from_slice(commits);
@@ -150,7 +156,7 @@ impl Observer for Invalidations {
             queue.mailbox.commits.raise();
             woken.push(Arc::clone(&queue.mailbox));
         }
-        // Each woken connection takes the lock first.
+        // The lock is released first, because each woken connection takes it at once.
         drop(queues);
         for mailbox in woken {
             mailbox.wake.notify_one();

@@ -6,6 +6,7 @@ mod connection;
 mod diagnosis;
 mod errors;
 mod event_log;
+mod gauges;
 pub mod interface;
 mod invalidations;
 pub mod limits;

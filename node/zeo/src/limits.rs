@@ -54,7 +54,7 @@ pub const INVALIDATIONS_MAX: usize = 100_000;
 pub const INVALIDATED_OIDS_MAX: usize = 2 * TRANSACTION_OBJECTS_MAX;
 /// The oids returned to a reconnecting client. Beyond this it drops its cache.
 pub const MISSED_OIDS_MAX: usize = 1_000_000;
-/// The memory of each of them while they are collected.
+/// The memory that each oid for a reconnecting client takes while the oids are collected.
 pub const MISSED_OID_BYTES: usize = 16;
 /// The memory of an iterator, without what it has read ahead.
 pub const ITERATOR_BYTES: usize = KIB;
@@ -71,7 +71,7 @@ pub const LISTING_BYTES_MAX: usize = 64 * MIB;
 
 /// A connection's input, output and unstaged changes need no reservation up to this size.
 pub const UNRESERVED_BYTES: usize = 16 * KIB;
-/// The size of a message beside its record or its oids.
+/// The size of a message without its record or its oids.
 pub const MESSAGE_OVERHEAD_BYTES: usize = 128;
 /// The memory of an object in an open transaction's index.
 pub const TRANSACTION_OBJECT_BYTES: usize = 120;
@@ -79,7 +79,7 @@ pub const TRANSACTION_OBJECT_BYTES: usize = 120;
 pub const BATCH_BYTES: usize = 256 * KIB;
 /// Loads, index lookups or undo records handled in one call on a blocking thread.
 pub const BATCH_ITEMS: usize = 1024;
-/// Larger requests share other memory than smaller ones.
+/// Requests above this size take their memory from a pool of their own.
 pub const LARGE_MESSAGE_BYTES: usize = MIB;
 
 /// How long a client may take to answer the greeting.
@@ -88,7 +88,7 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 pub const HANDSHAKE_SILENCE: Duration = Duration::from_secs(5);
 /// How long a client may pause in the middle of a request for which memory is reserved.
 pub const MESSAGE_PAUSE: Duration = Duration::from_secs(30);
-/// The same while others wait for that memory.
+/// How long a client may pause in the middle of a request while others wait for its reserved memory.
 pub const CONTENDED_PAUSE: Duration = Duration::from_secs(2);
 /// How long the last replies may take before a connection is closed for a protocol error.
 pub const LAST_REPLIES_TIMEOUT: Duration = Duration::from_secs(1);

@@ -31,7 +31,7 @@ pub(crate) struct Pools {
 
 /// Why an open transaction cannot grow.
 pub(crate) enum ObjectsRefused {
-    /// Other transactions have the memory.
+    /// Other transactions hold the memory.
     Contended,
     /// It would not fit even if it were the only one.
     TooMany,
@@ -51,8 +51,8 @@ impl Pools {
         }
     }
 
-    /// Grows `share` to cover `bytes` of a transaction's objects. A huge one counts as three quarters of
-    /// the pool, so that no second one fits beside it, and ordinary ones still do.
+    /// Grows `share` to cover `bytes` of a transaction's objects. A huge transaction counts as only three
+    /// quarters of the pool. A second huge one then does not fit, but ordinary ones still do.
     pub(crate) fn reserve_objects(
         &self,
         share: &mut Share,
@@ -77,12 +77,11 @@ impl Pools {
 
     /// The approximate size of a history or undo log reply.
     pub(crate) fn listing_bytes_max(&self) -> usize {
+        if !self.shares.is_limited {
+            return LISTING_BYTES_MAX;
+        }
         let share = usize::try_from(self.replies.capacity() / 2).unwrap_or(usize::MAX);
-        LISTING_BYTES_MAX.min(if self.shares.is_limited {
-            share
-        } else {
-            usize::MAX
-        })
+        share.min(LISTING_BYTES_MAX)
     }
 }
 
@@ -145,7 +144,7 @@ impl Pool {
         true
     }
 
-    /// Waits for `bytes`, in order of arrival. More than the pool has takes all of it.
+    /// Waits for `bytes`, in order of arrival. A request for more than the pool has takes all of it.
     pub(crate) fn take(&self, bytes: usize) -> impl Future<Output = Share> + use<> {
         let waiter = Waiter::new(&self.waiters);
         let free = Arc::clone(&self.free);
@@ -157,7 +156,8 @@ impl Pool {
         }
     }
 
-    /// Resolves when a holder that has made no progress `since` has had enough time.
+    /// Resolves when a holder that last made progress at `since` must give up its share. That is after
+    /// [`MESSAGE_PAUSE`], or after [`CONTENDED_PAUSE`] if others are waiting.
     pub(crate) async fn expire(&self, since: Instant) {
         let mut pause = Duration::ZERO;
         while pause < MESSAGE_PAUSE {

@@ -3,8 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -20,12 +19,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock::{Reading, time_ahead};
 use crate::event_log::EventLog;
+use crate::gauges::register_gauges;
 use crate::invalidations::Invalidations;
 use crate::limits::{
     BLOCKED_POLL, CLOCK_POLL, CONNECTIONS_MAX, QUIESCE_TIMEOUT, SCANS_MAX, TERM_RETRY, TERM_WAIT,
     UNCONFIRMED_BLOCKED, UNCONFIRMED_PRIMARY,
 };
-use crate::metrics::{Metrics, register_gauges};
+use crate::metrics::Metrics;
 use crate::options::ServerOptions;
 use crate::pools::Pools;
 use crate::shared::Shared;
@@ -171,15 +171,14 @@ impl Server {
         let shared = &self.shared;
         let term = match access {
             Access::ReadOnly => None,
-            Access::ReadWrite => match slot
-                .eviction()
-                .run_until_cancelled(self.await_term())
-                .await
-                .flatten()
-            {
-                None => return,
-                term => term,
-            },
+            Access::ReadWrite => {
+                let eviction = slot.eviction();
+                let awaited = eviction.run_until_cancelled(self.await_term()).await;
+                let Some(term) = awaited.flatten() else {
+                    return;
+                };
+                Some(term)
+            }
         };
         Box::pin(connection::serve(
             Arc::clone(shared),

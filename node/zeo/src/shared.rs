@@ -80,7 +80,8 @@ impl Shared {
         done.map_err(|error| Failure::Closed(error.to_string()))?
     }
 
-    /// Like [`Shared::read`], for a read that is too long for a turn. Only a few run at once.
+    /// Like [`Shared::read`], for a read that may take so long that it must not hold one of the
+    /// budget's turns. Only a few such reads run at once.
     pub(crate) async fn scan<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Reader) -> Result<T, Failure> + Send + 'static,

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use standby_core::texts::DISK_TOO_FULL;
+use standby_core::texts::zeo::OUT_OF_INODES;
 use standby_interface::{ReplicationError, Writer};
 use standby_store::disk::{Inodes, disk_space};
 use standby_zeo_protocol::Exception;
@@ -40,7 +42,9 @@ impl Need {
         let mut inodes = 0;
         let mut previous = None;
         for oid in transaction.blob_oids() {
-            let differing = previous.replace(oid.0).map_or(u64::MAX, |it| it ^ oid.0);
+            let differing = previous
+                .replace(oid.0)
+                .map_or(u64::MAX, |previous| previous ^ oid.0);
             let directories = 8 - differing.leading_zeros() / 8;
             inodes += 1 + u64::from(directories);
         }
@@ -92,7 +96,7 @@ pub(crate) struct Space {
 
 impl Space {
     pub(crate) fn new(state_dir: &Path, blob_dir: &Path) -> Self {
-        let device = |path: &Path| path.metadata().ok().map(|it| it.dev());
+        let device = |path: &Path| path.metadata().ok().map(|metadata| metadata.dev());
         let is_external = !blob_dir.starts_with(state_dir);
         Self {
             state_dir: state_dir.to_owned(),
@@ -164,7 +168,7 @@ impl Space {
         let needed = open.blob_bytes + open.inodes * BLOCK_BYTES + BLOB_DIR_RESERVE_BYTES;
         if space.free_bytes < needed {
             return Err(transaction_error(format!(
-                "the disk of --zeo-blob-dir is too full: {} bytes are free, and {needed} are needed",
+                "the disk of --zeo-blob-dir is {DISK_TOO_FULL}: {} bytes are free, and {needed} are needed",
                 space.free_bytes
             )));
         }
@@ -179,7 +183,7 @@ fn check_inodes(inodes: Inodes, needed: u64, place: &str) -> Result<(), Exceptio
         return Ok(());
     }
     Err(transaction_error(format!(
-        "{place} is out of inodes: {free} are free, up to {needed} are needed, and {reserve} are \
+        "{place} is {OUT_OF_INODES}: {free} are free, up to {needed} are needed, and {reserve} are \
          kept in reserve; enlarge it, or delete blobs and pack"
     )))
 }

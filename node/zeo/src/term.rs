@@ -53,7 +53,7 @@ impl State {
         .into())
     }
 
-    /// Runs `change`, and reports the hold of the lock that it ends, if any.
+    /// Runs `change`. If that takes the commit lock from its holder, reports how long the lock was held.
     fn unlock<T>(&mut self, now: Duration, change: impl FnOnce(&mut Coordinator) -> T) -> T {
         let before = self.coordinator.holder();
         let waiting = self.coordinator.waiting();
@@ -67,14 +67,12 @@ impl State {
 
     /// Reports a hold that has lasted another interval since `reported`, and returns whether it did.
     fn report_lasting_hold(&self, now: Duration, reported: Duration) -> bool {
-        let is_due = |since: Duration| now >= since.max(reported) + LOCK_REPORT_INTERVAL;
-        let Some((client, since)) = self
-            .coordinator
-            .holder()
-            .filter(|(_, since)| is_due(*since))
-        else {
+        let Some((client, since)) = self.coordinator.holder() else {
             return false;
         };
+        if now < since.max(reported) + LOCK_REPORT_INTERVAL {
+            return false;
+        }
         let source = self.sources.get(&client).map(Arc::as_ref);
         diagnosis::lock_still_held(
             source,
@@ -147,7 +145,9 @@ impl Term {
     ) -> Participant {
         let mut state = self.state.lock();
         state.mailboxes.insert(id, Arc::clone(mailbox));
-        state.sources.extend(source.map(|it| (id, Arc::clone(it))));
+        if let Some(source) = source {
+            state.sources.insert(id, Arc::clone(source));
+        }
         Participant {
             term: Arc::clone(self),
             id,

@@ -41,7 +41,8 @@ impl Archiver {
         // Repeating a whole upload costs more than dialing again.
         let mut uploads = Backoff::from_millis(ARCHIVE_RETRY_MIN_MS, ARCHIVE_BASE_RETRY_MAX_MS);
         // A store that keeps losing objects must not cause one base backup after another.
-        let mut repairs = Backoff::from_millis(ARCHIVE_RETRY_MIN_MS, ARCHIVE_BASE_RETRY_MAX_MS);
+        let mut replacements =
+            Backoff::from_millis(ARCHIVE_RETRY_MIN_MS, ARCHIVE_BASE_RETRY_MAX_MS);
         // The wall clock only gives the age at the start, so no step stops the schedule (B7).
         let age = |state: &State| {
             let progress = &state.progress;
@@ -55,7 +56,7 @@ impl Archiver {
         let interval = self.options.base_interval_ms().map(Duration::from_millis);
         loop {
             let due = |state: &State| {
-                let is_old = interval.is_some_and(|it| age + since.elapsed() >= it);
+                let is_old = interval.is_some_and(|interval| age + since.elapsed() >= interval);
                 let cause = state
                     .progress
                     .base_due(state.base_after_ms, self.clock.now().unix_ms);
@@ -70,8 +71,8 @@ impl Archiver {
             let (cause, source) = self.wait_for(ready).await;
             tracing::debug!(?cause, source = source.name, "a base backup is due");
             match cause {
-                Cause::Damaged | Cause::Unencrypted => self.pause(&mut repairs).await,
-                _ => repairs.reset(),
+                Cause::Damaged | Cause::Unencrypted => self.pause(&mut replacements).await,
+                _ => replacements.reset(),
             }
             let began = Instant::now();
             let Err(error) = self.take_base(&source).await else {
@@ -228,7 +229,8 @@ impl Parts<'_> {
         Ok(())
     }
 
-    /// Gives the uploads in flight a moment to end. An aborted one may still create its object.
+    /// Waits briefly for the uploads in flight. An aborted upload could still create its object after the
+    /// incomplete backup has been deleted.
     async fn end_uploads(self) {
         let limit = Duration::from_millis(ARCHIVE_RETRY_MAX_MS);
         let _ = tokio::time::timeout(limit, futures::future::join_all(self.uploads)).await;

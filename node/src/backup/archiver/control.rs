@@ -46,7 +46,7 @@ impl Archiver {
         let sources = config
             .sources
             .into_iter()
-            .filter(|it| !it.address.is_empty());
+            .filter(|source| !source.address.is_empty());
         let sources = sources.map(|source| Source {
             name: source.name,
             address: source.address,
@@ -87,15 +87,25 @@ fn report(state: &State, now_ms: u64) -> v1::ArchiveReport {
     let failure = failures.min_by_key(|error| error.reason == SOURCE_UNREACHABLE);
     v1::ArchiveReport {
         listed: progress.is_listed(),
-        archived_index: progress.ranges().last().map_or(0, |it| it.end.index.0),
+        archived_index: progress
+            .ranges()
+            .last()
+            .map_or(0, |range| range.end.index.0),
         complete_until_unix_ms: progress.complete_until_ms(),
         restorable: newest(progress.ranges().iter().map(range)),
         bases: newest(catalog.bases().map(base)),
         running_base: progress.running().map(base),
         base_covers_unix_ms: progress.base_covers_ms(state.base_after_ms, now_ms),
-        failure_reason: failure.map(|it| it.reason.to_owned()).unwrap_or_default(),
-        failure_message: failure.map(|it| it.message.clone()).unwrap_or_default(),
-        damage: progress.damage().map(|it| it.message).unwrap_or_default(),
+        failure_reason: failure
+            .map(|error| error.reason.to_owned())
+            .unwrap_or_default(),
+        failure_message: failure
+            .map(|error| error.message.clone())
+            .unwrap_or_default(),
+        damage: progress
+            .damage()
+            .map(|error| error.message)
+            .unwrap_or_default(),
         unrelated_archives: state.unrelated.clone(),
         gap: progress.has_gap(),
         lag_bytes: state.lag_bytes,

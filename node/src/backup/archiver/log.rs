@@ -264,7 +264,7 @@ impl Stream<'_> {
         let limit = Duration::from_micros(DETACHED_AFTER.0);
         let had_time = self.accepted_at.is_some_and(|at| at.elapsed() > limit);
         let is_drained = self.batch.last().index >= source.commit;
-        if had_time && is_drained && source.silent.is_none_or(|it| it > DETACHED_AFTER) {
+        if had_time && is_drained && source.silent.is_none_or(|silent| silent > DETACHED_AFTER) {
             self.archiver.update(|state| state.source = None);
             return Err(self.failed(&Failure::unreachable("it reaches no serving primary")));
         }

@@ -68,8 +68,8 @@ impl Archiver {
             let archived = cursor.map_or(Index(0), |cursor| cursor.position.index);
             (Micros::from_millis(clock.now().unix_ms), archived)
         };
-        let identity = (self.options.site_dir.as_deref(), interface.to_string());
-        Client::connect(source, identity, request, ping).await
+        let site_dir = self.options.site_dir.as_deref();
+        Client::connect(source, site_dir, interface.to_string(), request, ping).await
     }
 
     /// A source's interface, and its answer to a probe. A node refuses every interface but its own.
@@ -79,11 +79,11 @@ impl Archiver {
         let mut interface = known.unwrap_or(self.options.interface);
         let mut others = InterfaceName::value_variants()
             .iter()
-            .filter(move |it| **it != interface);
+            .filter(move |other| **other != interface);
         let reply = loop {
             let reply = async { self.open(source, interface, &request).await?.next().await };
             match (reply.await, others.next()) {
-                (Err(it), Some(next)) if it.kind == FailureKind::OtherInterface => {
+                (Err(failure), Some(next)) if failure.kind == FailureKind::OtherInterface => {
                     interface = *next;
                 }
                 (reply, _) => break reply.map_err(|failure| source_error(source, &failure))?,
@@ -91,7 +91,7 @@ impl Archiver {
         };
         if known.is_none() {
             self.update(|state| state.interface = Some(interface));
-            // Only now can the archive's record be checked or repaired.
+            // Only now can the archive's record be checked or rewritten.
             self.list_now.notify_one();
         }
         Ok((interface, reply))
@@ -126,7 +126,7 @@ impl Archiver {
         let interface = self.interface(source).await?;
         let end = end.position;
         // Without a stamp, the positions can still show a difference.
-        let request = self.subscribe(stamp.map_or(end, |it| it.after), stamp.is_none());
+        let request = self.subscribe(stamp.map_or(end, |stamp| stamp.after), stamp.is_none());
         let compared =
             async { read_stamp(self.open(source, interface, &request).await?, stamp, end).await };
         let compared =

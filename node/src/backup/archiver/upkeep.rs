@@ -70,8 +70,8 @@ impl Archiver {
         Ok(archive)
     }
 
-    /// Looks for the archive of an earlier cluster. Trouble with another archive must not stop this
-    /// one, and standalone nodes may share a URL.
+    /// Looks for the archives of earlier clusters at the same URL. A failure is only logged, because
+    /// another archive must not stop this one. Standalone nodes skip this, since they may share a URL.
     async fn find_unrelated(&self, archive: &Archive) {
         if self.options.cluster_id.is_none() {
             return;

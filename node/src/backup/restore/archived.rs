@@ -28,12 +28,17 @@ pub(super) async fn fill<I: Interface>(
     volume: &Volume,
     flags: &I::Options,
 ) -> Result<(I::Machine, Filled)> {
-    let ids = (
-        options.source_cluster_id.as_deref(),
-        options.cluster_id.as_deref(),
-    );
+    let source_id = options.source_cluster_id.as_deref();
+    let new_id = options.cluster_id.as_deref();
     let store = Store::open(&options.store)?;
-    let (archive, cluster) = open_source(store, ids, I::NAME, options.require_encryption).await?;
+    let (archive, cluster) = open_source(
+        store,
+        source_id,
+        new_id,
+        I::NAME,
+        options.require_encryption,
+    )
+    .await?;
     let mut restorer = Restorer::<I> {
         catalog: archive.catalog().await?,
         archive,
@@ -67,7 +72,8 @@ pub(super) async fn fill<I: Interface>(
     }
     let new_id = options.cluster_id.clone();
     let new_id = new_id.unwrap_or_else(|| standalone_archive_id(&volume.identity().volume));
-    // A restore needs only read access. Without the record, a later one asks for the source (B9).
+    // This may fail, because a restore needs only read access. Without the record, a later restore asks
+    // which archive to use (B9).
     if let Err(error) = archive.record_restore(&new_id, &catalog).await {
         tracing::warn!(
             %error,
@@ -76,7 +82,9 @@ pub(super) async fn fill<I: Interface>(
         );
     }
     let id = archive.cluster_id();
-    let incomplete = (plan.base.incompleteness())
+    let incomplete = plan
+        .base
+        .incompleteness()
         .map(|error| format!("; warning: {error}; `export --skip-damaged` lists them"));
     let filled = Filled {
         cluster_id: Some(id.to_owned()),

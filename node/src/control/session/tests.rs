@@ -159,7 +159,8 @@ async fn only_a_higher_supported_level_is_stored_and_the_view_is_always_taken() 
             ..v1::PushView::default()
         };
         let (report, commands) = execute(Some(v1::order::Order::PushView(push))).await;
-        let raises = |it: &_| matches!(it, Command::Notification(Notification::RaiseLevel(_)));
+        let raises =
+            |command: &_| matches!(command, Command::Notification(Notification::RaiseLevel(_)));
         assert_eq!(commands.iter().any(raises), raised, "level {level}");
         assert_eq!(report.refused.contains("format level 3"), refused);
         assert!(matches!(

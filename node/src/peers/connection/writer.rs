@@ -158,7 +158,9 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
     }
 
     fn follower_has(&self, feature: &str) -> bool {
-        self.follower.as_ref().is_some_and(|it| it.has(feature))
+        self.follower
+            .as_ref()
+            .is_some_and(|follower| follower.has(feature))
     }
 
     /// Sends one of the replica's messages, with its extension.
@@ -218,8 +220,8 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
             && cursor.attempt == self.announced
         {
             let jobs = &self.context.apply_jobs;
-            let losses = self.follower_has(features::LOSSES);
-            self.snapshot = Some(Snapshot::open(jobs, at_least, cursor.bytes, losses)?);
+            let allows_losses = self.follower_has(features::LOSSES);
+            self.snapshot = Some(Snapshot::open(jobs, at_least, cursor.bytes, allows_losses)?);
         }
         Ok(())
     }

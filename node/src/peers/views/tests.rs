@@ -85,7 +85,7 @@ async fn later_view_from_a_peer_is_adopted() {
         node: NodeId::new("me", "1"),
     };
     let known = [peer("p", "127.0.0.1:1"), peer("b", &address)];
-    let answered = querier.query_next(&context, &Tcp, (&known, 0), false).await;
+    let answered = querier.query_next(&context, &Tcp, &known, 0, false).await;
     answered.expect("the query succeeds");
     match other.await.expect("the peer task finishes") {
         Packet::Extended(Message::Hello(hello), Extension::Supports(_)) => {
@@ -115,7 +115,7 @@ async fn live_primary_queries_only_when_running_alone() {
         };
         // Nothing listens on this port.
         let known = [peer("b", "127.0.0.1:1")];
-        let outcome = querier.query_next(&context, &Tcp, (&known, 0), true).await;
+        let outcome = querier.query_next(&context, &Tcp, &known, 0, true).await;
         assert_eq!(outcome.is_err(), queries);
         status.await.expect("the status task finishes");
     }

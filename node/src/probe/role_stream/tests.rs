@@ -65,7 +65,9 @@ async fn a_change_of_role_is_pushed_without_a_ping() {
         (Role::Primary, true),
         (Role::SteppedDown, false),
     ] {
-        (fixture.role).send_modify(|info| (info.role, info.epoch) = (role, Epoch(5)));
+        fixture
+            .role
+            .send_modify(|info| (info.role, info.epoch) = (role, Epoch(5)));
         assert_eq!(next(&mut relay).await, Some((5, primary, false)));
     }
 }

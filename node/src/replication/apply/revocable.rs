@@ -74,7 +74,8 @@ impl SnapshotSource for Revocable {
         let revoked = || MachineError::Storage("the node has begun a resync of its own".into());
         let source = slot.as_mut().ok_or_else(revoked)?;
         let chunk = source.next_chunk();
-        (self.position, self.losses) = (source.position(), source.losses());
+        self.position = source.position();
+        self.losses = source.losses();
         chunk
     }
 }

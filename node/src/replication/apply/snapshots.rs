@@ -128,9 +128,12 @@ impl<M: StateMachine> ApplyThread<M> {
         self.shared.set_applied(position.index);
         self.shared.scrub.restoring.store(false, Ordering::Relaxed);
         self.publish_gaps();
-        // A scrub between two attempts did not see the unpublished losses.
-        let has_losses = self.machine.losses() > 0;
-        (self.shared.scrub.has_new_loss).fetch_or(has_losses, Ordering::Relaxed);
+        // A loss may have been counted during an interrupted attempt, when its scrub could not find it
+        // yet. So any loss starts another scrub now.
+        if self.machine.losses() > 0 {
+            let has_new_loss = &self.shared.scrub.has_new_loss;
+            has_new_loss.store(true, Ordering::Relaxed);
+        }
         // The log thread stops only when the process exits.
         let _ = self.log_jobs.send(LogJob::Reset(position));
     }

@@ -38,7 +38,7 @@ impl Absences {
         }
         self.0.retain(|name, since| {
             *since = is_absent(name).then(|| since.unwrap_or(now));
-            listed.contains(&name.as_str()) || since.is_some_and(|it| it.is_recent(now))
+            listed.contains(&name.as_str()) || since.is_some_and(|since| since.is_recent(now))
         });
     }
 

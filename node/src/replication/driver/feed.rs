@@ -47,9 +47,17 @@ impl<O: Send + 'static> Driver<O> {
         let current = self.parts.replica.subscription(now)?;
         let published = &self.parts.shared.feed.subscription;
         let before = published.lock().replace(current.clone());
-        let digest = |it: &Subscription| {
-            let failure = it.failure.as_ref().map(|(_, failure)| failure.kind);
-            (it.state, it.source.clone(), it.attached, failure)
+        let digest = |subscription: &Subscription| {
+            let failure = subscription
+                .failure
+                .as_ref()
+                .map(|(_, failure)| failure.kind);
+            (
+                subscription.state,
+                subscription.source.clone(),
+                subscription.attached,
+                failure,
+            )
         };
         if before.as_ref().map(digest) != Some(digest(&current)) {
             log_subscription(&current);
@@ -66,7 +74,10 @@ impl<O: Send + 'static> Driver<O> {
         let bound = self.parts.retain_bytes.saturating_mul(FEED_RETAIN_FACTOR);
         let within = |index: &Index| self.parts.tail.bytes_after(*index) <= bound.min(affordable);
         let subscribers = shared.feed.subscribers().into_iter();
-        subscribers.map(|it| it.needs_after).filter(within).min()
+        subscribers
+            .map(|subscriber| subscriber.needs_after)
+            .filter(within)
+            .min()
     }
 }
 

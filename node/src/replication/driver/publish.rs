@@ -29,7 +29,9 @@ impl<O: Send + 'static> Driver<O> {
         let status = replica.status(now);
         self.update_answered_at(&status, now);
         self.pace_bulk_data(&status);
-        let attached = self.publish_subscription(now).is_some_and(|it| it.attached);
+        let attached = self
+            .publish_subscription(now)
+            .is_some_and(|subscription| subscription.attached);
         let another = attached || has_reachable_complete_peer(&status);
         self.parts.shared.rebuildable.set_from_peer(another);
         self.publish_role(&status, attached, now);

@@ -4,7 +4,10 @@ const WEEK_MS: u64 = SCRUB_INTERVAL_S * 1_000;
 
 fn request(schedule: &mut Schedule, requests: &[&str]) {
     schedule.configure(v1::ScrubConfig {
-        requests: requests.iter().map(|it| (*it).to_owned()).collect(),
+        requests: requests
+            .iter()
+            .map(|request| (*request).to_owned())
+            .collect(),
         ..v1::ScrubConfig::default()
     });
 }

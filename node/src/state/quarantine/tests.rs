@@ -64,24 +64,24 @@ fn a_state_is_kept_until_its_replacement_is_durable_or_needs_the_space() {
         let replacement = Replacement::of(&shared, &log, Index(0));
         replacement.reason_to_remove(Index(70)).is_some()
     };
-    assert!(!is_removed(|it| it.set_applied(Index(70))));
-    assert!(!is_removed(|it| it.set_checkpoint(Index(69))));
-    assert!(is_removed(|it| it.set_checkpoint(Index(70))));
-    assert!(is_removed(|it| it
+    assert!(!is_removed(|shared| shared.set_applied(Index(70))));
+    assert!(!is_removed(|shared| shared.set_checkpoint(Index(69))));
+    assert!(is_removed(|shared| shared.set_checkpoint(Index(70))));
+    assert!(is_removed(|shared| shared
         .snapshot_installed
         .store(true, Ordering::Relaxed)));
-    assert!(!is_removed(|it| {
-        it.losses.store(1, Ordering::Relaxed);
-        it.set_checkpoint(Index(70));
-        it.restore_backlog.grow(1);
-        it.disk_full.store(true, Ordering::Relaxed);
+    assert!(!is_removed(|shared| {
+        shared.losses.store(1, Ordering::Relaxed);
+        shared.set_checkpoint(Index(70));
+        shared.restore_backlog.grow(1);
+        shared.disk_full.store(true, Ordering::Relaxed);
     }));
-    assert!(!is_removed(|it| it.restore_backlog.grow(1)));
-    assert!(!is_removed(|it| it
+    assert!(!is_removed(|shared| shared.restore_backlog.grow(1)));
+    assert!(!is_removed(|shared| shared
         .disk_full
         .store(true, Ordering::Relaxed)));
-    assert!(is_removed(|it| {
-        it.restore_backlog.grow(1);
-        it.disk_full.store(true, Ordering::Relaxed);
+    assert!(is_removed(|shared| {
+        shared.restore_backlog.grow(1);
+        shared.disk_full.store(true, Ordering::Relaxed);
     }));
 }

@@ -21,7 +21,8 @@ impl Files {
         options: &ClientTlsOptions,
         cluster_dir: Option<&Path>,
     ) -> Result<Self, PemError> {
-        let read = |flag, path: Option<PathBuf>| path.map(|it| PemFile::read(flag, it)).transpose();
+        let read =
+            |flag, path: Option<PathBuf>| path.map(|path| PemFile::read(flag, path)).transpose();
         let cluster = |name: &str| read("--tls-dir", cluster_dir.map(|dir| dir.join(name)));
         let certificate = read("--cert-file", options.cert_file.clone())?;
         Ok(Self {

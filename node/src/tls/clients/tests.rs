@@ -50,7 +50,7 @@ impl Fixture {
     fn load(&self, flags: &str) -> Result<ClientPortTls, String> {
         let line = format!("standby-node --data-dir=DIR {flags}");
         let dir = self.dir.path().to_str().unwrap();
-        let args = line.split_whitespace().map(|it| it.replace("DIR", dir));
+        let args = line.split_whitespace().map(|word| word.replace("DIR", dir));
         let config = Config::from_args(Config::command(), args.map(OsString::from).collect());
         let loaded = ClientPortTls::load(&config.map_err(|error| error.to_string())?, &[]);
         Ok(loaded.map_err(|error| format!("{error:#}"))?.unwrap())

@@ -95,7 +95,7 @@ async fn damaged_etcd_value_is_the_only_loss(has_tables: bool, values_dir: &str)
             .exists(),
         !has_tables
     );
-    assert_says(&repair(&data, &id, "").expect("run"), "nothing to repair");
+    assert_says(&repair(&data, &id, "").expect("run"), "nothing to salvage");
 
     force_promotion(&mut cluster, &id).await;
     let kept = (0..LARGE_KEYS).filter(|key| *key != 7);
@@ -221,7 +221,7 @@ async fn quarantined_state_comes_back_once_its_source_is_gone<W: Workload>() {
 
     assert_says(&repair(&data, &id, "").expect_err("refused"), "quarantined");
     repair(&data, &id, ACCEPT).expect("repaired");
-    assert_says(&repair(&data, &id, "").expect("run"), "nothing to repair");
+    assert_says(&repair(&data, &id, "").expect("run"), "nothing to salvage");
     force_promotion(&mut cluster, &id).await;
     assert_holds::<W>(&cluster, 1, KEYS).await;
 }

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
+use standby_core::texts::zeo::TID_NOT_LATER;
 use standby_zeo_protocol::{Oid, Tid};
 use standby_zeo_store::{Command, Commit, Metadata};
 
@@ -109,7 +110,7 @@ impl Coordinator {
             .filter(|tid| *tid <= self.last || tid.0 > TID_MAX)
         {
             return Err(Refusal::Invalid(format!(
-                "transaction ID {tid} must be later than the last one, {}, and at most {}",
+                "transaction ID {tid} must be {TID_NOT_LATER} one, {}, and at most {}",
                 self.last,
                 Tid(TID_MAX)
             )));

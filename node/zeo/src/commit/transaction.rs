@@ -328,7 +328,8 @@ impl Transaction {
         conflicts.take(CONFLICTS_MAX).collect()
     }
 
-    /// A merge needs three states, and would not cover a blob's content.
+    /// Whether a conflict could be merged. That needs the old, the committed and the new state of the
+    /// object, and it cannot be done for a blob.
     fn can_merge(&self, conflict: &Conflict, current: Current) -> bool {
         !current.deleted && conflict.read != Tid::ZERO && self.blob(conflict.oid).is_none()
     }
@@ -438,7 +439,10 @@ impl Transaction {
 
 /// Takes a piece from a buffer that has at least `min_bytes`.
 pub(crate) fn split_piece(buffer: &mut BytesMut, min_bytes: usize) -> Option<Bytes> {
-    let size = Some(buffer.len().min(PIECE_BYTES)).filter(|size| *size >= min_bytes)?;
+    let size = buffer.len().min(PIECE_BYTES);
+    if size < min_bytes {
+        return None;
+    }
     let piece = buffer.split_to(size).freeze();
     if buffer.len() < PIECE_BYTES {
         // The rest must not keep a large record's allocation alive.

@@ -41,7 +41,7 @@ impl NewData {
         staged.map_or(usize::MAX, |staged| staged + self.buffered.len())
     }
 
-    /// May wait for the disk.
+    /// Reads the data. This may block on the disk.
     pub(super) fn read(&self, reader: &Reader) -> Outcome<Bytes> {
         if self.staged.is_empty() {
             return Ok(self.buffered.clone());
@@ -73,8 +73,9 @@ pub(super) struct Draft {
     blob_bytes: u64,
     claim: Option<Claim>,
     memory: Arc<Pools>,
-    /// The memory for full pieces, and for the index of the objects.
+    /// The reservation for buffering full pieces.
     buffers: Share,
+    /// The reservation for the transaction's index of its objects.
     index: Share,
 }
 
@@ -104,10 +105,14 @@ impl Draft {
         }
     }
 
-    /// The size from which `buffered` bytes are staged. Pieces are small while memory is short.
+    /// Returns the size at which a buffer that now has `buffered` bytes is staged. That is a full piece
+    /// if the memory for one can be reserved, and a small piece otherwise.
     fn piece_bytes(&mut self, buffered: u64) -> usize {
         let is_covered = buffered < UNRESERVED_BYTES as u64
-            || (self.memory.drafts).try_grow(&mut self.buffers, 2 * PIECE_BYTES);
+            || self
+                .memory
+                .drafts
+                .try_grow(&mut self.buffers, 2 * PIECE_BYTES);
         if is_covered {
             PIECE_BYTES
         } else {
@@ -115,7 +120,8 @@ impl Draft {
         }
     }
 
-    /// Reserves the memory of the transaction's objects. Waiting could deadlock with another one.
+    /// Reserves the memory for the transaction's objects. It fails instead of waiting, because two
+    /// transactions could wait for each other's memory.
     pub(super) fn reserve_index(&mut self) -> Outcome {
         let objects = self.transaction.objects();
         let reserved = self
@@ -177,9 +183,11 @@ impl Draft {
         }))
     }
 
-    /// The first conflict that the client has not merged. ZEO gives up at that one.
+    /// The first conflict that the client has not merged. A ZEO client stops at the first one that it
+    /// cannot merge, so this is the cause of its abort.
     pub(super) fn unmerged(&self) -> Option<&(Conflict, Option<String>)> {
-        let is_open = |it: &Conflict| self.transaction.serial(it.oid) == Some(it.read);
+        let is_open =
+            |conflict: &Conflict| self.transaction.serial(conflict.oid) == Some(conflict.read);
         self.merging.iter().find(|(conflict, _)| is_open(conflict))
     }
 
@@ -200,7 +208,7 @@ impl Draft {
     }
 
     pub(super) async fn append_blob(&mut self, chunk: &[u8]) -> Outcome {
-        let size = self.upload.as_ref().map_or(0, |it| it.size) + chunk.len() as u64;
+        let size = self.upload.as_ref().map_or(0, |upload| upload.size) + chunk.len() as u64;
         let min_bytes = self.piece_bytes(size);
         let upload = self.upload.as_mut().ok_or_else(interleaved_blobs)?;
         upload.size += chunk.len() as u64;

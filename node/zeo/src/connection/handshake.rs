@@ -1,12 +1,13 @@
 //! The greeting, the client's answer, and the `ruok` health check.
 
 use bytes::Bytes;
+use standby_interface::Stream;
 use standby_zeo_protocol::limits::HANDSHAKE_BYTES_MAX;
 use standby_zeo_protocol::{Encoding, Value};
 use tokio::time::timeout;
 
 use super::Outcome;
-use super::link::{Link, Stream};
+use super::link::Link;
 use crate::event_log::Severity;
 use crate::limits::{HANDSHAKE_SILENCE, HANDSHAKE_TIMEOUT};
 use crate::options::WireEncoding;

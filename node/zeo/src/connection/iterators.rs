@@ -31,8 +31,9 @@ struct RecordCursor {
     /// `None` once every record has been read.
     unread: Option<Records>,
     ahead: VecDeque<Item>,
-    /// Covers `ahead`.
+    /// The reservation for `ahead`.
     memory: Share,
+    /// Whether a damaged record becomes an item that describes the damage, instead of an error.
     names_damage: bool,
 }
 
@@ -109,8 +110,8 @@ impl Iterators {
     /// accumulates them. The oldest one makes way.
     fn new_id(&mut self, shared: &Shared) -> Outcome<i64> {
         let open = self.transactions.len() + self.records.len();
-        let full = open >= ITERATORS_MAX
-            || !(shared.memory.cursors).try_grow(&mut self.memory, open * ITERATOR_BYTES);
+        let pool = &shared.memory.cursors;
+        let full = open >= ITERATORS_MAX || !pool.try_grow(&mut self.memory, open * ITERATOR_BYTES);
         if full && self.records.pop_first().is_none() {
             let problem = format!("this connection may have at most {open} open iterators");
             return Err(storage_error(problem).into());
@@ -175,13 +176,15 @@ impl Connection {
             let turn = self.link.turn().await?;
             let pool = &self.shared.memory.cursors;
             let may_read_ahead = pool.try_grow(&mut cursor.memory, ITERATOR_READ_AHEAD_BYTES);
+            // Without memory to read ahead, the smallest amount yields a single record.
+            let wanted_bytes = if may_read_ahead {
+                ITERATOR_READ_AHEAD_BYTES
+            } else {
+                1
+            };
             let read = self.shared.read(move |_| {
                 let _turn = turn;
-                cursor.read(if may_read_ahead {
-                    ITERATOR_READ_AHEAD_BYTES
-                } else {
-                    1
-                })
+                cursor.read(wanted_bytes)
             });
             cursor = read.await?;
         }
@@ -189,7 +192,8 @@ impl Connection {
             return Ok(NONE);
         };
         if cursor.ahead.is_empty() {
-            (cursor.ahead, cursor.memory) = Default::default();
+            cursor.ahead = VecDeque::new();
+            cursor.memory = Share::default();
         }
         self.iterators.records.insert(id, cursor);
         let (oid, tid) = match item {

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use futures::future::{BoxFuture, OptionFuture};
+use standby_interface::Stream;
 use standby_interface::budget::Turn;
 use standby_zeo_protocol::{Decoder, Encode, Encoding, Exception, Message, Value, frame};
 use standby_zeo_store::Committed;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
+use tokio::io::AsyncReadExt as _;
 use tokio::time::Instant;
 
 use super::Outcome;
@@ -17,11 +18,6 @@ use crate::errors::Failure;
 use crate::limits::{MESSAGE_OVERHEAD_BYTES, UNRESERVED_BYTES};
 use crate::pools::{Pools, Share};
 
-/// A socket, with or without TLS.
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
-
 pub(super) struct Link {
     stream: Box<dyn Stream>,
     pub(super) encoding: Encoding,
@@ -29,14 +25,19 @@ pub(super) struct Link {
     awaits_first_message: bool,
     input: BytesMut,
     memory: Arc<Pools>,
-    /// The size and the progress of a request that needs a reservation.
-    large_input: Option<(usize, LargeInput)>,
+    /// The current request, if it is large enough to need a reservation.
+    large_input: Option<LargeInput>,
     pub(super) output: Output,
-    /// The part of the output's buffer that is invalidations.
+    /// How many bytes in the output's buffer are invalidations.
     invalidation_bytes: usize,
 }
 
-enum LargeInput {
+struct LargeInput {
+    size: usize,
+    state: InputState,
+}
+
+enum InputState {
     /// The future is kept, so that a canceled read keeps its place in the queue.
     Waiting(BoxFuture<'static, Share>),
     Reading {
@@ -75,12 +76,15 @@ impl Link {
         self.input.reserve(unfilled.max(UNRESERVED_BYTES / 2));
         let read = self.stream.read_buf(&mut self.input);
         let read = match &mut self.large_input {
-            Some((size, LargeInput::Reading { progress, .. })) => {
+            Some(LargeInput {
+                size,
+                state: InputState::Reading { progress, .. },
+            }) => {
                 let pool = self.memory.for_request(*size);
                 let read = tokio::select! {
                     biased;
                     read = read => read,
-                    Some(()) = OptionFuture::from(pool.map(|it| it.expire(*progress))) => {
+                    Some(()) = OptionFuture::from(pool.map(|pool| pool.expire(*progress))) => {
                         Err(io::ErrorKind::TimedOut.into())
                     }
                 };
@@ -98,8 +102,12 @@ impl Link {
 
     /// Frees the memory of a large request that has been handled.
     pub(super) fn release_input(&mut self) {
-        if matches!(self.large_input, Some((_, LargeInput::Complete { .. }))) {
-            (self.input, self.large_input) = (BytesMut::from(&self.input[..]), None);
+        if let Some(large) = &self.large_input
+            && matches!(large.state, InputState::Complete { .. })
+        {
+            // What follows the request is copied, so that it does not keep the large buffer alive.
+            self.input = BytesMut::from(&self.input[..]);
+            self.large_input = None;
         }
     }
 
@@ -108,27 +116,31 @@ impl Link {
         self.release_input();
         let prefix = self.input.first_chunk();
         let size = prefix.map_or(0, |prefix| u32::from_be_bytes(*prefix) as usize);
-        if let (None, Some(pool)) = (&self.large_input, self.memory.for_request(size)) {
+        if self.large_input.is_none()
+            && let Some(pool) = self.memory.for_request(size)
+        {
             // A request is in memory twice: encoded, and as a record.
             let share = Box::pin(pool.take(2 * size));
-            self.large_input = Some((size, LargeInput::Waiting(share)));
+            let state = InputState::Waiting(share);
+            self.large_input = Some(LargeInput { size, state });
         }
-        if let Some((_, state)) = &mut self.large_input
-            && let LargeInput::Waiting(share) = state
+        if let Some(LargeInput { state, .. }) = &mut self.large_input
+            && let InputState::Waiting(share) = state
         {
             let share = share.await;
             let progress = Instant::now();
-            *state = LargeInput::Reading { share, progress };
+            *state = InputState::Reading { share, progress };
         }
     }
 
     /// The next buffered frame, if it is complete.
     pub(super) fn next_frame(&mut self, max_bytes: usize) -> Outcome<Option<Bytes>> {
         let frame = frame::split(&mut self.input, max_bytes).map_err(invalid)?;
-        if let (Some(_), Some((_, state))) = (&frame, &mut self.large_input)
-            && let LargeInput::Reading { share, .. } = state
+        if frame.is_some()
+            && let Some(LargeInput { state, .. }) = &mut self.large_input
+            && let InputState::Reading { share, .. } = state
         {
-            *state = LargeInput::Complete {
+            *state = InputState::Complete {
                 _share: std::mem::take(share),
             };
         }
@@ -207,15 +219,16 @@ impl Link {
     /// Writes the output, and waits for a turn at reading many records.
     pub(super) async fn turn(&mut self) -> Outcome<Turn> {
         self.flush().await?;
-        Ok(self.output.turn(0).await?.0)
+        let (turn, _memory) = self.output.turn(0).await?;
+        Ok(turn)
     }
 
     pub(super) async fn flush(&mut self) -> Outcome {
         self.invalidation_bytes = 0;
-        let held = self.large_input.as_ref();
+        let large_input = self.large_input.as_ref();
         let mut sink = Sink {
             stream: &mut self.stream,
-            held: held.and_then(|(size, _)| self.memory.for_request(*size)),
+            request_pool: large_input.and_then(|large| self.memory.for_request(large.size)),
         };
         self.output.flush(&mut sink, self.encoding).await
     }

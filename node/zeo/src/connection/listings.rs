@@ -127,9 +127,12 @@ pub(super) fn undo_id_to_tid(id: &[u8]) -> Option<Tid> {
     Tid::from_slice(&STANDARD.decode(id.trim_ascii()).ok()?)
 }
 
-/// The transactions of an undo log, and their memory.
-#[derive(Default)]
-struct Found(Vec<Tid>, Share);
+/// The transactions of an undo log.
+struct Found {
+    tids: Vec<Tid>,
+    /// The reservation for `tids`.
+    _memory: Share,
+}
 
 fn search(
     shared: &Shared,
@@ -138,7 +141,9 @@ fn search(
     filter: &Value,
     abandoned: &CancellationToken,
 ) -> Outcome<Found> {
-    let (Found(mut tids, mut memory), mut matched) = (Found::default(), 0);
+    let mut tids: Vec<Tid> = Vec::new();
+    let mut memory = Share::default();
+    let mut matched = 0;
     let entries_max = shared.memory.listing_bytes_max() / ENTRY_BYTES;
     while matched < range.end && until > Tid::ZERO && !abandoned.is_cancelled() {
         let found = shared.reader.transaction_until(until)?;
@@ -153,24 +158,28 @@ fn search(
             continue;
         }
         if matched >= range.start {
-            if !(shared.memory.cursors).try_grow(&mut memory, 2 * size_of_val(&tids[..])) {
+            let pool = &shared.memory.cursors;
+            if !pool.try_grow(&mut memory, 2 * size_of_val(&tids[..])) {
                 return Err(too_large(tids.len()));
             }
             tids.push(transaction.tid);
         }
         matched += 1;
-        // The listing then fails, and says how many entries fit.
+        // One entry too many is enough for the listing to fail and say how many entries fit.
         if tids.len() > entries_max {
             break;
         }
     }
-    Ok(Found(tids, memory))
+    Ok(Found {
+        tids,
+        _memory: memory,
+    })
 }
 
-fn undo_entries(shared: &Shared, Found(tids, _): &Found, meter: &mut Meter) -> Metered<Value> {
+fn undo_entries(shared: &Shared, found: &Found, meter: &mut Meter) -> Metered<Value> {
     meter.add_scan()?;
     let mut listing = Listing::new(shared);
-    for &tid in tids {
+    for &tid in &found.tids {
         // A pack may remove it meanwhile.
         if let Some(transaction) = shared.reader.transaction(tid)? {
             listing.push(undo_entry(&transaction), &transaction.metadata, meter)?;

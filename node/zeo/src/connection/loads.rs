@@ -26,7 +26,7 @@ impl Connection {
         self.shared.metrics.loads.inc();
         let reader = &self.shared.reader;
         let fits = |head: Revision| self.link.output.has_room(head.size as usize);
-        // Behind a queued load, so that the replies keep their order.
+        // A load waits behind any queued one, so that the replies keep their order.
         let is_next = self.loads.is_empty();
         let is_ready = is_next && reader.cached_revision(oid).flatten().is_some_and(fits);
         let cached = is_ready.then(|| reader.try_load_before(oid, before, self.seen));
@@ -148,7 +148,9 @@ impl Connection {
 
 /// The size of the data that `oid` has at `tid`.
 pub(super) fn size(reader: &Reader, oid: Oid, tid: Tid) -> Result<usize, StoreError> {
-    Ok(reader.revision(oid, tid)?.map_or(0, |it| it.size as usize))
+    Ok(reader
+        .revision(oid, tid)?
+        .map_or(0, |revision| revision.size as usize))
 }
 
 /// Loads the prefix of `wanted` whose replies fit in `room`.
@@ -160,7 +162,7 @@ fn load_batch(
 ) -> Vec<Result<Load, StoreError>> {
     let mut bytes = 0;
     let load = |&(oid, before): &(Oid, Tid)| {
-        // The load reports an error.
+        // If the size cannot be read, the load below reports the error.
         let size = size(reader, oid, before.previous().min(seen)).unwrap_or(0);
         bytes += size + MESSAGE_OVERHEAD_BYTES;
         (bytes <= room).then(|| reader.load_before(oid, before, seen))

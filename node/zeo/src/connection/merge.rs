@@ -23,7 +23,8 @@ use crate::limits::{
 use crate::shared::Shared;
 
 impl Connection {
-    /// A small transaction waits for the lock instead, because under contention it would merge twice.
+    /// Merges the known conflicts of a large transaction before it takes the commit lock. A small one
+    /// merges only under the lock, because under contention it would otherwise merge twice.
     pub(super) async fn merge_before_lock(&mut self) -> Outcome {
         let transaction = &self.draft()?.transaction;
         if transaction.written() <= LOCKED_MERGES_MAX && transaction.staged() == 0 {
@@ -37,19 +38,20 @@ impl Connection {
         }
         let draft = self.draft()?;
         let found = conflicts.len();
-        conflicts.retain(|it| draft.transaction.serial(it.oid) == Some(it.read));
+        conflicts.retain(|conflict| draft.transaction.serial(conflict.oid) == Some(conflict.read));
         draft.conflicts += (found - conflicts.len()) as u64;
         draft.declined = conflicts;
         Ok(())
     }
 
-    /// Afterwards a merged object is based on the committed revision.
+    /// Merges as many of `conflicts` as the time allows, except those that were declined before the lock.
+    /// Afterwards, the serial of a merged object is that of the committed revision.
     pub(super) async fn merge_under_lock(&mut self, conflicts: &[Conflict]) -> Outcome {
         let draft = self.draft()?;
         let declined = std::mem::take(&mut draft.declined);
         let before = draft.transaction.size();
         let is_new = |conflict: &Conflict| {
-            let found = declined.binary_search_by_key(&conflict.oid, |it| it.oid);
+            let found = declined.binary_search_by_key(&conflict.oid, |declined| declined.oid);
             !found.is_ok_and(|at| declined[at] == *conflict)
         };
         let conflicts: Vec<_> = conflicts.iter().copied().filter(is_new).collect();
@@ -65,7 +67,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Tries the first of the conflicts, at least one, and returns how many.
+    /// Tries to merge one batch from the start of `conflicts`. Returns how many it tried, which is at
+    /// least one.
     async fn merge_batch(&mut self, conflicts: &[Conflict]) -> Outcome<usize> {
         let shared = Arc::clone(&self.shared);
         let draft = self.draft()?;
@@ -152,13 +155,18 @@ impl Batch {
             if size > LEAF_BYTES_MAX || !reserve(size) {
                 return Ok(None);
             }
-            Ok(reader.record(conflict.oid, tid)?.and_then(|it| it.data))
+            Ok(reader
+                .record(conflict.oid, tid)?
+                .and_then(|found| found.data))
         };
         let states = load(conflict.read)?.zip(load(conflict.committed)?);
         if is_length {
-            return Ok(states.and_then(|it| record::resolve_length(&it.0, &it.1, new)));
+            return Ok(
+                states.and_then(|(old, committed)| record::resolve_length(&old, &committed, new))
+            );
         }
-        let merged = states.and_then(|it| record::resolve_leaf(&it.0, &it.1, new, reserve));
+        let merged = states
+            .and_then(|(old, committed)| record::resolve_leaf(&old, &committed, new, reserve));
         match merged {
             Some(_) => self.shared.metrics.btrees_merged.inc(),
             None => self.shared.metrics.btrees_declined.inc(),

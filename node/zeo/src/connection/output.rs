@@ -3,6 +3,9 @@
 //! Small messages are encoded at once. A large one is only queued as a [`Build`], which runs when the
 //! connection has written everything before it and has reserved the memory. If its client then falls
 //! behind while others wait, the bytes are dropped, and built again when the client continues.
+//!
+//! A build that is larger than a batch, or finds no free memory, first waits for a [`Turn`]. Turns
+//! limit how many such builds run at once on the node.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -13,6 +16,7 @@ use std::task::{Poll, ready};
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use parking_lot::Mutex;
+use standby_interface::Stream;
 use standby_interface::budget::{
     Client, Eviction, Holder, Pace, Priority, Registration, Reservation, Turn,
 };
@@ -23,7 +27,6 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::Outcome;
-use super::link::Stream;
 use crate::errors::Failure;
 use crate::limits::{
     BATCH_BYTES, MESSAGE_OVERHEAD_BYTES, TURN_TIMEOUT, UNRESERVED_BYTES, WRITE_TIMEOUT,
@@ -38,7 +41,7 @@ pub(super) type Metered<T = ()> = Result<T, Stopped>;
 
 /// Why a [`Build`] did not finish.
 pub(super) enum Stopped {
-    /// It must run again in a turn, with at least this much memory.
+    /// The build must run again in a turn, with at least this much memory.
     NeedsMemory(usize),
     Failed(Failure),
 }
@@ -64,7 +67,7 @@ pub(super) struct Meter {
 }
 
 impl Meter {
-    /// Counts data of `bytes` and its encoding.
+    /// Counts `bytes` of data, and as much again for their encoding.
     pub(super) fn add(&mut self, bytes: usize) -> Metered {
         self.bytes += 2 * bytes;
         let reserved = self.bytes as u64;
@@ -74,7 +77,10 @@ impl Meter {
             None => self.memory.try_grow_to(reserved, Priority::High),
             Some(_) => self.memory.try_grow_to(reserved, Priority::Low),
         };
-        fits.then_some(()).ok_or(Stopped::NeedsMemory(self.bytes))
+        if !fits {
+            return Err(Stopped::NeedsMemory(self.bytes));
+        }
+        Ok(())
     }
 
     /// The capacity in which the encoding fits without being moved.
@@ -82,7 +88,8 @@ impl Meter {
         self.bytes / 2 + MESSAGE_OVERHEAD_BYTES
     }
 
-    /// Like [`Meter::add`], for a read that visits many records and so needs a turn.
+    /// Requires a turn for a read that visits many records. It counts just more than a build may use
+    /// without one.
     pub(super) fn add_scan(&mut self) -> Metered {
         self.add(BATCH_BYTES + 1)
     }
@@ -91,7 +98,8 @@ impl Meter {
 enum Part {
     Encoded(Bytes),
     Built(Build),
-    /// Commits, whose oids all connections share, and the size of their invalidations.
+    /// Commits that are not encoded yet, and the size that their invalidations will have. They take little
+    /// memory, because all connections share their oids.
     Invalidations(Vec<Committed>, usize),
 }
 
@@ -109,7 +117,8 @@ pub(super) struct Output {
 /// The large part that is being written.
 struct Writing {
     unsent: Mutex<Unsent>,
-    /// `None` without a memory limit. An evicted part then only stops counting.
+    /// Closes the connection if a part is evicted that cannot be built again. `None` without a memory
+    /// limit, in which case such a part is kept and only its reservation is released.
     aborted: Option<CancellationToken>,
 }
 
@@ -126,7 +135,10 @@ impl Holder for Writing {
         let unsent = self.unsent.lock();
         let applies = unsent.can_rebuild == (eviction == Eviction::Release)
             && unsent.pace.allows(eviction, now);
-        (unsent.memory.as_ref().filter(|_| applies)).map_or(0, Reservation::bytes)
+        match &unsent.memory {
+            Some(memory) if applies => memory.bytes(),
+            _ => 0,
+        }
     }
 
     fn evict(&self, eviction: Eviction) {
@@ -136,7 +148,7 @@ impl Holder for Writing {
             return;
         }
         if unsent.can_rebuild {
-            // Writing these shows when the client continues.
+            // A few bytes are kept, because writing them shows when the client reads again.
             let kept = unsent.bytes.len().min(UNRESERVED_BYTES);
             unsent.bytes = Bytes::copy_from_slice(&unsent.bytes[..kept]);
         } else if let Some(aborted) = &self.aborted {
@@ -146,10 +158,12 @@ impl Holder for Writing {
     }
 }
 
-/// The socket, and the pool from which the connection's current request has its memory.
+/// Where the output is written.
 pub(super) struct Sink<'a> {
     pub(super) stream: &'a mut Box<dyn Stream>,
-    pub(super) held: Option<&'a Pool>,
+    /// The pool in which the connection's current request has reserved memory. Others may wait for that
+    /// memory, so a write then has the pool's shorter timeout.
+    pub(super) request_pool: Option<&'a Pool>,
 }
 
 impl Output {
@@ -253,12 +267,15 @@ impl Output {
         }
         self.memory.resize(0);
         if !self.buffer.is_empty() {
-            let Sink { stream, held } = sink;
+            let Sink {
+                stream,
+                request_pool,
+            } = sink;
             let written = async {
                 stream.write_all(&self.buffer).await?;
                 stream.flush().await
             };
-            self.writing.within_timeout(*held, written).await?;
+            self.writing.within_timeout(*request_pool, written).await?;
             self.buffer.clear();
         }
         Ok(())
@@ -291,7 +308,8 @@ impl Output {
             if sent == size {
                 return Ok(());
             }
-            // A slow client holds little, and a fast one needs few builds.
+            // The next window follows the client's speed, so that a slow client holds little memory and a
+            // fast one needs few builds.
             window = BATCH_BYTES.max(2 * written);
         }
     }
@@ -344,7 +362,8 @@ fn encode_invalidation(encoding: Encoding, out: &mut BytesMut, commit: &Committe
 }
 
 impl Writing {
-    /// Returns how much it wrote, which is less than `bytes` after a release.
+    /// Writes `bytes`, and returns how many were written. That is fewer than all if the budget has taken
+    /// their memory back meanwhile.
     async fn write(
         &self,
         sink: &mut Sink<'_>,
@@ -361,13 +380,20 @@ impl Writing {
             can_rebuild,
             pace,
         };
-        let (Sink { stream, held }, mut written) = (sink, 0);
+        let Sink {
+            stream,
+            request_pool,
+        } = sink;
+        let mut written = 0;
         loop {
+            // A step yields the number of bytes that it wrote, or `None` once all are flushed.
             let step = poll_fn(|context| {
                 let mut unsent = self.unsent.lock();
                 if unsent.bytes.is_empty() {
                     *unsent = Unsent::default();
-                    return Pin::new(&mut **stream).poll_flush(context).map_ok(|()| 0);
+                    return Pin::new(&mut **stream)
+                        .poll_flush(context)
+                        .map_ok(|()| None);
                 }
                 let count = ready!(Pin::new(&mut **stream).poll_write(context, &unsent.bytes))?;
                 if count == 0 {
@@ -375,22 +401,22 @@ impl Writing {
                 }
                 unsent.bytes.advance(count);
                 unsent.pace.advance(count, Instant::now());
-                Poll::Ready(Ok(count))
+                Poll::Ready(Ok(Some(count)))
             });
-            match self.within_timeout(*held, step).await? {
-                0 => return Ok(written),
-                count => written += count,
+            match self.within_timeout(*request_pool, step).await? {
+                None => return Ok(written),
+                Some(count) => written += count,
             }
         }
     }
 
     async fn within_timeout<T>(
         &self,
-        held: Option<&Pool>,
+        request_pool: Option<&Pool>,
         write: impl Future<Output = io::Result<T>>,
     ) -> Outcome<T> {
         let expired = async {
-            match held {
+            match request_pool {
                 Some(pool) => pool.expire(Instant::now()).await,
                 None => sleep(WRITE_TIMEOUT).await,
             }
@@ -401,7 +427,11 @@ impl Writing {
                 None => std::future::pending().await,
             }
         };
-        let is_aborted = || (self.aborted.as_ref()).is_some_and(CancellationToken::is_cancelled);
+        let is_aborted = || {
+            self.aborted
+                .as_ref()
+                .is_some_and(CancellationToken::is_cancelled)
+        };
         let result = tokio::select! {
             biased;
             result = write, if !is_aborted() => result,

@@ -149,10 +149,11 @@ impl Connection {
             }
             let since = position_in_history(reader, tid)?;
             let admit = |records: usize| {
-                if records <= MISSED_OIDS_MAX {
-                    metered = meter.add(records * MISSED_OID_BYTES);
+                if records > MISSED_OIDS_MAX {
+                    return false;
                 }
-                records <= MISSED_OIDS_MAX && metered.is_ok()
+                metered = meter.add(records * MISSED_OID_BYTES);
+                metered.is_ok()
             };
             let changed = reader.changed_since(since, seen, limit, admit)?;
             metered?;

@@ -78,7 +78,7 @@ impl Connection {
                     return Ok(None);
                 }
                 Ok(Step::Locked) => {
-                    // Not earlier, because an import may begin while the vote waits for the lock.
+                    // This is checked under the lock, because an import may begin while the vote waits.
                     if draft.transaction.tid().is_none() {
                         participant.term.check_open_to_applications()?;
                     }
@@ -182,16 +182,19 @@ impl Connection {
         };
         let class_name = data.flatten().and_then(|data| record::class_name(&data));
         match refusal {
-            Refusal::Conflict(it) => {
-                diagnosis::conflict(&self.source, "write", it, class_name.as_deref());
+            Refusal::Conflict(conflict) => {
+                diagnosis::conflict(&self.source, "write", conflict, class_name.as_deref());
             }
-            Refusal::ReadConflict(it) => {
-                // Only from the cache, because the commit lock is held.
-                let class = match shared.reader.try_load_before(it.oid, Tid::MAX, Tid::MAX) {
+            Refusal::ReadConflict(conflict) => {
+                // The commit lock is held, so the class is looked up only if that needs no disk read.
+                let class = match shared
+                    .reader
+                    .try_load_before(conflict.oid, Tid::MAX, Tid::MAX)
+                {
                     Some(Load::Found { data, .. }) => record::class_name(&data),
                     _ => None,
                 };
-                diagnosis::conflict(&self.source, "read", it, class.as_deref());
+                diagnosis::conflict(&self.source, "read", conflict, class.as_deref());
             }
             _ => {}
         }

@@ -47,7 +47,7 @@ struct Accepted {
     stream: Box<dyn Stream>,
     peer: String,
     tls: Option<PortTls>,
-    /// The server sets this, and the socket follows it.
+    /// Whether the client has an open transaction. The server sets it, and the socket reads it.
     in_transaction: Arc<AtomicBool>,
 }
 

@@ -46,9 +46,10 @@ pub enum PackError {
 /// The roots are the root object at the pack time and every revision after it, including those
 /// committed during the search. Marking follows the revisions that were current at the pack time.
 ///
-/// Only what the root reaches, at the pack time and now, must be free of dangling references.
-/// Marking begins with the former. It cannot tell the latter from deleted content, so a dangling
-/// reference that it meets later starts a second walk, over the newest revisions.
+/// A dangling reference is an error only in what the root reaches, either at the pack time or now.
+/// Marking begins with what the root reached at the pack time. After that, it cannot tell reachable
+/// content from deleted content. So a dangling reference that it meets then starts a second walk from
+/// the root, over the newest revisions, which finds out whether the reference is reachable now.
 pub struct Collector {
     reader: Reader,
     tid: Tid,
@@ -62,8 +63,9 @@ pub struct Collector {
     unvisited: RoaringTreemap,
     /// Whether marking has covered all that the root reached at the pack time.
     left_root: bool,
-    /// The objects that the second walk has reached, and those of them that it has yet to read.
+    /// The objects that the second walk has reached.
     live: RoaringTreemap,
+    /// The objects that the second walk has reached, but has yet to read.
     unchecked: RoaringTreemap,
     /// The last transaction taken as roots, and its remaining records.
     scanned: Tid,
@@ -157,6 +159,7 @@ impl Collector {
         }
     }
 
+    /// Adds an object to the second walk.
     fn reach(&mut self, oid: Oid) {
         if self.live.insert(oid.0) {
             self.unchecked.insert(oid.0);

@@ -54,7 +54,9 @@ impl Tally {
                     self.bytes += match reader.record(oid, dead.tid) {
                         // The pack removes it all the same.
                         Err(StoreError::Unreadable { .. }) => 0,
-                        record => record?.and_then(|it| it.blob).map_or(0, |blob| blob.size),
+                        record => record?
+                            .and_then(|record| record.blob)
+                            .map_or(0, |blob| blob.size),
                     };
                 }
                 through = dead.tid.previous();

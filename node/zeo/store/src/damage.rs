@@ -1,194 +1,52 @@
-//! What the store knows about its own damage.
-//!
-//! Damage is reported to the node, which replaces the state if another copy exists. If none does, a
-//! resync passes the unreadable part on as a *loss*, and both sides record that. A loss still fails
-//! its reads, but is not reported again: the nodes would only rebuild each other in turn.
+//! What a running store knows about its own damage. [`crate::losses`] keeps it up to date.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
 use parking_lot::Mutex;
 use standby_zeo_protocol::{Oid, Tid};
 
-use crate::error::{Result, StoreError};
-use crate::files::FileName;
-use crate::index::{Changes, Revision, RevisionScan};
-use crate::limits::{IO_BYTES, LOCATED_REVISIONS_MAX};
+use crate::index::Revision;
 use crate::meta::PackPoint;
-use crate::reader::Blob;
-use crate::store::Store;
-use crate::view::Shared;
-use crate::walk::Walk;
+use crate::part::Part;
 
-/// A part of a transaction that is read as a whole.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Part {
-    /// The transaction.
-    pub tid: Tid,
-    /// The object whose record or blob it is; `None` for the transaction's metadata.
-    pub oid: Option<Oid>,
+/// The revisions of a range of transactions, as a scan of the index has found them.
+pub(crate) struct Located {
+    pub tids: RangeInclusive<Tid>,
+    pub revisions: BTreeMap<Tid, BTreeMap<Oid, Revision>>,
 }
 
-impl Part {
-    pub(crate) fn metadata(tid: Tid) -> Self {
-        Self { tid, oid: None }
-    }
-
-    pub(crate) fn revision(oid: Oid, tid: Tid) -> Self {
-        let oid = Some(oid);
-        Self { tid, oid }
-    }
-}
-
-impl fmt::Display for Part {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.oid {
-            Some(oid) => write!(f, "object {oid} in transaction {}", self.tid),
-            None => write!(f, "the metadata of transaction {}", self.tid),
-        }
-    }
-}
-
-/// The revisions of a range of transactions.
-struct Located {
-    tids: RangeInclusive<Tid>,
-    revisions: BTreeMap<Tid, BTreeMap<Oid, Revision>>,
+/// A pack whose revisions could not be removed.
+pub(crate) struct FailedCompaction {
+    pub pack: PackPoint,
+    pub cause: String,
 }
 
 #[derive(Default)]
 pub(crate) struct Damage {
-    /// Also stored in the index.
+    /// The parts that are lost for good. They are also stored in the index.
     pub losses: Mutex<BTreeSet<Part>>,
     /// The record files in which this run has met damage. The next pack tries to rewrite them.
     pub files: Mutex<BTreeSet<u32>>,
-    /// Why the compaction of this pack stopped.
-    pub failed_compaction: Mutex<Option<(PackPoint, String)>>,
-    /// The result of the last scan. Damage tends to cover neighboring transactions.
-    located: Mutex<Option<Located>>,
+    /// The last compaction that failed for a reason other than a full disk.
+    pub failed_compaction: Mutex<Option<FailedCompaction>>,
+    /// The result of the last scan of the index. It is kept because damage tends to cover neighboring
+    /// transactions.
+    pub located: Mutex<Option<Located>>,
 }
 
 impl Damage {
+    /// Why the compaction of `pack` has failed, if it has.
+    pub fn compaction_failure(&self, pack: PackPoint) -> Option<String> {
+        let failed = self.failed_compaction.lock();
+        let failed = failed.as_ref().filter(|failed| failed.pack == pack)?;
+        Some(failed.cause.clone())
+    }
+
     pub fn clear(&self) {
         self.losses.lock().clear();
         self.files.lock().clear();
         *self.failed_compaction.lock() = None;
         *self.located.lock() = None;
     }
-}
-
-impl Shared {
-    /// Reports any damage in `error`, unless it is a known loss.
-    pub fn report(&self, error: &StoreError) {
-        let is_known = matches!(error, StoreError::Unreadable { part, .. }
-            if self.damage.losses.lock().contains(part));
-        if let Some(hook) = &self.options.on_damage
-            && error.is_corruption()
-            && !is_known
-        {
-            hook(error);
-        }
-    }
-
-    /// Returns `result`, after reporting any damage in it.
-    pub fn checked<T>(&self, result: Result<T>) -> Result<T> {
-        result.inspect_err(|error| self.report(error))
-    }
-
-    /// Records or forgets a loss. The next checkpoint makes that durable.
-    pub fn set_lost(&self, part: Part, is_lost: bool) -> Result<()> {
-        let mut losses = self.damage.losses.lock();
-        let mut changes = Changes::default();
-        changes.set_lost(part, is_lost);
-        self.index.write(&mut changes)?;
-        if is_lost {
-            losses.insert(part);
-        } else {
-            losses.remove(&part);
-        }
-        Ok(())
-    }
-
-    /// The objects of a transaction in stored order, without reading its frames. The index is
-    /// ordered by object, so this scans all of it.
-    pub fn objects_of(&self, tid: Tid) -> Result<Vec<Oid>> {
-        let mut cached = self.damage.located.lock();
-        let located = match cached.take().filter(|it| it.tids.contains(&tid)) {
-            Some(located) => located,
-            None => self.locate_from(tid)?,
-        };
-        let objects = cached.insert(located).revisions.get(&tid);
-        let mut found: Vec<_> = objects.into_iter().flatten().collect();
-        // A rewrite moves a transaction's first records first, to a file with a higher ID.
-        found.sort_by_key(|(_, it)| (std::cmp::Reverse(it.file), it.offset));
-        Ok(found.into_iter().map(|(oid, _)| *oid).collect())
-    }
-
-    /// Collects the revisions of `first`, and of as many later transactions as the bound allows.
-    fn locate_from(&self, first: Tid) -> Result<Located> {
-        let view = self.view.read();
-        let layers = view.overlay.revisions.iter().chain(&view.frozen.revisions);
-        let mut batch: Vec<_> = layers.map(|((oid, _), it)| (*oid, *it)).collect();
-        let mut last = view.summary.last.max(first);
-        let mut count = 0;
-        drop(view);
-        let mut revisions = BTreeMap::<Tid, BTreeMap<Oid, Revision>>::new();
-        let mut scan = RevisionScan::all();
-        loop {
-            for (oid, revision) in batch {
-                if (first..=last).contains(&revision.tid) {
-                    let objects = revisions.entry(revision.tid).or_default();
-                    count += usize::from(objects.insert(oid, revision).is_none());
-                }
-            }
-            while count > LOCATED_REVISIONS_MAX
-                && let Some(newest) = revisions.last_entry().filter(|it| *it.key() > first)
-            {
-                last = newest.key().previous();
-                count -= newest.remove().len();
-            }
-            if scan.is_done() {
-                let tids = first..=last;
-                return Ok(Located { tids, revisions });
-            }
-            batch = scan.next_batch(&self.index)?;
-        }
-    }
-}
-
-impl Store {
-    /// Forgets the losses that a pack has removed, or whose files were restored.
-    pub fn recheck_losses(&self) -> Result<()> {
-        let shared = &self.shared;
-        // A resync records a loss before it publishes the revision.
-        if !self.has_space() || shared.view.read().resyncing {
-            return Ok(());
-        }
-        let losses = shared.damage.losses.lock().clone();
-        for part in losses {
-            match read_part(shared, part) {
-                Ok(()) => shared.set_lost(part, false)?,
-                Err(StoreError::Unreadable { .. }) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Reads a part to its end, if it still exists. Reports nothing.
-fn read_part(shared: &Arc<Shared>, Part { tid, oid }: Part) -> Result<()> {
-    let Some(oid) = oid else {
-        let header = Walk::new(shared, tid..=tid).next_transaction()?;
-        return header.and_then(|(it, _)| it.damage).map_or(Ok(()), Err);
-    };
-    if let Some((_, revision)) = shared.first_revision((oid, tid)..=(oid, tid))?
-        && let Some(record) = shared.read_record(oid, revision)?
-        && let Some(info) = record.value.blob
-    {
-        let mut blob = Blob::open(shared, FileName::Blob(oid, tid), info)?;
-        while blob.read_chunk(IO_BYTES)?.is_some() {}
-    }
-    Ok(())
 }

@@ -6,7 +6,7 @@ use standby_core::Position;
 use standby_interface::MachineError;
 use standby_store::engine::EngineError;
 
-use crate::damage::Part;
+use crate::part::Part;
 
 /// The error number of a bad sector.
 const EIO: i32 = 5;
@@ -28,7 +28,7 @@ pub enum StoreError {
     Unreadable {
         /// What cannot be read.
         part: Part,
-        /// Why not.
+        /// Why it cannot be read.
         cause: Box<StoreError>,
     },
     /// A newer version wrote the data.
@@ -61,7 +61,7 @@ impl StoreError {
         }
     }
 
-    /// Whether data is corrupt or the disk cannot return it. The latter may pass.
+    /// Whether data is corrupt or the disk cannot return it. A disk error may be temporary.
     pub(crate) fn is_unreadable(&self) -> bool {
         match self {
             Self::Io(error) if error.raw_os_error() == Some(EIO) => true,
@@ -74,7 +74,7 @@ impl StoreError {
         matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::StorageFull)
     }
 
-    /// Names the part in the error of reading its file, if the data is at fault.
+    /// Turns an error from reading `part` into [`StoreError::Unreadable`], if the data is at fault.
     pub(crate) fn reading(self, part: Part) -> Self {
         if !self.is_unreadable() {
             return self;

@@ -9,12 +9,12 @@ use bytes::{BufMut, Bytes};
 use standby_store::engine::{Batch, Engine, Pair};
 use standby_zeo_protocol::{Oid, Tid};
 
-use crate::damage::Part;
 use crate::decode::{Decoder, stored_len};
 use crate::error::Result;
 use crate::frame::Record;
 use crate::limits::INDEX_BATCH;
 use crate::meta::{Meta, PackPoint};
+use crate::part::Part;
 
 /// tid → [`Extent`].
 const TRANSACTION: u8 = 1;
@@ -190,7 +190,7 @@ impl Index {
         Ok(self.0.persist()?)
     }
 
-    /// Atomically and durably becomes the index of an empty store.
+    /// Replaces the index by that of an empty store, atomically and durably.
     pub fn clear(&self) -> Result<()> {
         self.0.begin_resync()?;
         self.0.write_resync(Changes::of_empty_store().0)?;

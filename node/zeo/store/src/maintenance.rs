@@ -15,6 +15,7 @@ use standby_interface::MachineError;
 
 use compaction::Compaction;
 
+use crate::damage::FailedCompaction;
 use crate::error::Result;
 use crate::limits::{CHECKPOINT_AGE_MS, CHECKPOINT_QUIET_MS, COMPACTION_RETRY_MS};
 use crate::store::Store;
@@ -47,7 +48,7 @@ impl Maintenance {
 
     /// Does a part of the last pack's compaction, and returns whether to call again. Compaction
     /// pauses while a snapshot is open, because a later pack may remove what it has yet to send.
-    /// After a failure other than a full disk, it rests until the next pack or start.
+    /// After a failure other than a full disk, it does nothing until the next pack or restart.
     pub fn compact_step(&self) -> Result<bool> {
         let store = &self.0.store;
         let mut running = self.0.compaction.lock();
@@ -58,8 +59,8 @@ impl Maintenance {
             }
             view.summary.pack
         };
-        let failed = &store.shared.damage.failed_compaction;
-        if !store.has_space() || failed.lock().as_ref().is_some_and(|(of, _)| *of == pack) {
+        let damage = &store.shared.damage;
+        if !store.has_space() || damage.compaction_failure(pack).is_some() {
             return Ok(false);
         }
         if store.durable.lock().pack != pack {
@@ -69,7 +70,7 @@ impl Maintenance {
             return Ok(false);
         }
         // A failed step leaves none running, so the next one starts over.
-        let mut compaction = match running.take().filter(|it| it.pack == pack) {
+        let mut compaction = match running.take().filter(|compaction| compaction.pack == pack) {
             Some(compaction) => compaction,
             None => Compaction::start(store, pack)?,
         };
@@ -77,7 +78,8 @@ impl Maintenance {
         let more = more.inspect_err(|error| {
             if !error.is_disk_full() {
                 store.shared.report(error);
-                *failed.lock() = Some((pack, error.to_string()));
+                let cause = error.to_string();
+                *damage.failed_compaction.lock() = Some(FailedCompaction { pack, cause });
             }
         })?;
         *running = more.then_some(compaction);

@@ -82,7 +82,7 @@ impl Reader {
             .read_cached_at(&mut frame, head.offset)
             .then_some(())?;
         let record = Record::decode(frame.into(), head.tid).ok();
-        Some(load_of(record.filter(|it| it.oid == oid)?, None))
+        Some(load_of(record.filter(|record| record.oid == oid)?, None))
     }
 
     /// Loads the newest revision of `oid` that is older than `before`.
@@ -93,7 +93,7 @@ impl Reader {
         };
         if head.tid < before {
             let record = self.read(oid, head)?;
-            return Ok(record.map_or(Load::NoObject, |it| load_of(it, None)));
+            return Ok(record.map_or(Load::NoObject, |record| load_of(record, None)));
         }
         let at = before.previous();
         let Some(found) = self.revision(oid, at)? else {
@@ -110,7 +110,7 @@ impl Reader {
             return Ok(Load::NoRevision);
         }
         let record = self.read(oid, found)?;
-        Ok(record.map_or(Load::NoRevision, |it| load_of(it, Some(end))))
+        Ok(record.map_or(Load::NoRevision, |record| load_of(record, Some(end))))
     }
 
     /// The newest revision of `oid`, if that is known without the disk. Never waits.
@@ -223,8 +223,7 @@ impl Reader {
     /// Why this node cannot remove the revisions of the last pack. Never waits.
     pub fn compaction_failure(&self) -> Option<String> {
         let pack = self.shared().view.read().summary.pack;
-        let failure = self.shared().damage.failed_compaction.lock().clone();
-        failure.filter(|(of, _)| *of == pack).map(|(_, why)| why)
+        self.shared().damage.compaction_failure(pack)
     }
 
     fn in_hole(&self, tid: Tid) -> bool {
@@ -234,7 +233,7 @@ impl Reader {
     /// Reads a revision's record; `None` if a pack has just removed it.
     fn read(&self, oid: Oid, revision: Revision) -> Result<Option<Record>> {
         let read = self.shared().read_record(oid, revision);
-        Ok(self.shared().checked(read)?.map(|it| it.value))
+        Ok(self.shared().checked(read)?.map(|framed| framed.value))
     }
 }
 

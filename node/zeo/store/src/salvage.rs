@@ -1,8 +1,10 @@
-//! Repairs a store that nothing can replace, for `standby-node repair`.
+//! Salvages a store that no other copy can replace, for `standby-node repair`.
 //!
-//! The record files have everything that the index has, except the metadata and what a pack has
-//! removed from the index alone. Each checkpoint stores the whole metadata, so any readable version
-//! will do if the log continues it. Stage files repeat the log.
+//! A damaged index is derived again from the record files. They have everything that it had, except
+//! for the metadata and for the fact that a pack has removed some revisions. Each checkpoint stores the
+//! whole metadata, so any readable version of it will do if the log continues from there.
+//!
+//! A damaged stage file is written again from the log, which has the same data until it is released.
 
 mod records;
 mod stages;
@@ -20,7 +22,7 @@ use standby_store::engine::{
 use standby_zeo_protocol::{Oid, Tid};
 
 use self::records::Records;
-use self::stages::Stages;
+use self::stages::{Blocked, Stages};
 use crate::error::{Result, StoreError};
 use crate::files::{Directory, FileSystem as _};
 use crate::index::{Changes, FILE, FileInfo, HOT_KEYS_FROM, Index, META, decode_file};
@@ -31,12 +33,13 @@ use crate::store::INDEX_EMPTY;
 /// Passes each readable log entry after a position to a function.
 pub type ReadLog<'a> = &'a dyn Fn(Position, &mut dyn FnMut(Entry)) -> io::Result<()>;
 
-/// The repairs that a store needs.
+/// The work that a damaged store needs.
 pub struct Salvage {
+    /// What can be read of the index.
     remains: Remains,
     files: Directory,
     meta: Meta,
-    /// The record files, if the index must be rebuilt from them.
+    /// The record files, if the index must be derived from them.
     records: Option<Records>,
     stages: Stages,
     /// The position from which the log continues the store. `None` if it does not.
@@ -54,7 +57,8 @@ impl Salvage {
     /// Examines the store in `dir`, whose log begins after `base`. Returns `None` if its index and
     /// its stages are intact.
     pub fn plan(
-        (dir, blob_dir): (&Path, Option<&Path>),
+        dir: &Path,
+        blob_dir: Option<&Path>,
         base: Position,
         log: ReadLog<'_>,
     ) -> Result<Option<Self>> {
@@ -71,7 +75,8 @@ impl Salvage {
             if key == META {
                 stored = Some(Meta::decode(value)?);
             } else if key.starts_with(&[FILE]) {
-                listed.extend([decode_file((key, value))?]);
+                let (id, info) = decode_file((key, value))?;
+                listed.insert(id, info);
             }
         }
         let files = Directory::open(dir, blob_dir)?;
@@ -98,10 +103,10 @@ impl Salvage {
             losses: Vec::new(),
         };
         if !salvage.remains.gaps.is_empty() {
-            let is_continued = stored.is_some_and(|it| it.applied.index >= base.index);
+            let is_continued = stored.is_some_and(|stored| stored.applied.index >= base.index);
             salvage.plan_index(is_continued && salvage.stages.blocked.is_none(), &listed)?;
         }
-        if let Some((_, tid)) = salvage.stages.blocked {
+        if let Some(Blocked { tid, .. }) = salvage.stages.blocked {
             salvage.losses.push(format!(
                 "transaction {tid} has a damaged stage file, so it and all later ones are lost"
             ));
@@ -109,7 +114,8 @@ impl Salvage {
         Ok(Some(salvage))
     }
 
-    /// `listed` is what is left of the index's list of files.
+    /// Plans to derive the index from the record files. `is_continued` says whether the log continues from
+    /// the stored metadata, and `listed` is what is left of the index's list of files.
     fn plan_index(&mut self, is_continued: bool, listed: &BTreeMap<u32, FileInfo>) -> Result<()> {
         let meta = &mut self.meta;
         let through = if is_continued {
@@ -118,15 +124,18 @@ impl Salvage {
             Tid::MAX
         };
         let records = Records::examine(&self.files, through, listed)?;
-        // Only a pack removes files and transactions: none after its tid, and never the last one.
+        // Only a pack removes files and transactions. It removes none after the pack time, and never the
+        // last transaction.
         let pack = meta.summary.pack;
         let must_exist = |tid: Tid| tid <= through && (pack.sequence == 0 || tid > pack.tid);
-        let is_short = (listed.values()).any(|it| must_exist(it.last) && !records.covers(it.last));
+        let is_missing = |file: &FileInfo| must_exist(file.last) && !records.covers(file.last);
+        let is_short = listed.values().any(is_missing);
         if is_short || records.last < meta.summary.last {
             return Err(StoreError::damaged("a record file is short or missing too"));
         }
         // The compaction runs again, because the files still have some packed revisions.
-        (meta.resync, meta.compacted) = (None, PackPoint::default());
+        meta.compacted = PackPoint::default();
+        meta.resync = None;
         if meta.summary.pack.sequence > 0 || !is_continued {
             let loss = "objects that a pack has removed may be back until the next pack";
             self.losses.push(loss.to_owned());
@@ -150,7 +159,8 @@ impl Salvage {
                         revisions are removed, and no earlier transaction can be undone";
             self.losses.push(loss.to_owned());
             meta.stages.clear();
-            (self.applied, self.stages) = (None, Stages::default());
+            self.applied = None;
+            self.stages = Stages::default();
         }
         if !self.losses.is_empty() {
             let causes = self.remains.gaps.iter().map(|gap| gap.cause.clone());
@@ -162,7 +172,7 @@ impl Salvage {
 
     /// The last log entry that the store can apply, if there is a limit.
     pub fn applies_through(&self) -> Option<LogIndex> {
-        self.stages.blocked.map(|(before, _)| before)
+        self.stages.blocked.map(|blocked| blocked.last_applicable)
     }
 
     /// Whether [`Salvage::write_index`] is needed.
@@ -176,11 +186,18 @@ impl Salvage {
     }
 
     /// Durably writes a new index in `dir`. A store that the log does not continue moves to
-    /// `jumps_to`, and begins a new history.
-    pub fn write_index(&self, dir: &Path, jumps_to: Option<(Position, u64)>) -> Result<()> {
+    /// `jumps_to` and begins a new history. It then skips the oids that `lost_entries` log entries could
+    /// have handed out.
+    pub fn write_index(
+        &self,
+        dir: &Path,
+        jumps_to: Option<Position>,
+        lost_entries: u64,
+    ) -> Result<()> {
         let options = FjallOptions::with_hot_keys_from(HOT_KEYS_FROM);
         let engine = Arc::new(FjallEngine::open(dir, &options)?);
         let Some(records) = &self.records else {
+            // No entry of the index is missing, so it is only copied.
             let mut pairs = self.remains.pairs().peekable();
             while pairs.peek().is_some() {
                 let mut batch = Batch::default();
@@ -194,11 +211,12 @@ impl Salvage {
         };
         let index = Index(engine);
         let mut meta = self.meta.clone();
-        if let Some((position, lost_entries)) = jumps_to {
+        if let Some(position) = jumps_to {
             let skipped = lost_entries.saturating_mul(OID_BLOCK);
             let next = meta.summary.next_oid;
             let jumped = Oid(next.0.saturating_add(skipped).min(OID_JUMP_MAX));
-            (meta.applied, meta.summary.next_oid) = (position, next.max(jumped));
+            meta.applied = position;
+            meta.summary.next_oid = next.max(jumped);
             meta.summary.new_history = true;
         }
         records.index(&self.files, meta.summary.pack.tid, &index)?;

@@ -42,7 +42,8 @@ pub(crate) struct Store {
     pub durable: Mutex<Durable>,
     /// For each open snapshot, a number above the stage files that it may read.
     pub snapshots: Mutex<Vec<u64>>,
-    /// Why a checkpoint has taken changes and not stored them, so that no later one may succeed.
+    /// Why a checkpoint has failed. The changes that it took are not stored, so no later checkpoint may
+    /// succeed.
     checkpoint_failure: Mutex<Option<(io::ErrorKind, String)>>,
 }
 
@@ -139,7 +140,8 @@ impl Store {
         })?;
 
         let mut view = self.shared.view.write();
-        (view.frozen, view.generation) = (Arc::default(), view.generation + 1);
+        view.frozen = Arc::default();
+        view.generation += 1;
         drop(view);
         *self.durable.lock() = Durable::of(&meta);
         released.extend(unsynced.released_stages);
@@ -178,7 +180,8 @@ impl Store {
         index.write_durably(&mut changes)
     }
 
-    /// Syncs files. The search for deleted ones comes second, so that it explains a failure.
+    /// Syncs files, and writes any record file again that was deleted meanwhile. Deleted files are looked
+    /// for after the sync, so that one which made the sync fail is certain to be found.
     fn sync(&self, names: &[FileName]) -> Result<()> {
         let files = &self.shared.files;
         let synced = match files.sync(names) {
@@ -189,17 +192,18 @@ impl Store {
         let mut has_rewritten = false;
         for name in names {
             if let FileName::Records(id) = *name
-                && (files.open(*name)).is_err_and(|it| it.kind() == io::ErrorKind::NotFound)
+                && files
+                    .open(*name)
+                    .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
             {
                 self.rewrite_deleted(id)?;
                 has_rewritten = true;
             }
         }
-        Ok(if has_rewritten {
-            files.sync(names)
-        } else {
-            synced
-        }?)
+        if has_rewritten {
+            return Ok(files.sync(names)?);
+        }
+        Ok(synced?)
     }
 
     /// Copies a record file that was deleted under the store from its open handle. Otherwise the
@@ -214,7 +218,7 @@ impl Store {
         tracing::error!(file = ?name, "a record file was deleted; writing it again");
         let copy = self.shared.files.create(name)?;
         for offset in (0..size).step_by(IO_BYTES) {
-            let len = usize::try_from(size - offset).map_or(IO_BYTES, |it| it.min(IO_BYTES));
+            let len = usize::try_from(size - offset).map_or(IO_BYTES, |left| left.min(IO_BYTES));
             copy.write_at(&file.read(offset, len)?, offset)?;
         }
         writer.appender.replace_handle(id, &copy);
@@ -252,7 +256,11 @@ impl Store {
             self.truncate_file(id, file, held)?;
         }
         let mut writer = self.writer.lock();
-        let open = writer.meta.resync.as_ref().and_then(|it| it.transaction);
+        let open = writer
+            .meta
+            .resync
+            .as_ref()
+            .and_then(|progress| progress.transaction);
         writer.appender.resume(open);
         Ok(())
     }
@@ -261,8 +269,8 @@ impl Store {
         let Shared { index, files, .. } = &*self.shared;
         let kept = index
             .transaction_until(held)?
-            .filter(|(_, it)| it.file == id);
-        let end = kept.map_or(FILE_HEADER.len() as u64, |(_, it)| it.range().end);
+            .filter(|(_, extent)| extent.file == id);
+        let end = kept.map_or(FILE_HEADER.len() as u64, |(_, extent)| extent.range().end);
         let mut scanner = Scanner::new(Arc::clone(&file.handle), end..file.info.len);
         let mut changes = Changes::default();
         let mut tid = Tid::ZERO;
@@ -308,7 +316,7 @@ impl Store {
             next = self.shared.index.remove_garbage_marks(from, received)?;
         }
         let mut writer = self.writer.lock();
-        if let Some(blob) = writer.meta.resync.take().and_then(|it| it.blob) {
+        if let Some(blob) = writer.meta.resync.take().and_then(|progress| progress.blob) {
             writer.release_stage(blob.stage);
         }
         writer.publish()?;
@@ -348,8 +356,9 @@ impl Durable {
     }
 }
 
-/// A store has metadata before it has its first file. So files without metadata are what remains after
-/// the index was lost, and must not be taken for the leftovers of a crash.
+/// Reads the metadata, or stores that of an empty store. A store has metadata before it has its first
+/// file, so files without metadata mean that the index was lost. They must not be taken for the
+/// leftovers of a crash, which are deleted.
 fn load_meta(index: &Index, files: &dyn FileSystem) -> Result<Meta> {
     if let Some(meta) = index.meta()? {
         return Ok(meta);
@@ -376,7 +385,8 @@ fn open_truncated(files: &dyn FileSystem, name: FileName, len: u64) -> Result<Ar
     Ok(file)
 }
 
-/// Opens what is left of a file of the only copy. Checksums catch every read of the rest.
+/// Opens what is left of a damaged file if this is the only copy, and otherwise returns `error`. A read
+/// of a missing part fails its checksum.
 fn open_damaged(
     files: &dyn FileSystem,
     name: FileName,

@@ -11,15 +11,16 @@ use quick_cache::sync::Cache;
 use standby_zeo_protocol::{Oid, Tid};
 
 use crate::command::StageId;
-use crate::damage::{Damage, Part};
+use crate::damage::Damage;
 use crate::error::{Result, StoreError};
 use crate::files::{File, FileSystem};
 use crate::frame::Record;
+use crate::framed::Framed;
 use crate::index::{Extent, FileInfo, Index, Revision};
 use crate::limits::READ_ATTEMPTS;
 use crate::meta::{Holes, Meta, PackPoint, Summary};
 use crate::options::StoreOptions;
-use crate::walk::Framed;
+use crate::part::Part;
 
 /// The store's counters and flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,7 +105,11 @@ impl View {
             packed: pack.tid,
             compacting: self.compacted != pack,
             new_history: self.summary.new_history,
-            holes: self.holes.iter().filter(|it| it.through > pack.tid).count(),
+            holes: self
+                .holes
+                .iter()
+                .filter(|hole| hole.through > pack.tid)
+                .count(),
             resyncing: self.resyncing,
             importing: self.importing,
         }

@@ -12,65 +12,28 @@ use bytes::Bytes;
 use standby_zeo_protocol::{Oid, Tid};
 
 use crate::command::Metadata;
-use crate::damage::Part;
 use crate::error::{Result, StoreError};
 use crate::frame::{Header, PREFIX_BYTES, Record, frame_len};
+use crate::framed::Framed;
 use crate::index::Extent;
 use crate::limits::{INDEX_BATCH, READ_ATTEMPTS};
+use crate::part::Part;
 use crate::scanner::Scanner;
 use crate::view::{RecordFile, Shared};
 
 /// The description of a transaction whose header is unreadable.
 const LOST_DESCRIPTION: &str = "The metadata of this transaction was lost.";
 
-/// A decoded frame, its stored bytes and their location.
-pub(crate) struct Framed<T> {
-    pub value: T,
-    pub frame: Bytes,
-    pub file: u32,
-    pub offset: u64,
-    /// Why the stored frame is unreadable; the walk has not reported it. `value` and `frame` are then
-    /// a substitute without data, which must never pass for the original.
-    pub damage: Option<StoreError>,
-}
-
-impl<T> Framed<T> {
-    pub fn new(value: T, frame: Bytes, file: u32, offset: u64) -> Self {
-        Self {
-            value,
-            frame,
-            file,
-            offset,
-            damage: None,
-        }
-    }
-
-    fn substitute(
-        value: T,
-        encode: fn(&T, &mut Vec<u8>),
-        (file, offset): (u32, u64),
-        damage: StoreError,
-    ) -> Self {
-        let mut frame = Vec::new();
-        encode(&value, &mut frame);
-        let damage = Some(damage);
-        Self {
-            damage,
-            ..Self::new(value, frame.into(), file, offset)
-        }
-    }
-}
-
 /// The transaction that a walk is in.
 #[derive(Clone)]
 struct Current {
     tid: Tid,
     extent: Extent,
-    /// `None` after a damaged frame.
+    /// Reads the frames in order. `None` after a damaged frame.
     scanner: Option<Scanner>,
     /// The objects that the scanner has returned.
     scanned: Vec<Oid>,
-    /// The remaining objects, once they come from the index.
+    /// The remaining objects, if they are read through the index instead of the scanner.
     unread: Option<std::vec::IntoIter<Oid>>,
     /// Whether the file has records that a pack removed from the index.
     has_dead: bool,
@@ -108,10 +71,15 @@ impl Walk {
             return Ok(None);
         };
         if current.unread.is_none() {
-            match current.scan(&self.shared) {
-                Err(error) if error.is_unreadable() => current.use_index(&self.shared)?,
-                scanned => return scanned,
+            if let Some(mut scanner) = current.scanner.take() {
+                let scanned = current.scan(&mut scanner, &self.shared);
+                if !scanned.as_ref().is_err_and(StoreError::is_unreadable) {
+                    current.scanner = Some(scanner);
+                    return scanned;
+                }
             }
+            // This frame or the transaction's header is damaged.
+            current.use_index(&self.shared)?;
         }
         current.look_up(&self.shared)
     }
@@ -124,7 +92,11 @@ impl Walk {
     }
 
     pub fn release_buffer(&mut self) {
-        if let Some(scanner) = self.current.as_mut().and_then(|it| it.scanner.as_mut()) {
+        if let Some(scanner) = self
+            .current
+            .as_mut()
+            .and_then(|current| current.scanner.as_mut())
+        {
             scanner.release_buffer();
         }
     }
@@ -152,14 +124,16 @@ impl Walk {
         let Some(file) = self.shared.file(extent.file) else {
             return Ok(None);
         };
-        let reused = self
-            .current
-            .take()
-            .filter(|it| it.extent.file == extent.file);
-        let reused = reused.and_then(|it| it.scanner);
-        let reused = reused.and_then(|mut it| it.skip_to(&extent.range()).then_some(it));
+        // The previous transaction's scanner may already have read this one ahead.
+        let previous = self.current.take();
+        let previous = previous.filter(|previous| previous.extent.file == extent.file);
+        let mut scanner = previous.and_then(|previous| previous.scanner);
+        let reused = scanner.take_if(|scanner| scanner.skip_to(&extent.range()));
         let mut scanner = reused.unwrap_or_else(|| {
-            let ahead = self.queue.values().take_while(|it| it.file == extent.file);
+            let ahead = self
+                .queue
+                .values()
+                .take_while(|next| next.file == extent.file);
             let end = ahead.last().unwrap_or(&extent).range().end;
             Scanner::new(Arc::clone(&file.handle), extent.offset..end)
         });
@@ -173,7 +147,7 @@ impl Walk {
         };
         let first = scanner
             .next_frame()
-            .and_then(|it| decode(it.unwrap_or_default()));
+            .and_then(|frame| decode(frame.unwrap_or_default()));
         let scanner = first.is_ok().then_some(scanner);
         // The scanner reads ahead, and may have failed beyond the header.
         let header = match first.or_else(|_| decode(read_header(&file, extent)?)) {
@@ -184,8 +158,8 @@ impl Walk {
                     ..Metadata::default()
                 };
                 let damage = error.reading(Part::metadata(tid));
-                let place = (extent.file, extent.offset);
-                Framed::substitute(Header { tid, metadata }, Header::encode, place, damage)
+                let header = Header { tid, metadata };
+                Framed::substitute(header, Header::encode, extent.file, extent.offset, damage)
             }
             header => header?,
         };
@@ -210,10 +184,8 @@ fn read_header(file: &RecordFile, extent: Extent) -> Result<Bytes> {
 }
 
 impl Current {
-    fn scan(&mut self, shared: &Shared) -> Result<Option<Framed<Record>>> {
-        let Some(scanner) = &mut self.scanner else {
-            return Err(StoreError::damaged("the first record cannot be found"));
-        };
+    /// Reads the next live record with `scanner`.
+    fn scan(&mut self, scanner: &mut Scanner, shared: &Shared) -> Result<Option<Framed<Record>>> {
         while scanner.offset() < self.extent.range().end {
             let offset = scanner.offset();
             let frame = scanner.next_frame()?.unwrap_or_default();
@@ -227,8 +199,8 @@ impl Current {
         Ok(None)
     }
 
+    /// Lists the transaction's remaining objects from the index.
     fn use_index(&mut self, shared: &Shared) -> Result<()> {
-        self.scanner = None;
         shared.damage.files.lock().insert(self.extent.file);
         let scanned: HashSet<_> = self.scanned.iter().collect();
         let mut unread = shared.objects_of(self.tid)?;
@@ -237,6 +209,7 @@ impl Current {
         Ok(())
     }
 
+    /// Reads the next record through the index. An unreadable one is replaced by a substitute.
     fn look_up(&mut self, shared: &Shared) -> Result<Option<Framed<Record>>> {
         let tid = self.tid;
         for oid in self.unread.iter_mut().flatten() {
@@ -254,11 +227,11 @@ impl Current {
                         data_txn: None,
                         blob: None,
                     };
-                    let place = (revision.file, revision.offset);
                     return Ok(Some(Framed::substitute(
                         record,
                         Record::encode,
-                        place,
+                        revision.file,
+                        revision.offset,
                         damage,
                     )));
                 }

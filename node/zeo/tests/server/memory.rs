@@ -28,9 +28,13 @@ async fn stall(node: &Node) -> (Client, Pending) {
 /// The numbers of aborted and of released replies.
 fn evictions(node: &Node) -> Vec<f64> {
     let families = node.registry.gather();
-    let evictions = families.iter().find(|it| it.name().contains("evictions"));
+    let evictions = families
+        .iter()
+        .find(|family| family.name().contains("evictions"));
     let counts = evictions.unwrap().get_metric().iter();
-    counts.map(|it| it.get_counter().get_value()).collect()
+    counts
+        .map(|metric| metric.get_counter().get_value())
+        .collect()
 }
 
 #[tokio::test]
@@ -64,7 +68,7 @@ async fn transactions_without_buffers_are_staged_in_small_pieces() {
     let content: Vec<u8> = (0..=250).cycle().take(300_000).collect();
     let mut open = Vec::new();
     // Four have buffers.
-    for first in (0..6).map(|it| 100 * it) {
+    for first in (0..6).map(|batch| 100 * batch) {
         let mut client = node.client().await;
         let id = client.begin();
         for (oid, record) in (first..).zip(content.chunks(10_000)) {

@@ -25,7 +25,10 @@ fn set(keys: impl IntoIterator<Item = u16>) -> Vec<u8> {
 fn counts(node: &Node) -> [String; 2] {
     let families = node.registry.gather();
     ["btrees_merged", "btrees_declined"].map(|name| {
-        let family = families.iter().find(|it| it.name().contains(name)).unwrap();
+        let family = families
+            .iter()
+            .find(|family| family.name().contains(name))
+            .unwrap();
         family.get_metric()[0].get_counter().get_value().to_string()
     })
 }

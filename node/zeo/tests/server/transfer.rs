@@ -247,7 +247,7 @@ async fn interleave<T>(
         let mut meanwhile = Some(meanwhile);
         while requests.read_buf(&mut chunk).await.unwrap() > 0 {
             if let Some(due) =
-                meanwhile.take_if(|_| chunk.windows(method.len()).any(|it| it == method))
+                meanwhile.take_if(|_| chunk.windows(method.len()).any(|window| window == method))
             {
                 due.await;
             }

@@ -66,9 +66,11 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// Whether the server raised an exception with this class name, given without its module.
+    /// Whether the server raised an exception of this class. The module is ignored, because it
+    /// depends on the server's version of Python.
     pub fn is(&self, class: &str) -> bool {
-        matches!(self, Self::Server(raised) if raised.class.rsplit('.').next() == Some(class))
+        let name = class.rsplit('.').next();
+        matches!(self, Self::Server(raised) if raised.class.rsplit('.').next() == name)
     }
 
     /// Whether an established connection was lost, as in a failover.

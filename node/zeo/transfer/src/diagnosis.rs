@@ -1,4 +1,4 @@
-//! What fills a database, by class, and who loads a node.
+//! The commands `usage` and `top` for ZEO: the space that each class takes, and the load of each client.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -48,6 +48,7 @@ impl Objects {
             newest: tid,
         });
         let size = &mut object.size;
+        // The previous revision, if there is one, becomes history.
         size.history_versions += std::mem::take(&mut size.keys);
         size.history_bytes += std::mem::take(&mut size.live_bytes);
         object.newest = tid;
@@ -55,7 +56,9 @@ impl Objects {
             size.history_versions += 1;
             return;
         };
-        (size.keys, size.live_bytes, object.class) = (1, data.len() as u64, class);
+        size.keys = 1;
+        size.live_bytes = data.len() as u64;
+        object.class = class;
         self.bytes += size.live_bytes;
         if record::is_blob(data) {
             self.blobs.push((oid, tid));
@@ -147,7 +150,7 @@ fn during_scan(error: TransferError) -> TransferError {
     }
 }
 
-/// Counts the load of the client's node, on both its ports. `None` if the node cannot.
+/// Counts the load of the client's node, on both its ports. `None` if the node is too old for that.
 pub async fn top(client: &mut Client, query: &Query) -> Result<Option<Report>, TransferError> {
     if !Remote::describe(client).await?.has_top {
         return Ok(None);

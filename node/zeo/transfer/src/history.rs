@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use standby_core::texts::zeo::TYPE_ERROR;
 use standby_zeo_protocol::datafs::{Record, Transaction};
 use standby_zeo_protocol::{Oid, Tid, Value, extension};
 
@@ -16,13 +17,13 @@ use crate::{Client, ClientError, TransferError};
 
 /// A transaction, or a record of the transaction before it.
 pub enum Item {
-    /// Its metadata.
+    /// The metadata of a transaction.
     Transaction(Transaction),
     /// A revision or a deletion.
     Record(Record),
 }
 
-/// A record that the server cannot read, or a transaction's metadata.
+/// A record, or the metadata of a transaction, that the server cannot read.
 pub(crate) struct Damage {
     pub tid: Tid,
     pub oid: Option<Oid>,
@@ -59,7 +60,7 @@ impl History {
     pub async fn open(client: &mut Client, first: Tid, last: Tid) -> Result<Self, ClientError> {
         let probe = client.call("iterator_start", (first, last)).await?;
         let raw_extensions = match client.call("iterator_next", (&probe, true, true)).await {
-            Err(error) if error.is("TypeError") => false,
+            Err(error) if error.is(TYPE_ERROR) => false,
             result => result.map(|_| true)?,
         };
         client.one_way("iterator_gc", (vec![probe],));
@@ -202,11 +203,8 @@ pub async fn transaction_after(
         .call("iterator_start", (tid.next(), Value::None))
         .await?;
     let request = client.request("iterator_next", (iterator,));
-    Ok(collect(client, vec![request], parse_transaction)
-        .await?
-        .0
-        .pop()
-        .map(|(transaction, _)| transaction))
+    let (mut found, _) = collect(client, vec![request], parse_transaction).await?;
+    Ok(found.pop().map(|(transaction, _damage)| transaction))
 }
 
 /// Takes the replies of one iterator, and reports whether it is exhausted.

@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 use std::fs::File;
 use std::path::PathBuf;
 
+use standby_core::texts::zeo::TID_NOT_LATER;
 use standby_zeo_protocol::datafs::{Record, Transaction};
 use standby_zeo_protocol::{Tid, Value};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -78,8 +79,9 @@ pub struct Import {
     summary: Summary,
     /// The target's last transaction when this run began.
     began_at: Option<Tid>,
-    /// The signal that ends `--follow`, and whether it has come.
+    /// The signal that ends `--follow`.
     finish: Option<Signal>,
+    /// Whether the signal to finish has come.
     finishing: bool,
     /// The last transaction, once all are sent and compared.
     completed: Option<Tid>,
@@ -161,7 +163,7 @@ impl Import {
 
     async fn copy(&mut self, client: &mut Client, remote: &Remote) -> Result<(), TransferError> {
         self.completed = None;
-        // A target that is refused must not be left unable to commit and pack.
+        // The target is checked before it is marked, so that a refused one can still commit and pack.
         self.resume(client, remote).await?;
         if remote.is_extended() {
             client.call("set_importing", (true,)).await?;
@@ -345,7 +347,7 @@ async fn confirm(
     match committed {
         Ok(_) => Ok(()),
         // The other commit is queued, and its invalidation is yet to come.
-        Err(ClientError::Server(raised)) if raised.message().contains("later than the last") => {
+        Err(ClientError::Server(raised)) if raised.message().contains(TID_NOT_LATER) => {
             Err(TransferError::OtherWriter)
         }
         Err(cause) => Err(TransferError::Stopped { tid, cause }),

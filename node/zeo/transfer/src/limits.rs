@@ -68,8 +68,8 @@ pub(crate) const SMALL_ROUND_BYTES: u64 = 16 << 20;
 /// How long an import that follows its file tries to reach a primary after it lost one.
 pub(crate) const RECONNECT_TIMEOUT: Duration = Duration::from_mins(10);
 
-/// The pause before each of those attempts.
+/// The pause before each attempt to reconnect.
 pub(crate) const RECONNECT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The most connections that such an import may lose without catching up in between.
+/// The most connections that an import may lose without catching up in between.
 pub(crate) const RECONNECTS_MAX: u32 = 20;

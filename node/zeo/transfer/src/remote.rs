@@ -3,6 +3,7 @@
 
 use std::io::{self, Write};
 
+use standby_core::texts::zeo::{POS_KEY_ERROR, STORAGE_ERROR, TYPE_ERROR};
 use standby_zeo_protocol::{Oid, Tid, Value};
 
 use crate::client::parse;
@@ -13,7 +14,7 @@ use crate::{Client, ClientError};
 #[derive(Clone, Copy)]
 #[allow(clippy::struct_excessive_bools, reason = "independent features")]
 pub struct Remote {
-    /// In bytes.
+    /// The size of the database in bytes.
     pub size: u64,
     importing: bool,
     /// The time of the last pack; `None` if the server has only ZEO's own calls.
@@ -52,16 +53,16 @@ impl BlobState {
 /// The server's message if it failed to read its storage. Any other error is returned.
 pub(crate) fn damage(error: ClientError) -> Result<String, ClientError> {
     match &error {
-        ClientError::Server(raised) if error.is("StorageError") => Ok(raised.message()),
+        ClientError::Server(raised) if error.is(STORAGE_ERROR) => Ok(raised.message()),
         _ => Err(error),
     }
 }
 
 impl Remote {
-    /// Asks the server.
+    /// Asks the server to describe its database.
     pub async fn describe(client: &mut Client) -> Result<Self, ClientError> {
         let info = match client.call("get_info", (true,)).await {
-            Err(error) if error.is("TypeError") => client.call("get_info", ()).await?,
+            Err(error) if error.is(TYPE_ERROR) => client.call("get_info", ()).await?,
             info => info?,
         };
         let interfaces = info.get("interfaces").and_then(Value::as_slice);
@@ -103,7 +104,7 @@ impl Remote {
         };
         match client.download(request, content).await {
             Ok(size) => Ok(BlobState::Present(size)),
-            Err(error) if error.is("POSKeyError") => Ok(BlobState::Absent),
+            Err(error) if error.is(POS_KEY_ERROR) => Ok(BlobState::Absent),
             Err(error) => damage(error).map(BlobState::Damaged),
         }
     }
@@ -128,7 +129,7 @@ impl Remote {
             states.push(match client.reply(request).await {
                 Ok(Value::None) => BlobState::Absent,
                 Ok(size) => BlobState::Present(parse(&size, Value::as_u64)?),
-                Err(error) if error.is("POSKeyError") => BlobState::Removed,
+                Err(error) if error.is(POS_KEY_ERROR) => BlobState::Removed,
                 Err(error) => BlobState::Damaged(damage(error)?),
             });
         }
@@ -142,7 +143,7 @@ impl Remote {
     ) -> Result<BlobState, ClientError> {
         match self.download(client, revision, io::sink()).await? {
             BlobState::Absent => match client.call("loadSerial", revision).await {
-                Err(error) if error.is("POSKeyError") => Ok(BlobState::Removed),
+                Err(error) if error.is(POS_KEY_ERROR) => Ok(BlobState::Removed),
                 loaded => loaded.map(|_| BlobState::Absent),
             },
             state => Ok(state),

@@ -1,6 +1,7 @@
 //! Loads the objects that the root reaches, as of one transaction.
 
 use roaring::RoaringTreemap;
+use standby_core::texts::zeo::POS_KEY_ERROR;
 use standby_zeo_protocol::{Oid, RecordError, Tid, record};
 
 use crate::client::Revision;
@@ -91,7 +92,7 @@ impl Walk {
             let found = match client
                 .reply(request)
                 .await
-                .and_then(|it| Revision::from_reply(&it))
+                .and_then(|reply| Revision::from_reply(&reply))
             {
                 Ok(Some(revision)) => {
                     let read =
@@ -99,7 +100,7 @@ impl Walk {
                     Found::Record(revision, read)
                 }
                 Ok(None) => Found::Missing,
-                Err(error) if error.is("POSKeyError") => Found::Missing,
+                Err(error) if error.is(POS_KEY_ERROR) => Found::Missing,
                 Err(error) => Found::Damaged(damage(error)?),
             };
             visit(link, found);

@@ -64,7 +64,9 @@ impl Class {
         };
         match graph.tuple(class) {
             Some(&[module, name]) if class != description => {
-                Self::named(&graph.text(module)?.1, &graph.text(name)?.1)
+                let (_, module) = graph.text(module)?;
+                let (_, name) = graph.text(name)?;
+                Self::named(&module, &name)
             }
             _ => match graph.atom(class)? {
                 Op::Global(module, name) => Self::named(module, name),
@@ -86,11 +88,12 @@ impl<'a> Key<'a> {
         match graph.text(id) {
             Some((kind, text)) if letter == b'O' => {
                 // Some builds of Python 2 order characters beyond U+FFFF by their surrogates.
-                let is_basic = |text: &str| text.chars().all(|it| it <= '\u{ffff}');
+                let is_basic = |text: &str| text.chars().all(|character| character <= '\u{ffff}');
                 (kind != Text::Str || str::from_utf8(&text).is_ok_and(is_basic))
                     .then_some(Self::Text(kind, text))
             }
-            _ => (graph.integer(id))
+            _ => graph
+                .integer(id)
                 .filter(|key| integers(letter).contains(key))
                 .map(Self::Integer),
         }
@@ -121,8 +124,12 @@ fn integers(letter: u8) -> RangeInclusive<i128> {
 fn is_storable(graph: &Graph<'_>, id: Id, letter: u8) -> bool {
     match letter {
         b'O' => !graph.has_unknown_global(id),
-        b'F' => matches!(graph.number(id), Some(Op::Float(it)) if f64::from(it as f32) == it),
-        _ => (graph.integer(id)).is_some_and(|value| integers(letter).contains(&value)),
+        b'F' => {
+            matches!(graph.number(id), Some(Op::Float(value)) if f64::from(value as f32) == value)
+        }
+        _ => graph
+            .integer(id)
+            .is_some_and(|value| integers(letter).contains(&value)),
     }
 }
 
@@ -156,11 +163,14 @@ impl<'a> Leaf<'a> {
             let is_valid = ids.len() == width
                 && value.is_none_or(|value| is_storable(graph, value, class.value))
                 && items.last().is_none_or(|last| last.key < key);
-            items.push(is_valid.then_some(Item {
+            if !is_valid {
+                return None;
+            }
+            items.push(Item {
                 key,
                 key_id: ids[0],
                 value,
-            })?);
+            });
         }
         Some(Self {
             pickles,
@@ -171,7 +181,9 @@ impl<'a> Leaf<'a> {
     }
 
     fn has(&self, key: &Key<'_>) -> bool {
-        self.items.binary_search_by(|it| it.key.cmp(key)).is_ok()
+        self.items
+            .binary_search_by(|item| item.key.cmp(key))
+            .is_ok()
     }
 }
 
@@ -186,7 +198,8 @@ fn contents<'g>(graph: &'g Graph<'_>, state: Id, class: Class) -> Option<(&'g [I
         if graph.atom(state) == Some(Op::None) {
             return Some((&[], None));
         }
-        return Some((graph.tuple(only(only(only(state)?)?)?)?, None));
+        let bucket_state = only(only(state)?)?;
+        return Some((graph.tuple(only(bucket_state)?)?, None));
     }
     match *graph.tuple(state)? {
         [items] => Some((graph.tuple(items)?, None)),
@@ -216,12 +229,14 @@ pub fn resolve_leaf(
     mut reserve: impl FnMut(usize) -> bool,
 ) -> Option<Bytes> {
     let mut sources = [old, committed, new].into_iter();
-    if sources.any(is_compressed) {
-        reserve(ZLIB_STATE_BYTES).then_some(())?;
+    if sources.any(is_compressed) && !reserve(ZLIB_STATE_BYTES) {
+        return None;
     }
     let mut unpack = |data| {
         // The buffer doubles as it grows.
-        (!is_compressed(data) || reserve(2 * LEAF_BYTES_MAX)).then_some(())?;
+        if is_compressed(data) && !reserve(2 * LEAF_BYTES_MAX) {
+            return None;
+        }
         let pickles = inflate(data, LEAF_BYTES_MAX + 1).ok()?;
         (pickles.len() <= LEAF_BYTES_MAX).then_some(pickles)
     };
@@ -230,13 +245,15 @@ pub fn resolve_leaf(
     let operations = records.iter().map(|record| graph::operations(record));
     let operations = operations.sum::<Option<usize>>()?;
     // The bytes are for decoded keys, for the result as it grows, and for its compressed form.
-    reserve(operations * LEAF_OPERATION_BYTES + 4 * bytes).then_some(())?;
+    if !reserve(operations * LEAF_OPERATION_BYTES + 4 * bytes) {
+        return None;
+    }
 
     let mut graph = Graph::with_capacity(operations);
-    let [old, committed, ours] = [0, 1, 2].map(|at| Leaf::read(&mut graph, &records[at]));
-    let old = old?;
-    let committed = committed?;
-    let ours = ours?;
+    let [old, committed, ours] = &records;
+    let old = Leaf::read(&mut graph, old)?;
+    let committed = Leaf::read(&mut graph, committed)?;
+    let ours = Leaf::read(&mut graph, ours)?;
     let items = merge(&mut Comparer::new(&graph, bytes), &old, &committed, &ours)?;
     let items = graph.add(Kind::Tuple, items);
     let mut state = graph.add(Kind::Tuple, [items].into_iter().chain(ours.next).collect());
@@ -260,7 +277,10 @@ pub fn resolve_leaf(
 fn compress(record: &[u8]) -> Option<Vec<u8>> {
     let mut encoder = ZlibEncoder::new(b".z".to_vec(), Compression::default());
     encoder.write_all(record).ok()?;
-    encoder.finish().ok().filter(|it| it.len() < record.len())
+    encoder
+        .finish()
+        .ok()
+        .filter(|compressed| compressed.len() < record.len())
 }
 
 /// Whether the changes stay within the leaf, and all keys have one order.
@@ -278,7 +298,7 @@ fn is_mergeable(comparer: &mut Comparer<'_, '_>, old: &Leaf<'_>, side: &Leaf<'_>
     has_same_link && keeps_place && has_same_format
 }
 
-/// The keys and values after both changes; `None` if both sides changed one key, even alike.
+/// The keys and values after both changes. `None` if both sides changed the same key, even in the same way.
 fn merge(
     comparer: &mut Comparer<'_, '_>,
     old: &Leaf<'_>,
@@ -301,9 +321,16 @@ fn merge(
     };
     let mut rest = leaves.map(|leaf| leaf.items.as_slice());
     let mut merged = Vec::new();
-    while let Some(key) = rest.iter().filter_map(|it| Some(&it.first()?.key)).min() {
-        let take = |items: &mut &'_ [Item<'_>]| items.first().is_some_and(|it| it.key == *key);
-        let found = (rest.each_mut()).map(|it| take(it).then(|| it.split_off_first()).flatten());
+    while let Some(key) = rest
+        .iter()
+        .filter_map(|items| Some(&items.first()?.key))
+        .min()
+    {
+        // Takes the smallest key from each leaf that has it.
+        let found = rest.each_mut().map(|items| match items.first() {
+            Some(first) if first.key == *key => items.split_off_first(),
+            _ => None,
+        });
         let kept = match found {
             [None, Some(inserted), None] | [None, None, Some(inserted)] => inserted,
             [Some(old), Some(committed), Some(new)] if is_unchanged(old, committed)? => new,

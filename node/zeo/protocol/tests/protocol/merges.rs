@@ -41,7 +41,7 @@ fn outcome(oracle: &Oracle, records: &Value) -> String {
 /// `BTREES_CASES` overrides the number of cases.
 #[test]
 fn every_merge_equals_that_of_btrees() {
-    let cases = std::env::var("BTREES_CASES").map_or(4_000, |it| it.parse().unwrap());
+    let cases = std::env::var("BTREES_CASES").map_or(4_000, |text| text.parse().unwrap());
     let oracle = Oracle::running(&Venv::zeo().unwrap(), "merges.py");
     let mut outcomes = BTreeMap::new();
     let mut covered = BTreeSet::new();

@@ -34,7 +34,10 @@ fn a_brief_step_moves_no_pack_and_shortens_no_history() {
             let (seconds, excess): (Vec<_>, Vec<_>) =
                 packs(step, &(from..from + 2)).into_iter().unzip();
             assert_eq!(seconds, expected, "{step} at {from}");
-            assert!(excess.iter().all(|it| *it <= 0.0), "{step} at {from}");
+            assert!(
+                excess.iter().all(|excess| *excess <= 0.0),
+                "{step} at {from}"
+            );
         }
     }
 }

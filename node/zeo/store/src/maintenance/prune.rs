@@ -45,7 +45,8 @@ impl Prune {
             let Some((oid, revision)) = std::mem::replace(&mut self.held, next) else {
                 continue;
             };
-            let superseded = next.is_some_and(|(of, it)| of == oid && it.tid <= self.pack.tid);
+            let superseded =
+                next.is_some_and(|(of, newer)| of == oid && newer.tid <= self.pack.tid);
             if revision.tid <= self.pack.tid
                 && (superseded
                     || revision.deleted

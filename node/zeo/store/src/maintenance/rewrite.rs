@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use standby_zeo_protocol::Tid;
 
-use crate::damage::Part;
 use crate::error::{Result, StoreError};
 use crate::files::FileName;
 use crate::frame::{FILE_HEADER, Frame};
@@ -18,6 +17,7 @@ use crate::limits::{
     INDEX_BATCH, REWRITE_ALWAYS_BYTES, REWRITE_DEAD_DIVISOR, REWRITE_HEADROOM_BYTES,
     REWRITE_SYNC_BYTES,
 };
+use crate::part::Part;
 use crate::scanner::Scanner;
 use crate::store::Store;
 use crate::view::{RecordFile, Shared};
@@ -104,7 +104,7 @@ pub(super) fn rewrite(
         return Ok(());
     }
     let id = store.writer.lock().appender.allocate_file();
-    let copied = copy(shared, group, id, (packed, stopping)).inspect_err(|_| {
+    let copied = copy(shared, group, id, packed, stopping).inspect_err(|_| {
         // The next start removes it otherwise.
         let _ = shared.files.remove(FileName::Records(id));
     });
@@ -149,7 +149,8 @@ fn copy(
     shared: &Arc<Shared>,
     group: &Group,
     id: u32,
-    (packed, stopping): (Tid, &AtomicBool),
+    packed: Tid,
+    stopping: &AtomicBool,
 ) -> Result<RecordFile> {
     let name = FileName::Records(id);
     let handle = shared.files.create(name)?;
@@ -183,7 +184,9 @@ fn copy(
             buffer.extend_from_slice(&header.frame);
         }
         while let Some(live) = record {
-            live.damage.map_or(Ok(()), Err)?;
+            if let Some(damage) = live.damage {
+                return Err(damage);
+            }
             buffer.extend_from_slice(&live.frame);
             write(&mut buffer, REWRITE_SYNC_BYTES)?;
             record = walk.next_record()?;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::damage::Part;
 use crate::error::{Result, StoreError};
 use crate::files::{File, FileName};
 use crate::frame::BlobInfo;
+use crate::part::Part;
 use crate::view::Shared;
 
 /// An open blob.
@@ -89,7 +89,7 @@ impl Blob {
     }
 }
 
-/// Names the revision in the error of reading its blob.
+/// Adds the revision to an error from reading its blob.
 fn named(error: StoreError, name: FileName) -> StoreError {
     match name {
         FileName::Blob(oid, tid) => error.reading(Part::revision(oid, tid)),

@@ -95,10 +95,10 @@ impl RecordFiles {
         // A truncation holds this lock until it has replaced the handle.
         let is_live = || {
             let _checkpoints = self.reader.store.checkpoints.lock();
-            // Only a failure leads here.
+            // This closure is called only after the file has failed its check.
             self.reader.shared().damage.files.lock().insert(id);
             let current = self.reader.shared().file(id);
-            Ok(current.is_some_and(|it| Arc::ptr_eq(&it.handle, &file.handle)))
+            Ok(current.is_some_and(|current| Arc::ptr_eq(&current.handle, &file.handle)))
         };
         check_file(scan, file.info.first.0, path, verify, is_live)
     }

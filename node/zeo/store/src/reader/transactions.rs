@@ -51,7 +51,10 @@ impl Iterator for Records {
             return Some(Err(error));
         }
         let record = self.walk.next_record().transpose()?;
-        let record = record.and_then(|it| it.damage.map_or(Ok(it.value), Err));
+        let record = record.and_then(|framed| match framed.damage {
+            Some(damage) => Err(damage),
+            None => Ok(framed.value),
+        });
         Some(self.walk.shared.checked(record))
     }
 }

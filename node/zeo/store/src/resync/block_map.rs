@@ -57,7 +57,9 @@ impl BlockMap {
         }
         let through = self.through;
         let batch = self.scan.next_batch(index)?.into_iter();
-        let batch = batch.filter(|(_, it)| it.tid <= through).map(Some);
+        let batch = batch
+            .filter(|(_, revision)| revision.tid <= through)
+            .map(Some);
         for next in batch.chain(self.scan.is_done().then_some(None)) {
             let Some((oid, revision)) = std::mem::replace(&mut self.held, next) else {
                 continue;

@@ -9,13 +9,13 @@ use standby_zeo_protocol::{Oid, Tid};
 
 use super::wire::{Cursor, Item, Start};
 use crate::command::StageId;
-use crate::damage::Part;
 use crate::error::{Result, StoreError};
 use crate::files::FileName;
 use crate::frame::{Frame, Header, invert_checksum};
 use crate::index::{Changes, RevisionScan};
 use crate::maintenance::Maintenance;
 use crate::meta::{Meta, OpenBlob, Progress, Stage, Summary};
+use crate::part::Part;
 use crate::store::Store;
 use crate::writer::Writer;
 
@@ -190,7 +190,8 @@ impl Receiver {
         writer.expect_unseen_revisions();
         writer.publish()?;
         drop(writer);
-        // An interrupted transaction may have come again, from an intact source.
+        // A transaction with a loss may have been received again after an interruption, this time from
+        // an intact source.
         self.store.recheck_losses()?;
         self.store.checkpoint()
     }
@@ -229,8 +230,9 @@ fn append_frame(writer: &mut Writer, frame: &Bytes) -> Result<()> {
         Frame::Record(record) => {
             if let Some(info) = record.blob {
                 let blob = progress(writer)?.blob.take();
-                let blob = blob
-                    .filter(|it| (it.oid, it.tid, it.stage.contents) == (record.oid, open, info));
+                let blob = blob.filter(|blob| {
+                    (blob.oid, blob.tid, blob.stage.contents) == (record.oid, open, info)
+                });
                 let stage = blob
                     .ok_or_else(|| invalid("a missing or damaged blob"))?
                     .stage;
@@ -254,7 +256,8 @@ fn begin_transaction(writer: &mut Writer, header: &Header, frame: Option<&[u8]>)
         .begin(header, frame, writer.meta.summary.pack.tid)
 }
 
-/// Leaves this copy as unreadable as the source: a frame fails its checksum, or a blob has no file.
+/// Stores a part that the source has lost, so that it is just as unreadable here: a lost frame gets a
+/// wrong checksum, and a lost blob gets no file.
 fn append_loss(writer: &mut Writer, frame: &Bytes) -> Result<()> {
     let open = writer.appender.open.map_or(Tid::ZERO, |open| open.tid);
     let placeholder = invert_checksum(frame);
@@ -267,7 +270,11 @@ fn append_loss(writer: &mut Writer, frame: &Bytes) -> Result<()> {
             if let Some(partial) = progress(writer)?.blob.take() {
                 writer.release_stage(partial.stage);
             }
-            let stored = record.blob.map_or(&placeholder, |_| frame);
+            let stored = if record.blob.is_some() {
+                frame
+            } else {
+                &placeholder
+            };
             writer.appender.push(&record, Some(stored))?;
             Part::revision(record.oid, open)
         }
@@ -283,8 +290,8 @@ fn extend_blob(
     bytes: &[u8],
 ) -> Result<()> {
     let held = match progress(writer)?.blob.take() {
-        Some(it) if (it.oid, it.tid, it.stage.contents.size) == (oid, tid, offset) => {
-            Some(it.stage)
+        Some(open) if (open.oid, open.tid, open.stage.contents.size) == (oid, tid, offset) => {
+            Some(open.stage)
         }
         _ if offset > 0 => return Err(invalid("a gap in a blob")),
         other => {

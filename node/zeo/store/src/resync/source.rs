@@ -15,12 +15,13 @@ use crate::command::StageId;
 use crate::error::{Result, StoreError};
 use crate::files::FileName;
 use crate::frame::{Header, Record};
+use crate::framed::Framed;
 use crate::index::RevisionScan;
 use crate::limits::PIECE_BYTES;
 use crate::meta::{Hole, Holes, Meta, OpenTransaction, RecordDigest, Stage};
 use crate::reader::Blob;
 use crate::store::Store;
-use crate::walk::{Framed, Walk};
+use crate::walk::Walk;
 
 enum Phase {
     Start,
@@ -47,7 +48,7 @@ pub(crate) struct Source {
     header: Option<Framed<Header>>,
     /// The blob being sent, and the record that follows it.
     blob: Option<(Blob, Framed<Record>)>,
-    /// Whether that blob continues a prefix which the receiver holds.
+    /// Whether the blob being sent continues a prefix that the receiver already holds.
     is_resumed: bool,
     /// The number of parts sent as lost; `None` if the receiver does not accept any.
     losses: Option<u64>,
@@ -254,7 +255,8 @@ impl Source {
             let (Record { oid, tid, .. }, offset) = (record.value.clone(), blob.offset());
             let bytes = match blob.read_chunk(self.piece_bytes()) {
                 Ok(bytes) => bytes.unwrap_or_default(),
-                // The receiver's prefix may have come from a damaged file elsewhere.
+                // The receiver's prefix may have come from a damaged file on another node, so the blob is
+                // sent again from its start.
                 Err(_) if self.is_resumed => return self.begin_record(record).map(|()| true),
                 Err(error) => return self.send_frame(record.frame, Some(error)).map(|()| true),
             };
@@ -290,8 +292,10 @@ impl Source {
     }
 
     fn send_header(&mut self) -> Result<()> {
-        let header = self.header.take();
-        header.map_or(Ok(()), |it| self.send_frame(it.frame, it.damage))
+        match self.header.take() {
+            Some(header) => self.send_frame(header.frame, header.damage),
+            None => Ok(()),
+        }
     }
 
     /// Sends a frame, as a loss if there is `damage`.
@@ -300,7 +304,7 @@ impl Source {
             self.emit(&Item::Frame(frame));
             return Ok(());
         };
-        // This does not return if the node can be repaired from another copy.
+        // If another copy can replace this state, the node exits here.
         self.store.shared.report(&error);
         let (StoreError::Unreadable { part, .. }, Some(losses)) = (&error, &mut self.losses) else {
             return Err(error);
@@ -336,8 +340,16 @@ impl Source {
         let batch = scan.next_batch(index)?.into_iter();
         let packed = batch.filter(|(_, revision)| revision.tid <= pack.tid);
         // A deleted object is not live, whether or not this node has removed the deletion yet.
-        let packed =
-            packed.map(|(oid, it)| Some((oid, if it.deleted { Tid::ZERO } else { it.tid })));
+        let packed = packed.map(|(oid, revision)| {
+            Some((
+                oid,
+                if revision.deleted {
+                    Tid::ZERO
+                } else {
+                    revision.tid
+                },
+            ))
+        });
         let mut oids = Vec::new();
         let mut through = None;
         for next in packed.chain(scan.is_done().then_some(None)) {

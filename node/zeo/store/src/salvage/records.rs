@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use standby_zeo_protocol::{Oid, Tid};
 
-use crate::damage::Part;
 use crate::error::{Result, StoreError};
 use crate::files::{FileName, FileSystem};
 use crate::frame::{FILE_HEADER, Frame, invert_checksum};
 use crate::index::{Changes, Extent, FileInfo, Index, Revision};
+use crate::part::Part;
 use crate::scanner::Scanner;
 
 /// The record files that make up the store.
@@ -24,7 +24,7 @@ struct Found {
     frame: Frame,
     offset: u64,
     len: usize,
-    /// It is the placeholder of a loss.
+    /// Whether the frame is the placeholder of a loss.
     is_lost: bool,
 }
 
@@ -83,10 +83,11 @@ impl Records {
         for id in ids {
             let mut frames = Frames::open(files, id, u64::MAX)?;
             let mut info = None::<FileInfo>;
+            // Whether earlier files have all of this file's transactions so far, as after a rewrite.
             let mut is_copy = true;
             loop {
-                // What follows was never synced, so it may be torn.
-                let last = info.map_or(records.last, |it| it.last);
+                // Whatever follows the last wanted transaction was never synced, so it may be torn.
+                let last = info.map_or(records.last, |info| info.last);
                 let is_at_end = last == through
                     && match (listed.get(&id), info) {
                         (Some(listed), Some(read)) => read.len >= listed.len,
@@ -96,7 +97,7 @@ impl Records {
                     Ok(Some(found)) if frames.tid <= through => found,
                     Ok(_) => break,
                     Err(error) if error.is_corruption() && is_at_end => break,
-                    // The torn end of an interrupted rewrite.
+                    // This is the torn end of an interrupted rewrite.
                     Err(error) if error.is_corruption() && is_copy && info.is_some() => break,
                     Err(error) => {
                         let what = format!("record file {id} is damaged too: {error}");
@@ -107,16 +108,19 @@ impl Records {
                 let len = found.offset + found.len as u64;
                 match found.frame {
                     Frame::Header(_) => is_copy &= records.covers(tid),
-                    Frame::Record(it) => records.next_oid = records.next_oid.max(it.oid.next()),
+                    Frame::Record(record) => {
+                        records.next_oid = records.next_oid.max(record.oid.next());
+                    }
                 }
                 info = Some(FileInfo {
-                    first: info.map_or(tid, |it| it.first),
+                    first: info.map_or(tid, |info| info.first),
                     last: tid,
                     len,
                     dead_bytes: 0,
                 });
             }
-            // A rewrite gets a higher ID, and is whole before any of its sources is removed.
+            // A copy is left out. It has a higher ID than its sources, and none of them is removed before
+            // it is complete.
             if let Some(info) = info.filter(|_| !is_copy) {
                 records.last = records.last.max(info.last);
                 records.files.push((id, info));
@@ -127,7 +131,7 @@ impl Records {
 
     pub fn covers(&self, tid: Tid) -> bool {
         let mut files = self.files.iter();
-        files.any(|(_, it)| (it.first..=it.last).contains(&tid))
+        files.any(|(_, file)| (file.first..=file.last).contains(&tid))
     }
 
     /// Adds the files, their transactions and their revisions to `index`.
@@ -145,18 +149,21 @@ impl Records {
                     let blob = FileName::Blob(record.oid, tid);
                     // A pack deletes a dead revision's blob long before its record.
                     let may_be_dead = tid <= packed && record.blob.is_some();
-                    if !(may_be_dead && files.open(blob).is_err_and(|it| is_missing(&it))) {
+                    let is_dead =
+                        may_be_dead && files.open(blob).is_err_and(|error| is_missing(&error));
+                    if !is_dead {
                         let revision = Revision::of(record, id, offset, found.len);
                         changes.put_revision(record.oid, &revision);
                     }
                 }
+                // A header begins a new extent, and a record extends the current one.
                 let before = extent.filter(|_| part.oid.is_some());
-                let start = before.map_or(offset, |it: Extent| it.offset);
+                let start = before.map_or(offset, |before: Extent| before.offset);
                 let grown = extent.insert(Extent {
                     file: id,
                     offset: start,
                     len: offset + found.len as u64 - start,
-                    records: before.map_or(0, |it| it.records + 1),
+                    records: before.map_or(0, |before| before.records + 1),
                 });
                 changes.put_transaction(tid, grown);
                 if found.is_lost {
@@ -164,8 +171,11 @@ impl Records {
                 }
                 index.write_if_full(&mut changes)?;
             }
-            // Reads of a file with dead bytes check the index.
-            info.dead_bytes = u64::from(info.first <= packed);
+            if info.first <= packed {
+                // The file may have dead records, whose size is unknown. Any size above zero makes
+                // reads check each record against the index.
+                info.dead_bytes = 1;
+            }
             changes.put_file(id, &info);
         }
         index.write(&mut changes)

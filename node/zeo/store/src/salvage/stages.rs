@@ -7,23 +7,53 @@ use standby_core::{Entry, EntryKind, Index, Position};
 use standby_zeo_protocol::Tid;
 
 use super::ReadLog;
-use crate::command::{Command, StageId};
+use crate::command::Command;
 use crate::error::{Result, StoreError};
 use crate::files::{FileName, FileSystem};
 use crate::frame::BlobInfo;
 use crate::limits::IO_BYTES;
 use crate::meta::{Meta, Stage};
 
+/// The damaged stages of a store.
 #[derive(Default)]
 pub(super) struct Stages {
-    /// The damaged stages that the log has, with the entries of their pieces.
-    logged: BTreeMap<StageId, (Stage, Vec<Index>)>,
-    /// The entry before the first commit that needs any other damaged stage, and that commit.
-    pub blocked: Option<(Index, Tid)>,
+    /// The damaged stages that the log has completely.
+    logged: Vec<DamagedStage>,
+    /// The first commit that needs a damaged stage which the log does not have.
+    pub blocked: Option<Blocked>,
+}
+
+/// A commit in the log that cannot be applied.
+#[derive(Clone, Copy)]
+pub(super) struct Blocked {
+    pub tid: Tid,
+    /// The log entry before the commit.
+    pub last_applicable: Index,
+}
+
+struct DamagedStage {
+    stage: Stage,
+    /// The log entries with its pieces.
+    pieces: Vec<Index>,
+    /// The size and checksum of those pieces together.
+    in_log: BlobInfo,
+}
+
+impl DamagedStage {
+    fn new(stage: Stage) -> Self {
+        Self {
+            stage,
+            pieces: Vec::new(),
+            in_log: BlobInfo::default(),
+        }
+    }
 }
 
 fn command(entry: Entry) -> Option<Command> {
-    (entry.kind == EntryKind::Data).then(|| Command::decode(entry.payload).ok())?
+    if entry.kind != EntryKind::Data {
+        return None;
+    }
+    Command::decode(entry.payload).ok()
 }
 
 fn is_intact(files: &dyn FileSystem, stage: Stage) -> Result<bool> {
@@ -55,41 +85,49 @@ impl Stages {
         let mut damaged = BTreeMap::new();
         for (id, stage) in &meta.stages {
             if !is_intact(files, *stage)? {
-                damaged.insert(*id, (*stage, BlobInfo::default(), Vec::new()));
+                damaged.insert(*id, DamagedStage::new(*stage));
             }
         }
         let mut stages = Self::default();
         if damaged.is_empty() {
             return Ok(stages);
         }
+        // The entries that the store has applied may still have the pieces of the damaged stages.
         log(base, &mut |entry| {
             let index = entry.position.index;
-            match command(entry).filter(|_| index <= meta.applied.index) {
+            if index > meta.applied.index {
+                return;
+            }
+            match command(entry) {
                 Some(Command::Piece { stage, bytes }) => {
-                    if let Some((_, found, pieces)) = damaged.get_mut(&stage) {
-                        found.extend(&bytes);
-                        pieces.push(index);
+                    if let Some(found) = damaged.get_mut(&stage) {
+                        found.in_log.extend(&bytes);
+                        found.pieces.push(index);
                     }
                 }
-                // An earlier term may have used the same IDs.
+                // The pieces so far belong to an earlier term, which may have used the same IDs.
                 Some(Command::BeginTerm) => {
-                    for (_, found, pieces) in damaged.values_mut() {
-                        (*found, *pieces) = Default::default();
+                    for found in damaged.values_mut() {
+                        *found = DamagedStage::new(found.stage);
                     }
                 }
                 _ => {}
             }
         })?;
-        let logged = damaged.extract_if(.., |_, (stage, found, _)| stage.contents == *found);
-        stages.logged = (logged.map(|(id, (stage, _, pieces))| (id, (stage, pieces)))).collect();
+        let logged = damaged.extract_if(.., |_, found| found.in_log == found.stage.contents);
+        stages.logged = logged.map(|(_, found)| found).collect();
+        // The other damaged stages matter only if a later commit of the same term needs them.
         log(meta.applied, &mut |entry| {
-            let before = Index(entry.position.index.0 - 1);
+            let last_applicable = Index(entry.position.index.0 - 1);
             match command(entry) {
                 Some(Command::BeginTerm) => damaged.clear(),
-                Some(Command::Commit(it))
-                    if it.stage.is_some_and(|id| damaged.contains_key(&id)) =>
+                Some(Command::Commit(commit))
+                    if commit.stage.is_some_and(|id| damaged.contains_key(&id)) =>
                 {
-                    stages.blocked.get_or_insert((before, it.tid));
+                    stages.blocked.get_or_insert(Blocked {
+                        tid: commit.tid,
+                        last_applicable,
+                    });
                 }
                 _ => {}
             }
@@ -102,14 +140,15 @@ impl Stages {
         self.logged.is_empty() && self.blocked.is_none()
     }
 
-    /// Writes in place, because a blob may be a link to the file.
+    /// Writes the stages that the log has again, and returns their number. Each file is overwritten in
+    /// place, because a blob may be a hard link to it.
     pub fn refill(
         &self,
         files: &dyn FileSystem,
         base: Position,
         log: ReadLog<'_>,
     ) -> Result<usize> {
-        for (stage, pieces) in self.logged.values() {
+        for DamagedStage { stage, pieces, .. } in &self.logged {
             let name = FileName::Stage(stage.file);
             let file = match files.open(name) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => files.create(name)?,

@@ -53,7 +53,7 @@ fn flip_text(node: &Node, text: &str) {
     let bytes = contents(node, RECORDS);
     let at = bytes
         .windows(text.len())
-        .position(|it| it == text.as_bytes());
+        .position(|window| window == text.as_bytes());
     flip(node, RECORDS, at.unwrap());
 }
 
@@ -120,11 +120,11 @@ fn any_bad_byte_costs_one_part_and_stops_neither_a_resync_nor_a_pack() {
         assert_eq!(unreadable(&copy.reader(), &intact), lost, "{at}");
 
         // A pack removes dead revisions, and replaces metadata.
-        let is_live = |it: &Part| {
-            it.oid
-                .is_some_and(|oid| packed.live().contains(&(oid, it.tid)))
+        let is_live = |part: &Part| {
+            part.oid
+                .is_some_and(|oid| packed.live().contains(&(oid, part.tid)))
         };
-        let remaining = lost.iter().filter(|it| is_live(it)).count() as u64;
+        let remaining = lost.iter().filter(|part| is_live(part)).count() as u64;
         for node in [&mut source, &mut copy] {
             node.replay(&packed).unwrap();
             node.compact();

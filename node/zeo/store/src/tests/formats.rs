@@ -69,7 +69,7 @@ fn version_1_commands_apply() {
 #[test]
 fn version_1_state_opens() {
     let content: Content = lines("index")
-        .map(|it| (it[0].clone(), it[1].clone()))
+        .map(|fields| (fields[0].clone(), fields[1].clone()))
         .collect();
     let files = MemoryFiles::default();
     let names = [

@@ -110,11 +110,11 @@ fn an_index_that_is_rebuilt_after_a_pack_has_the_same_revisions() {
     drop(state);
     std::fs::remove_file(dir.join("index/1/keyspaces/2/current")).unwrap();
 
-    let salvage = Salvage::plan((&dir, None), applied, &|_, _| Ok(()));
+    let salvage = Salvage::plan(&dir, None, applied, &|_, _| Ok(()));
     let salvage = salvage.unwrap().expect("the index is damaged");
     assert_eq!(salvage.applied, Some(applied));
     assert!(salvage.losses.concat().contains("may be back"));
-    salvage.write_index(&new, None).unwrap();
+    salvage.write_index(&new, None, 0).unwrap();
     FjallEngine::replace_keeping(&dir.join("index"), &new, &root.path().join("old")).unwrap();
     let state = open(&dir);
     wait_until(|| !state.reader().info().compacting);
@@ -138,11 +138,11 @@ fn no_index_is_rebuilt_without_a_file_that_is_later_than_the_pack() {
     drop(state);
     std::fs::remove_file(root.path().join("index/1/keyspaces/2/current")).unwrap();
     let files = root.path().join("records").read_dir().unwrap();
-    let mut files: Vec<_> = files.map(|it| it.unwrap().path()).collect();
+    let mut files: Vec<_> = files.map(|entry| entry.unwrap().path()).collect();
     files.sort();
     std::fs::remove_file(&files[files.len() / 2]).unwrap();
 
-    let salvage = Salvage::plan((root.path(), None), applied, &|_, _| Ok(()));
+    let salvage = Salvage::plan(root.path(), None, applied, &|_, _| Ok(()));
     let error = salvage.err().expect("a file is missing");
     assert!(error.to_string().contains("short or missing"), "{error}");
 }

@@ -66,7 +66,7 @@ fn compaction_survives_a_crash_at_every_operation() {
         node.disk.operations_left.store(operations, Relaxed);
         let maintenance = node.state.maintenance();
         let end = std::iter::repeat_with(|| maintenance.compact_step())
-            .find(|it| !matches!(it, Ok(true)));
+            .find(|step| !matches!(step, Ok(true)));
         node.crash(engine_synced);
         node.replay(&model).unwrap();
         model.check_loads(&node.reader());

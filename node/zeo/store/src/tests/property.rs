@@ -39,7 +39,7 @@ fn step() -> impl Strategy<Value = Step> {
     ];
     let staged = prop_oneof![Just(0), 0..400usize];
     prop_oneof![
-        8 => (prop::collection::vec(write, 0..5), staged).prop_map(|(it, staged)| Step::Commit(it, staged)),
+        8 => (prop::collection::vec(write, 0..5), staged).prop_map(|(writes, staged)| Step::Commit(writes, staged)),
         2 => (0..30u64, prop::collection::vec(0..6u64, 0..2)).prop_map(|(keep, garbage)| Step::Pack { keep, garbage }),
         4 => (0..3usize, 1..20usize).prop_map(|(node, count)| Step::Apply(node / 2, count)),
         1 => (0..2usize).prop_map(Step::Checkpoint),
@@ -123,7 +123,7 @@ proptest! {
         let mut nodes = [Node::new(tiny()), Node::new(tiny())];
         for (number, step) in steps.iter().enumerate() {
             if !run(step, &mut model, &mut nodes) {
-                let failed = nodes.iter_mut().filter(|it| it.disk.operations_left.load(Relaxed) == 0);
+                let failed = nodes.iter_mut().filter(|node| node.disk.operations_left.load(Relaxed) == 0);
                 prop_assert!(failed.map(|node| node.crash(number % 2 == 0)).count() > 0);
             }
             if !matches!(step, Step::Commit(..) | Step::Pack { .. } | Step::FailAfter(..)) {

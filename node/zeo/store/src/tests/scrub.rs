@@ -115,10 +115,10 @@ fn a_concurrent_pack_causes_no_finding_and_hides_none() {
         let dead = fixture.blob(13, 3);
         fs::write(&damaged, "kepu").unwrap();
         fixture.model.pack(fixture.tids[5], &[13]);
-        let found = fixture.scrub(Tid::ZERO, |it| {
-            replay(&mut it.state, &it.model).unwrap();
+        let found = fixture.scrub(Tid::ZERO, |fixture| {
+            replay(&mut fixture.state, &fixture.model).unwrap();
             for _ in 0..steps_per_read {
-                it.state.maintenance().compact_step().unwrap();
+                fixture.state.maintenance().compact_step().unwrap();
             }
         });
         assert_eq!(found, [damaged]);
@@ -139,8 +139,8 @@ fn discarding_an_unfinished_resync_causes_no_finding() {
     source.replay(&fixture.model).unwrap();
     resync(&mut fixture.state, &source.state, 5).unwrap();
     assert!(fixture.files().bytes() > 200_000);
-    let found = fixture.scrub(Tid::ZERO, |it| {
-        standby_interface::StateMachine::apply(&mut it.state, &[]).unwrap();
+    let found = fixture.scrub(Tid::ZERO, |fixture| {
+        standby_interface::StateMachine::apply(&mut fixture.state, &[]).unwrap();
     });
     assert!(found.is_empty() && fixture.files().bytes() < 100_000);
 }

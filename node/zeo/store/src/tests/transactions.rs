@@ -113,7 +113,7 @@ fn changes_are_listed_only_since_a_transaction_of_this_history() {
     let reader = Node::with(&model).reader();
     let since = |tid, most| {
         reader
-            .changed_since(tid, Tid::MAX, most, |it| it <= 100)
+            .changed_since(tid, Tid::MAX, most, |records| records <= 100)
             .unwrap()
     };
     assert_eq!(since(tids[0], 2), Some(vec![Oid(1), Oid(2)]));

@@ -63,7 +63,7 @@ impl Appender {
     /// Continues in a copy of the file `id`.
     pub fn replace_handle(&mut self, id: u32, copy: &Arc<dyn File>) {
         let files = self.active.iter_mut().chain(&mut self.appended.files);
-        for (_, file) in files.filter(|it| it.0 == id) {
+        for (_, file) in files.filter(|(file_id, _)| *file_id == id) {
             file.handle = Arc::clone(copy);
         }
     }
@@ -74,7 +74,7 @@ impl Appender {
     }
 
     /// Starts a transaction. Files that begin at or before `packed` belong to the compaction.
-    /// `frame` is stored in place of the header's encoding.
+    /// If `frame` is given, it is stored instead of the header's encoding.
     pub fn begin(&mut self, header: &Header, frame: Option<&[u8]>, packed: Tid) -> Result<()> {
         let has_room = self.active.as_ref().is_some_and(|(_, file)| {
             file.info.first > packed && file.info.len < self.shared.options.file_bytes

@@ -3,6 +3,7 @@
 use std::io::{Read, Write};
 
 use bytes::Bytes;
+use standby_core::texts::zeo::POS_KEY_ERROR;
 use standby_zeo_protocol::{Dict, Oid, Tid, Value};
 
 use super::{Client, ClientError, Pending, as_oids, parse};
@@ -68,7 +69,7 @@ impl Client {
     /// The current revision, or `None` if the object does not exist.
     pub async fn load(&mut self, oid: Oid) -> Result<Option<Revision>, ClientError> {
         match self.load_before(oid, CURRENT).await {
-            Err(error) if error.is("POSKeyError") => Ok(None),
+            Err(error) if error.is(POS_KEY_ERROR) => Ok(None),
             result => result,
         }
     }

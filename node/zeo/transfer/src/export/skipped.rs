@@ -52,18 +52,20 @@ impl Skipped {
             .into_iter()
             .map(|(oid, tid)| (Some(oid), tid))
             .collect();
-        self.listed.sort_by_key(|it| (it.tid, it.oid));
-        lines.extend(self.listed.iter().map(|it| {
-            let is_current = current.contains(&(it.oid, it.tid));
+        self.listed.sort_by_key(|damage| (damage.tid, damage.oid));
+        lines.extend(self.listed.iter().map(|damage| {
+            let is_current = current.contains(&(damage.oid, damage.tid));
             let place = if is_current {
                 "the current state"
             } else {
                 "the history"
             };
-            format!("left out of {place}: {}", it.message)
+            format!("left out of {place}: {}", damage.message)
         }));
         let unlisted = self.count - self.listed.len() as u64;
-        lines.extend((unlisted > 0).then(|| format!("{unlisted} more parts are not listed")));
+        if unlisted > 0 {
+            lines.push(format!("{unlisted} more parts are not listed"));
+        }
         lines
     }
 }

@@ -14,14 +14,16 @@ impl Import {
     /// Imports new transactions in rounds. The last round begins after the signal to finish.
     pub(super) async fn follow(&mut self, client: &mut Client) -> Result<(), TransferError> {
         let mut caught_up = false;
-        let mut reported = (Instant::now(), self.summary.last);
+        let mut reported_at = Instant::now();
+        let mut reported_last = self.summary.last;
         while !self.poll_finish().await {
             let started = Instant::now();
             self.round(client).await?;
             let lag = started.elapsed();
             let last = self.summary.last;
             if !caught_up && lag <= CAUGHT_UP {
-                (caught_up, self.disconnects) = (true, 0);
+                caught_up = true;
+                self.disconnects = 0;
                 for warning in self.warnings() {
                     report(&format!("warning: {warning}"));
                 }
@@ -31,10 +33,11 @@ impl Import {
                     std::process::id()
                 ));
             } else if !self.options.quiet
-                && last != reported.1
-                && reported.0.elapsed() >= PROGRESS_INTERVAL
+                && last != reported_last
+                && reported_at.elapsed() >= PROGRESS_INTERVAL
             {
-                reported = (Instant::now(), last);
+                reported_at = Instant::now();
+                reported_last = last;
                 report(&format!(
                     "following: at transaction {last}, {lag:.1?} behind"
                 ));

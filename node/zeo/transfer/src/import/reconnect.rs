@@ -1,7 +1,7 @@
 //! Carries an import that follows its file through a failover.
 //!
 //! A new connection is treated like a second run: it finds the target's last transaction in the
-//! file, sends the rest and compares everything. So it assumes nothing about who answers.
+//! file, sends the rest and compares everything. So it does not matter which node answers.
 
 use std::fmt::Display;
 

@@ -10,7 +10,8 @@ use crate::pickle::{Op, opcode as code};
 
 pub(super) struct Comparer<'g, 'a> {
     graph: &'g Graph<'a>,
-    /// Memo references can repeat a value exponentially often.
+    /// How much may still be compared. It is limited because memo references can repeat a value
+    /// exponentially often.
     bytes_left: usize,
 }
 
@@ -26,9 +27,10 @@ impl<'g, 'a> Comparer<'g, 'a> {
     /// Whether BTrees finds two values equal; `None` if that is unknown, or it raises.
     pub fn equal(&mut self, a: Id, b: Id) -> Option<bool> {
         let graph = self.graph;
-        let opens = |id, with: u8| matches!(graph.node(id), Node::Atom([it, ..]) if *it == with);
-        let is_none = |id| opens(id, code::NONE);
-        let is_global = |id| opens(id, code::GLOBAL);
+        let has_opcode =
+            |id, opcode: u8| matches!(graph.node(id), Node::Atom([first, ..]) if *first == opcode);
+        let is_none = |id| has_opcode(id, code::NONE);
+        let is_global = |id| has_opcode(id, code::GLOBAL);
         // A global has no order. Inside a tuple that does not matter while it stays the same.
         if is_global(a) || is_global(b) {
             return None;

@@ -31,7 +31,8 @@ pub(super) enum Kind {
     List,
     /// Its only part is the persistent ID.
     Reference,
-    /// This opcode creates it. Its parts are the class, the arguments, and the state if it has one.
+    /// An object, with the opcode that creates it. Its parts are the class, the arguments, and the state
+    /// if it has one.
     Instance(u8),
 }
 
@@ -90,7 +91,8 @@ impl<'a> Graph<'a> {
             memo: Vec::new(),
         };
         // One pickler writes both pickles, so the second can refer to the memo of the first.
-        let ((protocol, class), (state_protocol, state)) = (parser.pickle()?, parser.pickle()?);
+        let (protocol, class) = parser.pickle()?;
+        let (state_protocol, state) = parser.pickle()?;
         (protocol == state_protocol && parser.ops.offset() == record.len()).then_some(Pickles {
             protocol,
             class,
@@ -162,8 +164,10 @@ impl<'a> Graph<'a> {
 
     /// Like [`Graph::atom`], but does not decode what is too long for a number.
     pub fn number(&self, id: Id) -> Option<Op<'a>> {
-        matches!(self.nodes[id], Node::Atom(raw) if raw.len() <= NUMBER_BYTES_MAX)
-            .then(|| self.atom(id))?
+        match self.nodes[id] {
+            Node::Atom(raw) if raw.len() <= NUMBER_BYTES_MAX => self.atom(id),
+            _ => None,
+        }
     }
 
     pub fn integer(&self, id: Id) -> Option<i128> {
@@ -197,7 +201,9 @@ impl<'a> Parser<'_, 'a> {
         loop {
             let start = self.ops.offset();
             // The opcodes of later protocols are higher.
-            self.record.get(start).filter(|it| **it <= code::LONG4)?;
+            if *self.record.get(start)? > code::LONG4 {
+                return None;
+            }
             match self.ops.read().ok()? {
                 Op::Protocol(version @ ..=PROTOCOL_MAX) if start == begin => {
                     protocol = Some(version);
@@ -227,8 +233,11 @@ impl<'a> Parser<'_, 'a> {
             Op::PersistentId => Node::Compound(Kind::Reference, self.pop(Some(1))?),
             Op::Reduce | Op::NewObj => {
                 let parts = self.pop(Some(2))?;
-                matches!(self.graph.node(parts[0]), Node::Atom(it) if KNOWN_CLASSES.contains(it))
-                    .then(|| Node::Compound(Kind::Instance(raw[0]), parts))?
+                let class = self.graph.node(parts[0]);
+                if !matches!(class, Node::Atom(global) if KNOWN_CLASSES.contains(global)) {
+                    return None;
+                }
+                Node::Compound(Kind::Instance(raw[0]), parts)
             }
             _ => return self.change(op),
         };
@@ -241,7 +250,8 @@ impl<'a> Parser<'_, 'a> {
         match *op {
             Op::Mark => self.marks.push(self.stack.len()),
             Op::Put(key) => {
-                // Picklers count from 0 or 1. Another number must not size an allocation.
+                // Picklers number their entries consecutively, from 0 or 1. A larger key is refused, so
+                // that it cannot cause a huge allocation.
                 let key = key.map(|key| key as usize);
                 let key = key.filter(|key| *key <= self.memo.len() + 1)?;
                 self.memo.resize(self.memo.len().max(key + 1), None);
