@@ -7,7 +7,7 @@ use super::limits::LAG_SAMPLES_MAX;
 use crate::status::fields::saturating_i64;
 
 /// When each commit index that is not archived yet was first seen, oldest first.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct LagMeter(Vec<(Index, Micros)>);
 
 impl LagMeter {

@@ -79,7 +79,7 @@ pub enum TaskAction {
 }
 
 /// The state that is carried from one pass to the next. A new leader starts without it.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct BackupSupervisor {
     lag: LagMeter,
     /// Since when the archiver has had a problem that often passes by itself.

@@ -127,7 +127,7 @@ pub(super) enum Publication {
 }
 
 /// Keeps the read-write slice of one family up to date, with at most one write in flight.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct EndpointPublisher {
     /// What the slice is known to contain, and when it was written.
     published: Option<(Endpoint, Micros)>,
@@ -248,7 +248,7 @@ impl EndpointPublisher {
 }
 
 /// The version of the slice that this operator wrote last.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct LastWrite {
     version: Option<String>,
     /// The cache has shown this version.

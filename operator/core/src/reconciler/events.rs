@@ -10,7 +10,7 @@ use crate::model::Event;
 use crate::status::strip_numbers;
 
 /// The Events that were emitted, by epoch, reason and message without numbers.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct EventFilter(BTreeSet<(Epoch, EventReason, String)>);
 
 impl EventFilter {

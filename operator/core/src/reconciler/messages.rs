@@ -46,7 +46,7 @@ pub enum Input {
 }
 
 /// What the reconciler asks a driver to do.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Effect {
     /// A plan was made. This only informs the driver.
     Planned(Arc<Round>),
@@ -80,7 +80,7 @@ pub enum Effect {
 }
 
 /// Something to log or count.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Report {
     /// A view write succeeded.
     ViewRecorded {

@@ -69,7 +69,7 @@ use crate::status::status;
 use crate::tracker::{Refusals, Tracker};
 
 /// The state that the leader keeps for one cluster.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Reconciler {
     /// UID of the `StandbyCluster`. Empty until the first spec is loaded.
     uid: String,

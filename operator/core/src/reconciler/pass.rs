@@ -21,7 +21,7 @@ use crate::resources::endpoint_slice::Family;
 use crate::tracker::{Impact, Writer};
 
 /// The input that a pass is waiting for.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum Stage {
     /// No pass is running.
     Idle,

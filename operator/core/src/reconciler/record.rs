@@ -58,7 +58,7 @@ impl ViewWrite {
 }
 
 /// What is known about the view object from live reads and from our own writes.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct ViewRecord {
     /// The object as last read or written. Writing against its `resourceVersion` saves a read on the failover
     /// path, and is safe because the API server rejects the write if the object has changed.

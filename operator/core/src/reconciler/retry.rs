@@ -5,7 +5,7 @@ use standby_core::{Backoff, Micros};
 use super::limits::RETRY_MIN_MS;
 
 /// Holds back attempts after a failure, and remembers whether one was held back.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Retry {
     backoff: Backoff,
     not_before: Micros,

@@ -27,7 +27,7 @@ pub struct SpecContext<'a> {
 }
 
 /// The last valid spec or, if none is known, the parts of an invalid one that failover needs.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct ActiveSpec {
     /// The spec as validated, before `role` and `pod_specs` are applied to it.
     validated: Option<ValidatedCluster>,

@@ -24,7 +24,7 @@ use crate::status::fields::truncate_text;
 use crate::tracker::{Refusal, Writer};
 
 /// What the reconciler knows about the upgrade between two passes.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Upgrade {
     pub status: Option<UpgradeStatus>,
     /// How long the cluster must stay `Ready` with the new image.

@@ -11,7 +11,7 @@ use crate::reconciler::limits::{
 use crate::spec::validate::ValidatedCluster;
 
 /// When the objects were last applied, and whether they need to be applied again.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct ApplySchedule {
     last: Option<(Arc<ValidatedCluster>, Micros)>,
     /// The API server rejected one of the objects.

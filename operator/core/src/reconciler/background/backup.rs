@@ -19,7 +19,7 @@ pub struct BackupsDone {
     pub warnings: Vec<Event>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct BackupLane {
     pub batches: BackgroundWork<TaskAction>,
     /// Why the API server rejected pods of the last batch.

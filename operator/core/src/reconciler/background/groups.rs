@@ -49,7 +49,7 @@ pub struct GroupsDone {
     pub removals: Vec<WriteResult>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct GroupLane {
     pub batches: BackgroundWork,
     /// What each group's objects were last set to, and when all of them were last written.

@@ -7,7 +7,7 @@ use super::groups::GroupLane;
 use super::routes::RouteLane;
 use crate::tracker::Route;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Lanes {
     forwarding: RouteLane,
     node_names: RouteLane,

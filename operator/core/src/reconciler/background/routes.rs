@@ -67,7 +67,7 @@ pub struct RouteDone {
     pub slices: Option<WriteResult>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct RouteLane {
     batches: BackgroundWork,
     objects: ApplySchedule,

@@ -10,7 +10,7 @@ use crate::reconciler::round::Round;
 use crate::reconciler::spec::ActiveSpec;
 
 /// Runs at most one batch of background work at a time, with backoff after failures.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct BackgroundWork<A = PlannedAction> {
     running: bool,
     retry: Retry,
