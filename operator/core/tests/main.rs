@@ -3,12 +3,14 @@
 mod backups;
 mod chart;
 mod docs;
+mod fleet;
 mod planner;
 mod readers;
 mod reconciler;
 mod replay;
 mod resources;
 mod routes;
+mod simulation;
 mod sites;
 mod status;
 mod support;

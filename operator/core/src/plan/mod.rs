@@ -34,7 +34,7 @@ use crate::assess::assess;
 use crate::model::Observation;
 use crate::rules::Context;
 pub use crate::rules::candidates::CandidateVerdict;
-pub use crate::rules::damage::{Delay, scrub_requests};
+pub use crate::rules::damage::Delay;
 pub use crate::rules::groups::Member;
 pub use crate::rules::rollout::RolloutStep;
 use crate::rules::rollout::trial;

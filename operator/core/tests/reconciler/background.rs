@@ -12,8 +12,8 @@ fn executed_action_is_not_repeated_until_the_caches_have_had_time() {
     driver.start();
     let actions = driver.offered.take().expect("background work");
     assert_eq!(actions.len(), 1, "{actions:?}");
-    let background = driver.reconciler.background();
-    let now = driver.now;
+    let background = driver.operator.reconciler.background();
+    let now = driver.operator.now;
     assert!(background.try_start(now));
     assert!(!background.try_start(now), "one batch at a time");
     background.finish(true, actions.clone(), now);
@@ -21,7 +21,7 @@ fn executed_action_is_not_repeated_until_the_caches_have_had_time() {
     driver.start();
     assert_eq!(driver.offered, Some(Vec::new()));
     assert_eq!(driver.requeue_ms(), CACHE_LAG_MS + 1);
-    driver.advance(CACHE_LAG_MS + 1);
+    driver.operator.advance(CACHE_LAG_MS + 1);
     driver.start();
     assert_eq!(driver.offered, Some(actions));
 }
@@ -29,8 +29,8 @@ fn executed_action_is_not_repeated_until_the_caches_have_had_time() {
 #[test]
 fn deferred_batch_shortens_the_requeue_time() {
     let mut driver = Driver::steady();
-    let background = driver.reconciler.background();
-    let now = driver.now;
+    let background = driver.operator.reconciler.background();
+    let now = driver.operator.now;
     assert!(background.try_start(now));
     background.finish(false, Vec::new(), now);
     assert!(!background.try_start(now));

@@ -1,46 +1,52 @@
-//! A driver that serves a fixed observation and lets each test answer the API calls.
+//! Runs the simulation's operator on a fixed observation, and lets each test answer the API calls. That
+//! reaches reports and API failures which the simulated cluster never produces.
 
-use jiff::Timestamp;
-use serde_json::{Value, json};
-use standby_api::v1alpha1::{StandbyCluster, StandbyView, StandbyViewSpec};
+use std::sync::Arc;
+
+use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus, StandbyView, StandbyViewSpec};
 use standby_core::{Micros, View};
-use standby_operator_core::model::{Moment, Observation, PlannedAction};
+use standby_operator_core::model::{Observation, PlannedAction};
+use standby_operator_core::reconciler::background::CachedObjects;
 use standby_operator_core::reconciler::{
-    ApiFailure, CachedSlices, Effect, FailureKind, Input, Reconciler, SpecContext, ViewHints,
-    ViewWrite,
+    ApiFailure, CachedSlices, Effect, FailureKind, Input, Round, ViewHints, ViewWrite,
 };
 use standby_operator_core::resources::endpoint_slice::Family;
-use standby_operator_core::spec::validate::Settings;
 
+use crate::simulation::operator::{Environment, Operator, Services, resource, valid_spec};
 use crate::support::{healthy_view, observed};
 
 pub struct Driver {
-    pub reconciler: Reconciler,
+    pub operator: Operator,
     /// The facts that every observation reports.
     pub world: Observation,
-    pub hints: ViewHints,
     pub watermark: Option<View>,
     pub slices: CachedSlices,
-    pub now: Micros,
-    /// A name prefix that another cluster, of that name, has.
-    pub taken_prefix: Option<&'static str>,
     /// The effects of the last call to [`Self::send`].
     pub effects: Vec<Effect>,
     /// The background actions offered during that call.
     pub offered: Option<Vec<PlannedAction>>,
 }
 
-pub fn resource(uid: &str, spec: &Value) -> StandbyCluster {
-    let object = json!({
-        "apiVersion": "standby.dev/v1alpha1", "kind": "StandbyCluster",
-        "metadata": {"name": "db", "namespace": "shop", "uid": uid, "generation": 1},
-        "spec": spec,
-    });
-    serde_json::from_value(object).expect("a cluster")
-}
+impl Environment for Driver {
+    fn operator(&mut self) -> &mut Operator {
+        &mut self.operator
+    }
 
-pub fn valid_spec() -> Value {
-    json!({"storage": {"size": "1Gi"}})
+    fn execute(&mut self, effect: &Effect) -> Option<Input> {
+        match effect {
+            Effect::Observe => {
+                let world = self.world.clone();
+                let reconciler = &self.operator.reconciler;
+                let observation = reconciler.observation(world.cluster, world.nodes, world.wall);
+                Some(Input::Observed(Box::new(observation), self.slices.clone()))
+            }
+            Effect::ScheduleBackground { actions, .. } => {
+                self.offered = Some(actions.clone());
+                Some(Input::BackgroundScheduled { deferred: None })
+            }
+            _ => None,
+        }
+    }
 }
 
 pub fn failure(kind: FailureKind) -> ApiFailure {
@@ -55,19 +61,13 @@ impl Driver {
     /// A new leader that has loaded no spec yet.
     pub fn without_spec() -> Self {
         Self {
-            reconciler: Reconciler::default(),
+            operator: Operator {
+                now: Micros::from_millis(1_000),
+                ..Operator::default()
+            },
             world: observed(Some(healthy_view())),
-            hints: ViewHints {
-                cached_epoch: Some(2),
-                adopted_epoch: None,
-            },
             watermark: None,
-            slices: CachedSlices {
-                reapply_interval: Micros::from_millis(600_000),
-                ..CachedSlices::default()
-            },
-            now: Micros::from_millis(1_000),
-            taken_prefix: None,
+            slices: Services::default().slices(),
             effects: Vec::new(),
             offered: None,
         }
@@ -87,66 +87,41 @@ impl Driver {
         driver.view_read(&healthy_view(), "41");
         driver.send(Input::EndpointWritten(Family::V4, Ok(Some("7".into()))));
         driver.slices.v4 = Some("7".into());
-        driver.advance(10_000);
+        driver.operator.advance(10_000);
         driver
     }
 
-    pub fn advance(&mut self, millis: u64) {
-        self.now = self.now.plus(Micros::from_millis(millis));
-    }
-
-    pub fn moment(&self) -> Moment {
-        Moment {
-            now: self.now,
-            wall: Timestamp::UNIX_EPOCH,
-        }
-    }
-
     pub fn load(&mut self, resource: &StandbyCluster, decode_error: Option<&str>) {
-        let taken = self.taken_prefix;
-        let context = SpecContext {
-            settings: &Settings {
-                node_image: "node:1".into(),
-                operator_namespace: "operators".into(),
-                version: "0.1.0".into(),
-                ..Settings::default()
-            },
-            adopted_id: &|| None,
-            highest_serial: &|| 3,
-            name_conflict: &|prefix| (taken == Some(prefix)).then(|| prefix.to_owned()),
-        };
-        let moment = self.moment();
-        self.reconciler
-            .load_spec(resource, decode_error, &context, moment);
+        self.operator.load_spec(resource, decode_error, None);
     }
 
     pub fn start(&mut self) {
-        self.send(Input::Start(self.hints));
+        self.send(Input::Start(ViewHints {
+            cached_epoch: Some(2),
+            adopted_epoch: None,
+        }));
     }
 
     /// Sends `input` and continues until the pass waits for the API server or ends.
-    pub fn send(&mut self, mut input: Input) {
-        (self.effects, self.offered) = (Vec::new(), None);
-        loop {
-            let effects = self.reconciler.handle(input, self.moment());
-            let next = match effects.last() {
-                Some(Effect::Observe) => {
-                    let world = self.world.clone();
-                    let observation =
-                        self.reconciler
-                            .observation(world.cluster, world.nodes, world.wall);
-                    Some(Input::Observed(Box::new(observation), self.slices.clone()))
-                }
-                Some(Effect::ScheduleBackground { actions, .. }) => {
-                    self.offered = Some(actions.clone());
-                    Some(Input::BackgroundScheduled { deferred: None })
-                }
-                _ => None,
-            };
-            self.effects.extend(effects);
-            let Some(next) = next else { return };
-            input = next;
-        }
+    pub fn send(&mut self, input: Input) {
+        self.offered = None;
+        self.effects = self.drive(input);
+    }
+
+    /// The first plan among the last effects.
+    pub fn round(&self) -> Arc<Round> {
+        let round = self.effects.iter().find_map(|effect| match effect {
+            Effect::Planned(round) => Some(round.clone()),
+            _ => None,
+        });
+        round.expect("a plan")
+    }
+
+    /// The status that results from that plan.
+    pub fn update_status(&mut self) -> StandbyClusterStatus {
+        let round = self.round();
+        let moment = self.operator.moment();
+        self.operator.reconciler.update_status(&round, moment)
     }
 
     /// Answers the pending read with `view`.

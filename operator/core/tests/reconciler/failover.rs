@@ -102,13 +102,16 @@ fn write_whose_response_was_lost_is_counted_once_it_is_read_back() {
     assert_eq!(failover_reports(&driver), [0; 3]);
     assert_eq!(driver.requeue_ms(), 200);
 
-    driver.advance(200);
+    driver.operator.advance(200);
     driver.start();
     assert!(reads(&driver, Urgency::Failover));
     driver.view_read(&promoted, "42");
     assert_eq!(failover_reports(&driver), [1; 3]);
-    let failover = driver.reconciler.tracker().failover.as_ref();
-    assert_eq!(failover.and_then(|it| it.recorded), Some(driver.now));
+    let failover = driver.operator.reconciler.tracker().failover.as_ref();
+    assert_eq!(
+        failover.and_then(|it| it.recorded),
+        Some(driver.operator.now)
+    );
 
     driver.start();
     assert_eq!(failover_reports(&driver), [0; 3]);

@@ -4,7 +4,8 @@ use serde_json::json;
 use standby_operator_core::model::Observation;
 use standby_operator_core::reconciler::{Effect, NodeCommands};
 
-use super::driver::{Driver, resource};
+use super::driver::Driver;
+use crate::simulation::operator::resource;
 use crate::support::{GroupExt, ObservationExt, observed_with_group};
 
 fn commands(mut world: Observation) -> NodeCommands {
@@ -74,10 +75,10 @@ fn feed_is_closed_once_the_last_member_is_gone() {
 #[test]
 fn group_whose_names_another_cluster_has_is_not_built() {
     let mut driver = Driver::steady();
-    driver.taken_prefix = Some("db-eu");
+    driver.operator.taken_prefix = Some("db-eu");
     let spec = json!({"storage": {"size": "1Gi"}, "replicaGroups": [{"name": "eu"}]});
     driver.load(&resource("c0ffee", &spec), None);
-    let active = driver.reconciler.spec();
+    let active = driver.operator.reconciler.spec();
     let error = active.error().expect("an error");
     assert!(
         error.contains("db-eu-ro belong to cluster db-eu"),
@@ -85,9 +86,9 @@ fn group_whose_names_another_cluster_has_is_not_built() {
     );
     assert!(active.cluster().expect("a spec").groups.is_empty());
 
-    driver.taken_prefix = None;
+    driver.operator.taken_prefix = None;
     driver.load(&resource("c0ffee", &spec), None);
-    assert_eq!(driver.reconciler.spec().error(), None);
+    assert_eq!(driver.operator.reconciler.spec().error(), None);
 }
 
 #[test]

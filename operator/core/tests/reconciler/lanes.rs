@@ -2,51 +2,19 @@
 
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::Service;
 use serde_json::json;
 use standby_api::v1alpha1::reasons::EventReason;
 use standby_core::Micros;
 use standby_operator_core::model::{BackupFacts, Event, cluster_facts};
-use standby_operator_core::reconciler::background::{
-    BackupsDone, Batch, BatchDone, CachedObjects, GroupsDone, RouteDone, Schedule, WriteError,
-    WriteResult,
-};
+use standby_operator_core::reconciler::background::{Batch, Schedule, WriteError, WriteResult};
 use standby_operator_core::reconciler::limits::{CACHE_LAG_MS, REAPPLY_DRIFT_MIN_MS, RETRY_MIN_MS};
-use standby_operator_core::reconciler::{CachedSlices, Effect, Round};
+use standby_operator_core::reconciler::{Effect, Round};
 
-use super::driver::{Driver, resource};
+use super::driver::Driver;
+use crate::simulation::operator::{Services, resource};
 use crate::support::{GroupExt, ObservationExt, damaged, healthy_view, observed_with_group};
 
 const ALL: [&str; 5] = ["Forwarding", "NodeNames", "Relay", "Groups", "Backups"];
-
-/// Every Service exists, and those named have been modified.
-struct Modified(&'static [&'static str]);
-
-impl CachedObjects for Modified {
-    fn service_matches(&self, wanted: &Service) -> Option<bool> {
-        Some(!self.0.contains(&wanted.metadata.name.as_deref()?))
-    }
-
-    fn has_service(&self, _: &str) -> bool {
-        true
-    }
-
-    fn groups_with_service(&self) -> Vec<String> {
-        vec!["eu".into()]
-    }
-
-    fn has_relay(&self) -> bool {
-        true
-    }
-
-    fn are_main_objects_applied(&self) -> bool {
-        true
-    }
-
-    fn slices(&self) -> CachedSlices {
-        Driver::without_spec().slices
-    }
-}
 
 fn with_every_lane() -> Driver {
     let spec = json!({"storage": {"size": "1Gi"}, "relay": {}, "replicaGroups": [{"name": "eu"}],
@@ -54,7 +22,12 @@ fn with_every_lane() -> Driver {
     let mut driver = Driver::without_spec();
     let object = resource("c0ffee", &spec);
     driver.load(&object, None);
-    let cluster = driver.reconciler.spec().cluster().expect("a valid spec");
+    let cluster = driver
+        .operator
+        .reconciler
+        .spec()
+        .cluster()
+        .expect("a valid spec");
     let facts = cluster_facts(cluster, &object);
     let world = &mut driver.world;
     (world.cluster.groups, world.cluster.relay) = (facts.groups, facts.relay);
@@ -66,12 +39,12 @@ fn with_every_lane() -> Driver {
 fn schedule(driver: &mut Driver, modified: &'static [&'static str]) -> Schedule {
     let round = Round {
         observation: driver.world.clone(),
-        plan: driver.world.first_plan(driver.now),
+        plan: driver.world.first_plan(driver.operator.now),
     };
-    let cached = Modified(modified);
+    let cached = Services { modified };
     let facts = BackupFacts::default();
-    let moment = driver.moment();
-    (driver.reconciler).schedule_background(&round, Vec::new(), &cached, facts, moment)
+    let moment = driver.operator.moment();
+    (driver.operator.reconciler).schedule_background(&round, Vec::new(), &cached, facts, moment)
 }
 
 fn lanes(schedule: &Schedule) -> Vec<String> {
@@ -85,28 +58,8 @@ fn lanes(schedule: &Schedule) -> Vec<String> {
 
 /// Ends every write of `batches` with `result`, and returns the Events.
 fn finish(driver: &mut Driver, batches: Vec<Batch>, result: &WriteResult) -> Vec<Event> {
-    let done = batches.into_iter().map(|batch| match batch {
-        Batch::Route(batch) => BatchDone::Route(RouteDone {
-            objects: batch.objects.as_ref().map(|_| result.clone()),
-            slices: batch.slices.as_ref().map(|_| result.clone()),
-            batch,
-        }),
-        Batch::Groups(batch) => BatchDone::Groups(GroupsDone {
-            writes: batch
-                .writes
-                .into_iter()
-                .map(|it| (it, result.clone()))
-                .collect(),
-            actions: (batch.actions, result.clone()),
-            removals: Vec::new(),
-        }),
-        Batch::Backups(actions) => BatchDone::Backups(BackupsDone {
-            actions: actions.into_iter().map(|it| (it, result.clone())).collect(),
-            warnings: Vec::new(),
-        }),
-    });
-    done.flat_map(|done| driver.reconciler.finish_batch(done, driver.now))
-        .collect()
+    let finish = |batch| driver.operator.finish_batch(batch, result);
+    batches.into_iter().flat_map(finish).collect()
 }
 
 #[test]
@@ -120,7 +73,7 @@ fn a_running_batch_blocks_only_its_own_lane() {
             vec![first.batches.remove(at)],
             &Err(WriteError::Transient),
         );
-        driver.advance(RETRY_MIN_MS);
+        driver.operator.advance(RETRY_MIN_MS);
         assert_eq!(lanes(&schedule(driver, &[])), [lane]);
     }
 }
@@ -141,7 +94,7 @@ fn a_refusal_is_emitted_once_shown_in_the_status_and_retried_after_a_backoff() {
         Some(Micros::from_millis(RETRY_MIN_MS + 1))
     );
     // `BackedUp` changes only once the trouble has lasted.
-    driver.advance(120_000);
+    driver.operator.advance(120_000);
     let retry = schedule(driver, &[]);
     for kind in ["ServiceRefused", "RelayReady", "GroupsInSync", "BackedUp"] {
         let found = retry.status.conditions.iter().find(|it| it.type_ == kind);
@@ -163,9 +116,9 @@ fn a_write_is_repeated_only_once_the_caches_should_show_it() {
     let batches = schedule(driver, &[]).batches;
     finish(driver, batches, &Ok(()));
     assert!(schedule(driver, modified).batches.is_empty());
-    driver.advance(CACHE_LAG_MS + 1);
+    driver.operator.advance(CACHE_LAG_MS + 1);
     assert_eq!(lanes(&schedule(driver, modified)), ["Backups"]);
-    driver.advance(REAPPLY_DRIFT_MIN_MS);
+    driver.operator.advance(REAPPLY_DRIFT_MIN_MS);
     assert_eq!(lanes(&schedule(driver, modified)), ["Forwarding", "Groups"]);
 }
 
@@ -179,25 +132,26 @@ fn a_pause_stops_every_lane() {
 /// Runs a pass in which every write is refused. Returns its round, its status, and whether it deletes.
 fn refused_pass(driver: &mut Driver) -> (Arc<Round>, String, bool) {
     for facts in driver.world.nodes.values_mut() {
-        facts.report.as_mut().expect("a report").at = driver.now;
+        facts.report.as_mut().expect("a report").at = driver.operator.now;
     }
     driver.start();
     if matches!(driver.effects.last(), Some(Effect::ReadView(_))) {
         driver.view_read(&healthy_view(), "41");
     }
-    let round = driver.effects.iter().find_map(|effect| match effect {
-        Effect::Planned(round) => Some(round.clone()),
-        _ => None,
-    });
-    let round = round.expect("a plan");
+    let round = driver.round();
     let actions = driver.offered.take().expect("actions");
     let deletes = actions
         .iter()
         .any(|it| it.action.to_string().starts_with("delete"));
     let facts = BackupFacts::default();
-    let moment = driver.moment();
-    let schedule =
-        (driver.reconciler).schedule_background(&round, actions, &Modified(&[]), facts, moment);
+    let moment = driver.operator.moment();
+    let schedule = (driver.operator.reconciler).schedule_background(
+        &round,
+        actions,
+        &Services::default(),
+        facts,
+        moment,
+    );
     let event = Event::new(EventReason::ObjectRefused, "denied".to_owned());
     finish(driver, schedule.batches, &Err(WriteError::Refused(event)));
     (round, json!(schedule.status).to_string(), deletes)
@@ -205,10 +159,10 @@ fn refused_pass(driver: &mut Driver) -> (Arc<Round>, String, bool) {
 
 #[test]
 fn a_refused_check_of_a_group_is_repeated_slowly_and_its_member_keeps_serving() {
-    for is_repair in [false, true] {
+    for is_rebuild in [false, true] {
         let driver = &mut Driver::steady();
         let mut world = observed_with_group();
-        if is_repair {
+        if is_rebuild {
             world.member_report(3).storage.scrub = Some(damaged("d1"));
             for facts in world.nodes.values_mut() {
                 let report = facts.report.as_mut().expect("a report");
@@ -222,12 +176,12 @@ fn a_refused_check_of_a_group_is_repeated_slowly_and_its_member_keeps_serving() 
         let (round, _, deletes) = refused_pass(driver);
         assert!(deletes, "{}", round.plan);
         for (after_ms, is_checked) in [(1_000, false), (1_000, false), (28_000, true)] {
-            driver.advance(after_ms);
+            driver.operator.advance(after_ms);
             let (round, status, deletes) = refused_pass(driver);
             assert_eq!(deletes, is_checked, "{}", round.plan);
             assert!(status.contains("denied"), "{status}");
-            assert_eq!(status.contains("RepairBlocked"), is_repair, "{status}");
-            assert!(is_repair || round.plan.groups[0].members.iter().all(|it| it.serving));
+            assert_eq!(status.contains("RepairBlocked"), is_rebuild, "{status}");
+            assert!(is_rebuild || round.plan.groups[0].members.iter().all(|it| it.serving));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Tests of whole reconcile passes, with a scripted driver.
+//! Tests of whole reconcile passes, on a fixed observation and with scripted API responses.
 
 mod background;
 mod driver;

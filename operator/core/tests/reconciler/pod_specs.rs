@@ -4,20 +4,19 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus};
 use standby_operator_core::model::{Action, cluster_facts};
-use standby_operator_core::reconciler::Effect;
+
 use standby_operator_core::resources::pod::{built_from, pod};
 use standby_operator_core::spec::last_healthy::Revision;
 use standby_operator_core::spec::validate::{Settings, ValidatedCluster, validate};
 
-use super::driver::{Driver, resource, valid_spec};
+use super::driver::Driver;
+use crate::simulation::operator::{resource, settings, valid_spec};
 use crate::support::{ObservationExt, healthy_view};
 
 fn validated(resource: &StandbyCluster, image: &str) -> ValidatedCluster {
     let settings = Settings {
         node_image: image.into(),
-        operator_namespace: "operators".into(),
-        version: "0.1.0".into(),
-        ..Settings::default()
+        ..settings()
     };
     validate(resource, &settings, None).expect("a valid spec")
 }
@@ -30,7 +29,7 @@ fn first_pass(
 ) -> (Driver, StandbyClusterStatus) {
     let mut driver = Driver::without_spec();
     driver.load(resource, None);
-    let cluster = driver.reconciler.spec().cluster().expect("a spec");
+    let cluster = driver.operator.reconciler.spec().cluster().expect("a spec");
     driver.world.cluster.desired = cluster_facts(cluster, resource).desired;
     driver.world.cluster.desired.level = 0;
     for serial in 1..=3 {
@@ -39,19 +38,8 @@ fn first_pass(
     }
     driver.start();
     driver.view_read(&healthy_view(), "41");
-    let status = status_after_pass(&mut driver);
+    let status = driver.update_status();
     (driver, status)
-}
-
-fn status_after_pass(driver: &mut Driver) -> StandbyClusterStatus {
-    let round = driver.effects.iter().find_map(|effect| match effect {
-        Effect::Planned(round) => Some(round.clone()),
-        _ => None,
-    });
-    let moment = driver.moment();
-    driver
-        .reconciler
-        .update_status(&round.expect("a plan"), moment)
 }
 
 fn upgrade_state(status: StandbyClusterStatus) -> String {
@@ -60,7 +48,7 @@ fn upgrade_state(status: StandbyClusterStatus) -> String {
 }
 
 fn recreated_pod(driver: &Driver) -> Pod {
-    let cluster = driver.reconciler.spec().cluster().expect("a spec");
+    let cluster = driver.operator.reconciler.spec().cluster().expect("a spec");
     pod(cluster.at(Revision::LastHealthy), "db-2", None)
 }
 
@@ -114,7 +102,10 @@ fn pods_of_an_earlier_release_keep_their_image_until_the_cluster_has_a_slot() {
         );
         let upgrade = status.rollout.expect("a rollout status").upgrade;
         assert_eq!(upgrade.is_some(), created != "node:1");
-        assert_eq!(driver.reconciler.awaits_slot(), created != "node:1");
+        assert_eq!(
+            driver.operator.reconciler.awaits_slot(),
+            created != "node:1"
+        );
     }
 }
 
@@ -124,7 +115,7 @@ fn an_edit_that_was_pending_at_the_upgrade_is_rolled_out_with_the_old_image_too(
     let (mut driver, _) = first_pass(&resource("c0ffee", &spec), "1-older", "node:0");
     spec["image"] = json!("node:0");
     driver.load(&resource("c0ffee", &spec), None);
-    let cluster = driver.reconciler.spec().cluster().expect("a spec");
+    let cluster = driver.operator.reconciler.spec().cluster().expect("a spec");
     assert_ne!(built_from(cluster), "1-older");
     assert_eq!(built_from(cluster.at(Revision::LastHealthy)), "1-older");
 }
@@ -140,7 +131,7 @@ fn a_cluster_with_an_untried_edit_takes_no_slot() {
     edited.status = Some(status);
     let (driver, status) = first_pass(&edited, &hash, "node:0");
     assert_eq!(upgrade_state(status), "Deferred");
-    assert!(!driver.reconciler.awaits_slot());
+    assert!(!driver.operator.reconciler.awaits_slot());
 }
 
 #[test]
@@ -149,8 +140,8 @@ fn pods_on_cordoned_hosts_do_not_keep_the_slot() {
     let [old, new] = ["node:0", "node:1"].map(|image| built_from(&validated(&resource, image)));
     for (updated, state) in [(2, "Soaking"), (0, "Deferred")] {
         let (mut driver, _) = first_pass(&resource, &old, "node:0");
-        let wall = driver.moment().wall;
-        driver.reconciler.on_admission(Ok(()), wall);
+        let wall = driver.operator.moment().wall;
+        driver.operator.reconciler.on_admission(Ok(()), wall);
         let world = &mut driver.world;
         world.cluster.desired.built_from.clone_from(&new);
         (1..=updated).for_each(|serial| world.pod_of(serial).built_from = Some(new.clone()));
@@ -159,6 +150,6 @@ fn pods_on_cordoned_hosts_do_not_keep_the_slot() {
             world.pvc_of(serial).bound_to_host = Some(format!("host-{serial}"));
         }
         driver.start();
-        assert_eq!(upgrade_state(status_after_pass(&mut driver)), state);
+        assert_eq!(upgrade_state(driver.update_status()), state);
     }
 }

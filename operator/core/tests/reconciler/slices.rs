@@ -1,8 +1,7 @@
 //! The read-write slice of each address family, and refusals to write it.
 
-use jiff::Timestamp;
 use standby_api::v1alpha1::reasons::EventReason;
-use standby_operator_core::model::{Event, Moment};
+use standby_operator_core::model::Event;
 use standby_operator_core::reconciler::{ApiFailure, Effect, FailureKind, Input};
 use standby_operator_core::resources::endpoint_slice::Family;
 
@@ -45,7 +44,7 @@ fn dual_stack_primary_is_published_in_both_families() {
     let timeout = failure(FailureKind::NoResponse);
     driver.send(Input::EndpointWritten(Family::V4, Ok(Some("7".into()))));
     driver.send(Input::EndpointWritten(Family::V6, Err(timeout)));
-    driver.advance(1_000);
+    driver.operator.advance(1_000);
     driver.start();
     assert_eq!(writes(&driver), expected[1..]);
 }
@@ -61,17 +60,9 @@ fn slice_of_a_family_that_no_pod_has_is_emptied() {
 #[test]
 fn cluster_is_unavailable_while_its_slice_is_refused() {
     let available = |driver: &mut Driver| {
-        driver.advance(1_000);
+        driver.operator.advance(1_000);
         driver.start();
-        let round = driver.effects.iter().find_map(|effect| match effect {
-            Effect::Planned(round) => Some(round.clone()),
-            _ => None,
-        });
-        let now = driver.now;
-        let wall = Timestamp::UNIX_EPOCH;
-        let reconciler = &mut driver.reconciler;
-        let status = reconciler.update_status(&round.expect("a plan"), Moment { now, wall });
-        status.conditions[1].reason.clone()
+        driver.update_status().conditions[1].reason.clone()
     };
     let mut driver = Driver::new();
     first_pass(&mut driver);

@@ -8,7 +8,8 @@ use standby_operator_core::reconciler::Effect;
 use standby_operator_core::spec::last_healthy::Revision;
 use standby_operator_core::tracker::Tracker;
 
-use super::driver::{Driver, resource, valid_spec};
+use super::driver::Driver;
+use crate::simulation::operator::{resource, valid_spec};
 use crate::support::{ObservationExt, healthy_view};
 
 fn invalid_spec() -> Value {
@@ -22,16 +23,16 @@ fn invalid_events(driver: &Driver) -> usize {
 #[test]
 fn invalid_edit_keeps_the_last_valid_spec_and_emits_one_event() {
     let mut driver = Driver::steady();
-    let before = driver.reconciler.spec().cluster().cloned();
+    let before = driver.operator.reconciler.spec().cluster().cloned();
     driver.load(&resource("c0ffee", &invalid_spec()), None);
-    assert_eq!(driver.reconciler.spec().cluster(), before.as_ref());
-    assert!(!driver.reconciler.spec().is_partial());
+    assert_eq!(driver.operator.reconciler.spec().cluster(), before.as_ref());
+    assert!(!driver.operator.reconciler.spec().is_partial());
     for expected in [1, 0] {
         driver.start();
         assert_eq!(invalid_events(&driver), expected);
     }
     driver.load(&resource("c0ffee", &valid_spec()), None);
-    assert_eq!(driver.reconciler.spec().error(), None);
+    assert_eq!(driver.operator.reconciler.spec().error(), None);
 }
 
 #[test]
@@ -42,11 +43,19 @@ fn invalid_edit_can_turn_deletion_protection_on_but_not_off() {
         spec["deletionProtection"] = json!(protection);
         let resource = resource("c0ffee", &spec);
         driver.load(&resource, None);
-        let cluster = driver.reconciler.spec().cluster().expect("a spec");
+        let cluster = driver.operator.reconciler.spec().cluster().expect("a spec");
         assert!(cluster_facts(cluster, &resource).protected);
     }
     driver.load(&resource("c0ffee", &valid_spec()), None);
-    assert!(!driver.reconciler.spec().cluster().unwrap().protected);
+    assert!(
+        !driver
+            .operator
+            .reconciler
+            .spec()
+            .cluster()
+            .unwrap()
+            .protected
+    );
 }
 
 #[test]
@@ -54,7 +63,7 @@ fn partial_spec_only_recreates_pods_and_an_undecodable_one_does_nothing() {
     for (decode_error, recreates) in [(None, true), (Some("unknown variant"), false)] {
         let mut driver = Driver::without_spec();
         driver.load(&resource("c0ffee", &invalid_spec()), decode_error);
-        assert!(driver.reconciler.spec().is_partial());
+        assert!(driver.operator.reconciler.spec().is_partial());
         driver.world.pod_of(2).role_label = None;
         driver.world.node_of(3).pod = None;
         driver.start();
@@ -74,8 +83,8 @@ fn partial_spec_only_recreates_pods_and_an_undecodable_one_does_nothing() {
 fn new_resource_with_the_same_name_starts_from_scratch() {
     let mut driver = Driver::steady();
     driver.load(&resource("decaf", &valid_spec()), None);
-    assert_eq!(driver.reconciler.epoch(), Epoch(0));
-    assert_eq!(driver.reconciler.tracker(), &Tracker::default());
-    let cluster = driver.reconciler.spec().cluster().expect("a spec");
+    assert_eq!(driver.operator.reconciler.epoch(), Epoch(0));
+    assert_eq!(driver.operator.reconciler.tracker(), &Tracker::default());
+    let cluster = driver.operator.reconciler.spec().cluster().expect("a spec");
     assert_eq!(cluster.id.0, "decaf");
 }

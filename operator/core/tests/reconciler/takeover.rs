@@ -7,7 +7,8 @@ use standby_core::{Micros, View};
 use standby_operator_core::model::{LinkState, PrimaryLink, Stream};
 use standby_operator_core::reconciler::{Effect, Monitoring, Urgency, monitored_nodes};
 
-use super::driver::{Driver, resource, valid_spec};
+use super::driver::Driver;
+use crate::simulation::operator::{resource, valid_spec};
 use crate::support::{ObservationExt, healthy_view, id, up};
 
 const SILENCE: Micros = Micros::from_millis(2_000);
@@ -33,7 +34,7 @@ fn monitor(driver: &mut Driver, view: &View) -> Monitoring {
 fn monitor_with_leader_beside(serial: u32, driver: &mut Driver, view: &View) -> Monitoring {
     let mut world = driver.world.clone();
     world.pod_of(serial).host = Some("leader".into());
-    let reconciler = &mut driver.reconciler;
+    let reconciler = &mut driver.operator.reconciler;
     reconciler.monitor(world.cluster, view, world.nodes, "leader", world.wall)
 }
 
@@ -99,7 +100,7 @@ fn a_primary_is_lost_only_if_its_standby_confirms_the_silence_and_a_failover_wou
 fn a_follower_that_takes_over_reads_the_view_urgently_and_promotes_without_a_grace_period() {
     let mut driver = silence_primary(Driver::new());
     monitor(&mut driver, &healthy_view());
-    driver.reconciler.take_over();
+    driver.operator.reconciler.take_over();
     driver.load(&resource("c0ffee", &valid_spec()), None);
     driver.start();
     let last = driver.effects.last();
@@ -123,13 +124,7 @@ fn successor(stored: StandbyClusterStatus, object: StandbyView) -> (Driver, Stan
     driver.load(&resource, None);
     driver.start();
     driver.object_read(object);
-    let round = driver.effects.iter().find_map(|effect| match effect {
-        Effect::Planned(round) => Some(round.clone()),
-        _ => None,
-    });
-    let round = round.expect("a plan");
-    let moment = driver.moment();
-    let status = driver.reconciler.update_status(&round, moment);
+    let status = driver.update_status();
     (driver, status)
 }
 
@@ -143,7 +138,15 @@ fn a_failover_that_the_previous_leader_did_not_report_is_recorded_and_counted_on
         };
         assert_eq!((row.epoch, &*row.from, &*row.to), (3, "db-1", "db-2"));
         assert_eq!(row.fault, Fault::Unreachable.as_str());
-        assert_eq!(driver.reconciler.tracker().suspicion_failovers.len(), 1);
+        assert_eq!(
+            driver
+                .operator
+                .reconciler
+                .tracker()
+                .suspicion_failovers
+                .len(),
+            1
+        );
         stored = status;
     }
 }

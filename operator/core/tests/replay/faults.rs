@@ -1,23 +1,19 @@
 //! Interleavings of faults, requests, reconciles and writes on three nodes. Every recorded view is
 //! valid, no primary is missing an acknowledged write, and the cluster heals once the faults end.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 
 use proptest::prelude::*;
-use standby_api::names;
-use standby_api::reasons::Phase;
-use standby_operator_core::spec::requests::Requests;
-use standby_operator_core::tracker::Tracker;
 
-use super::Sim;
+use standby_api::reasons::Phase;
+use standby_api::v1alpha1::Durability;
+
+use crate::simulation::Sim;
 
 const NODES: u32 = 3;
 /// The steps within which a cluster must be healthy after its faults end. That covers restarting
 /// pods, recording and adopting views, and the planner's short timeouts.
 const HEAL_STEPS_MAX: usize = 20;
-/// The commit index in every simulated report. No log may start out shorter, or the planner would
-/// take it for a rolled-back volume.
-const REPORTED_COMMIT: u64 = 10;
 
 #[derive(Clone, Copy, Debug)]
 enum Event {
@@ -47,90 +43,68 @@ enum Event {
     NewOperator,
 }
 
-/// A simulated cluster and the request annotations on it.
-#[derive(Clone, Debug)]
-struct Schedule {
-    sim: Sim,
-    annotations: BTreeMap<String, String>,
-}
-
 fn name(serial: u32) -> String {
     format!("db-{serial}")
 }
 
-impl Schedule {
-    /// Three running nodes without a view.
-    fn new(may_go_alone: bool) -> Self {
-        let mut sim = Sim::create(NODES, NODES);
-        sim.cluster.may_go_alone = may_go_alone;
-        sim.replicas_lag = true;
+/// Three running nodes without a view.
+fn start(may_go_alone: bool) -> Sim {
+    let mut sim = Sim::create(NODES.cast_signed(), NODES);
+    if may_go_alone {
+        sim.edit().durability = Durability::Available;
+    }
+    sim.replicas_lag = true;
+    sim.step();
+    assert_eq!((sim.volumes.len(), sim.recorded()), (3, None));
+    sim
+}
+
+fn apply(sim: &mut Sim, event: Event) {
+    sim.note(&format!("{event:?}"));
+    match event {
+        Event::Crash(serial) => {
+            sim.crash(&name(serial));
+            sim.set_exit_unreported(&name(serial), true);
+        }
+        Event::ReportExit(serial) => sim.set_exit_unreported(&name(serial), false),
+        Event::Restart(serial) => sim.try_start(&name(serial)),
+        Event::RollBack(serial) => {
+            if sim.process(&name(serial)).is_none() && sim.id(&name(serial)).is_some() {
+                sim.roll_back(&name(serial));
+            }
+        }
+        Event::Partition(serial) => _ = sim.partitioned.insert(name(serial)),
+        Event::Reconnect(serial) => _ = sim.partitioned.remove(&name(serial)),
+        Event::DeletePod(serial) => sim.delete_pod(&name(serial)),
+        Event::Switchover(serial) => sim.request_in_epoch("switchover", &name(serial)),
+        Event::Fence(serial) => sim.request("fence", &name(serial)),
+        Event::Unfence => sim.request("fence", ""),
+        Event::Prefer(serial) => sim.edit().failover.preference.nodes = vec![name(serial)],
+        Event::Pause(paused) => sim.request("paused", &paused.to_string()),
+        Event::Write => _ = sim.write(),
+        Event::Reconcile => sim.reconcile(),
+        Event::RunKubelets => sim.run_kubelets(),
+        Event::NewOperator => sim.restart_operator(),
+    }
+}
+
+/// Ends all faults, fences and pauses, and checks that the cluster becomes healthy.
+fn assert_heals(mut sim: Sim) {
+    sim.partitioned.clear();
+    for event in [Event::Unfence, Event::Pause(false), Event::RunKubelets] {
+        apply(&mut sim, event);
+    }
+    let healed = (0..HEAL_STEPS_MAX).any(|_| {
         sim.step();
-        assert_eq!((sim.volumes.len(), &sim.recorded), (3, &None));
-        sim.acknowledged = REPORTED_COMMIT;
-        for volume in sim.volumes.values_mut() {
-            volume.entries = REPORTED_COMMIT;
-        }
-        Self {
-            sim,
-            annotations: BTreeMap::new(),
-        }
-    }
+        sim.phase() == Phase::Healthy
+    });
+    assert!(healed, "the cluster never heals:\n{}", sim.text);
+}
 
-    fn annotate(&mut self, annotation: &str, value: String) {
-        self.annotations.insert(annotation.to_owned(), value);
-        self.sim.cluster.requests = Requests::read(&self.annotations);
-    }
-
-    fn apply(&mut self, event: Event) {
-        let sim = &mut self.sim;
-        sim.note(&format!("{event:?}"));
-        match event {
-            Event::Crash(serial) => {
-                sim.crash(&name(serial));
-                sim.set_exit_unreported(&name(serial), true);
-            }
-            Event::ReportExit(serial) => sim.set_exit_unreported(&name(serial), false),
-            Event::Restart(serial) => _ = sim.try_start(&name(serial)),
-            Event::RollBack(serial) => {
-                if sim.process(&name(serial)).is_none() && sim.id(&name(serial)).is_some() {
-                    sim.roll_back(&name(serial));
-                }
-            }
-            Event::Partition(serial) => _ = sim.partitioned.insert(name(serial)),
-            Event::Reconnect(serial) => _ = sim.partitioned.remove(&name(serial)),
-            Event::DeletePod(serial) => sim.delete_pod(&name(serial)),
-            Event::Switchover(serial) => {
-                let epoch = sim.recorded.as_ref().map_or(0, |view| view.epoch.0);
-                let request = format!("{}@{epoch}", name(serial));
-                self.annotate(names::ANNOTATION_SWITCHOVER, request);
-            }
-            Event::Fence(serial) => self.annotate(names::ANNOTATION_FENCE, name(serial)),
-            Event::Unfence => self.annotate(names::ANNOTATION_FENCE, String::new()),
-            Event::Prefer(serial) => sim.cluster.policy.nodes = vec![name(serial)],
-            Event::Pause(paused) => self.annotate(names::ANNOTATION_PAUSED, paused.to_string()),
-            Event::Write => sim.write(),
-            Event::Reconcile => _ = sim.reconcile(),
-            Event::RunKubelets => _ = sim.run_kubelets(),
-            Event::NewOperator => sim.tracker = Tracker::default(),
-        }
-    }
-
-    /// Ends all faults, fences and pauses, and checks that the cluster becomes healthy.
-    fn assert_heals(mut self) {
-        self.sim.partitioned.clear();
-        self.apply(Event::Unfence);
-        self.apply(Event::Pause(false));
-        self.apply(Event::RunKubelets);
-        let healed = (0..HEAL_STEPS_MAX).any(|_| self.sim.step().0 == Phase::Healthy);
-        assert!(healed, "the cluster never heals:\n{}", self.sim.text);
-    }
-
-    /// Identifies the state of the cluster, without the operator's tracker and transcript.
-    fn key(&self) -> String {
-        let sim = &self.sim;
-        let state = (&sim.recorded, &sim.pods, &sim.volumes, &sim.partitioned);
-        format!("{state:?} {:?}", self.annotations)
-    }
+/// Identifies the state of the cluster, without the operator's memory, the status and the transcript.
+fn key(sim: &Sim) -> String {
+    let state = (sim.recorded(), &sim.pods, &sim.volumes, &sim.partitioned);
+    format!("{state:?} {:?}", sim.resource.metadata.annotations)
 }
 
 fn event() -> impl Strategy<Value = Event> {
@@ -164,11 +138,11 @@ proptest! {
         may_go_alone: bool,
         events in prop::collection::vec(event(), 0..80),
     ) {
-        let mut schedule = Schedule::new(may_go_alone);
+        let mut sim = start(may_go_alone);
         for event in events {
-            schedule.apply(event);
+            apply(&mut sim, event);
         }
-        schedule.assert_heals();
+        assert_heals(sim);
     }
 }
 
@@ -198,19 +172,19 @@ fn all_events() -> Vec<Event> {
 
 #[test]
 fn every_state_within_four_events_of_a_healthy_cluster_heals() {
-    let mut start = Schedule::new(false);
-    assert_eq!(start.sim.settle(), Phase::Healthy);
-    start.sim.text.clear();
-    let mut visited = HashSet::from([start.key()]);
-    let mut frontier = vec![start];
+    let mut healthy = start(false);
+    healthy.settle_in(Phase::Healthy);
+    healthy.clear_transcript();
+    let mut visited = HashSet::from([key(&healthy)]);
+    let mut frontier = vec![healthy];
     for _ in 0..4 {
         let mut next_frontier = Vec::new();
-        for schedule in frontier {
+        for sim in frontier {
             for event in all_events() {
-                let mut next = schedule.clone();
-                next.apply(event);
-                if visited.insert(next.key()) {
-                    next.clone().assert_heals();
+                let mut next = sim.clone();
+                apply(&mut next, event);
+                if visited.insert(key(&next)) {
+                    assert_heals(next.clone());
                     next_frontier.push(next);
                 }
             }

@@ -2,44 +2,41 @@
 
 use standby_operator_core::plan::forwarders;
 
-use super::{SETTLED_STEPS, STEPS_MAX, Sim};
-use crate::support::TEMPLATE;
+use crate::simulation::Sim;
+use crate::simulation::operator::IMAGE;
 
 /// Runs until the cluster settles, and returns each different set of nodes behind the Service. Only
-/// pods whose spec hash passes `forwards` have the feature.
+/// pods whose image passes `forwards` have the feature.
 fn endpoints(sim: &mut Sim, forwards: fn(&str) -> bool) -> Vec<String> {
     let mut seen = Vec::new();
-    let mut unchanged = 0;
-    for _ in 0..STEPS_MAX {
+    let mut record = |sim: &Sim| {
         let mut observation = sim.observe();
         for (name, facts) in &mut observation.nodes {
             if let Some(report) = &mut facts.report {
-                report.forwards = forwards(&sim.pods[name].built_from);
+                report.forwards = forwards(&sim.pods[name].image);
             }
         }
-        let nodes = forwarders(&observation, &sim.tracker);
+        let nodes = forwarders(&observation, sim.operator.reconciler.tracker());
         seen.extend(nodes.map(|nodes| nodes.join(",")));
-        unchanged = if sim.step().1 { 0 } else { unchanged + 1 };
-        if unchanged >= SETTLED_STEPS {
-            seen.dedup();
-            return seen;
-        }
-    }
-    panic!("the cluster never settles:\n{}", sim.text);
+    };
+    record(sim);
+    sim.settle_with(record);
+    seen.dedup();
+    seen
 }
 
 #[test]
 fn upgrade_from_a_release_without_forwarding_adds_only_replaced_nodes() {
     let mut sim = Sim::new(3);
-    sim.set_spec_hash("2");
-    let seen = endpoints(&mut sim, |hash| hash != TEMPLATE);
+    sim.set_image("2");
+    let seen = endpoints(&mut sim, |image| image != IMAGE);
     assert_eq!(seen, ["", "db-3", "db-2,db-3", "db-2", "db-1,db-2"]);
 }
 
 #[test]
 fn rolling_update_never_empties_the_service() {
     let mut sim = Sim::new(3);
-    sim.set_spec_hash("2");
+    sim.set_image("2");
     let seen = endpoints(&mut sim, |_| true);
     assert!(seen.len() > 3 && !seen.contains(&String::new()), "{seen:?}");
 }

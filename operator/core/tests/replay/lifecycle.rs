@@ -1,5 +1,5 @@
 //! Random sequences of lifecycle operations and faults, which reach each cause for which the operator
-//! deletes a PVC by itself. At most one node is disrupted at a time, no [deletion](super::deletions)
+//! deletes a PVC by itself. At most one node is disrupted at a time, no deletion
 //! loses data, and the cluster converges to its spec if a complete copy is intact.
 
 use std::ops::Range;
@@ -7,13 +7,12 @@ use std::ops::Range;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{RngSeed, TestRunner};
-use standby_api::names::ANNOTATION_SWITCHOVER;
-use standby_api::reasons::Phase;
-use standby_core::Micros;
-use standby_operator_core::spec::requests::Requests;
-use standby_operator_core::tracker::Tracker;
 
-use super::{Host, Sim, Volume};
+use standby_api::reasons::Phase;
+use standby_api::v1alpha1::FailoverMode;
+use standby_core::Micros;
+
+use crate::simulation::{Host, Sim};
 
 const NODES: &[&str] = &["db-1", "db-2", "db-3", "db-4", "db-eu-1", "db-eu-2"];
 /// Pods never start on a volume of the class `bad`, and `missing` does not exist.
@@ -42,8 +41,8 @@ type Node = &'static str;
 
 #[derive(Clone, Debug)]
 struct Start {
-    instances: u32,
-    members: u32,
+    instances: i32,
+    members: i32,
     two_standbys: bool,
     local_volumes: bool,
 }
@@ -54,8 +53,8 @@ enum Event {
     Broken(u8),
     /// A spec whose pods never start, or that the API server refuses.
     BadSpec(&'static str),
-    Scale(u32),
-    ScaleGroup(u32),
+    Scale(i32),
+    ScaleGroup(i32),
     Class(&'static str),
     Manual(bool),
     DeletePod(Node),
@@ -86,11 +85,12 @@ enum Event {
 }
 
 fn start() -> impl Strategy<Value = Start> {
-    (2..=4_u32, 0..=2_u32, any::<(bool, bool)>()).prop_map(|(instances, members, flags)| Start {
+    let choices = (2..=4, 0..=2, any::<bool>(), any::<bool>());
+    choices.prop_map(|(instances, members, two_standbys, local_volumes)| Start {
         instances,
         members,
-        two_standbys: flags.0 && instances > 2,
-        local_volumes: flags.1,
+        two_standbys: two_standbys && instances > 2,
+        local_volumes,
     })
 }
 
@@ -105,8 +105,8 @@ fn event() -> impl Strategy<Value = Event> {
         2 => (0..3_u8).prop_map(Event::Template),
         1 => (0..3_u8).prop_map(Event::Broken),
         2 => prop::sample::select(BAD_SPECS).prop_map(Event::BadSpec),
-        2 => (2..=4_u32).prop_map(Event::Scale),
-        2 => (0..=2_u32).prop_map(Event::ScaleGroup),
+        2 => (2..=4_i32).prop_map(Event::Scale),
+        2 => (0..=2_i32).prop_map(Event::ScaleGroup),
         2 => prop::sample::select(CLASSES).prop_map(Event::Class),
         1 => rarely().prop_map(Event::Manual),
         1 => node().prop_map(Event::DeletePod),
@@ -137,26 +137,19 @@ impl Sim {
     fn starting_with(start: &Start) -> Self {
         let mut sim = Self::create(start.instances, HOSTS);
         sim.local_volumes = start.local_volumes;
-        sim.cluster.synchronous_standbys += usize::from(start.two_standbys);
+        sim.edit().synchronous_standbys = if start.two_standbys { 2 } else { 1 };
         sim.broken.insert("bad".into());
         sim.refused.insert("refused".into());
         sim.set_group(start.members);
-        assert_eq!(sim.settle(), Phase::Healthy, "{}", sim.text);
+        sim.settle_in(Phase::Healthy);
         sim.text.clear();
         sim
-    }
-
-    fn change_volume(&mut self, name: &str, change: impl FnOnce(&mut Volume, &str, Micros)) {
-        if let Some(id) = self.id(name).map(|node| node.volume.0) {
-            let volume = self.volumes.get_mut(&id).expect("the volume exists");
-            change(volume, &id, self.now);
-        }
     }
 
     /// Changes a host, unless it has been deleted.
     fn change_host(&mut self, host: Option<String>, state: fn(Micros) -> Host) {
         if let Some(host) = host.filter(|it| !matches!(self.hosts[it], Host::Gone(_))) {
-            self.host(&host, state);
+            self.set_host(&host, state);
         }
     }
 
@@ -164,16 +157,19 @@ impl Sim {
         self.note(&format!("{event:?}"));
         let host_of = |name: &str| self.pods.get(name).and_then(|pod| pod.host.clone());
         match *event {
-            Event::Template(hash) => self.set_spec_hash(&format!("template-{hash}")),
-            Event::Broken(hash) => self.broken = [format!("template-{hash}"), "bad".into()].into(),
-            Event::BadSpec(hash) => self.set_spec_hash(hash),
+            Event::Template(image) => self.set_image(&format!("template-{image}")),
+            Event::Broken(image) => {
+                self.broken = [format!("template-{image}"), "bad".into()].into();
+            }
+            Event::BadSpec(image) => self.set_image(image),
             // The API requires a node for each standby.
             Event::Scale(instances) => {
-                self.scale(instances.max(2 + u32::from(self.cluster.synchronous_standbys > 1)));
+                self.scale(instances.max(self.resource.spec.synchronous_standbys + 1));
             }
             Event::ScaleGroup(instances) => self.set_group(instances),
             Event::Class(class) => self.set_class(Some(class)),
-            Event::Manual(manual) => self.cluster.automatic = !manual,
+            Event::Manual(true) => self.edit().failover.mode = FailoverMode::Manual,
+            Event::Manual(false) => self.edit().failover.mode = FailoverMode::Automatic,
             Event::DeletePod(name) => self.delete_pod(name),
             Event::DeletePvc(name) => self.delete_pvc(name),
             Event::Crash(name) => self.crash(name),
@@ -182,32 +178,32 @@ impl Sim {
             Event::HostDown(name) => self.change_host(host_of(name), Host::Down),
             Event::HostGone(name) => {
                 self.change_host(host_of(name), Host::Gone);
-                self.host(&format!("host-{}", self.hosts.len() + 1), |_| Host::Ready);
+                self.set_host(&format!("host-{}", self.hosts.len() + 1), |_| Host::Ready);
             }
             Event::Partition(name) => _ = self.partitioned.insert(name.to_owned()),
             Event::Reconnect => self.partitioned.clear(),
             Event::LoseVolume(name) => self.lose_volume(name),
             Event::RefuseVolume(name) => {
                 self.crash(name);
-                self.change_volume(name, |volume, _, _| volume.refused = true);
+                if self.volume(name).is_some() {
+                    self.volume_mut(name).refused = true;
+                }
             }
             Event::Damage(ref names, found) => {
                 for name in names {
-                    self.change_volume(name, |it, _, now| _ = it.damaged_at.get_or_insert(now));
+                    self.damage(name);
                 }
                 if found {
                     self.apply_event(&Event::Scrub(names[0]));
                 }
             }
-            Event::Scrub(name) if self.process(name).is_some() => {
-                self.change_volume(name, Volume::verify);
-            }
-            Event::ScrubAll(token) => self.cluster.requests.scrub = Some(token.to_string()),
+            Event::Scrub(name) if self.process(name).is_some() => self.verify(name),
+            Event::ScrubAll(token) => self.request("scrub", &token.to_string()),
             Event::Restart(name) if self.pods.contains_key(name) => self.request_restart(&[name]),
             Event::Scrub(_) | Event::Restart(_) => {}
-            Event::Hibernate(hibernated) => self.cluster.hibernated = hibernated,
+            Event::Hibernate(hibernated) => self.edit().hibernated = hibernated,
             Event::Window(open) => self.set_window(open),
-            Event::NewOperator => self.tracker = Tracker::default(),
+            Event::NewOperator => self.restart_operator(),
             Event::Wait => self.advance(61_000),
             Event::Steps(times) => (0..times).for_each(|_| _ = self.step()),
         }
@@ -218,11 +214,12 @@ impl Sim {
         self.note("the disruptions end");
         self.broken.clear();
         self.refused.clear();
-        self.set_spec_hash("final");
+        self.set_image("final");
         self.partitioned.clear();
         self.set_class(Some("fast"));
-        (self.cluster.hibernated, self.cluster.automatic) = (false, true);
-        self.cluster.requests.scrub = Some("last".into());
+        self.edit().hibernated = false;
+        self.edit().failover.mode = FailoverMode::Automatic;
+        self.request("scrub", "last");
         self.set_window(true);
         for host in self.hosts.clone().into_keys() {
             self.change_host(Some(host), |_| Host::Ready);
@@ -241,35 +238,31 @@ impl Sim {
     }
 
     fn move_damaged_primary(&mut self) {
-        let view = self.recorded.as_ref().expect("a view is recorded");
-        let primary = self.disk(&view.primary.name);
-        if primary.is_some_and(|it| it.found_at.is_some()) {
-            let request = (ANNOTATION_SWITCHOVER.into(), format!("any@{}", view.epoch));
-            self.cluster.requests.switchover = Requests::read(&[request].into()).switchover;
+        let primary = self.disk(&self.primary());
+        if primary.is_some_and(|disk| disk.found_at.is_some()) {
+            self.request_in_epoch("switchover", "any");
         }
     }
 
     fn matches_spec(&self) -> bool {
-        let cluster = &self.cluster;
-        let members = cluster.groups.iter().flat_map(|it| &it.members);
-        let wanted: Vec<&String> = cluster.wanted.iter().chain(members).collect();
-        let is_current = |name: &&String| {
-            let desired = cluster.desired_for(name);
-            self.disk(name).is_some_and(|it| !it.refused)
-                && self.pods[*name].built_from == desired.built_from
-                && self.pvcs[*name].class == desired.storage_class
-                && !self.pvcs[*name].deleting
-                && !self.pvcs[*name].lost
+        let spec = &self.resource.spec;
+        let wanted = self.specified_nodes();
+        let is_current = |name: &String| {
+            self.disk(name).is_some_and(|disk| !disk.refused)
+                && Some(&self.pods[name].image) == spec.image.as_ref()
+                && self.pvcs[name].class == spec.storage.storage_class_name
+                && !self.pvcs[name].deleting
+                && !self.pvcs[name].lost
         };
-        self.pods.keys().eq(wanted.iter().copied())
-            && self.pvcs.keys().eq(wanted.iter().copied())
+        self.pods.keys().eq(&wanted)
+            && self.pvcs.keys().eq(&wanted)
             && wanted.iter().all(is_current)
             && self.is_intact()
     }
 
     /// Whether a complete node has an intact volume on which a pod can start.
     fn has_intact_complete_node(&self) -> bool {
-        let view = self.recorded.as_ref().expect("a view is recorded");
+        let view = self.recorded().expect("a view is recorded");
         view.complete.iter().any(|node| {
             let volume = self.readable_volume(&node.name);
             self.id(&node.name).as_ref() == Some(node)
@@ -299,7 +292,7 @@ fn run_seed(seed: u64) -> (Vec<String>, bool) {
         "the cluster never matches its spec:\n{}",
         sim.text
     );
-    (sim.deletions, converged)
+    (sim.pvc_deletions, converged)
 }
 
 fn run_seeds(seeds: Range<u64>) {
@@ -347,7 +340,7 @@ fn no_bad_spec_stops_writes_for_good() {
         1 => Just(Event::Wait),
         8 => (1..8_u8).prop_map(Event::Steps),
     ];
-    let sequences = (1..=3_u32, prop::collection::vec(event, 0..25));
+    let sequences = (1..=3_i32, prop::collection::vec(event, 0..25));
     let mut runner = TestRunner::deterministic();
     for _ in 0..100 {
         let (instances, events) = sequences.new_tree(&mut runner).expect("a value").current();
@@ -357,7 +350,7 @@ fn no_bad_spec_stops_writes_for_good() {
         for event in &events {
             sim.apply_event(event);
         }
-        sim.cluster.hibernated = false;
+        sim.edit().hibernated = false;
         for _ in 0..3 {
             sim.settle();
             sim.advance(61_000);

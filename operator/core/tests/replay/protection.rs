@@ -1,35 +1,28 @@
 //! `spec.deletionProtection`: volumes outlive the cluster, and are otherwise managed as usual.
 
 use standby_api::reasons::Phase;
-use standby_operator_core::tracker::Tracker;
 
-use super::Sim;
-use super::scenarios::settle_in;
+use crate::simulation::Sim;
 
 fn protected() -> Sim {
     let mut sim = Sim::new(3);
-    settle_in(&mut sim, Phase::Healthy);
-    sim.cluster.protected = true;
-    settle_in(&mut sim, Phase::Healthy);
+    sim.settle_in(Phase::Healthy);
+    sim.edit().deletion_protection = true;
+    sim.settle_in(Phase::Healthy);
     sim
 }
 
 #[test]
 fn volumes_survive_a_deletion_that_no_operator_sees_and_are_adopted() {
     let mut sim = protected();
-    let written = sim.acknowledged;
-    sim.pvcs.retain(|_, pvc| !pvc.owned);
+    let written = sim.acknowledged.len();
+    sim.recreate_cluster();
     assert_eq!(sim.pvcs.len(), 3);
-    sim.pods.clear();
-    (sim.recorded, sim.published) = (None, None);
-    sim.incarnation += 1;
-    sim.cluster.had_view = false;
-    sim.tracker = Tracker::default();
-    settle_in(&mut sim, Phase::Healthy);
-    assert!(sim.acknowledged > written);
+    sim.settle_in(Phase::Healthy);
+    assert!(sim.acknowledged.len() > written);
 
-    sim.cluster.protected = false;
-    settle_in(&mut sim, Phase::Healthy);
+    sim.edit().deletion_protection = false;
+    sim.settle_in(Phase::Healthy);
     assert!(sim.pvcs.values().all(|pvc| pvc.owned));
 }
 
@@ -37,7 +30,7 @@ fn volumes_survive_a_deletion_that_no_operator_sees_and_are_adopted() {
 fn removed_nodes_still_lose_their_volumes() {
     let mut sim = protected();
     sim.scale(2);
-    settle_in(&mut sim, Phase::Healthy);
+    sim.settle_in(Phase::Healthy);
     assert_eq!(sim.pvcs.len(), 2);
 }
 

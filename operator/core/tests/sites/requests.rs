@@ -4,23 +4,25 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 use standby_api::OrderOutcome;
 use standby_api::site::{SiteRole, Token};
+use standby_api::v1alpha1::reasons::EventReason;
 use standby_core::ClusterId;
 use standby_operator_core::model::{FeedFailure, FeedReport};
 
 use super::World;
-use super::operator::Site;
+use crate::simulation::Sim;
 
-fn assert_refused(site: &Site, request: &str, expected: &str) {
+fn assert_refused(site: &Sim, request: &str, expected: &str) {
     let (outcome, reason) = site.outcome(request);
     assert_eq!(outcome, OrderOutcome::Refused, "{reason}");
     assert!(reason.contains(expected), "{reason}");
 }
 
-/// Changes what the nodes report, and runs one pass.
-fn report(site: &mut Site, change: impl Fn(&mut FeedReport)) -> String {
-    let pods = site.nodes.values_mut().filter_map(|it| it.pod.as_mut());
-    pods.for_each(|pod| change(&mut pod.feed));
-    site.reconcile()
+/// Changes what the nodes report, and reconciles once.
+fn report(site: &mut Sim, change: impl Fn(&mut FeedReport)) {
+    for name in site.running_nodes() {
+        change(&mut site.process_mut(&name).feed);
+    }
+    site.reconcile();
 }
 
 #[test]
@@ -73,7 +75,7 @@ fn a_token_promotes_only_its_site_of_its_cluster() {
     world.a.request("promote-site", &token.to_string());
     world.settle();
     assert_refused(&world.a, "promote-site", "only site b");
-    assert!(world.b.view.is_none() && world.a.status().role == SiteRole::Replica);
+    assert!(world.b.view.is_none() && world.a.site().role == SiteRole::Replica);
 }
 
 #[test]
@@ -90,7 +92,7 @@ fn a_demotion_can_be_undone_by_force() {
 #[test]
 fn a_forced_promotion_names_the_cluster_and_its_epoch() {
     let mut world = World::new();
-    let epoch = world.b.status().epoch.expect("an epoch");
+    let epoch = world.b.site().epoch.expect("an epoch");
     let approval =
         |cluster, epoch| json!({"cluster": cluster, "epoch": epoch, "by": "a", "why": "b"});
     for (wrong, expected) in [
@@ -114,12 +116,11 @@ fn a_forced_promotion_names_the_cluster_and_its_epoch() {
 #[test]
 fn no_volume_is_discarded_unless_one_has_diverged() {
     let mut world = World::new();
-    let facts = world.b.facts();
-    let volume = &facts["db-1"].report.as_ref().expect("a report").node;
+    let volume = world.b.id("db-1").expect("a volume");
     world.b.request("discard-volumes", &volume.to_string());
     world.settle();
     assert_refused(&world.b, "discard-volumes", "no volume has diverged");
-    assert_eq!(world.b.deleted_volumes, 0);
+    assert_eq!(world.b.pvc_deletions.len(), 0);
 }
 
 #[test]
@@ -136,7 +137,7 @@ fn every_failure_of_the_feed_is_named_and_costs_no_volume() {
         (FeedFailure::Diverged, "Diverged"),
     ] {
         // Longer than `failover.replaceAfterMs`.
-        for _ in 0..30 {
+        for _ in 0..50 {
             report(&mut world.b, |report| {
                 let feed = report.subscription.as_mut().expect("a subscriber");
                 (feed.failure, feed.attached) = (Some(failure), false);
@@ -144,14 +145,14 @@ fn every_failure_of_the_feed_is_named_and_costs_no_volume() {
         }
         assert_eq!(world.b.condition("Replicating"), format!("False/{reason}"));
         assert_eq!(world.b.condition("Stalled"), "True/SiteLinkBroken");
-        assert_eq!(world.b.deleted_volumes, 0);
+        assert_eq!(world.b.pvc_deletions.len(), 0);
     }
 }
 
 #[test]
 fn unlisting_a_site_revokes_its_access() {
     let mut world = World::new();
-    world.a.edit("feed", json!({}));
+    world.a.set_field("feed", json!({}));
     world.settle();
     assert_eq!(world.b.condition("Replicating"), "False/SiteNotListed");
 }
@@ -165,7 +166,7 @@ fn both_sites_warn_before_the_certificate_in_use_expires() {
             (&mut world.a, "SitesConnected"),
             (&mut world.b, "Replicating"),
         ] {
-            let text = report(site, |feed| {
+            report(site, |feed| {
                 feed.sites
                     .iter_mut()
                     .for_each(|it| it.certificate_expires = expires);
@@ -173,7 +174,11 @@ fn both_sites_warn_before_the_certificate_in_use_expires() {
                     .iter_mut()
                     .for_each(|it| it.certificate_expires = expires);
             });
-            assert_eq!(text.contains("! SiteCertificateExpiring"), warns);
+            let mut reasons = site.events.iter().map(|event| event.reason);
+            assert_eq!(
+                reasons.any(|reason| reason == EventReason::SiteCertificateExpiring),
+                warns
+            );
             assert_eq!(site.condition(kind) == "True/CertificateExpiring", warns);
         }
     }

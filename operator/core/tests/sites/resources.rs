@@ -5,23 +5,17 @@ use serde_json::{Value, json};
 use standby_operator_core::resources::endpoint_slice::{self, Family};
 use standby_operator_core::resources::pki::{Authority, Renewal, Subject};
 use standby_operator_core::resources::{feed, network_policy, pdb, pod, secret};
-use standby_operator_core::spec::validate::{InvalidCluster, Settings, ValidatedCluster, validate};
+use standby_operator_core::spec::validate::{InvalidCluster, ValidatedCluster, validate};
 use x509_parser::pem::parse_x509_pem;
 
-use super::operator::Site;
 use super::replica_of;
+use crate::simulation::operator::{resource, settings, valid_spec};
 use crate::support::assert_snapshot;
 
 fn validated(field: &str, value: Value) -> Result<ValidatedCluster, InvalidCluster> {
-    let mut site = Site::new("a", "u-1", &json!({"storage": {"size": "1Gi"}}));
-    site.edit(field, value);
-    let settings = Settings {
-        node_image: "node:1".into(),
-        operator_namespace: "operators".into(),
-        version: "0.1.0".into(),
-        ..Settings::default()
-    };
-    validate(&site.resource, &settings, None)
+    let mut spec = valid_spec();
+    spec[field] = value;
+    validate(&resource("u-1", &spec), &settings(), None)
 }
 
 fn home() -> ValidatedCluster {

@@ -4,9 +4,10 @@ use serde_json::{Value, json};
 use standby_api::OrderOutcome;
 use standby_api::site::SiteRole;
 use standby_core::Loss;
+use standby_operator_core::reconciler::read_targets;
 
-use super::operator::Site;
 use super::{SETTLE_STEPS, World};
+use crate::simulation::Sim;
 use crate::support::assert_snapshot;
 
 impl World {
@@ -14,7 +15,7 @@ impl World {
         assert!(self.a.has(&self.acknowledged), "{}", self.text);
         assert!(self.b.has(&self.acknowledged), "{}", self.text);
         assert_eq!(self.split_steps, 0, "two sites acknowledged writes");
-        assert_eq!(self.a.deleted_volumes + self.b.deleted_volumes, 0);
+        assert_eq!(self.a.pvc_deletions.len() + self.b.pvc_deletions.len(), 0);
     }
 
     fn switch_to_b(&mut self) {
@@ -42,14 +43,15 @@ impl World {
     fn rejoin_a(&mut self) {
         self.linked = true;
         self.settle();
-        let diverged = self.a.status().diverged.join(",");
+        let diverged = self.a.site().diverged.join(",");
         self.a.request("discard-volumes", &diverged);
         self.run("rejoin a");
     }
 }
 
-fn loss(site: &Site) -> Loss {
-    let view = site.nodes["db-1"].view.as_ref().expect("a view");
+fn loss(site: &Sim) -> Loss {
+    let volume = site.volume("db-1").expect("a volume");
+    let view = volume.adopted.as_ref().expect("a view");
     view.loss.expect("the history had a loss")
 }
 
@@ -58,10 +60,12 @@ fn a_replica_cluster_serves_reads_and_replaces_pods_through_a_partition() {
     let mut world = World::new();
     assert_eq!(world.b.condition("Replicating"), "True/Streaming");
     world.linked = false;
-    world.b.edit("image", json!("node:2"));
+    world.b.set_field("image", json!("node:2"));
     for _ in 0..2 * SETTLE_STEPS {
         world.step();
-        assert!(world.b.readers.len() >= 2, "{}", world.text);
+        let targets = read_targets(world.b.round());
+        let readers = targets.iter().filter(|target| target.readable);
+        assert!(readers.count() >= 2, "{}", world.text);
     }
     assert_eq!(world.text.matches("b: - create pod").count(), 3);
     assert_eq!(world.b.condition("Ready"), "True/ServesReads");
@@ -71,7 +75,7 @@ fn a_replica_cluster_serves_reads_and_replaces_pods_through_a_partition() {
         world.a.condition("SitesConnected"),
         "False/SiteDisconnected"
     );
-    assert!(world.b.status().lag_ms > Some(30_000) && world.b.view.is_none());
+    assert!(world.b.site().lag_ms > Some(30_000) && world.b.view.is_none());
     world.linked = true;
     world.settle();
     world.assert_nothing_lost();
@@ -82,7 +86,7 @@ fn a_switchover_and_back_loses_nothing_and_resyncs_nothing() {
     let mut world = World::new();
     world.switch_to_b();
     assert_eq!(world.b.outcome("promote-site").0, OrderOutcome::Done);
-    assert_eq!(world.a.status().token, None, "a follows b");
+    assert_eq!(world.a.site().token, None, "a follows b");
     world.switch_to_a();
     world.assert_nothing_lost();
     assert_snapshot("sites", "switchover_and_back", &world.text);
@@ -94,7 +98,7 @@ fn a_switchover_and_back_loses_nothing_and_resyncs_nothing() {
 
 #[test]
 fn a_switchover_survives_an_operator_restart_at_any_step() {
-    for at in 1..7 {
+    for at in 1..16 {
         let mut world = World::new();
         let run = |world: &mut World| {
             (0..at).for_each(|_| world.step());
@@ -121,7 +125,7 @@ fn a_promotion_waits_for_the_end_of_the_log() {
     let mut world = World::new();
     world.linked = false;
     // The home has not noticed the partition yet, and acknowledges one more write.
-    world.acknowledged.extend(world.a.write(1_000));
+    world.acknowledged.extend(world.a.write());
     world.a.demote("b");
     world.a.reconcile();
     world.a.reconcile();
@@ -136,7 +140,7 @@ fn a_promotion_waits_for_the_end_of_the_log() {
     assert!(world.b.view.is_none());
     world.linked = true;
     world.settle();
-    assert_eq!(world.b.status().role, SiteRole::Home);
+    assert_eq!(world.b.site().role, SiteRole::Home);
     world.assert_nothing_lost();
 }
 
@@ -154,13 +158,13 @@ fn a_superseded_home_stops_and_keeps_its_volumes_until_it_is_told_to_rejoin() {
     assert_eq!(world.split_steps, split_steps, "a acknowledges no more");
     assert_eq!(world.a.condition("Stalled"), "True/Superseded");
     assert_eq!(
-        (world.a.deleted_volumes, world.a.status().diverged.len()),
+        (world.a.pvc_deletions.len(), world.a.site().diverged.len()),
         (0, 3)
     );
 
     world.rejoin_a();
     assert_eq!(world.a.outcome("discard-volumes").0, OrderOutcome::Done);
-    assert!(world.a.has(&world.b.nodes["db-1"].log));
+    assert!(world.a.has(&world.b.acknowledged));
     assert_snapshot("sites", "forced_promotion", &world.text);
 }
 
@@ -182,7 +186,7 @@ fn losses_add_up_across_sites() {
 #[test]
 fn a_site_without_may_take_over_cannot_stop_the_home() {
     let mut world = World::new();
-    world.a.edit("feed", json!({"sites": [{"name": "b"}]}));
+    world.a.set_field("feed", json!({"sites": [{"name": "b"}]}));
     world.force_b();
     world.linked = true;
     world.settle();
@@ -194,7 +198,7 @@ fn a_site_without_may_take_over_cannot_stop_the_home() {
 #[test]
 fn removing_replica_of_promotes_nothing() {
     let mut world = World::new();
-    world.b.edit("replicaOf", Value::Null);
+    world.b.set_field("replicaOf", Value::Null);
     world.b.restart_operator();
     world.settle();
     assert!(world.b.view.is_none() && world.split_steps == 0);
@@ -211,7 +215,7 @@ fn a_lost_view_changes_no_role() {
         site.restart_operator();
     }
     world.settle();
-    assert_eq!(world.a.status().role, SiteRole::Replica);
+    assert_eq!(world.a.site().role, SiteRole::Replica);
     assert_eq!(world.b.condition("Ready"), "True/ClusterIsReady");
     world.assert_nothing_lost();
 }
@@ -220,10 +224,10 @@ fn a_lost_view_changes_no_role() {
 fn replica_groups_follow_their_site_through_a_switchover() {
     let mut world = World::new();
     let groups = json!([{"name": "near", "promotion": "Candidate"}]);
-    world.a.edit("replicaGroups", groups);
+    world.a.set_field("replicaGroups", groups);
     world.settle();
     world.switch_to_b();
-    let near = world.a.nodes["db-near-1"].pod.as_ref().expect("a pod");
+    let near = world.a.process("db-near-1").expect("a process");
     assert!(near.feed.subscription.is_some(), "no candidate is left");
     world.switch_to_a();
     assert_eq!(
@@ -232,5 +236,5 @@ fn replica_groups_follow_their_site_through_a_switchover() {
         "{}",
         world.text
     );
-    assert_eq!((world.a.nodes.len(), world.a.deleted_volumes), (4, 0));
+    assert_eq!((world.a.pvcs.len(), world.a.pvc_deletions.len()), (4, 0));
 }

@@ -15,7 +15,7 @@ pub const SILENT: Stream = Stream::Lost(Loss::Silent {
     phi: 20.0,
 });
 
-pub fn group_facts(observation: &Observation, instances: u32) -> GroupFacts {
+fn group_facts(observation: &Observation, instances: u32) -> GroupFacts {
     GroupFacts {
         name: GroupName::Named("eu".into()),
         never_promoted: true,

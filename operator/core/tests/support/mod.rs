@@ -7,5 +7,5 @@ mod snapshot;
 
 pub use files::manual_sections;
 pub use fixtures::*;
-pub use groups::{GroupExt, SILENT, group_facts, observed_with_group, streaming};
+pub use groups::{GroupExt, SILENT, observed_with_group, streaming};
 pub use snapshot::assert_snapshot;

@@ -1,108 +1,139 @@
-//! Upgrades of the operator's node image, with the real reconcilers of many simulated clusters.
+//! Upgrades of the operator's node image, in which each of many clusters is a [simulation](crate::simulation).
 
-mod cluster;
-
-use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use standby_core::Micros;
-use standby_operator_core::model::Moment;
-use standby_operator_core::reconciler::Reconciler;
-use standby_operator_core::reconciler::fleet::{Standing, admit};
-use standby_operator_core::spec::validate::Settings;
+use standby_operator_core::reconciler::fleet::Standing;
+use standby_operator_core::resources::relay;
 
-use self::cluster::{Cluster, WRONG};
+use crate::simulation::operator::IMAGE as OLD;
+use crate::simulation::{STEP_MS, Sim};
 
-const OLD: &str = "node:1";
 const NEW: &str = "node:2";
-const STEP_SECONDS: u32 = 10;
+/// No host can pull this image.
+const WRONG: &str = "node:wrong";
+/// The time between two passes of a cluster.
+const PASS_INTERVAL_MS: u64 = 10_000;
 const SLOTS: usize = 2;
 
+impl Sim {
+    /// A cluster with an archiver and a relay, and with these fields in its spec.
+    fn in_namespace(namespace: String, mut spec: Value) -> Self {
+        spec["storage"] = json!({"size": "1Gi"});
+        spec["relay"] = json!({});
+        spec["backup"] =
+            json!({"store": {"url": "s3://backups", "credentialsSecret": {"name": "s3"}}});
+        let mut sim = Self::with_spec(&spec, 3);
+        sim.resource.metadata.namespace = Some(namespace);
+        sim.broken.insert(WRONG.into());
+        sim.operator.settings.rollout_max_concurrent = SLOTS;
+        sim.operator.settings.rollout_soak = Micros::from_millis(300_000);
+        sim
+    }
+
+    /// The images of the nodes, the archiver and the relay.
+    fn images(&self) -> Vec<String> {
+        let relay = json!(relay::daemon_set(self.spec()));
+        let relay = relay["spec"]["template"]["spec"]["containers"][0]["image"].as_str();
+        let mut images: Vec<String> = self.pods.values().map(|pod| pod.image.clone()).collect();
+        images.extend(self.archiver_image.clone());
+        images.extend(relay.map(str::to_owned));
+        images
+    }
+
+    fn is_ready(&self) -> bool {
+        self.condition("Ready").starts_with("True/")
+    }
+
+    /// `status.rollout.upgrade` as `STATE: MESSAGE`.
+    fn upgrade(&self) -> String {
+        let rollout = self.status().rollout.as_ref();
+        let upgrade = rollout.and_then(|rollout| rollout.upgrade.as_ref());
+        upgrade.map_or_else(String::new, |upgrade| {
+            format!("{}: {}", upgrade.state, upgrade.message)
+        })
+    }
+
+    /// Keeps a node's container from starting, as if its image could no longer be pulled.
+    fn break_pod(&mut self, name: &str) {
+        self.crash(name);
+        let pod = self.pods.get_mut(name).expect("a pod");
+        pod.broken = true;
+        pod.last_run = None;
+    }
+}
+
 struct Fleet {
-    clusters: Vec<Cluster>,
-    settings: Settings,
-    moment: Moment,
+    clusters: Vec<Sim>,
 }
 
 impl Fleet {
     /// Healthy clusters with these specs, in the namespaces `n00`, `n01` and so on.
     fn new(specs: impl IntoIterator<Item = Value>) -> Self {
-        let cluster = |(number, spec)| Cluster::new(&format!("n{number:02}"), spec);
+        let cluster = |(number, spec)| Sim::in_namespace(format!("n{number:02}"), spec);
         let mut fleet = Self {
             clusters: specs.into_iter().enumerate().map(cluster).collect(),
-            settings: Settings {
-                node_image: OLD.into(),
-                rollout_max_concurrent: SLOTS,
-                rollout_soak: Micros::from_millis(300_000),
-                ..Settings::default()
-            },
-            moment: Moment {
-                now: Micros(0),
-                wall: Timestamp::UNIX_EPOCH,
-            },
         };
         fleet.run(7);
-        assert!(
-            fleet
-                .clusters
-                .iter()
-                .all(|it| it.is_ready() && it.images() == [OLD; 5])
-        );
+        for cluster in &fleet.clusters {
+            assert!(cluster.is_ready(), "{}", cluster.text);
+            assert_eq!(cluster.images(), [OLD; 5]);
+        }
         fleet
     }
 
     /// Starts a new leader with this node image.
     fn start_operator(&mut self, image: &str) {
-        image.clone_into(&mut self.settings.node_image);
         for cluster in &mut self.clusters {
-            cluster.reconciler = Reconciler::default();
+            image.clone_into(&mut cluster.operator.settings.node_image);
+            cluster.restart_operator();
         }
     }
 
-    fn advance(&mut self, seconds: u32) {
-        self.moment.now.0 += u64::from(seconds) * 1_000_000;
-        self.moment.wall += SignedDuration::from_secs(seconds.into());
+    fn advance(&mut self, millis: u64) {
+        for cluster in &mut self.clusters {
+            cluster.advance(millis);
+        }
     }
 
-    /// Reconciles every cluster `steps` times. The cache is a whole step behind.
-    fn run(&mut self, steps: usize) {
-        for _ in 0..steps {
-            self.advance(STEP_SECONDS);
-            let settings = &self.settings;
-            let moment = self.moment;
-            let standing = |it: &Cluster| Standing::of(&it.resource, &settings.node_image);
+    /// Runs this many passes of every cluster. The cache is a whole pass behind.
+    fn run(&mut self, passes: usize) {
+        for _ in 0..passes {
+            self.advance(PASS_INTERVAL_MS - STEP_MS);
+            let standing = |cluster: &Sim| {
+                Standing::of(&cluster.resource, &cluster.operator.settings.node_image)
+            };
             let cached: Vec<Standing> = self.clusters.iter().filter_map(standing).collect();
-            for (number, cluster) in self.clusters.iter_mut().enumerate() {
-                cluster.load_spec(settings, moment);
-                if cluster.reconciler.awaits_slot() {
-                    let verdict = admit(&format!("n{number:02}/db"), &cached, settings);
-                    cluster.reconciler.on_admission(verdict, moment.wall);
-                }
-                cluster.reconcile(moment);
+            for cluster in &mut self.clusters {
+                cluster.fleet.clone_from(&cached);
+                cluster.reconcile();
+                cluster.finish_pass();
+                cluster.run_kubelets();
+                cluster.write();
             }
         }
     }
 
     /// For each pod with `image`, the number of its cluster.
     fn pods_with(&self, image: &str) -> Vec<usize> {
-        let pods = self
-            .clusters
-            .iter()
-            .enumerate()
-            .flat_map(|(number, cluster)| {
-                let images = cluster.images().into_iter();
-                images.filter(|it| it == image).map(move |_| number)
-            });
-        pods.collect()
+        let mut numbers = Vec::new();
+        for (number, cluster) in self.clusters.iter().enumerate() {
+            let images = cluster.images().into_iter();
+            numbers.extend(images.filter(|used| used == image).map(|_| number));
+        }
+        numbers
     }
 
     fn in_state(&self, state: &str) -> Vec<usize> {
         let all = self.clusters.iter().enumerate();
-        let matching = all.filter(|(_, it)| it.upgrade().starts_with(state));
+        let matching = all.filter(|(_, cluster)| cluster.upgrade().starts_with(state));
         matching.map(|(number, _)| number).collect()
     }
 
     fn deletions(&self) -> u32 {
-        self.clusters.iter().map(|it| it.deletions).sum()
+        self.clusters
+            .iter()
+            .map(|cluster| cluster.pod_deletions)
+            .sum()
     }
 }
 
@@ -126,7 +157,7 @@ fn a_wrong_tag_costs_a_hundred_namespaces_two_pods_and_reverting_heals_it() {
         fleet.run(3);
         fleet.clusters[7].delete_pod("db-2");
         for _ in 0..2 {
-            fleet.advance(3_600);
+            fleet.advance(3_600_000);
             fleet.run(4);
         }
         assert_eq!(
@@ -191,9 +222,8 @@ fn clusters_that_cannot_update_delay_no_other_and_spec_changes_need_no_slot() {
     let window =
         json!({"maintenance": {"windows": [{"schedule": "0 0 29 2 *", "durationMinutes": 1}]}});
     let mut fleet = Fleet::new([window].into_iter().chain(vec![json!({}); 7]));
-    let paused = [("standby.dev/paused".to_owned(), "true".to_owned())];
-    fleet.clusters[1].resource.metadata.annotations = Some(paused.into());
-    fleet.clusters[2].resource.spec.hibernated = true;
+    fleet.clusters[1].request("paused", "true");
+    fleet.clusters[2].edit().hibernated = true;
     fleet.clusters[3].break_pod("db-3");
     fleet.run(5);
     fleet.start_operator(WRONG);
@@ -205,13 +235,13 @@ fn clusters_that_cannot_update_delay_no_other_and_spec_changes_need_no_slot() {
 
     // The upgrade stops for all once it has failed in a second namespace.
     fleet.run(15);
-    fleet.clusters[6].resource.spec.image = Some("own".into());
-    let annotations = &mut fleet.clusters[7].resource.spec.pod_metadata.annotations;
+    fleet.clusters[6].set_image("own");
+    let annotations = &mut fleet.clusters[7].edit().pod_metadata.annotations;
     annotations.insert("restart".into(), "1".into());
     fleet.run(25);
     assert_eq!(fleet.pods_with("own"), [6; 5]);
     assert_eq!(
-        (fleet.clusters[7].deletions, fleet.clusters[7].images()),
+        (fleet.clusters[7].pod_deletions, fleet.clusters[7].images()),
         (4, vec![OLD.into(); 5])
     );
 
@@ -231,7 +261,7 @@ fn clusters_that_cannot_update_delay_no_other_and_spec_changes_need_no_slot() {
 fn a_cluster_of_two_gets_its_old_pod_back_and_keeps_its_slot() {
     let mut fleet = Fleet::new(vec![json!({}); 3]);
     for cluster in &mut fleet.clusters {
-        cluster.resource.spec.instances = 2;
+        cluster.edit().instances = 2;
     }
     fleet.run(3);
     let before = fleet.deletions();

@@ -1,0 +1,307 @@
+//! Executes the reconciler's effects on the simulated objects, as the operator's I/O layer and the API server do.
+
+use std::mem;
+
+use standby_api::check_change;
+use standby_api::v1alpha1::reasons::EventReason;
+use standby_operator_core::backup::TaskAction;
+use standby_operator_core::model::{Action, Event, PlannedAction, TaskPod};
+use standby_operator_core::reconciler::background::{Batch, CachedObjects, WriteError};
+use standby_operator_core::reconciler::fleet::admit;
+use standby_operator_core::reconciler::{Effect, Input, Round, ViewHints, ViewWrite};
+use standby_operator_core::resources::pod::built_from;
+use standby_operator_core::spec::last_healthy::Revision;
+use standby_operator_core::tracker::{Impact, Writer};
+
+use super::operator::{Environment, Operator, Services};
+use super::{Pod, Pvc, STEP_MS, Sim};
+use crate::support::cluster_id;
+
+const REFUSAL: &str = "a policy refuses the image";
+
+/// What the API server has refused.
+#[derive(Clone, Copy, PartialEq)]
+enum Refused {
+    Pod,
+    /// The dry run of the successor of a pod, which therefore stays.
+    DryRun,
+}
+
+impl Environment for Sim {
+    fn operator(&mut self) -> &mut Operator {
+        &mut self.operator
+    }
+
+    fn execute(&mut self, effect: &Effect) -> Option<Input> {
+        match effect {
+            Effect::ReadView(_) => {
+                return Some(Input::ViewRead {
+                    result: Ok(self.view.clone()),
+                    watermark: None,
+                });
+            }
+            Effect::Observe => {
+                let slices = Services::default().slices();
+                return Some(Input::Observed(Box::new(self.observe()), slices));
+            }
+            Effect::ScheduleBackground { round, actions } => {
+                self.run_background(round, actions.clone());
+                return Some(Input::BackgroundScheduled { deferred: None });
+            }
+            Effect::Planned(round) => {
+                self.transcribe(&round.plan);
+                self.check_plan(round);
+                self.round = Some(round.clone());
+            }
+            Effect::WriteView(ViewWrite::Create(object) | ViewWrite::Replace(object)) => {
+                let old = self.view.as_ref().map(|view| &view.spec);
+                check_change(old, &object.spec).expect("the API server accepts the view");
+                self.view = Some(object.clone());
+                self.view_response = Some(object.clone());
+                self.changed = true;
+            }
+            Effect::PublishEndpoint(write) => {
+                let primary = write.endpoint.primary.as_ref();
+                let pod = primary.map(|target| target.pod.clone());
+                self.changed |= self.published != pod;
+                self.published = pod;
+                self.endpoint_responses.push(write.endpoint.family);
+            }
+            Effect::CommandNodes(commands) => self.command_nodes(commands),
+            Effect::Emit(event) => self.events.push(event.clone()),
+            Effect::Report(_) | Effect::Wake | Effect::Requeue(_) => {}
+        }
+        None
+    }
+}
+
+impl Sim {
+    /// Advances time by a step, and lets the operator make and execute one plan.
+    pub fn reconcile(&mut self) {
+        self.operator.advance(STEP_MS);
+        self.events.clear();
+        self.run_operator();
+    }
+
+    /// Responds to the view writes of the current pass at once, until it ends.
+    pub fn finish_pass(&mut self) {
+        while self.view_response.is_some() {
+            self.run_operator();
+        }
+    }
+
+    fn run_operator(&mut self) {
+        let input = match self.view_response.take() {
+            Some(object) => Input::ViewWritten(Ok(object)),
+            None => self.prepare_pass(),
+        };
+        self.drive(input);
+        // The reconciler accepts these responses only between passes.
+        if self.view_response.is_none() {
+            for family in mem::take(&mut self.endpoint_responses) {
+                self.drive(Input::EndpointWritten(family, Ok(None)));
+            }
+        }
+    }
+
+    fn prepare_pass(&mut self) -> Input {
+        let operator = &mut self.operator;
+        let adopted_id = (!self.pvcs.is_empty()).then(cluster_id);
+        operator.load_spec(&self.resource, None, adopted_id.as_ref());
+        assert_eq!(operator.reconciler.spec().error(), None, "{}", self.text);
+        if operator.reconciler.awaits_slot() {
+            let namespace = self.resource.metadata.namespace.as_ref();
+            let name = format!("{}/db", namespace.expect("a namespace"));
+            let verdict = admit(&name, &self.fleet, &operator.settings);
+            let wall = operator.moment().wall;
+            operator.reconciler.on_admission(verdict, wall);
+        }
+        Input::Start(ViewHints {
+            cached_epoch: self.view.as_ref().map(|view| view.spec.epoch),
+            adopted_epoch: None,
+        })
+    }
+
+    fn run_background(&mut self, round: &Round, actions: Vec<PlannedAction>) {
+        let moment = self.operator.moment();
+        let schedule = self.operator.reconciler.schedule_background(
+            round,
+            actions,
+            &Services::default(),
+            self.backups.clone(),
+            moment,
+        );
+        for batch in schedule.batches {
+            let result = match &batch {
+                Batch::Route(_) => Ok(()),
+                Batch::Groups(batch) => self.apply_all(&batch.actions),
+                Batch::Backups(actions) => {
+                    self.apply_to_backup_pods(actions);
+                    Ok(())
+                }
+            };
+            let refusal = |_| WriteError::Refused(Event::new(EventReason::ObjectRefused, REFUSAL));
+            self.operator.finish_batch(batch, &result.map_err(refusal));
+        }
+        self.run_own_batch(schedule.actions);
+        self.resource.status = Some(schedule.status);
+    }
+
+    /// Executes the actions that concern the nodes that may take over, and reports the outcome.
+    fn run_own_batch(&mut self, actions: Vec<PlannedAction>) {
+        let now = self.now();
+        if actions.is_empty() || !self.operator.reconciler.background().try_start(now) {
+            return;
+        }
+        let result = self.apply_all(&actions);
+        let reconciler = &mut self.operator.reconciler;
+        let refusals = reconciler.refusals();
+        if let Err(refused) = result {
+            let writer = match refused {
+                Refused::Pod => Writer::Actions,
+                Refused::DryRun => Writer::PodCheck,
+            };
+            refusals.refused(writer, Impact::Indirect, REFUSAL.into(), now);
+        } else if actions.iter().any(|planned| has_dry_run(&planned.action)) {
+            refusals.clear(Writer::PodCheck);
+        }
+        // The planner repeats a refused dry run at its own pace, so that does not fail the batch.
+        if result == Err(Refused::Pod) {
+            reconciler.background().finish(false, Vec::new(), now);
+        } else {
+            refusals.clear(Writer::Actions);
+            reconciler.background().finish(true, actions, now);
+        }
+    }
+
+    /// Executes every action, and returns the first failure.
+    fn apply_all(&mut self, actions: &[PlannedAction]) -> Result<(), Refused> {
+        let mut result = Ok(());
+        for planned in actions {
+            result = result.and(self.apply(&planned.action));
+        }
+        result
+    }
+
+    fn apply(&mut self, action: &Action) -> Result<(), Refused> {
+        match action {
+            Action::CreatePvc { node, bytes } => self.create_pvc(node, *bytes),
+            Action::CreatePod { node, revision } => self.create_pod(node, *revision)?,
+            Action::DeletePod {
+                node,
+                uid,
+                force,
+                replacement,
+            } => {
+                assert_eq!(self.pods[node].uid, *uid);
+                if let Some(replacement) = replacement
+                    && self.is_refused(node, replacement.revision)
+                {
+                    if replacement.dry_run {
+                        return Err(Refused::DryRun);
+                    }
+                    self.check_expendable(node);
+                }
+                self.pod_deletions += 1;
+                self.delete_pod(node);
+                if *force {
+                    self.pods.remove(node);
+                }
+            }
+            Action::DeletePvc { node, uid, .. } => {
+                assert_eq!(self.pvcs[node].uid, *uid);
+                self.delete_pvc(node);
+            }
+            Action::ExpandPvc { node, bytes } => self.pvc_mut(node).bytes = *bytes,
+            Action::OwnPvc { node } => self.pvc_mut(node).owned = true,
+            // The remaining actions are no progress by themselves. Every plan of a deletion repeats two of them.
+            Action::RetainPvcs { nodes } => {
+                for node in nodes {
+                    self.changed |= mem::take(&mut self.pvc_mut(node).owned);
+                }
+                return Ok(());
+            }
+            Action::Release => return Ok(()),
+            Action::LabelPod { node, role } => {
+                if let Some(pod) = self.pods.get_mut(node) {
+                    pod.role_label = Some((*role).to_owned());
+                }
+                return Ok(());
+            }
+            other => unreachable!("no batch here has the action {other}"),
+        }
+        self.changed = true;
+        Ok(())
+    }
+
+    pub fn pvc_mut(&mut self, name: &str) -> &mut Pvc {
+        self.pvcs.get_mut(name).expect("the node has a PVC")
+    }
+
+    fn create_pvc(&mut self, node: &str, bytes: u64) {
+        let number = self.next_number();
+        let spec = self.spec().for_node(node);
+        let pvc = Pvc {
+            uid: format!("pvc-{number}"),
+            owned: !spec.storage.retain && !spec.protected,
+            bytes,
+            class: spec.storage.storage_class_name.clone(),
+            created_for: spec.uid.clone(),
+            never_promoted: spec.never_promoted,
+            ..Pvc::default()
+        };
+        self.pvcs.entry(node.to_owned()).or_insert(pvc);
+    }
+
+    fn is_refused(&self, node: &str, revision: Revision) -> bool {
+        let spec = self.spec().for_node(node).at(revision);
+        self.refused.contains(&spec.image)
+    }
+
+    /// Creates a pod of `revision`, or of the other one if the API server accepts only that.
+    fn create_pod(&mut self, node: &str, revision: Revision) -> Result<(), Refused> {
+        let mut revisions = [revision, Revision::LastHealthy, Revision::Desired].into_iter();
+        let accepted = revisions.find(|revision| !self.is_refused(node, *revision));
+        let revision = accepted.ok_or(Refused::Pod)?;
+        let number = self.next_number();
+        let spec = self.spec().for_node(node).at(revision);
+        let pod = Pod {
+            uid: format!("pod-{number}"),
+            ip: format!("10.0.{}.{}", number / 256, number % 256),
+            image: spec.image.clone(),
+            built_from: built_from(spec),
+            never_promoted: spec.never_promoted,
+            since: self.now(),
+            ..Pod::default()
+        };
+        self.check_new_pod(node, &pod);
+        self.pods.entry(node.to_owned()).or_insert(pod);
+        Ok(())
+    }
+
+    /// The pods that archive and verify backups start and stop at once, and do nothing.
+    fn apply_to_backup_pods(&mut self, actions: &[TaskAction]) {
+        for action in actions {
+            match action {
+                TaskAction::Create(task, objects) => {
+                    let pod = TaskPod {
+                        built_from: objects.built_from().cloned(),
+                        running: true,
+                        ..TaskPod::default()
+                    };
+                    self.backups.pods.insert(*task, pod);
+                    let spec = objects.pod.spec.as_ref().expect("a pod spec");
+                    self.archiver_image.clone_from(&spec.containers[0].image);
+                }
+                TaskAction::Delete { task, .. } => {
+                    self.backups.pods.remove(task);
+                    self.pod_deletions += 1;
+                }
+            }
+        }
+    }
+}
+
+fn has_dry_run(action: &Action) -> bool {
+    matches!(action, Action::DeletePod { replacement: Some(replacement), .. } if replacement.dry_run)
+}

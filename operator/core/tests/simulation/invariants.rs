@@ -1,0 +1,179 @@
+//! The invariants that hold in every test. They read the simulated state, not the operator's observation of
+//! the nodes, so a wrong belief of the operator cannot satisfy them.
+
+use std::collections::BTreeSet;
+
+use standby_core::{Micros, View};
+use standby_operator_core::model::{Action, ClusterFacts, check_record};
+use standby_operator_core::plan::Plan;
+use standby_operator_core::reconciler::Round;
+
+use super::{Host, Pod, Sim, Volume, Write};
+
+impl Sim {
+    pub(super) fn check_plan(&mut self, Round { observation, plan }: &Round) {
+        let cluster = &observation.cluster;
+        if let Some((next, precondition)) = plan.view_to_record() {
+            check_record(precondition, next).expect("the recorded view is valid");
+            if let Some(recorded) = self.recorded().filter(|_| !cluster.sites.is_used()) {
+                let succession = recorded.check_successor(next);
+                succession.expect("only a change of sites needs an approval");
+            }
+        }
+        if !cluster.hibernated && !cluster.deleting {
+            self.check_disruptions(cluster, plan);
+        }
+        self.check_deletions(cluster, plan);
+    }
+
+    /// Checks that a primary which acknowledges a write has all earlier ones, unless their loss was approved.
+    pub(super) fn check_nothing_lost(&self, primary: &str, view: &View, log: &[Write]) {
+        let last = self.acknowledged.last();
+        let is_approved =
+            (view.loss.zip(last)).is_some_and(|(loss, last)| loss.epoch > last.position.epoch);
+        assert!(
+            is_approved || log.starts_with(&self.acknowledged),
+            "{primary} acknowledges a write while missing earlier ones:\n{}",
+            self.text
+        );
+    }
+
+    /// Checks that an image which has never started reaches only one of the nodes that may take over.
+    pub(super) fn check_new_pod(&self, node: &str, pod: &Pod) {
+        let image = &pod.image;
+        let is_untried = !self.started.is_empty() && !self.started.contains(image);
+        let mut others = self.pods.iter().filter(|(name, _)| *name != node);
+        let spreads = is_untried
+            && self.broken.contains(image)
+            && !pod.never_promoted
+            && others.any(|(_, other)| !other.never_promoted && other.image == *image);
+        assert!(!spreads, "{image} spreads to {node}:\n{}", self.text);
+    }
+
+    /// Checks that no working pod makes way for one that the API server refuses.
+    pub(super) fn check_expendable(&self, node: &str) {
+        let works = self.follows_or_leads(node) && !self.partitioned.contains(node);
+        assert!(
+            !works || self.is_subscriber(node),
+            "{node} cannot be replaced:\n{}",
+            self.text
+        );
+    }
+
+    /// Checks that the plan disrupts no more of the nodes that may take over than the cluster can spare.
+    fn check_disruptions(&self, cluster: &ClusterFacts, plan: &Plan) {
+        let is_running = |name: &String| {
+            let pod = self.pods.get(name);
+            pod.is_some_and(|pod| pod.deleting_since.is_none() && pod.process.is_some())
+        };
+        let mut disrupted = BTreeSet::new();
+        for planned in &plan.actions {
+            if let Action::DeletePod { node, .. } = &planned.action
+                && cluster.wanted.contains(node)
+                && is_running(node)
+                && !self.is_subscriber(node)
+                && !self.disk(node).is_some_and(|disk| disk.refused)
+            {
+                disrupted.insert(node);
+            }
+        }
+        assert!(
+            disrupted.len() <= 1,
+            "two nodes are disrupted at once:\n{plan}\n{}",
+            self.text
+        );
+        // A pod that does not work may be replaced even if another is down.
+        let works = disrupted.iter().any(|name| self.follows_or_leads(name));
+        assert!(
+            !works || cluster.wanted.iter().all(is_running),
+            "a working node is disrupted while another is down:\n{plan}\n{}",
+            self.text
+        );
+    }
+
+    /// The node's volume, unless its data is gone or unreadable whatever the operator does.
+    pub fn readable_volume(&self, name: &str) -> Option<&Volume> {
+        let volume = self.volume(name)?;
+        let is_gone = |host| matches!(self.hosts[host], Host::Gone(_));
+        let is_lost = (self.pvcs[name].lost && self.process(name).is_none())
+            || volume.host.iter().any(is_gone);
+        (!is_lost && !volume.refused).then_some(volume)
+    }
+
+    /// Whether the administrator has asked to discard the node's volume, with the writes that only it has.
+    fn is_discarded(&self, name: &str) -> bool {
+        let annotations = self.resource.metadata.annotations.as_ref();
+        let request = annotations.and_then(|all| all.get("standby.dev/discard-volumes"));
+        (request.zip(self.id(name))).is_some_and(|(request, id)| request.contains(&id.to_string()))
+    }
+
+    /// Checks the PVCs that the plan deletes, and the deleted PVCs whose last pod it deletes.
+    fn check_deletions(&mut self, cluster: &ClusterFacts, plan: &Plan) {
+        let mut destroyed = Vec::new();
+        for planned in &plan.actions {
+            match &planned.action {
+                Action::DeletePvc { node, .. } => {
+                    assert!(
+                        self.is_discarded(node)
+                            || self.recorded().is_some_and(|view| !view.needs(node)),
+                        "the PVC of {node} may hold the only copy of a write:\n{plan}\n{}",
+                        self.text
+                    );
+                    self.pvc_deletions.push(format!("{node}: {}", planned.why));
+                    destroyed.push(node);
+                }
+                Action::DeletePod { node, .. }
+                    if self.pvcs.get(node).is_some_and(|pvc| pvc.deleting) =>
+                {
+                    destroyed.push(node);
+                }
+                _ => {}
+            }
+        }
+        let others = self.pvcs.keys().filter(|name| !destroyed.contains(name));
+        let remaining: Vec<&Volume> = others
+            .filter_map(|name| self.readable_volume(name))
+            .collect();
+        for name in destroyed.iter().filter(|name| !self.is_discarded(name)) {
+            if let Err(loss) = self.check_replaceable(cluster, name, &remaining) {
+                panic!("{name} is destroyed, but {loss}:\n{plan}\n{}", self.text);
+            }
+        }
+    }
+
+    fn check_replaceable(
+        &self,
+        cluster: &ClusterFacts,
+        name: &str,
+        remaining: &[&Volume],
+    ) -> Result<(), &'static str> {
+        // A volume that seems lost may come back, so its writes count. Damage elsewhere is no reason
+        // to keep it, because it cannot be a source.
+        let pvc = &self.pvcs[name];
+        let Some(volume) = self.volume(name).filter(|volume| !volume.log.is_empty()) else {
+            return Ok(());
+        };
+        let mut copies = remaining
+            .iter()
+            .filter(|other| other.log.starts_with(&volume.log));
+        if copies.clone().next().is_none() {
+            return Err("no other volume has its writes");
+        }
+        // A pod of a deleted PVC can go without a primary, which could have reported damage.
+        let is_informed = !pvc.deleting || self.reachable_disk(&self.primary()).is_some();
+        if pvc.lost || self.readable_volume(name).is_none() || !is_informed {
+            return Ok(());
+        }
+        // The operator must heed all damage that was found. In a rebuild, it must also find the
+        // damage that is older than the finding. Later damage can strike after any verification.
+        let members = cluster.groups.iter().flat_map(|group| &group.members);
+        let is_wanted = members.chain(&cluster.wanted).any(|wanted| wanted == name);
+        let rebuilt_since = volume.found_at.filter(|_| is_wanted && !pvc.deleting);
+        let is_older = |at: Micros| rebuilt_since.is_some_and(|since| at <= since);
+        if copies.any(|copy| copy.found_at.is_none() && !copy.damaged_at.is_some_and(is_older)) {
+            Ok(())
+        } else {
+            Err("every other copy is damaged")
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! The simulated scheduler, kubelets and volume provisioner.
+
+use standby_operator_core::model::NodeRole;
+
+use super::state::Process;
+use super::{Host, Pod, Sim, Volume};
+use crate::support::{cluster_id, streaming};
+
+/// The number of steps that a terminating primary waits for a successor.
+const SWITCHOVER_STEPS: u32 = 6;
+
+impl Sim {
+    /// Lets terminating pods and deleted PVCs go away, and starts the containers that can start.
+    pub fn run_kubelets(&mut self) {
+        for name in self.pod_names() {
+            self.terminate(&name);
+        }
+        let is_unused = |name: &String| !self.pods.contains_key(name);
+        for (_, pvc) in (self.pvcs).extract_if(.., |name, pvc| pvc.deleting && is_unused(name)) {
+            if let Some(volume) = pvc.volume {
+                self.volumes.remove(&volume);
+            }
+            self.changed = true;
+        }
+        for name in self.pod_names() {
+            self.try_start(&name);
+        }
+    }
+
+    pub(super) fn pod_names(&self) -> Vec<String> {
+        self.pods.keys().cloned().collect()
+    }
+
+    pub(super) fn is_host_down(&self, pod: &Pod) -> bool {
+        let host = pod.host.as_ref();
+        host.is_some_and(|host| self.hosts[host].is_down())
+    }
+
+    pub(super) fn cannot_pull(&self, pod: &Pod) -> bool {
+        pod.broken || self.broken.contains(&pod.image)
+    }
+
+    fn terminate(&mut self, name: &str) {
+        let pod = &self.pods[name];
+        if pod.deleting_since.is_none() || self.is_host_down(pod) {
+            return;
+        }
+        let leads = matches!(self.role(name), NodeRole::Primary | NodeRole::SteppedDown);
+        let pod = self.pods.get_mut(name).expect("the pod exists");
+        pod.terminating_steps += 1;
+        if !leads || pod.terminating_steps > SWITCHOVER_STEPS {
+            self.pods.remove(name);
+        }
+        self.changed = true;
+    }
+
+    /// Schedules a pod and starts its container, if possible.
+    pub fn try_start(&mut self, name: &str) {
+        let (Some(pod), Some(pvc)) = (self.pods.get(name), self.pvcs.get(name)) else {
+            return;
+        };
+        let can_start = pod.deleting_since.is_none()
+            && pod.process.is_none()
+            && !self.cannot_pull(pod)
+            && !self.has_found_foreign_volume(name);
+        let class = pvc.class.as_ref();
+        let can_mount =
+            !pvc.deleting && !pvc.lost && !class.is_some_and(|class| self.broken.contains(class));
+        if !can_start || !can_mount {
+            return;
+        }
+        let home = self.volume(name).and_then(|volume| volume.host.clone());
+        let host = match (pod.host.clone(), home) {
+            (Some(host), _) => Some(host),
+            (None, Some(home)) => (self.hosts[&home] == Host::Ready).then_some(home),
+            (None, None) => self.free_host(),
+        };
+        if let Some(host) = host.filter(|host| !self.hosts[host].is_down()) {
+            self.start(name, host);
+        }
+    }
+
+    /// Whether the container has exited because its volume belongs to another cluster.
+    pub(super) fn has_found_foreign_volume(&self, name: &str) -> bool {
+        let volume = self.volume(name);
+        self.pods[name].last_run.is_some()
+            && volume.is_some_and(|volume| volume.cluster != cluster_id().0)
+    }
+
+    fn start(&mut self, name: &str, host: String) {
+        let run = self.next_number();
+        if self.volume(name).is_none() {
+            let id = format!("{run:016x}");
+            let volume = Volume {
+                cluster: cluster_id().0,
+                host: self.local_volumes.then(|| host.clone()),
+                ..Volume::default()
+            };
+            self.volumes.insert(id.clone(), volume);
+            self.pvc_mut(name).volume = Some(id);
+        }
+        let pod = self.pods.get_mut(name).expect("the pod exists");
+        let mut process = Process {
+            run,
+            ..Process::default()
+        };
+        process.feed.subscription = pod.never_promoted.then(streaming);
+        pod.process = Some(process);
+        pod.host = Some(host);
+        pod.last_run = Some(run);
+        pod.exit_unreported = false;
+        self.started.insert(pod.image.clone());
+        self.changed = true;
+        if self.has_found_foreign_volume(name) {
+            self.crash(name);
+        }
+    }
+
+    /// The first ready host that runs no pod of the cluster.
+    pub(super) fn free_host(&self) -> Option<String> {
+        let is_used = |host| {
+            self.pods
+                .values()
+                .any(|pod| pod.host.as_ref() == Some(host))
+        };
+        let mut hosts = self.hosts.iter();
+        let (name, _) = hosts.find(|(name, host)| **host == Host::Ready && !is_used(*name))?;
+        Some(name.clone())
+    }
+}

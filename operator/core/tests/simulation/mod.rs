@@ -1,0 +1,272 @@
+//! A simulated Kubernetes with one `StandbyCluster`, managed by the real `Reconciler`.
+//!
+//! A test edits the resource or injects a fault ([`inputs`]), and lets time pass in steps. In each step:
+//!
+//! 1. The [`operator`] makes one plan, and the [`api_server`] executes its effects. Caches never lag. The
+//!    response to a view write arrives in the next step, so that a fault can strike between recording a view
+//!    and pushing it.
+//! 2. The [`kubelets`] terminate, schedule and start pods.
+//! 3. A client sends one write to every primary. The [`nodes`] are simplified: they adopt views by the real
+//!    rules, but replicate instantly.
+//!
+//! The operator sees only its [`observation`] of this state. Every plan is checked against the
+//! [`invariants`], which read the state itself, and is added to the [`transcript`]. The [`feed`] connects two
+//! simulations as sites.
+//!
+//! Nothing here is random or concurrent, and a simulation can be cloned to explore several futures. Real nodes,
+//! lagging caches and lost messages are the subject of `operator/sim`.
+
+mod api_server;
+mod feed;
+mod inputs;
+mod invariants;
+mod kubelets;
+mod nodes;
+mod observation;
+pub mod operator;
+mod state;
+mod transcript;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde_json::Value;
+use standby_api::reasons::Phase;
+use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus, StandbyView};
+use standby_core::{Micros, View};
+use standby_operator_core::model::{BackupFacts, Event};
+use standby_operator_core::reconciler::Round;
+use standby_operator_core::reconciler::fleet::Standing;
+use standby_operator_core::resources::endpoint_slice::Family;
+use standby_operator_core::spec::validate::ValidatedCluster;
+
+use self::operator::{Operator, resource, valid_spec};
+pub use self::state::{Host, Pod, Pvc, Volume, Write, WriteCounts};
+
+/// The simulated time that a step takes.
+pub const STEP_MS: u64 = 1_500;
+/// A cluster that has not settled after this many steps never will.
+const STEPS_MAX: usize = 120;
+/// A cluster has settled after this many steps without a change. That outlasts all but the longest
+/// timeouts.
+const SETTLED_STEPS: usize = 12;
+
+/// The simulated cluster, its operator and the transcript so far.
+#[derive(Clone, Debug)]
+pub struct Sim {
+    pub operator: Operator,
+    /// The other clusters of the same operator, and this one, as its cache shows them.
+    pub fleet: Vec<Standing>,
+    /// The responses that the operator has not received yet.
+    view_response: Option<Box<StandbyView>>,
+    endpoint_responses: Vec<Family>,
+
+    // The Kubernetes objects. Pods and PVCs have the name of their node.
+    pub resource: StandbyCluster,
+    pub view: Option<Box<StandbyView>>,
+    pub pods: BTreeMap<String, Pod>,
+    pub pvcs: BTreeMap<String, Pvc>,
+    pub volumes: BTreeMap<String, Volume>,
+    pub hosts: BTreeMap<String, Host>,
+    /// The pod behind the read-write Service.
+    pub published: Option<String>,
+    pub archiver_image: Option<String>,
+    backups: BackupFacts,
+    /// The source of UIDs, volume IDs and run numbers.
+    pub counter: u32,
+
+    /// Pods with these images or storage classes never start.
+    pub broken: BTreeSet<String>,
+    /// The API server refuses pods with these images.
+    pub refused: BTreeSet<String>,
+    /// The nodes that the operator cannot reach.
+    pub partitioned: BTreeSet<String>,
+    /// The nodes whose messages do not reach the primary, and since when. The other direction works.
+    pub muted: BTreeMap<String, Micros>,
+    /// Whether new volumes are tied to the host they were created on.
+    pub local_volumes: bool,
+    /// Whether a node receives writes only while the primary waits for it.
+    pub replicas_lag: bool,
+
+    /// The primary's log when it last acknowledged a write.
+    pub acknowledged: Vec<Write>,
+    pub writes: WriteCounts,
+    /// The images with which a container has started.
+    started: BTreeSet<String>,
+    /// The number of pods that the operator has deleted, including archivers.
+    pub pod_deletions: u32,
+    /// The node and the reason of each PVC deletion that the operator has planned.
+    pub pvc_deletions: Vec<String>,
+    /// The most recent plan and its observation.
+    round: Option<Arc<Round>>,
+    /// The Events that the operator emitted in the last step.
+    pub events: Vec<Event>,
+    /// Whether anything has changed in the current step, apart from the logs.
+    changed: bool,
+    /// The transcript so far.
+    pub text: String,
+    /// The transcript of the most recent plan.
+    pub last: String,
+}
+
+impl Sim {
+    /// A healthy cluster on five hosts.
+    pub fn new(instances: i32) -> Self {
+        let mut sim = Self::create(instances, 5);
+        sim.settle();
+        sim.clear_transcript();
+        sim
+    }
+
+    /// A newly created cluster without pods.
+    pub fn create(instances: i32, hosts: u32) -> Self {
+        let mut sim = Self::with_spec(&valid_spec(), hosts);
+        sim.scale(instances);
+        sim
+    }
+
+    pub fn with_spec(spec: &Value, hosts: u32) -> Self {
+        let mut resource = resource("c0ffee", spec);
+        resource.status = Some(StandbyClusterStatus::default());
+        Self {
+            resource,
+            hosts: (1..=hosts)
+                .map(|number| (format!("host-{number}"), Host::Ready))
+                .collect(),
+            operator: Operator::default(),
+            fleet: Vec::new(),
+            view_response: None,
+            endpoint_responses: Vec::new(),
+            view: None,
+            pods: BTreeMap::new(),
+            pvcs: BTreeMap::new(),
+            volumes: BTreeMap::new(),
+            published: None,
+            archiver_image: None,
+            backups: BackupFacts::default(),
+            counter: 0,
+            broken: BTreeSet::new(),
+            refused: BTreeSet::new(),
+            partitioned: BTreeSet::new(),
+            muted: BTreeMap::new(),
+            local_volumes: false,
+            replicas_lag: false,
+            acknowledged: Vec::new(),
+            writes: WriteCounts::default(),
+            started: BTreeSet::new(),
+            pod_deletions: 0,
+            pvc_deletions: Vec::new(),
+            round: None,
+            events: Vec::new(),
+            changed: false,
+            text: String::new(),
+            last: String::new(),
+        }
+    }
+
+    /// Runs one step, and returns whether anything changed.
+    pub fn step(&mut self) -> bool {
+        self.changed = false;
+        self.reconcile();
+        self.run_kubelets();
+        self.write();
+        self.run_scrubs();
+        self.changed
+    }
+
+    /// Steps until nothing changes any more, and returns the final phase.
+    pub fn settle(&mut self) -> Phase {
+        self.settle_with(|_| {});
+        self.phase()
+    }
+
+    /// Like [`Self::settle`], and calls `inspect` after each step. Returns the number of steps until the last
+    /// change.
+    pub fn settle_with(&mut self, mut inspect: impl FnMut(&Self)) -> usize {
+        let mut last_change = 0;
+        for step in 1..=STEPS_MAX {
+            if self.step() {
+                last_change = step;
+            }
+            inspect(self);
+            if step - last_change >= SETTLED_STEPS {
+                return last_change;
+            }
+        }
+        panic!("the cluster never settles:\n{}", self.text);
+    }
+
+    #[track_caller]
+    pub fn settle_in(&mut self, phase: Phase) {
+        assert_eq!(self.settle(), phase, "{}", self.text);
+    }
+
+    /// Settles, and returns whether a write succeeds then.
+    pub fn takes_writes(&mut self) -> bool {
+        self.settle();
+        self.write().is_some()
+    }
+
+    pub fn now(&self) -> Micros {
+        self.operator.now
+    }
+
+    /// The spec that the operator has in effect.
+    pub fn spec(&self) -> &Arc<ValidatedCluster> {
+        self.operator.reconciler.spec().cluster().expect("a spec")
+    }
+
+    pub fn round(&self) -> &Round {
+        self.round.as_ref().expect("a plan")
+    }
+
+    pub fn phase(&self) -> Phase {
+        self.round().plan.phase
+    }
+
+    pub fn status(&self) -> &StandbyClusterStatus {
+        self.resource.status.as_ref().expect("a status")
+    }
+
+    /// A condition as `Status/Reason`.
+    pub fn condition(&self, kind: &str) -> String {
+        let mut conditions = self.status().conditions.iter();
+        let found = conditions.find(|condition| condition.type_ == kind);
+        let found = found.expect("the condition");
+        format!("{}/{}", found.status, found.reason)
+    }
+
+    pub fn recorded(&self) -> Option<View> {
+        let object = self.view.as_ref()?;
+        Some(View::try_from(&object.spec).expect("a valid view"))
+    }
+
+    pub fn primary(&self) -> String {
+        self.recorded().expect("a view is recorded").primary.name
+    }
+
+    /// The names of the nodes that the resource asks for, including those of its groups.
+    pub fn specified_nodes(&self) -> Vec<String> {
+        let spec = &self.resource.spec;
+        let own = (1..=spec.instances).map(|serial| format!("db-{serial}"));
+        let members = spec.replica_groups.iter().flat_map(|group| {
+            (1..=group.instances).map(|serial| format!("db-{}-{serial}", group.name))
+        });
+        own.chain(members).collect()
+    }
+
+    /// The host that runs a node's pod.
+    pub fn host_of(&self, name: &str) -> String {
+        self.pods[name].host.clone().expect("the pod is scheduled")
+    }
+
+    pub fn pods_with(&self, image: &str) -> Vec<&str> {
+        let pods = self.pods.iter().filter(|(_, pod)| pod.image == image);
+        pods.map(|(name, _)| name.as_str()).collect()
+    }
+
+    fn next_number(&mut self) -> u32 {
+        self.counter += 1;
+        self.counter
+    }
+}

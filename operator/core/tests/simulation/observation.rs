@@ -1,0 +1,228 @@
+//! Builds the operator's observation of the simulated cluster.
+
+use std::collections::BTreeMap;
+
+use standby_core::detect::Loss;
+use standby_core::{
+    ClusterId, Epoch, FOREIGN_VOLUME_MESSAGE, Index, Micros, NodeId, Position, View,
+};
+use standby_operator_core::model::{
+    Capabilities, Container, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole, Observation,
+    Peer, PodFacts, PrimaryLink, PvcFacts, StorageReport, Stream, cluster_facts,
+};
+
+use super::{Host, Pod, Pvc, Sim};
+use crate::support::{self as fixtures, SILENT};
+
+impl Sim {
+    pub fn observe(&self) -> Observation {
+        let mut cluster = cluster_facts(self.spec(), &self.resource);
+        let groups = cluster.groups.iter_mut().map(|group| &mut group.desired);
+        for desired in groups.chain([&mut cluster.desired]) {
+            let class = desired.storage_class.as_ref();
+            desired.storage_class_exists = class.map(|class| class != "missing");
+        }
+        let mut nodes = BTreeMap::new();
+        for name in self.pvcs.keys().chain(self.pods.keys()) {
+            let entry = nodes.entry(name.clone());
+            entry.or_insert_with(|| self.node_facts(name));
+        }
+        let wall = self.operator.moment().wall;
+        self.operator.reconciler.observation(cluster, nodes, wall)
+    }
+
+    fn node_facts(&self, name: &str) -> NodeFacts {
+        let pod = self.pods.get(name);
+        let pvc = self.pvcs.get(name);
+        let host = pod.and_then(|pod| pod.host.as_ref());
+        let report = self.report(name);
+        let mut facts = NodeFacts {
+            pod: pod.map(|pod| self.pod_facts(name, pod)),
+            pvc: pvc.map(|pvc| self.pvc_facts(name, pvc)),
+            pvc_created_for_cluster: pvc.is_some_and(|pvc| pvc.created_for == self.spec().uid),
+            never_promoted: self.is_subscriber(name),
+            held: None,
+            host: self.host_facts(host),
+            stream: match (&report, host) {
+                (Some(_), _) => Stream::Alive,
+                (None, Some(_)) => Stream::Lost(Loss::Refused),
+                (None, None) => Stream::None,
+            },
+            report,
+        };
+        // A group is far away, so its partition also cuts its hosts off from the API server.
+        if facts.never_promoted && self.partitioned.contains(name) {
+            facts.stream = SILENT;
+            facts.host = HostFacts::NotReady(Micros(0));
+        }
+        facts
+    }
+
+    fn host_facts(&self, host: Option<&String>) -> HostFacts {
+        match host.map(|host| self.hosts[host]) {
+            None => HostFacts::Unknown,
+            Some(Host::Ready | Host::Cordoned) => HostFacts::Ready,
+            Some(Host::Down(since)) => HostFacts::NotReady(since),
+            Some(Host::Gone(since)) => HostFacts::Gone(since),
+        }
+    }
+
+    fn pvc_facts(&self, name: &str, pvc: &Pvc) -> PvcFacts {
+        let volume = self.volume(name);
+        let home = volume.and_then(|volume| volume.host.as_ref());
+        PvcFacts {
+            uid: pvc.uid.clone(),
+            deleting: pvc.deleting,
+            owned: pvc.owned,
+            topology_known: true,
+            bound_to_host: home.cloned(),
+            volume_host: self.host_facts(home),
+            schedulable_elsewhere: self.free_host().is_some(),
+            lost: pvc.lost,
+            requested_bytes: pvc.bytes,
+            capacity_bytes: volume.map_or(0, |_| pvc.bytes),
+            class: pvc.class.clone(),
+            created_for_class: pvc.class.clone(),
+            expandable: Some(true),
+            ..PvcFacts::default()
+        }
+    }
+
+    fn pod_facts(&self, name: &str, pod: &Pod) -> PodFacts {
+        let host = pod.host.as_ref();
+        PodFacts {
+            uid: pod.uid.clone(),
+            ip: host.map(|_| pod.ip.clone()),
+            host: host.cloned(),
+            cordoned: host.is_some_and(|host| self.hosts[host] == Host::Cordoned),
+            container: self.container(name, pod),
+            deleting_since: pod.deleting_since,
+            ready: self.follows_or_leads(name),
+            role_label: pod.role_label.clone(),
+            built_from: Some(pod.built_from.clone()),
+            image: Some(pod.image.clone()),
+            since: pod.since,
+            waiting_reason: if self.cannot_pull(pod) {
+                "ImagePullBackOff".into()
+            } else {
+                String::new()
+            },
+            ..PodFacts::default()
+        }
+    }
+
+    /// The container status that the kubelet last reported. It is stale if the host is down.
+    fn container(&self, name: &str, pod: &Pod) -> Container {
+        let Some(run) = pod.last_run else {
+            return Container::default();
+        };
+        let id = format!("c-{run}");
+        if self.is_host_down(pod) || pod.exit_unreported || pod.process.is_some() {
+            return Container {
+                running: Some(id),
+                ..Container::default()
+            };
+        }
+        Container {
+            terminated: [id].into(),
+            exited: true,
+            exit_reason: "Error, exit code 137".into(),
+            termination_message: if self.has_found_foreign_volume(name) {
+                format!("--cluster-id: {FOREIGN_VOLUME_MESSAGE} another, not c0ffee")
+            } else {
+                String::new()
+            },
+            ..Container::default()
+        }
+    }
+
+    /// The node's report, if the operator reaches it.
+    fn report(&self, name: &str) -> Option<NodeReport> {
+        let disk = self.reachable_disk(name)?;
+        let process = self.process(name)?;
+        let node = self.id(name)?;
+        let pod = &self.pods[name];
+        let view = disk.adopted.as_ref();
+        let role = self.role(name);
+        let leads = matches!(role, NodeRole::Primary | NodeRole::SteppedDown);
+        let follows = role == NodeRole::Follower && !pod.never_promoted;
+        let is_linked = |standby| self.linked(&node, standby);
+        let index = Index(disk.log.len() as u64);
+        Some(NodeReport {
+            at: self.now(),
+            pod_uid: pod.uid.clone(),
+            cluster_id: ClusterId(disk.cluster.clone()),
+            run: process.run_id(),
+            role,
+            // The entry that opens the adopted epoch takes no index here.
+            last: Position::new(disk.epoch().max(Epoch(1)), index),
+            durable: index,
+            commit: index,
+            applied: index,
+            serving: role == NodeRole::Primary && view.is_some_and(View::can_acknowledge),
+            drained: role == NodeRole::SteppedDown
+                && view.is_some_and(|view| view.synchronous.iter().all(is_linked)),
+            wants_switchover: pod.deleting_since.is_some() && role == NodeRole::Primary,
+            peers: if leads {
+                self.peers(&node, index)
+            } else {
+                Vec::new()
+            },
+            link: view.filter(|_| follows).map(|view| PrimaryLink {
+                state: self.link_state(&view.primary, &node),
+                ..PrimaryLink::default()
+            }),
+            refusal: if disk.refused {
+                "its state is unreadable".into()
+            } else {
+                String::new()
+            },
+            disk_total_bytes: self.pvcs[name].bytes,
+            disk_free_bytes: self.pvcs[name].bytes - disk.used_bytes,
+            storage: StorageReport {
+                data_bytes: disk.used_bytes,
+                scrub: Some(disk.scrub.clone()),
+                ..StorageReport::default()
+            },
+            capabilities: Capabilities {
+                features: vec!["feed".into()],
+                level_max: 2,
+            },
+            feed: process.feed.clone(),
+            node: node.clone(),
+            ..fixtures::report(1, view)
+        })
+    }
+
+    fn link_state(&self, primary: &NodeId, follower: &NodeId) -> LinkState {
+        if self.process(&primary.name).is_none() {
+            LinkState::Refused
+        } else if self.linked(primary, follower) && self.role(&primary.name) == NodeRole::Primary {
+            LinkState::Up
+        } else {
+            LinkState::NotPrimary
+        }
+    }
+
+    /// The followers of a primary whose log ends at `last`. Each counts as caught up.
+    fn peers(&self, primary: &NodeId, last: Index) -> Vec<Peer> {
+        let process = self.process(&primary.name).expect("the node is primary");
+        let awaited = self.awaited_by(&primary.name);
+        let peer = |node: NodeId| {
+            let muted_since = self.muted.get(&node.name);
+            Peer {
+                durable: last,
+                silent: muted_since.map_or(Micros(0), |since| self.now().since(*since)),
+                phi: muted_since.map_or(0.0, |_| 40.0),
+                connected: self.linked(primary, &node),
+                awaited: awaited.contains(&node),
+                complete: process.in_sync.contains(&node),
+                node,
+                ..fixtures::peer(1)
+            }
+        };
+        let nodes = self.pvcs.keys().filter_map(|name| self.id(name));
+        let followers = nodes.filter(|node| node != primary && !self.is_subscriber(&node.name));
+        followers.map(peer).collect()
+    }
+}

@@ -1,0 +1,121 @@
+//! The simulated pods, processes, PVCs, volumes and hosts.
+
+use std::collections::BTreeSet;
+
+use standby_core::{Epoch, Micros, NodeId, Position, View};
+use standby_operator_core::model::{FeedReport, ScrubReport};
+use standby_operator_core::reconciler::FeedConfig;
+
+#[derive(Clone, Debug, Default)]
+pub struct Pod {
+    pub uid: String,
+    pub ip: String,
+    pub host: Option<String>,
+    pub image: String,
+    /// The hash of its spec.
+    pub built_from: String,
+    /// Its node never takes over, and replicates through the feed.
+    pub never_promoted: bool,
+    pub role_label: Option<String>,
+    pub since: Micros,
+    pub deleting_since: Option<Micros>,
+    pub terminating_steps: u32,
+    /// The run number of its most recent container.
+    pub last_run: Option<u32>,
+    pub process: Option<Process>,
+    /// The container has exited, but the kubelet has not reported that yet.
+    pub exit_unreported: bool,
+    /// No container starts in this pod, although its image works in others.
+    pub broken: bool,
+}
+
+/// The in-memory state of a running node.
+#[derive(Clone, Debug, Default)]
+pub struct Process {
+    pub run: u32,
+    /// This run may lead the view on its volume, if that names its node (V3).
+    pub may_lead: bool,
+    pub stepped_down: bool,
+    /// The pending standbys, and those of all awaited nodes that are in sync (V4).
+    pub awaited: BTreeSet<NodeId>,
+    pub in_sync: BTreeSet<NodeId>,
+    pub scrub_requests: Vec<String>,
+    pub feed_config: FeedConfig,
+    pub feed: FeedReport,
+}
+
+impl Process {
+    pub fn run_id(&self) -> String {
+        format!("run-{}", self.run)
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
+pub struct Pvc {
+    pub uid: String,
+    pub volume: Option<String>,
+    pub deleting: bool,
+    pub lost: bool,
+    pub owned: bool,
+    pub bytes: u64,
+    pub class: Option<String>,
+    /// The UID of the `StandbyCluster` that it was created for.
+    pub created_for: String,
+    pub never_promoted: bool,
+}
+
+/// The contents of a volume.
+#[derive(Clone, Debug, Default)]
+pub struct Volume {
+    pub cluster: String,
+    pub adopted: Option<View>,
+    /// Only acknowledged writes are ever appended.
+    pub log: Vec<Write>,
+    pub used_bytes: u64,
+    /// Since when it has damage, which only a scrub or a resync from it finds.
+    pub damaged_at: Option<Micros>,
+    /// When its node found that damage.
+    pub found_at: Option<Micros>,
+    /// Its node cannot open it, and refuses to replicate.
+    pub refused: bool,
+    pub scrub: ScrubReport,
+    /// The only host that can attach it, for a local volume.
+    pub host: Option<String>,
+}
+
+impl Volume {
+    pub fn epoch(&self) -> Epoch {
+        self.adopted.as_ref().map_or(Epoch(0), |view| view.epoch)
+    }
+}
+
+/// A client's write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Write {
+    pub position: Position,
+    /// The run of the primary that acknowledged it.
+    pub run: u32,
+}
+
+/// The number of steps in which a write succeeded, and in which writes were blocked.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct WriteCounts {
+    pub succeeded: usize,
+    pub blocked: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Host {
+    Ready,
+    Cordoned,
+    Down(Micros),
+    /// Its Node object is deleted.
+    Gone(Micros),
+}
+
+impl Host {
+    pub fn is_down(self) -> bool {
+        matches!(self, Self::Down(_) | Self::Gone(_))
+    }
+}
