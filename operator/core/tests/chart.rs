@@ -122,8 +122,9 @@ fn admission_policies_are_kept_and_skipped_only_for_an_installer_without_cluster
     let kept = |values: &str, arguments: &[&str]| {
         let manifests = render(values, arguments);
         let documents = manifests.split("\n---\n");
-        let policies = documents.filter(|it| it.contains("\nkind: ValidatingAdmissionPolicy"));
-        let is_kept = |it: &str| it.contains("helm.sh/resource-policy: keep");
+        let policies =
+            documents.filter(|document| document.contains("\nkind: ValidatingAdmissionPolicy"));
+        let is_kept = |document: &str| document.contains("helm.sh/resource-policy: keep");
         policies.map(is_kept).collect::<Vec<_>>()
     };
     assert_eq!(kept("default", &[]), [true; 4]);

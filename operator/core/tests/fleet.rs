@@ -148,7 +148,7 @@ fn a_wrong_tag_costs_a_hundred_namespaces_two_pods_and_reverting_heals_it() {
     for status in fleet
         .clusters
         .iter_mut()
-        .flat_map(|it| &mut it.resource.status)
+        .flat_map(|cluster| &mut cluster.resource.status)
     {
         status.rollout = None;
     }
@@ -169,7 +169,11 @@ fn a_wrong_tag_costs_a_hundred_namespaces_two_pods_and_reverting_heals_it() {
     let waiting =
         fleet.in_state("Waiting: the upgrade of a cluster in another namespace has stopped");
     assert_eq!(waiting.len(), 98);
-    assert!(waiting.iter().all(|it| fleet.clusters[*it].is_ready()));
+    assert!(
+        waiting
+            .iter()
+            .all(|number| fleet.clusters[*number].is_ready())
+    );
 
     fleet.start_operator(OLD);
     fleet.run(3);
@@ -178,7 +182,7 @@ fn a_wrong_tag_costs_a_hundred_namespaces_two_pods_and_reverting_heals_it() {
         fleet
             .clusters
             .iter()
-            .all(|it| it.is_ready() && it.upgrade().is_empty())
+            .all(|cluster| cluster.is_ready() && cluster.upgrade().is_empty())
     );
 }
 

@@ -36,18 +36,19 @@ fn behind_ha_after(change: impl FnOnce(&mut Observation)) -> String {
 #[test]
 fn followers_are_preferred_and_the_primary_is_the_fallback() {
     assert_eq!(behind_ha_after(|_| ()), "db-2,db-3");
-    let without_followers = behind_ha_after(|it| (2..=3).for_each(|serial| it.lose(serial)));
+    let without_followers =
+        behind_ha_after(|observation| (2..=3).for_each(|serial| observation.lose(serial)));
     assert_eq!(without_followers, "db-1");
 }
 
 #[test]
 fn an_unusable_follower_leaves_at_once() {
     let changes: [fn(&mut Observation); 5] = [
-        |it| it.lose(3),
-        |it| it.pod_of(3).deleting_since = Some(Micros(0)),
-        |it| it.annotate(names::ANNOTATION_FENCE, "db-3"),
-        |it| it.report_of(1).peers[1].in_snapshot = true,
-        |it| it.report_of(3).forwards = false,
+        |observation| observation.lose(3),
+        |observation| observation.pod_of(3).deleting_since = Some(Micros(0)),
+        |observation| observation.annotate(names::ANNOTATION_FENCE, "db-3"),
+        |observation| observation.report_of(1).peers[1].in_snapshot = true,
+        |observation| observation.report_of(3).forwards = false,
     ];
     for (at, change) in changes.into_iter().enumerate() {
         assert_eq!(behind_ha_after(change), "db-2", "change {at}");
@@ -63,12 +64,13 @@ fn a_node_that_leaves_keeps_its_clients_unless_it_is_lost_fenced_or_stale() {
         draining_forwarders(&observation, &ready).join(",")
     };
     assert_eq!(draining_after(|_| ()), "db-1");
-    let terminating = draining_after(|it| it.pod_of(3).deleting_since = Some(Micros(0)));
+    let terminating =
+        draining_after(|observation| observation.pod_of(3).deleting_since = Some(Micros(0)));
     assert_eq!(terminating, "db-1,db-3");
     let changes: [fn(&mut Observation); 3] = [
-        |it| it.lose(3),
-        |it| it.annotate(names::ANNOTATION_FENCE, "db-3"),
-        |it| it.report_of(1).peers[1].in_snapshot = true,
+        |observation| observation.lose(3),
+        |observation| observation.annotate(names::ANNOTATION_FENCE, "db-3"),
+        |observation| observation.report_of(1).peers[1].in_snapshot = true,
     ];
     assert_eq!(changes.map(draining_after), ["db-1"; 3]);
 }
@@ -104,9 +106,9 @@ fn losing_the_primary_changes_nothing() {
 #[test]
 fn a_follower_that_the_primary_lost_or_left_behind_leaves_after_a_second() {
     let changes: [fn(&mut Observation); 3] = [
-        |it| it.report_of(1).peers[1].connected = false,
-        |it| it.report_of(1).peers.truncate(1),
-        |it| it.report_of(1).peers[1].lag_bytes = 1 << 30,
+        |observation| observation.report_of(1).peers[1].connected = false,
+        |observation| observation.report_of(1).peers.truncate(1),
+        |observation| observation.report_of(1).peers[1].lag_bytes = 1 << 30,
     ];
     for change in changes {
         let mut observation = forwarding();
@@ -143,10 +145,11 @@ fn detached_followers_are_the_last_resort() {
 #[test]
 fn an_operator_without_reports_does_not_empty_the_service() {
     assert_eq!(
-        behind_ha_after(|it| it.node_of(3).report = None),
+        behind_ha_after(|observation| observation.node_of(3).report = None),
         "unchanged"
     );
-    let isolated = behind_ha_after(|it| (1..=3).for_each(|serial| it.lose(serial)));
+    let isolated =
+        behind_ha_after(|observation| (1..=3).for_each(|serial| observation.lose(serial)));
     assert_eq!(isolated, "db-2,db-3");
 }
 
@@ -170,7 +173,7 @@ fn condition(observation: &Observation, tracker: &Tracker, kind: &str) -> Option
     };
     let planned = observation.first_plan(moment.now);
     let all = status(observation, &planned, tracker, None, None, moment).conditions;
-    let found = all.into_iter().find(|it| it.type_ == kind)?;
+    let found = all.into_iter().find(|condition| condition.type_ == kind)?;
     Some(format!("{} {}", found.status, found.reason))
 }
 

@@ -207,9 +207,16 @@ impl World {
 
     /// A condition as `STATUS REASON: MESSAGE`.
     fn condition(&self, kind: &str) -> String {
-        let found = self.status.conditions.iter().find(|it| it.type_ == kind);
-        found.map_or_else(String::new, |it| {
-            format!("{} {}: {}", it.status, it.reason, it.message)
+        let found = self
+            .status
+            .conditions
+            .iter()
+            .find(|condition| condition.type_ == kind);
+        found.map_or_else(String::new, |condition| {
+            format!(
+                "{} {}: {}",
+                condition.status, condition.reason, condition.message
+            )
         })
     }
 

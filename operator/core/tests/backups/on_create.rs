@@ -42,14 +42,14 @@ impl World {
             TaskAction::Create(Task::Restore, objects) => objects.pod.spec.clone(),
             _ => None,
         });
-        let arguments = created.and_then(|it| it.containers[0].args.clone());
+        let arguments = created.and_then(|spec| spec.containers[0].args.clone());
         arguments.unwrap_or_default().join(" ")
     }
 
     fn starts_a_node(&self) -> bool {
         let plan = self.observation.first_plan(self.moment.now);
         let mut actions = plan.actions.iter();
-        actions.any(|it| matches!(it.action, Action::CreatePod { .. }))
+        actions.any(|planned| matches!(planned.action, Action::CreatePod { .. }))
     }
 
     /// Every node runs on an empty volume.
@@ -155,7 +155,10 @@ fn empty_listing_counts_only_for_its_pvc_and_its_location() {
             store.endpoint = Some("https://right.example.org".into());
         },
     ];
-    for (change, is_recorded) in changes.iter().flat_map(|it| [(it, false), (it, true)]) {
+    for (change, is_recorded) in changes
+        .iter()
+        .flat_map(|change| [(change, false), (change, true)])
+    {
         let mut world = listing(spec());
         world.find_no_archive();
         if is_recorded {

@@ -275,7 +275,10 @@ fn restore_gets_the_format_level_of_the_spec() {
         let objects = backup::restore(&cluster, bootstrap, "pvc-1").expect("a source");
         let spec = objects.pod.spec.expect("a spec");
         let mut env = spec.containers[0].env.iter().flatten();
-        let variable = env.find(|it| it.name == "STANDBY_FORMAT_LEVEL");
-        assert_eq!(variable.and_then(|it| it.value.as_deref()), expected);
+        let variable = env.find(|variable| variable.name == "STANDBY_FORMAT_LEVEL");
+        assert_eq!(
+            variable.and_then(|variable| variable.value.as_deref()),
+            expected
+        );
     }
 }

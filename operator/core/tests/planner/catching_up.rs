@@ -62,11 +62,11 @@ fn resync_that_keeps_starting_over_does_not_hold_back_a_corrected_spec() {
 fn no_timeout_disturbs_a_node_that_catches_up_for_a_day() {
     let states: [fn(&mut Observation, u64); 3] = [
         resyncing,
-        |it, step| {
-            resyncing(it, step);
-            replica(it).silent = Micros::from_millis(600_000);
+        |observation, step| {
+            resyncing(observation, step);
+            replica(observation).silent = Micros::from_millis(600_000);
         },
-        |it, step| replica(it).lag_bytes = (8 << 30) - step,
+        |observation, step| replica(observation).lag_bytes = (8 << 30) - step,
     ];
     // The rolling update has not reached the node, has replaced it, or does not exist.
     let updates = [
@@ -74,7 +74,9 @@ fn no_timeout_disturbs_a_node_that_catches_up_for_a_day() {
         ("newer", "newer"),
         (TEMPLATE, TEMPLATE),
     ];
-    for (state, (desired, built_from)) in states.iter().flat_map(|it| updates.map(|u| (it, u))) {
+    for (state, (desired, built_from)) in
+        states.iter().flat_map(|state| updates.map(|u| (state, u)))
+    {
         let mut observation = observed(Some(healthy_view()));
         observation.cluster.desired.built_from = desired.into();
         observation.pod_of(3).built_from = Some(built_from.into());
@@ -91,11 +93,16 @@ fn no_timeout_disturbs_a_node_that_catches_up_for_a_day() {
                 )
             };
             assert!(
-                plan.actions.iter().all(|it| is_routine(&it.action)),
+                plan.actions
+                    .iter()
+                    .all(|planned| is_routine(&planned.action)),
                 "{plan}"
             );
             let mut reasons = plan.events.iter().map(|event| event.reason);
-            assert!(reasons.all(|it| it == EventReason::Resyncing), "{plan}");
+            assert!(
+                reasons.all(|reason| reason == EventReason::Resyncing),
+                "{plan}"
+            );
         }
     }
 }

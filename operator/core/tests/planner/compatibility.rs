@@ -110,17 +110,26 @@ fn level_is_raised_to_what_the_spec_needs_in_a_view_of_the_same_nodes() {
 #[test]
 fn level_is_not_raised_without_need_or_without_every_node() {
     let cases: [(Change, Option<&str>); 7] = [
-        (|it| it.cluster.desired.level = 1, None),
-        (|it| it.recorded_level = 2, None),
-        (|it| it.annotate(names::ANNOTATION_PAUSED, "true"), None),
+        (|observation| observation.cluster.desired.level = 1, None),
+        (|observation| observation.recorded_level = 2, None),
         (
-            |it| it.report_of(3).capabilities.level_max = 0,
+            |observation| observation.annotate(names::ANNOTATION_PAUSED, "true"),
+            None,
+        ),
+        (
+            |observation| observation.report_of(3).capabilities.level_max = 0,
             Some("db-3, whose image"),
         ),
-        (|it| it.lose(3), Some("db-3, which does not report")),
-        (|it| it.pod_of(3).built_from = None, Some("db-3, whose pod")),
         (
-            |it| it.cluster.wanted.push("db-4".into()),
+            |observation| observation.lose(3),
+            Some("db-3, which does not report"),
+        ),
+        (
+            |observation| observation.pod_of(3).built_from = None,
+            Some("db-3, whose pod"),
+        ),
+        (
+            |observation| observation.cluster.wanted.push("db-4".into()),
             Some("db-4, which does not report"),
         ),
     ];
@@ -129,12 +138,15 @@ fn level_is_not_raised_without_need_or_without_every_node() {
         change(&mut observation);
         let plan = steady_plan(&observation);
         assert!(plan.view_to_record().is_none(), "{plan}");
-        let deferred = plan.deferred.iter().find(|it| it.what.contains("level"));
+        let deferred = plan
+            .deferred
+            .iter()
+            .find(|step| step.what.contains("level"));
         assert_eq!(deferred.is_some(), blocker.is_some(), "{plan}");
         assert!(
             deferred
                 .zip(blocker)
-                .is_none_or(|(it, text)| it.why.contains(text)),
+                .is_none_or(|(step, text)| step.why.contains(text)),
             "{plan}"
         );
     }
@@ -162,7 +174,7 @@ fn blocked_format_level_holds_up_neither_backups_nor_clients() {
     assert!(
         plan.deferred
             .iter()
-            .any(|it| it.what.contains("level to 5"))
+            .any(|step| step.what.contains("level to 5"))
     );
     observation.report_of(1).wants_level = 3;
     assert_eq!(steady_plan(&observation).raised_level, Some(3));
@@ -193,8 +205,10 @@ fn an_upgrade_keeps_a_volume_whose_class_differs_from_an_unchanged_spec() {
             (pvc.class, pvc.class_unrecorded) = (Some("slow".into()), is_from_earlier_release);
         }
         let plan = planned(&observation);
-        let records = has_action(&plan, |it| matches!(it, Action::RecordPvcClass { .. }));
-        let deletes = has_action(&plan, |it| matches!(it, Action::DeletePvc { .. }));
+        let records = has_action(&plan, |action| {
+            matches!(action, Action::RecordPvcClass { .. })
+        });
+        let deletes = has_action(&plan, |action| matches!(action, Action::DeletePvc { .. }));
         assert_eq!(
             (records, deletes),
             (is_from_earlier_release, !is_from_earlier_release)

@@ -166,7 +166,7 @@ fn lone_primary_can_be_abandoned_only_when_no_follower_reaches_it() {
     let offered = |plan: &Plan| {
         plan.options
             .iter()
-            .any(|it| it.action.as_str() == "acceptDataLoss")
+            .any(|option| option.action.as_str() == "acceptDataLoss")
     };
     let suspected = steady_plan(&observation);
     assert_eq!(suspected.phase, Phase::Suspected);
@@ -230,7 +230,7 @@ fn recovery_onto_a_lagging_node_needs_an_approval_that_names_the_loss() {
     let offered = blocked
         .options
         .iter()
-        .find(|it| it.action.as_str() == "acceptRecovery");
+        .find(|option| option.action.as_str() == "acceptRecovery");
     let offered = offered.expect("the option is offered");
     assert!(offered.cost.starts_with("LOSES up to "), "{}", offered.cost);
     let at_risk = offered.loses_up_to.expect("the option states the loss");

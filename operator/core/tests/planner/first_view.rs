@@ -67,14 +67,17 @@ fn new_surplus_pod_is_deleted_to_free_its_host() {
 #[test]
 fn v10_first_view_waits_for_a_surplus_volume_that_may_hold_data() {
     let cases: [(&str, Change); 3] = [
-        ("the PVC was adopted from an earlier cluster", |it| {
-            it.node_of(3).pvc_created_for_cluster = false;
+        (
+            "the PVC was adopted from an earlier cluster",
+            |observation| {
+                observation.node_of(3).pvc_created_for_cluster = false;
+            },
+        ),
+        ("a view was recorded before", |observation| {
+            observation.cluster.had_view = true;
         }),
-        ("a view was recorded before", |it| {
-            it.cluster.had_view = true;
-        }),
-        ("the volume belongs to another cluster", |it| {
-            it.pod_of(3).container.termination_message = FOREIGN_VOLUME_MESSAGE.into();
+        ("the volume belongs to another cluster", |observation| {
+            observation.pod_of(3).container.termination_message = FOREIGN_VOLUME_MESSAGE.into();
         }),
     ];
     for (case, change) in cases {

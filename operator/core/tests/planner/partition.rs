@@ -56,22 +56,27 @@ fn new_primary_that_no_follower_reaches_is_failed_back() {
 fn partitioned_primary_stays_when_failover_would_not_help() {
     let cases: [(&str, u64, Change); 6] = [
         ("the partition is too short", 2_900, |_| ()),
-        ("the primary reaches the replica", 3_000, |it| {
-            it.report_of(1).peers[1].connected = true;
-            it.report_of(1).peers[1].silent = Micros(0);
+        ("the primary reaches the replica", 3_000, |observation| {
+            observation.report_of(1).peers[1].connected = true;
+            observation.report_of(1).peers[1].silent = Micros(0);
         }),
-        ("the replica reaches the primary", 3_000, |it| {
-            it.set_link(3, LinkState::Up);
+        ("the replica reaches the primary", 3_000, |observation| {
+            observation.set_link(3, LinkState::Up);
         }),
-        ("there is no third node", 3_000, |it| {
-            it.nodes.remove("db-3");
+        ("there is no third node", 3_000, |observation| {
+            observation.nodes.remove("db-3");
         }),
-        ("the standby is gone too", 3_000, |it| it.lose(2)),
+        ("the standby is gone too", 3_000, |observation| {
+            observation.lose(2);
+        }),
         (
             "the primary may go alone, and failover is manual",
             3_000,
-            |it| {
-                (it.cluster.may_go_alone, it.cluster.automatic) = (true, false);
+            |observation| {
+                (
+                    observation.cluster.may_go_alone,
+                    observation.cluster.automatic,
+                ) = (true, false);
             },
         ),
     ];

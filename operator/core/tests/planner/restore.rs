@@ -80,16 +80,19 @@ fn first_view_names_the_restored_node() {
 #[test]
 fn no_empty_node_leads_the_first_view() {
     let cases: [(Change, &str); 4] = [
-        (|it| it.annotate(names::ANNOTATION_FENCE, "db-1"), "fenced"),
-        (|it| it.lose(1), "db-1 has not reported"),
         (
-            |it| it.report_of(1).last = Position::START,
+            |observation| observation.annotate(names::ANNOTATION_FENCE, "db-1"),
+            "fenced",
+        ),
+        (|observation| observation.lose(1), "db-1 has not reported"),
+        (
+            |observation| observation.report_of(1).last = Position::START,
             "delete its PVC",
         ),
         (
-            |it| {
-                bootstrap(it).had_view = true;
-                it.report_of(1).last = Position::START;
+            |observation| {
+                bootstrap(observation).had_view = true;
+                observation.report_of(1).last = Position::START;
             },
             "so keep them",
         ),
@@ -107,11 +110,11 @@ fn no_empty_node_leads_the_first_view() {
 #[test]
 fn volume_that_is_replaced_before_the_first_view_is_filled_again() {
     let cases: [Change; 3] = [
-        |it| it.pvc_of(1).deleting = true,
-        |it| it.node_of(1).pvc = None,
-        |it| {
-            it.pvc_of(1).uid = "a new PVC".into();
-            it.report_of(1).last = Position::START;
+        |observation| observation.pvc_of(1).deleting = true,
+        |observation| observation.node_of(1).pvc = None,
+        |observation| {
+            observation.pvc_of(1).uid = "a new PVC".into();
+            observation.report_of(1).last = Position::START;
         },
     ];
     for change in cases {
@@ -130,16 +133,21 @@ fn empty_nodes_do_not_take_over_if_the_restored_one_is_lost_after_the_first_view
     observation.nodes.remove("db-1");
     let plan = steady_plan(&observation);
     assert!(plan.view_to_record().is_none(), "{plan}");
-    assert!(plan.candidates.iter().all(|it| !it.promotable), "{plan}");
+    assert!(
+        plan.candidates
+            .iter()
+            .all(|candidate| !candidate.promotable),
+        "{plan}"
+    );
 }
 
 #[test]
 fn cluster_that_may_have_newer_data_replaces_the_first_node_as_usual() {
     let cases: [Change; 4] = [
-        |it| it.recorded = Recorded::View(healthy_view()),
-        |it| bootstrap(it).had_view = true,
-        |it| it.report_of(2).view = Some(healthy_view()),
-        |it| it.node_of(2).pvc_created_for_cluster = false,
+        |observation| observation.recorded = Recorded::View(healthy_view()),
+        |observation| bootstrap(observation).had_view = true,
+        |observation| observation.report_of(2).view = Some(healthy_view()),
+        |observation| observation.node_of(2).pvc_created_for_cluster = false,
     ];
     for change in cases {
         let mut observation = restored();

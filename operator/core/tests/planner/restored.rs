@@ -21,14 +21,14 @@ fn hold_back(observation: &mut Observation, serial: u32) {
 fn restored_pod_is_left_alone_until_it_has_started() {
     let states: [Change; 3] = [
         |_| {},
-        |it| {
-            let pod = it.pod_of(3);
+        |observation| {
+            let pod = observation.pod_of(3);
             (pod.host, pod.waiting_reason) = (None, "Unschedulable".into());
             pod.pinned_volume = Some("the-old-volume".into());
         },
-        |it| {
-            hold_back(it, 1);
-            hold_back(it, 2);
+        |observation| {
+            hold_back(observation, 1);
+            hold_back(observation, 2);
         },
     ];
     for change in states {
@@ -73,7 +73,7 @@ fn advice_for_a_pod_that_does_not_start_depends_on_its_volume() {
         observation.pvc_of(serial).bound_to_host = bound_to.map(Into::into);
         let plan = steady_plan(&observation);
         let mut events = plan.events.iter();
-        let event = events.find(|it| it.reason == EventReason::PodStuckStarting);
+        let event = events.find(|event| event.reason == EventReason::PodStuckStarting);
         let message = &event.expect("an Event").message;
         assert!(message.contains(advice), "{message}");
         assert_eq!(message.contains("delete"), advice.contains("delete"));

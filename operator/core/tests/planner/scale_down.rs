@@ -111,8 +111,10 @@ fn only_a_useless_node_is_offered_for_deletion_to_free_a_host() {
         let mut options = plan
             .options
             .into_iter()
-            .filter(|it| it.action.as_str() == "makeRoom");
-        options.next().map(|it| it.node.unwrap_or("a host".into()))
+            .filter(|option| option.action.as_str() == "makeRoom");
+        options
+            .next()
+            .map(|option| option.node.unwrap_or("a host".into()))
     };
     let offered = |observation: &Observation| offered_after(observation, POD_STUCK_MS);
     assert_eq!(

@@ -83,7 +83,7 @@ fn check(fault: Change, finding: &str, cases: &[(Change, Option<&str>)]) {
         fault(&mut observation);
         change(&mut observation);
         let slow = planned(&observation).slow_nodes;
-        let primary = slow.iter().find(|it| it.name == "db-1");
+        let primary = slow.iter().find(|node| node.name == "db-1");
         assert_eq!(
             primary.map(ToString::to_string),
             outlook.map(|outlook| format!("db-1 {finding}: {outlook}")),
@@ -98,34 +98,53 @@ fn a_throttled_primary_moves_only_to_nodes_with_a_higher_limit() {
     let cases: [(Change, _); 12] = [
         (|_| {}, Some(MOVES)),
         (
-            |it| (2..=3).for_each(|at| cpu(it, at).limit = Some(80)),
+            |observation| (2..=3).for_each(|at| cpu(observation, at).limit = Some(80)),
             Some(MOVES),
         ),
         (
-            |it| (2..=3).for_each(|at| cpu(it, at).limit = Some(40)),
+            |observation| (2..=3).for_each(|at| cpu(observation, at).limit = Some(40)),
             Some(shared),
         ),
         // Nodes of an earlier release.
         (
-            |it| (2..=3).for_each(|at| it.report_of(at).pressure = Pressure::default()),
+            |observation| {
+                (2..=3).for_each(|at| observation.report_of(at).pressure = Pressure::default());
+            },
             Some(shared),
         ),
-        (|it| cpu(it, 2).limit = Some(79), Some(NO_NODE)),
-        (|it| cpu(it, 3).starved_for = seconds(3), Some(NO_NODE)),
-        (|it| set_latency(it, 3, 130), Some(NO_NODE)),
-        (|it| it.cluster.wanted.truncate(2), Some(NO_NODE)),
         (
-            |it| it.cluster.automatic = false,
+            |observation| cpu(observation, 2).limit = Some(79),
+            Some(NO_NODE),
+        ),
+        (
+            |observation| cpu(observation, 3).starved_for = seconds(3),
+            Some(NO_NODE),
+        ),
+        (
+            |observation| set_latency(observation, 3, 130),
+            Some(NO_NODE),
+        ),
+        (
+            |observation| observation.cluster.wanted.truncate(2),
+            Some(NO_NODE),
+        ),
+        (
+            |observation| observation.cluster.automatic = false,
             Some("failover.mode is Manual"),
         ),
         (
-            |it| cpu(it, 1).throttled_for = seconds(14),
+            |observation| cpu(observation, 1).throttled_for = seconds(14),
             Some("db-2 takes over if this lasts"),
         ),
-        (|it| cpu(it, 1).throttled_for = seconds(4), None),
+        (
+            |observation| cpu(observation, 1).throttled_for = seconds(4),
+            None,
+        ),
         // The limit has been lifted.
         (
-            |it| (cpu(it, 1).limit, cpu(it, 1).starved_for) = (None, seconds(0)),
+            |observation| {
+                (cpu(observation, 1).limit, cpu(observation, 1).starved_for) = (None, seconds(0));
+            },
             None,
         ),
     ];
@@ -141,19 +160,27 @@ fn a_starved_primary_is_slow_only_if_another_node_could_get_far_more() {
     let hidden = "its host has idle CPUs, so a limit outside the pod may hold every node";
     let cases: [(Change, _); 6] = [
         (|_| {}, Some(MOVES)),
-        (|it| cpu(it, 1).host_idle = 1_500, Some(hidden)),
-        (|it| cpu(it, 3).host_idle = 100, Some(NO_NODE)),
         (
-            |it| (2..=3).for_each(|at| cpu(it, at).host_idle = 100),
+            |observation| cpu(observation, 1).host_idle = 1_500,
+            Some(hidden),
+        ),
+        (
+            |observation| cpu(observation, 3).host_idle = 100,
+            Some(NO_NODE),
+        ),
+        (
+            |observation| (2..=3).for_each(|at| cpu(observation, at).host_idle = 100),
             None,
         ),
         (
-            |it| (2..=3).for_each(|at| cpu(it, at).limit = Some(100)),
+            |observation| (2..=3).for_each(|at| cpu(observation, at).limit = Some(100)),
             None,
         ),
         // Greedy clients make it use all of its host.
         (
-            |it| (cpu(it, 1).used, cpu(it, 1).starved_for) = (2_000, seconds(0)),
+            |observation| {
+                (cpu(observation, 1).used, cpu(observation, 1).starved_for) = (2_000, seconds(0));
+            },
             None,
         ),
     ];
@@ -171,25 +198,46 @@ fn a_lossy_primary_moves_only_if_the_link_between_its_successors_is_clean() {
         (|_| {}, Some(MOVES)),
         // One of the links loses in the other direction.
         (
-            |it| {
-                link(it, (2, 1), 0, 1_000);
-                link(it, (1, 2), 50, 1_000);
+            |observation| {
+                link(observation, (2, 1), 0, 1_000);
+                link(observation, (1, 2), 50, 1_000);
             },
             Some(MOVES),
         ),
-        (|it| link(it, (2, 3), 6, 1_000), Some(MOVES)),
-        (|it| link(it, (2, 3), 7, 1_000), Some(unknown)),
-        (|it| link(it, (3, 2), 50, 1_000), Some(unknown)),
-        (|it| link(it, (3, 2), 0, 199), Some(unknown)),
         (
-            |it| it.report_of(1).pressure.traffic_bytes_per_second = 8 << 20,
+            |observation| link(observation, (2, 3), 6, 1_000),
+            Some(MOVES),
+        ),
+        (
+            |observation| link(observation, (2, 3), 7, 1_000),
+            Some(unknown),
+        ),
+        (
+            |observation| link(observation, (3, 2), 50, 1_000),
+            Some(unknown),
+        ),
+        (
+            |observation| link(observation, (3, 2), 0, 199),
+            Some(unknown),
+        ),
+        (
+            |observation| observation.report_of(1).pressure.traffic_bytes_per_second = 8 << 20,
             Some("its own traffic may be the cause, and would follow the role"),
         ),
         // In each of these, one follower's host may be to blame.
-        (|it| link(it, (3, 1), 0, 1_000), None),
-        (|it| it.report_of(3).pressure = Pressure::default(), None),
-        (|it| it.pod_of(3).host = Some("host-2".into()), None),
-        (|it| it.pod_of(3).host = Some("host-1".into()), None),
+        (|observation| link(observation, (3, 1), 0, 1_000), None),
+        (
+            |observation| observation.report_of(3).pressure = Pressure::default(),
+            None,
+        ),
+        (
+            |observation| observation.pod_of(3).host = Some("host-2".into()),
+            None,
+        ),
+        (
+            |observation| observation.pod_of(3).host = Some("host-1".into()),
+            None,
+        ),
     ];
     check(
         lossy,
@@ -200,12 +248,12 @@ fn a_lossy_primary_moves_only_if_the_link_between_its_successors_is_clean() {
 
 #[test]
 fn a_shared_limit_hides_neither_packet_loss_nor_a_slow_disk() {
-    let slow_disk: Change = |it| {
-        baseline(it);
-        for peer in &mut it.report_of(1).peers {
+    let slow_disk: Change = |observation| {
+        baseline(observation);
+        for peer in &mut observation.report_of(1).peers {
             peer.latency.as_mut().expect("set").slow_for = seconds(0);
         }
-        it.report_of(1).sync_latency = Some(Latency {
+        observation.report_of(1).sync_latency = Some(Latency {
             mean: Micros::from_millis(200),
             slow_for: seconds(20),
             stalled: false,
@@ -217,7 +265,10 @@ fn a_shared_limit_hides_neither_packet_loss_nor_a_slow_disk() {
         (1..=3).for_each(|at| cpu(&mut observation, at).limit = Some(40));
         cpu(&mut observation, 1).throttled_for = seconds(20);
         let slow = planned(&observation).slow_nodes;
-        let outlooks: Vec<_> = slow.iter().map(|it| (&*it.name, &*it.outlook)).collect();
+        let outlooks: Vec<_> = slow
+            .iter()
+            .map(|node| (&*node.name, &*node.outlook))
+            .collect();
         assert_eq!(outlooks, [("db-1", MOVES)]);
     }
 }
@@ -229,7 +280,7 @@ fn followers_are_not_blamed_for_the_shortage_of_the_primary() {
         fault(&mut observation);
         let named = |observation: &Observation| -> Vec<String> {
             let slow = planned(observation).slow_nodes.into_iter();
-            slow.map(|it| it.name).collect()
+            slow.map(|node| node.name).collect()
         };
         assert_eq!(named(&observation), ["db-1"]);
         set_latency(&mut observation, 2, 66);
@@ -245,10 +296,14 @@ fn only_a_lasting_shortage_starts_a_reconcile() {
         change(&mut observation);
         observation.report_of(1).differs_significantly(&before)
     };
-    assert!(!differs(|it| cpu(it, 1).throttled_for = seconds(4)));
-    assert!(differs(|it| cpu(it, 1).throttled_for = seconds(5)));
-    assert!(!differs(|it| cpu(it, 1).used = 900));
-    assert!(!differs(|it| link(it, (1, 2), 1, 1_000)));
-    assert!(differs(|it| link(it, (1, 2), 50, 1_000)));
-    assert!(!differs(|it| link(it, (1, 2), 60, 900)));
+    assert!(!differs(
+        |observation| cpu(observation, 1).throttled_for = seconds(4)
+    ));
+    assert!(differs(
+        |observation| cpu(observation, 1).throttled_for = seconds(5)
+    ));
+    assert!(!differs(|observation| cpu(observation, 1).used = 900));
+    assert!(!differs(|observation| link(observation, (1, 2), 1, 1_000)));
+    assert!(differs(|observation| link(observation, (1, 2), 50, 1_000)));
+    assert!(!differs(|observation| link(observation, (1, 2), 60, 900)));
 }

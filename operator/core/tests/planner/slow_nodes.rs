@@ -38,31 +38,47 @@ fn a_slow_node_is_named_with_the_reason_why_it_keeps_its_role() {
         (1, |_| {}, "db-2 replaces it"),
         (
             1,
-            |it| set(it, 1, latency(66, 14)),
+            |observation| set(observation, 1, latency(66, 14)),
             "db-2 takes over if this lasts",
         ),
         (
             1,
-            |it| it.cluster.automatic = false,
+            |observation| observation.cluster.automatic = false,
             "failover.mode is Manual",
         ),
-        (1, |it| it.cluster.wanted.truncate(2), none),
-        (2, |it| it.cluster.automatic = false, "db-3 replaces it"),
+        (
+            1,
+            |observation| observation.cluster.wanted.truncate(2),
+            none,
+        ),
         (
             2,
-            |it| it.cluster.replace_slow_nodes = false,
+            |observation| observation.cluster.automatic = false,
+            "db-3 replaces it",
+        ),
+        (
+            2,
+            |observation| observation.cluster.replace_slow_nodes = false,
             "failover.replaceSlowNodes is false",
         ),
         (
             2,
-            |it| it.cluster.requests.paused = true,
+            |observation| observation.cluster.requests.paused = true,
             "the cluster is paused",
         ),
-        (2, |it| it.pod_of(3).host = Some("host-1".into()), none),
-        (2, |it| set(it, 3, latency(60, 0)), none),
-        (2, |it| set(it, 1, latency(60, 4)), none),
-        (2, |it| set(it, 3, latency(20, 4)), none),
-        (2, |it| it.report_of(3).disk_full = true, none),
+        (
+            2,
+            |observation| observation.pod_of(3).host = Some("host-1".into()),
+            none,
+        ),
+        (2, |observation| set(observation, 3, latency(60, 0)), none),
+        (2, |observation| set(observation, 1, latency(60, 4)), none),
+        (2, |observation| set(observation, 3, latency(20, 4)), none),
+        (
+            2,
+            |observation| observation.report_of(3).disk_full = true,
+            none,
+        ),
         (3, |_| {}, "writes do not wait for it"),
     ];
     for (serial, change, outlook) in cases {
@@ -84,8 +100,8 @@ fn a_slow_node_is_named_with_the_reason_why_it_keeps_its_role() {
 #[test]
 fn no_preference_gives_a_role_to_a_slow_node() {
     let preferences: [Change; 2] = [
-        |it| it.cluster.policy.nodes = vec!["db-3".into()],
-        |it| it.pod_of(2).zone = Some("zone-1".into()),
+        |observation| observation.cluster.policy.nodes = vec!["db-3".into()],
+        |observation| observation.pod_of(2).zone = Some("zone-1".into()),
     ];
     for prefer in preferences {
         let mut observation = with_slow(3);

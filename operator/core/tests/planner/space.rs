@@ -16,15 +16,20 @@ const GIB: u64 = 1 << 30;
 /// Each way in which db-2 can be unable to take writes, and what the plan then says.
 const SHORTAGES: [(Change, &str); 3] = [
     (
-        |it| it.report_of(2).disk_full = true,
+        |observation| observation.report_of(2).disk_full = true,
         "disk of db-2 is full",
     ),
     (
-        |it| it.report_of(2).quota_reached = true,
+        |observation| observation.report_of(2).quota_reached = true,
         "db-2 has reached its quota",
     ),
     (
-        |it| (it.report_of(2).quota_reached, it.report_of(2).memory_full) = (true, Some(GIB)),
+        |observation| {
+            (
+                observation.report_of(2).quota_reached,
+                observation.report_of(2).memory_full,
+            ) = (true, Some(GIB));
+        },
         "memory limit of db-2",
     ),
 ];
@@ -42,8 +47,8 @@ fn no_switchover_goes_to_a_node_that_would_refuse_writes() {
         let request = (ANNOTATION_SWITCHOVER.to_owned(), "db-2@2".to_owned());
         observation.cluster.requests = Requests::read(&[request].into());
         let steps_down = |observation: &Observation| {
-            has_action(&steady_plan(observation), |it| {
-                matches!(it, Action::StepDown { .. })
+            has_action(&steady_plan(observation), |action| {
+                matches!(action, Action::StepDown { .. })
             })
         };
         assert!(steps_down(&observation));
@@ -99,7 +104,7 @@ fn an_expansion_that_was_never_fulfilled_does_not_spread() {
     observation.cluster.wanted.push("db-4".into());
     let sizes = |observation: &Observation| -> Vec<u64> {
         let actions = planned(observation).actions.into_iter();
-        let sizes = actions.filter_map(|it| match it.action {
+        let sizes = actions.filter_map(|planned| match planned.action {
             Action::CreatePvc { bytes, .. } | Action::ExpandPvc { bytes, .. } => Some(bytes / GIB),
             _ => None,
         });
@@ -160,7 +165,7 @@ fn the_data_must_fit_whatever_the_old_class_has_provided() {
             report.storage.blob_bytes = Some(data << 20);
         }
         let plan = planned(&observation);
-        let deletes = has_action(&plan, |it| matches!(it, Action::DeletePvc { .. }));
+        let deletes = has_action(&plan, |action| matches!(action, Action::DeletePvc { .. }));
         assert_eq!(deletes, obstacle.is_empty(), "{plan}");
         assert!(plan.to_string().contains(obstacle), "{plan}");
     }
@@ -179,9 +184,9 @@ fn a_volume_without_a_successor_is_reported_and_checked_again() {
         let now = NOW.plus(Micros::from_millis(after_ms));
         tracker.observe(&observation, now);
         let plan = plan(&observation, &mut tracker, now);
-        let checks = |it: &Action| {
+        let checks = |action: &Action| {
             matches!(
-                it,
+                action,
                 Action::DeletePvc {
                     replacement_bytes: Some(GIB),
                     ..

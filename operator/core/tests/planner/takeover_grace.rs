@@ -51,7 +51,7 @@ fn v10_partitioned_primary_of_a_restored_view_keeps_its_standby_until_all_report
         .report_of(1)
         .peers
         .iter_mut()
-        .find(|it| it.node == third);
+        .find(|peer| peer.node == third);
     let peer = peer.expect("db-3 is a peer");
     (peer.awaited, peer.complete) = (true, true);
     observation.lose(2);
@@ -62,7 +62,7 @@ fn v10_partitioned_primary_of_a_restored_view_keeps_its_standby_until_all_report
     let waits = plan(&observation, &mut tracker, NOW);
     assert_eq!(waits.view_to_record(), None, "{waits}");
     assert!(
-        waits.deferred.iter().any(|it| it.why.contains("db-2")),
+        waits.deferred.iter().any(|step| step.why.contains("db-2")),
         "{waits}"
     );
     let limit = NOW.plus(Micros::from_millis(limits::TAKEOVER_GRACE_CONFIRMED_MS));

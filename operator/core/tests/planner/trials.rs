@@ -19,7 +19,7 @@ fn replaced(observation: &Observation, tracker: &mut Tracker, second: u64) -> St
     let now = Micros::from_millis(second * 1_000);
     tracker.observe(observation, now);
     let actions = plan(observation, tracker, now).actions.into_iter();
-    let replaced = actions.filter_map(|it| match it.action {
+    let replaced = actions.filter_map(|planned| match planned.action {
         Action::DeletePod {
             node, replacement, ..
         } => Some(format!("{node} {:?}", replacement?.revision)),

@@ -81,31 +81,33 @@ fn deleted_pvc_on_a_dead_host_does_not_wait_for_another_dead_host() {
 #[test]
 fn no_volume_is_discarded_while_it_may_be_needed() {
     let cases: [(&str, Change); 8] = [
-        ("only the operator has lost the primary", |it| it.lose(1)),
-        ("the primary's disk hangs", |it| {
-            it.report_of(1).stall = Some(WriteStall {
+        ("only the operator has lost the primary", |observation| {
+            observation.lose(1);
+        }),
+        ("the primary's disk hangs", |observation| {
+            observation.report_of(1).stall = Some(WriteStall {
                 waiting: Micros::from_millis(3_000),
                 local_disk: true,
                 nodes: vec![],
             });
         }),
-        ("V10: a node has adopted a later view", |it| {
-            it.report_of(3).view = Some(healthy_view().promote(id(2)));
+        ("V10: a node has adopted a later view", |observation| {
+            observation.report_of(3).view = Some(healthy_view().promote(id(2)));
         }),
-        ("V10: a node may still report a later view", |it| {
-            it.node_of(2).report = None;
+        ("V10: a node may still report a later view", |observation| {
+            observation.node_of(2).report = None;
         }),
-        ("V11: a node is ahead of the primary", |it| {
-            it.report_of(3).refuses_view = true;
+        ("V11: a node is ahead of the primary", |observation| {
+            observation.report_of(3).refuses_view = true;
         }),
-        ("the primary is connected to the replica", |it| {
-            it.report_of(1).peers[1].connected = true;
+        ("the primary is connected to the replica", |observation| {
+            observation.report_of(1).peers[1].connected = true;
         }),
-        ("the hosts may come back", |it| {
-            set_hosts(it, &[2, 3], HostFacts::NotReady(Micros(0)));
+        ("the hosts may come back", |observation| {
+            set_hosts(observation, &[2, 3], HostFacts::NotReady(Micros(0)));
         }),
-        ("the hosts have only just gone", |it| {
-            set_hosts(it, &[2, 3], HostFacts::Gone(NOW));
+        ("the hosts have only just gone", |observation| {
+            set_hosts(observation, &[2, 3], HostFacts::Gone(NOW));
         }),
     ];
     for (case, change) in cases {
@@ -232,7 +234,7 @@ fn v11_surplus_node_ahead_of_the_primary_is_kept_when_unreachable() {
     let deletes = |plan: &Plan| {
         let planned = plan.actions.iter();
         planned
-            .filter(|it| matches!(&it.action, Action::DeletePod { node, .. } if node == "db-3"))
+            .filter(|planned| matches!(&planned.action, Action::DeletePod { node, .. } if node == "db-3"))
             .count()
     };
     assert_eq!(deletes(&plan(&observation, &mut tracker, NOW)), 0);

@@ -30,10 +30,11 @@ fn reads(driver: &Driver, expected: Urgency) -> bool {
 /// How often the last effects confirmed a view, counted a failover and emitted its Event.
 fn failover_reports(driver: &Driver) -> [usize; 3] {
     [
-        driver.count(|it| matches!(it, Effect::Report(Report::ViewConfirmed))),
-        driver.count(|it| matches!(it, Effect::Report(Report::PrimaryChanged(Some(_))))),
-        driver
-            .count(|it| matches!(it, Effect::Emit(event) if event.reason == EventReason::Failover)),
+        driver.count(|effect| matches!(effect, Effect::Report(Report::ViewConfirmed))),
+        driver.count(|effect| matches!(effect, Effect::Report(Report::PrimaryChanged(Some(_))))),
+        driver.count(
+            |effect| matches!(effect, Effect::Emit(event) if event.reason == EventReason::Failover),
+        ),
     ]
 }
 
@@ -46,7 +47,7 @@ fn new_leader_reads_the_view_first_and_later_passes_make_no_calls() {
     let mut driver = Driver::steady();
     driver.start();
     assert_eq!(
-        driver.count(|it| matches!(it, Effect::PublishEndpoint(_))),
+        driver.count(|effect| matches!(effect, Effect::PublishEndpoint(_))),
         0
     );
     let Some(Effect::Requeue(requeue)) = driver.effects.last() else {
@@ -71,7 +72,7 @@ fn recorded_view_is_pushed_and_then_published_in_the_same_pass() {
     assert_eq!(failover_reports(&driver), [1; 3]);
     let mut effects = driver.effects.iter();
     assert!(effects.any(
-        |it| matches!(it, Effect::CommandNodes(push) if push.view.as_ref() == Some(&promoted))
+        |effect| matches!(effect, Effect::CommandNodes(push) if push.view.as_ref() == Some(&promoted))
     ));
     let Some(Effect::PublishEndpoint(write)) = effects.next() else {
         panic!("the endpoint is not published: {:?}", driver.effects);
@@ -109,7 +110,7 @@ fn write_whose_response_was_lost_is_counted_once_it_is_read_back() {
     assert_eq!(failover_reports(&driver), [1; 3]);
     let failover = driver.operator.reconciler.tracker().failover.as_ref();
     assert_eq!(
-        failover.and_then(|it| it.recorded),
+        failover.and_then(|failover| failover.recorded),
         Some(driver.operator.now)
     );
 
@@ -161,16 +162,16 @@ fn view_is_read_again_before_writing_over_another_clients_slice() {
     let mut driver = Driver::steady();
     driver.slices.v4 = Some("9".into());
     driver.start();
-    assert_eq!(driver.count(|it| matches!(it, Effect::Wake)), 1);
+    assert_eq!(driver.count(|effect| matches!(effect, Effect::Wake)), 1);
     assert_eq!(
-        driver.count(|it| matches!(it, Effect::PublishEndpoint(_))),
+        driver.count(|effect| matches!(effect, Effect::PublishEndpoint(_))),
         0
     );
 
     driver.start();
     assert!(reads(&driver, Urgency::Failover));
     driver.view_read(&healthy_view(), "41");
-    let over_theirs = |it: &Effect| matches!(it, Effect::PublishEndpoint(write) if write.version.as_deref() == Some("9"));
+    let over_theirs = |effect: &Effect| matches!(effect, Effect::PublishEndpoint(write) if write.version.as_deref() == Some("9"));
     assert_eq!(driver.count(over_theirs), 1);
 }
 
@@ -199,7 +200,7 @@ fn live_view_below_the_watermark_is_not_trusted() {
         driver.watermark = Some(watermark);
         driver.start();
         driver.view_read(&healthy_view(), "41");
-        let healthy = |it: &Effect| matches!(it, Effect::Planned(round) if round.plan.phase == Phase::Healthy);
+        let healthy = |effect: &Effect| matches!(effect, Effect::Planned(round) if round.plan.phase == Phase::Healthy);
         assert_eq!(driver.count(healthy), usize::from(trusted));
     }
 }

@@ -97,7 +97,11 @@ fn a_refusal_is_emitted_once_shown_in_the_status_and_retried_after_a_backoff() {
     driver.operator.advance(120_000);
     let retry = schedule(driver, &[]);
     for kind in ["ServiceRefused", "RelayReady", "GroupsInSync", "BackedUp"] {
-        let found = retry.status.conditions.iter().find(|it| it.type_ == kind);
+        let found = retry
+            .status
+            .conditions
+            .iter()
+            .find(|condition| condition.type_ == kind);
         assert!(found.unwrap().message.contains("over quota"), "{found:?}");
     }
     assert_eq!(lanes(&retry), ALL);
@@ -142,7 +146,7 @@ fn refused_pass(driver: &mut Driver) -> (Arc<Round>, String, bool) {
     let actions = driver.offered.take().expect("actions");
     let deletes = actions
         .iter()
-        .any(|it| it.action.to_string().starts_with("delete"));
+        .any(|planned| planned.action.to_string().starts_with("delete"));
     let facts = BackupFacts::default();
     let moment = driver.operator.moment();
     let schedule = (driver.operator.reconciler).schedule_background(
@@ -181,7 +185,13 @@ fn a_refused_check_of_a_group_is_repeated_slowly_and_its_member_keeps_serving() 
             assert_eq!(deletes, is_checked, "{}", round.plan);
             assert!(status.contains("denied"), "{status}");
             assert_eq!(status.contains("RepairBlocked"), is_rebuild, "{status}");
-            assert!(is_rebuild || round.plan.groups[0].members.iter().all(|it| it.serving));
+            assert!(
+                is_rebuild
+                    || round.plan.groups[0]
+                        .members
+                        .iter()
+                        .all(|member| member.serving)
+            );
         }
     }
 }

@@ -43,7 +43,7 @@ fn first_pass(
 }
 
 fn upgrade_state(status: StandbyClusterStatus) -> String {
-    let upgrade = status.rollout.and_then(|it| it.upgrade);
+    let upgrade = status.rollout.and_then(|rollout| rollout.upgrade);
     upgrade.expect("an upgrade").state
 }
 
@@ -91,7 +91,7 @@ fn pods_of_an_earlier_release_keep_their_image_until_the_cluster_has_a_slot() {
         let (driver, status) = first_pass(&resource, &hash, rewritten);
         let mut actions = driver.offered.iter().flatten();
         assert!(
-            !actions.any(|it| matches!(it.action, Action::DeletePod { .. })),
+            !actions.any(|planned| matches!(planned.action, Action::DeletePod { .. })),
             "{created}"
         );
         let pod = json!(recreated_pod(&driver));

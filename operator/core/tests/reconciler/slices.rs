@@ -17,7 +17,7 @@ fn writes(driver: &Driver) -> Vec<(Family, Option<String>)> {
         let primary = write.endpoint.primary.as_ref();
         Some((
             write.endpoint.family,
-            primary.map(|it| it.address.to_string()),
+            primary.map(|target| target.address.to_string()),
         ))
     };
     driver.effects.iter().filter_map(write).collect()

@@ -50,9 +50,9 @@ fn only_lasting_slowness_moves_the_standby_into_the_zone_of_the_primary() {
         ("zone-1", false, 15, true),
     ];
     for (zone, stalled, seconds, swaps) in cases {
-        let driver = after(|it| {
-            it.pod_of(3).zone = Some(zone.into());
-            let primary = it.report_of(1);
+        let driver = after(|observation| {
+            observation.pod_of(3).zone = Some(zone.into());
+            let primary = observation.report_of(1);
             primary.peers[1].durable = primary.commit.next();
             primary.peers[0].latency = Some(Latency {
                 mean: Micros::from_millis(20),
@@ -71,7 +71,7 @@ fn only_lasting_slowness_moves_the_standby_into_the_zone_of_the_primary() {
 
 fn steps_down(driver: &Driver) -> bool {
     driver.count(
-        |it| matches!(it, Effect::Planned(round) if round.plan.phase == Phase::SwitchingOver),
+        |effect| matches!(effect, Effect::Planned(round) if round.plan.phase == Phase::SwitchingOver),
     ) > 0
 }
 
@@ -79,11 +79,11 @@ fn steps_down(driver: &Driver) -> bool {
 fn a_primary_with_a_shortage_steps_down_unless_all_nodes_share_it() {
     for fault in [throttled, starved, lossy] {
         assert!(steps_down(&after(fault)));
-        let shared = after(|it| {
-            fault(it);
+        let shared = after(|observation| {
+            fault(observation);
             for (from, to) in [(2, 3), (3, 2)] {
-                cpu(it, from).limit = Some(40);
-                link(it, (from, to), 50, 1_000);
+                cpu(observation, from).limit = Some(40);
+                link(observation, (from, to), 50, 1_000);
             }
         });
         assert!(!steps_down(&shared) && !swaps_standby(&shared));

@@ -17,7 +17,9 @@ fn invalid_spec() -> Value {
 }
 
 fn invalid_events(driver: &Driver) -> usize {
-    driver.count(|it| matches!(it, Effect::Emit(event) if event.reason == EventReason::Invalid))
+    driver.count(
+        |effect| matches!(effect, Effect::Emit(event) if event.reason == EventReason::Invalid),
+    )
 }
 
 #[test]
@@ -69,7 +71,7 @@ fn partial_spec_only_recreates_pods_and_an_undecodable_one_does_nothing() {
         driver.start();
         driver.view_read(&healthy_view(), "41");
         let offered = driver.offered.expect("background work");
-        let actions: Vec<Action> = offered.into_iter().map(|it| it.action).collect();
+        let actions: Vec<Action> = offered.into_iter().map(|planned| planned.action).collect();
         let node = "db-3".to_owned();
         let expected = recreates.then_some(Action::CreatePod {
             node,

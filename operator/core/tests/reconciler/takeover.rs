@@ -79,12 +79,12 @@ fn a_primary_is_lost_only_if_its_standby_confirms_the_silence_and_a_failover_wou
     assert!(lost.host_lost && !lost.connected);
 
     let changes: [fn(&mut Driver); 6] = [
-        |it| it.world.report_of(2).link = Some(up()),
-        |it| it.world.node_of(1).stream = Stream::Alive,
-        |it| it.world.lose(1),
-        |it| it.world.lose(2),
-        |it| it.world.cluster.automatic = false,
-        |it| it.world.cluster.requests.paused = true,
+        |driver| driver.world.report_of(2).link = Some(up()),
+        |driver| driver.world.node_of(1).stream = Stream::Alive,
+        |driver| driver.world.lose(1),
+        |driver| driver.world.lose(2),
+        |driver| driver.world.cluster.automatic = false,
+        |driver| driver.world.cluster.requests.paused = true,
     ];
     for (case, change) in changes.iter().enumerate() {
         let mut driver = silence_primary(Driver::new());

@@ -48,8 +48,12 @@ fn partitioned_group_delays_neither_a_failover_nor_a_rolling_update() {
     let mut sim = Sim::with_group();
     sim.text.clear();
     let members = ["db-eu-1", "db-eu-2", "db-eu-3"].map(str::to_owned);
-    let uids =
-        |sim: &Sim| -> Vec<String> { members.iter().map(|it| sim.pods[it].uid.clone()).collect() };
+    let uids = |sim: &Sim| -> Vec<String> {
+        members
+            .iter()
+            .map(|name| sim.pods[name].uid.clone())
+            .collect()
+    };
     let before = uids(&sim);
     sim.note("the group is partitioned for an hour, and the image changes");
     sim.partitioned.extend(members.clone());

@@ -148,7 +148,7 @@ impl Sim {
 
     /// Changes a host, unless it has been deleted.
     fn change_host(&mut self, host: Option<String>, state: fn(Micros) -> Host) {
-        if let Some(host) = host.filter(|it| !matches!(self.hosts[it], Host::Gone(_))) {
+        if let Some(host) = host.filter(|host| !matches!(self.hosts[host], Host::Gone(_))) {
             self.set_host(&host, state);
         }
     }
@@ -266,7 +266,7 @@ impl Sim {
         view.complete.iter().any(|node| {
             let volume = self.readable_volume(&node.name);
             self.id(&node.name).as_ref() == Some(node)
-                && volume.is_some_and(|it| it.damaged_at.is_none())
+                && volume.is_some_and(|volume| volume.damaged_at.is_none())
                 && !self.pvcs[&node.name].deleting
                 && !self.pvcs[&node.name].lost
         })
@@ -314,7 +314,7 @@ fn run_seeds(seeds: Range<u64>) {
         "{converged} clusters survive"
     );
     for (node, why) in CAUSES {
-        let matches = |it: &String| it.starts_with(node) && it.contains(why);
+        let matches = |deletion: &String| deletion.starts_with(node) && deletion.contains(why);
         assert!(deletions.iter().any(matches), "never reached: {node} {why}");
     }
 }

@@ -40,5 +40,5 @@ fn volumes_still_move_to_another_storage_class() {
     sim.set_class(Some("fast"));
     sim.settle_checked();
     let mut pvcs = sim.pvcs.values();
-    assert!(pvcs.all(|it| !it.owned && it.class.as_deref() == Some("fast")));
+    assert!(pvcs.all(|pvc| !pvc.owned && pvc.class.as_deref() == Some("fast")));
 }

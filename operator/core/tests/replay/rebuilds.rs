@@ -73,7 +73,7 @@ fn no_volume_is_removed_while_the_primary_is_damaged() {
         sim.settle();
         let mut others = volumes.iter().skip(1);
         assert!(
-            others.any(|it| !sim.volumes.contains_key(it)),
+            others.any(|id| !sim.volumes.contains_key(id)),
             "{}",
             sim.text
         );

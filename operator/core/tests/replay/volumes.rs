@@ -8,7 +8,8 @@ use crate::simulation::Sim;
 impl Sim {
     fn in_class(&self, class: &str) -> usize {
         let pvcs = self.pvcs.values();
-        pvcs.filter(|it| it.class.as_deref() == Some(class)).count()
+        pvcs.filter(|pvc| pvc.class.as_deref() == Some(class))
+            .count()
     }
 
     /// Checks that at most one node is being rebuilt, and that the primary and its standbys have their copies.
@@ -185,7 +186,7 @@ fn a_class_whose_volumes_are_too_small_for_the_data_deletes_nothing() {
     sim.settle();
     sim.volumes
         .values_mut()
-        .for_each(|it| it.used_bytes = 300 << 20);
+        .for_each(|volume| volume.used_bytes = 300 << 20);
     sim.edit().storage.size.0 = "1Gi".into();
     sim.set_class(Some("fast"));
     sim.settle();

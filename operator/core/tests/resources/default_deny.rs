@@ -28,9 +28,9 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
 fn selects(selector: &Value, labels: &Value) -> bool {
     let mut required = selector["matchLabels"].as_object().into_iter().flatten();
     required.all(|(key, value)| labels[key] == *value)
-        && items(&selector["matchExpressions"]).all(|it| {
-            assert_eq!(it["operator"], "DoesNotExist");
-            labels[it["key"].as_str().expect("a key")].is_null()
+        && items(&selector["matchExpressions"]).all(|expression| {
+            assert_eq!(expression["operator"], "DoesNotExist");
+            labels[expression["key"].as_str().expect("a key")].is_null()
         })
 }
 
@@ -43,14 +43,15 @@ struct Network {
 impl Network {
     fn of(cluster: &ValidatedCluster) -> Self {
         let own = [network_policy, relay::policy, backup::policy].map(|build| build(cluster));
-        let groups = (cluster.groups.iter()).map(|it| group_objects(it, &[], &[], None).policy);
+        let groups =
+            (cluster.groups.iter()).map(|group| group_objects(group, &[], &[], None).policy);
         let archive = cluster.backups.archive.as_ref().expect("backups");
         let bootstrap = cluster.backups.bootstrap.as_ref().expect("a bootstrap");
         let restore = backup::restore(cluster, bootstrap, "pvc").expect("a source");
         let verify = backup::verification(cluster, archive, Timestamp::UNIX_EPOCH, 0);
         let relay = json!(relay::daemon_set(cluster))["spec"]["template"].take();
-        let nodes =
-            ["db-1", "db-near-1", "db-eu-1"].map(|it| (it, json!(pod::pod(cluster, it, None))));
+        let nodes = ["db-1", "db-near-1", "db-eu-1"]
+            .map(|name| (name, json!(pod::pod(cluster, name, None))));
         let pods = nodes.into_iter().chain([
             (
                 "archiver",
@@ -64,10 +65,10 @@ impl Network {
             policies: groups
                 .chain(own)
                 .flatten()
-                .map(|it| json!(it.spec))
+                .map(|policy| json!(policy.spec))
                 .collect(),
             pods: pods
-                .map(|(name, it)| (name, it["metadata"]["labels"].clone()))
+                .map(|(name, pod)| (name, pod["metadata"]["labels"].clone()))
                 .collect(),
         }
     }
@@ -94,13 +95,16 @@ impl Network {
             let Some(labels) = self.pods.get(own) else {
                 return true;
             };
-            let policies = (self.policies.iter()).filter(|it| selects(&it["podSelector"], labels));
-            policies.flat_map(|it| items(&it[direction])).any(|rule| {
-                let ports = &rule["ports"];
-                let peers = &rule[peers];
-                (ports.is_null() || items(ports).any(|it| it["port"] == port))
-                    && (peers.is_null() || items(peers).any(|it| self.is_peer(it, other)))
-            })
+            let policies =
+                (self.policies.iter()).filter(|policy| selects(&policy["podSelector"], labels));
+            policies
+                .flat_map(|policy| items(&policy[direction]))
+                .any(|rule| {
+                    let ports = &rule["ports"];
+                    let peers = &rule[peers];
+                    (ports.is_null() || items(ports).any(|entry| entry["port"] == port))
+                        && (peers.is_null() || items(peers).any(|peer| self.is_peer(peer, other)))
+                })
         })
     }
 

@@ -60,11 +60,11 @@ fn policy(more: &Value) -> Value {
 
 fn ports(rule: &Value) -> Vec<String> {
     let all = rule["ports"].as_array().expect("ports").iter();
-    all.map(|it| {
+    all.map(|port| {
         format!(
             "{}/{}",
-            it["port"],
-            it["protocol"].as_str().expect("a protocol")
+            port["port"],
+            port["protocol"].as_str().expect("a protocol")
         )
     })
     .collect()

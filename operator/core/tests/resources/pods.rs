@@ -111,7 +111,9 @@ fn a_spread_constraint_replaces_the_operators_for_the_same_label() {
 fn a_pinned_pod_must_satisfy_both_the_user_and_its_volume() {
     let has = |key: &str| json!({ "key": key, "operator": "Exists" });
     let terms = |all: Vec<Vec<Value>>| {
-        let all = all.into_iter().map(|it| json!({ "matchExpressions": it }));
+        let all = all
+            .into_iter()
+            .map(|expressions| json!({ "matchExpressions": expressions }));
         json!({ "nodeSelectorTerms": all.collect::<Vec<_>>() })
     };
     let own = terms(vec![vec![has("ssd")], vec![has("nvme")]]);

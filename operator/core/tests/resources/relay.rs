@@ -163,7 +163,7 @@ fn the_fallback_tolerates_only_the_nodes_named_taints_and_keeps_a_users_choice()
 
 #[test]
 fn bad_templates_are_refused() {
-    let container = |it: Value| json!({ "spec": { "containers": [it] } });
+    let container = |container: Value| json!({ "spec": { "containers": [container] } });
     let host_port = json!({ "name": "relay", "ports": [{ "containerPort": 1, "hostPort": 1 }] });
     let reserved = json!({ "labels": { "standby.dev/cluster": "db" } });
     for (given, expected) in [

@@ -26,7 +26,8 @@ fn objects_match_their_snapshot() {
 fn endpoints_name_the_nodes_and_have_no_empty_subset() {
     let cluster = valid_with(&json!({}));
     let targets = &targets()[..1];
-    let slices = [Family::V6, Family::V4].map(|it| endpoint_slice::nodes(&cluster, it, targets));
+    let slices =
+        [Family::V6, Family::V4].map(|family| endpoint_slice::nodes(&cluster, family, targets));
     assert_yaml("endpoints", &endpoints::nodes(&cluster, &slices));
     assert_eq!(
         endpoints::nodes(&cluster, &slices[..1]).subsets,

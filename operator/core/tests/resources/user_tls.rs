@@ -49,12 +49,13 @@ fn every_service_gets_a_name_in_the_cluster_domain() {
     };
     let spec = spec_with(&json!({ "replicaGroups": [{ "name": "eu" }] }));
     let cluster = validate(&resource("db", &spec), &settings, None).unwrap();
-    let expected = ["rw", "ro", "r", "eu-ro"].map(|it| format!("db-{it}.shop.svc.k8s.example"));
+    let expected =
+        ["rw", "ro", "r", "eu-ro"].map(|suffix| format!("db-{suffix}.shop.svc.k8s.example"));
     assert_eq!(extra_names(&cluster, "db-eu-1"), expected);
     let own = extra_names(&cluster, "db-1");
     let in_domain = own
         .iter()
-        .filter_map(|it| it.strip_suffix(".shop.svc.k8s.example"));
+        .filter_map(|name| name.strip_suffix(".shop.svc.k8s.example"));
     let expected = [
         "db-rw",
         "db-ro",

@@ -169,10 +169,10 @@ fn both_sites_warn_before_the_certificate_in_use_expires() {
             report(site, |feed| {
                 feed.sites
                     .iter_mut()
-                    .for_each(|it| it.certificate_expires = expires);
+                    .for_each(|subscriber| subscriber.certificate_expires = expires);
                 feed.subscription
                     .iter_mut()
-                    .for_each(|it| it.certificate_expires = expires);
+                    .for_each(|subscription| subscription.certificate_expires = expires);
             });
             let mut reasons = site.events.iter().map(|event| event.reason);
             assert_eq!(

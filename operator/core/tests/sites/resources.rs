@@ -100,7 +100,8 @@ fn malformed_addresses_are_invalid() {
 #[test]
 fn a_site_certificate_is_unknown_to_the_cluster_ca_and_is_renewed() {
     let now: Timestamp = "2026-03-01T12:00:00Z".parse().expect("a time");
-    let [own, feed] = ["db", "feed.db"].map(|it| Authority::new(it, "shop", now).expect("a CA"));
+    let [own, feed] =
+        ["db", "feed.db"].map(|name| Authority::new(name, "shop", now).expect("a CA"));
     let site = Subject::Site("b");
     assert_eq!(site.names(), ["b.feed.standby.dev"]);
     let issued = feed.issue(&site, now).expect("a certificate");

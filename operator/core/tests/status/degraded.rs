@@ -101,10 +101,22 @@ fn a_half_empty_volume_grows_for_the_etcd_quota_unless_that_cannot_help() {
         "expand PVC db-1 to 2147483648 bytes"
     );
     let obstacles: [(Obstacle, &str); 4] = [
-        (|it| it.pvc_of(1).requested_bytes += 1, "not finished"),
-        (|it| it.pvc_of(1).capacity_bytes *= 2, "not finished"),
-        (|it| it.pvc_of(1).expandable = Some(false), "not allow"),
-        (|it| it.report_of(1).disk_total_bytes *= 9, "shares"),
+        (
+            |observation| observation.pvc_of(1).requested_bytes += 1,
+            "not finished",
+        ),
+        (
+            |observation| observation.pvc_of(1).capacity_bytes *= 2,
+            "not finished",
+        ),
+        (
+            |observation| observation.pvc_of(1).expandable = Some(false),
+            "not allow",
+        ),
+        (
+            |observation| observation.report_of(1).disk_total_bytes *= 9,
+            "shares",
+        ),
     ];
     for (obstacle, cause) in obstacles {
         let mut observation = filling.clone();
@@ -129,14 +141,16 @@ fn a_full_shared_file_system_gets_no_advice_to_expand_or_replace_the_volume() {
 
         let conditions = after(&observation, 5).conditions;
         for reason in ["DiskFull", "CannotGrow"] {
-            let condition = conditions.iter().find(|it| it.reason == reason);
+            let condition = conditions
+                .iter()
+                .find(|condition| condition.reason == reason);
             let message = &condition.expect(reason).message;
             assert_eq!(message.contains("shares"), is_shared, "{message}");
         }
         let events = observation.first_plan(Micros(0)).events;
         let replaces = events
             .iter()
-            .any(|it| it.message.contains("delete its PVC"));
+            .any(|event| event.message.contains("delete its PVC"));
         assert_eq!(replaces, !is_shared, "{events:?}");
     }
 }
@@ -172,8 +186,11 @@ fn a_new_cluster_drops_its_pending_pvcs_when_their_class_is_corrected() {
     }
     observation.pvc_of(1).volume = Some("pv-1".into());
     observation.pod_of(2).adopted = true;
-    let next = after(&observation, 0).next.into_iter().map(|it| it.action);
-    let deletions: Vec<_> = next.filter(|it| it.starts_with("delete")).collect();
+    let next = after(&observation, 0)
+        .next
+        .into_iter()
+        .map(|step| step.action);
+    let deletions: Vec<_> = next.filter(|action| action.starts_with("delete")).collect();
     assert_eq!(deletions, ["delete PVC db-3"]);
 }
 
@@ -191,10 +208,10 @@ fn safe_names_a_shared_zone_only_while_a_node_runs_in_another() {
     );
 
     let changes: [fn(&mut Observation); 4] = [
-        |it| it.pod_of(3).zone = Some("zone-1".into()),
-        |it| it.pod_of(3).zone = None,
-        |it| it.pod_of(2).zone = None,
-        |it| it.lose(3),
+        |observation| observation.pod_of(3).zone = Some("zone-1".into()),
+        |observation| observation.pod_of(3).zone = None,
+        |observation| observation.pod_of(2).zone = None,
+        |observation| observation.lose(3),
     ];
     for change in changes {
         let mut observation = observation.clone();

@@ -44,8 +44,11 @@ fn conditions_follow_what_clients_lack() {
         let mut naming = status
             .conditions
             .iter()
-            .filter(|it| it.reason == "ObjectRefused");
-        assert!(naming.all(|it| it.message == QUOTA), "{status:?}");
+            .filter(|condition| condition.reason == "ObjectRefused");
+        assert!(
+            naming.all(|condition| condition.message == QUOTA),
+            "{status:?}"
+        );
     }
 }
 

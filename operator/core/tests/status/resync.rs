@@ -39,12 +39,16 @@ fn pass(
 
 fn events(round: &Round) -> Vec<(EventReason, &str)> {
     let events = round.plan.events.iter();
-    events.map(|it| (it.reason, it.message.as_str())).collect()
+    events
+        .map(|event| (event.reason, event.message.as_str()))
+        .collect()
 }
 
 fn serves_reads(round: &Round) -> bool {
     let targets = read_targets(round);
-    targets.iter().any(|it| it.pod == "db-3" && it.readable)
+    targets
+        .iter()
+        .any(|target| target.pod == "db-3" && target.readable)
 }
 
 #[test]

@@ -25,7 +25,7 @@ fn fresh_status(observation: &Observation) -> StandbyClusterStatus {
 
 fn deletes(observation: &Observation) -> bool {
     let next = fresh_status(observation).next;
-    next.iter().any(|it| it.action.starts_with("delete"))
+    next.iter().any(|step| step.action.starts_with("delete"))
 }
 
 fn set_hash(observation: &mut Observation, serial: u32, compacted: i64, hash: u32) {
@@ -45,38 +45,42 @@ fn a_damaged_replica_is_kept_unless_all_evidence_is_there() {
     assert!(deletes(&verified) && !may_read(&verified, "db-3"));
     let doubts: [(Doubt, &str, &str); 8] = [
         (
-            |it| scrub(it, 3).damage_id = "later".into(),
+            |observation| scrub(observation, 3).damage_id = "later".into(),
             "Repairing",
             "db-1 is being verified",
         ),
         (
-            |it| scrub(it, 1).findings = damaged("a").findings,
+            |observation| scrub(observation, 1).findings = damaged("a").findings,
             "Repairing",
             "db-1 is damaged too",
         ),
-        (|it| it.lose(3), "Repairing", "does not report"),
         (
-            |it| it.report_of(1).peers[1].awaited = true,
+            |observation| observation.lose(3),
+            "Repairing",
+            "does not report",
+        ),
+        (
+            |observation| observation.report_of(1).peers[1].awaited = true,
             "Repairing",
             "pending standby db-3",
         ),
         (
-            |it| it.report_of(1).storage.scrub = None,
+            |observation| observation.report_of(1).storage.scrub = None,
             "RepairBlocked",
             "cannot scrub",
         ),
         (
-            |it| scrub(it, 1).failure = Some("EMFILE".into()),
+            |observation| scrub(observation, 1).failure = Some("EMFILE".into()),
             "RepairBlocked",
             "EMFILE",
         ),
         (
-            |it| (1..=2).for_each(|n| it.report_of(n).has_holes = true),
+            |observation| (1..=2).for_each(|n| observation.report_of(n).has_holes = true),
             "RepairBlocked",
             "without holes",
         ),
         (
-            |it| (1..=2).for_each(|n| set_hash(it, n, 0, n)),
+            |observation| (1..=2).for_each(|n| set_hash(observation, n, 0, n)),
             "HashMismatch",
             "db-1 has hash 1, db-2 has hash 2",
         ),

@@ -18,7 +18,12 @@ fn kill_primary(observation: &mut Observation) {
 /// What a plan decides about the candidates.
 fn decisions(plan: &Plan) -> String {
     let actions = plan.actions.iter();
-    let own = actions.filter(|it| it.action.node().is_none_or(|node| !node.contains("-eu-")));
+    let own = actions.filter(|planned| {
+        planned
+            .action
+            .node()
+            .is_none_or(|node| !node.contains("-eu-"))
+    });
     let own: Vec<_> = own.collect();
     let Plan {
         phase,
@@ -34,27 +39,30 @@ fn decisions(plan: &Plan) -> String {
 fn cluster_is_planned_the_same_whatever_its_group_does() {
     let situations: [(Phase, Change); 6] = [
         (Phase::FailingOver, kill_primary),
-        (Phase::FirstView, |it| {
-            (it.nodes, it.recorded) = (observed(None).nodes, Recorded::Absent);
+        (Phase::FirstView, |observation| {
+            (observation.nodes, observation.recorded) = (observed(None).nodes, Recorded::Absent);
         }),
-        (Phase::Establishing, |it| {
+        (Phase::Establishing, |observation| {
             let bare = observed(Some(View::first(cluster_id(), id(1))));
-            (it.nodes, it.recorded) = (bare.nodes, bare.recorded);
+            (observation.nodes, observation.recorded) = (bare.nodes, bare.recorded);
         }),
-        (Phase::Recovering, |it| it.recorded = Recorded::Absent),
-        (Phase::Healthy, |it| {
-            it.cluster.desired.built_from = "new".into();
+        (Phase::Recovering, |observation| {
+            observation.recorded = Recorded::Absent;
         }),
-        (Phase::Healthy, |it| {
-            it.cluster.desired.level = 2;
-            (1..=3).for_each(|n| it.report_of(n).capabilities.level_max = 2);
+        (Phase::Healthy, |observation| {
+            observation.cluster.desired.built_from = "new".into();
+        }),
+        (Phase::Healthy, |observation| {
+            observation.cluster.desired.level = 2;
+            (1..=3).for_each(|n| observation.report_of(n).capabilities.level_max = 2);
         }),
     ];
     let groups: [Change; 3] = [
-        |it| (1..=3).for_each(|n| it.member_report(n).capabilities.level_max = 2),
-        |it| (1..=3).for_each(|n| it.cut_off(n)),
-        |it| {
-            it.replicas
+        |observation| (1..=3).for_each(|n| observation.member_report(n).capabilities.level_max = 2),
+        |observation| (1..=3).for_each(|n| observation.cut_off(n)),
+        |observation| {
+            observation
+                .replicas
                 .values_mut()
                 .for_each(|facts| facts.report = None);
         },
@@ -165,7 +173,9 @@ fn volume_of_a_candidate_is_not_given_to_a_member() {
     observation.nodes.insert("db-eu-1".into(), former);
     let plan = steady_plan(&observation);
     assert!(
-        !changes(&plan).iter().any(|it| it.starts_with("create")),
+        !changes(&plan)
+            .iter()
+            .any(|change| change.starts_with("create")),
         "{plan}"
     );
     assert_eq!(plan.deferred[0].what, "create db-eu-1");

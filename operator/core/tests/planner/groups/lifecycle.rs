@@ -33,10 +33,10 @@ fn strand(observation: &mut Observation, serial: u32) {
 fn group_waits_for_a_primary_and_for_an_image_with_the_feed() {
     let cases: [(Change, &str); 2] = [
         (
-            |it| it.report_of(2).capabilities.features.clear(),
+            |observation| observation.report_of(2).capabilities.features.clear(),
             "image of db-2",
         ),
-        (|it| it.nodes.clear(), "first primary"),
+        (|observation| observation.nodes.clear(), "first primary"),
     ];
     for (change, expected) in cases {
         let mut observation = observed_with_group();
@@ -45,7 +45,7 @@ fn group_waits_for_a_primary_and_for_an_image_with_the_feed() {
         change(&mut observation);
         let plan = steady_plan(&observation);
         assert!(
-            !changes(&plan).iter().any(|it| it.contains("-eu-")),
+            !changes(&plan).iter().any(|change| change.contains("-eu-")),
             "{plan}"
         );
         assert_eq!(plan.groups[0].state, GroupReason::WaitingForFeed);
@@ -125,11 +125,11 @@ fn member_on_a_dead_host_is_moved_only_after_the_others_were_heard_for_a_while()
 #[test]
 fn no_volume_of_a_group_is_deleted_while_the_primary_is_down() {
     let cases: [Change; 3] = [
-        |it| strand(it, 3),
-        |it| it.member(3).pvc.as_mut().expect("a PVC").lost = true,
-        |it| {
-            it.cluster.groups[0].members.pop();
-            (it.member(3).pod, it.member(3).stream) = (None, Stream::None);
+        |observation| strand(observation, 3),
+        |observation| observation.member(3).pvc.as_mut().expect("a PVC").lost = true,
+        |observation| {
+            observation.cluster.groups[0].members.pop();
+            (observation.member(3).pod, observation.member(3).stream) = (None, Stream::None);
         },
     ];
     let deletion = "delete PVC db-eu-3".to_owned();
@@ -140,7 +140,7 @@ fn no_volume_of_a_group_is_deleted_while_the_primary_is_down() {
         observation
             .nodes
             .values_mut()
-            .for_each(|it| it.stream = SILENT);
+            .for_each(|facts| facts.stream = SILENT);
         let plan = steady_plan(&observation);
         assert!(!changes(&plan).contains(&deletion), "{plan}");
     }

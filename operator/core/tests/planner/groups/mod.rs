@@ -60,7 +60,9 @@ impl Operator {
 
     fn condition(&self, kind: &str) -> String {
         let mut conditions = self.status.conditions.iter();
-        let found = conditions.find(|it| it.type_ == kind).expect("a condition");
+        let found = conditions
+            .find(|condition| condition.type_ == kind)
+            .expect("a condition");
         format!("{} {}", found.status, found.reason)
     }
 }
@@ -69,7 +71,7 @@ impl Operator {
 fn serving(plan: &Plan) -> Vec<u32> {
     let members = (1..).zip(&plan.groups[0].members);
     members
-        .filter(|(_, it)| it.serving)
+        .filter(|(_, member)| member.serving)
         .map(|(n, _)| n)
         .collect()
 }

@@ -43,20 +43,20 @@ fn partitioned_group_keeps_everything_and_its_lag_grows_across_an_operator_resta
     assert!(
         plan.events
             .iter()
-            .any(|it| it.reason == EventReason::GroupOutOfSync)
+            .any(|event| event.reason == EventReason::GroupOutOfSync)
     );
 
     let mut operator = operator.successor(3_620);
     observation
         .replicas
         .values_mut()
-        .for_each(|it| it.report = None);
+        .for_each(|facts| facts.report = None);
     // New streams count as alive until they time out.
     for (second, stream) in [(3_620, Stream::Alive), (7_210, SILENT)] {
         observation
             .replicas
             .values_mut()
-            .for_each(|it| it.stream = stream);
+            .for_each(|facts| facts.stream = stream);
         let plan = operator.pass(&mut observation, second);
         assert_eq!(serving(&plan), [1, 2, 3]);
         assert_eq!(changes(&plan), [""; 0]);
@@ -93,7 +93,7 @@ fn silent_member_leaves_while_others_report_and_stays_out_of_a_later_partition()
     observation
         .replicas
         .values_mut()
-        .for_each(|it| it.report = None);
+        .for_each(|facts| facts.report = None);
     let plan = operator.successor(70).pass(&mut observation, 80);
     assert_eq!(serving(&plan), [1, 3]);
 }
@@ -101,17 +101,20 @@ fn silent_member_leaves_while_others_report_and_stays_out_of_a_later_partition()
 #[test]
 fn member_that_is_dead_empty_or_unfit_leaves_at_once() {
     let cases: [Change; 8] = [
-        |it| it.member(2).stream = Stream::Lost(Loss::Refused),
-        |it| {
-            it.member(2).stream = SILENT;
-            it.member_pod(2).container.exited = true;
+        |observation| observation.member(2).stream = Stream::Lost(Loss::Refused),
+        |observation| {
+            observation.member(2).stream = SILENT;
+            observation.member_pod(2).container.exited = true;
         },
-        |it| (it.member(2).stream, it.member(2).host) = (SILENT, HostFacts::Gone(Micros(0))),
-        |it| it.member_pod(2).deleting_since = Some(Micros(0)),
-        |it| it.member_feed(2).readable = false,
-        |it| it.member_feed(2).failure = Some(FeedFailure::Diverged),
-        |it| it.member_feed(2).lag = Micros::from_millis(31_000),
-        |it| it.annotate(names::ANNOTATION_FENCE, "db-eu-2"),
+        |observation| {
+            (observation.member(2).stream, observation.member(2).host) =
+                (SILENT, HostFacts::Gone(Micros(0)));
+        },
+        |observation| observation.member_pod(2).deleting_since = Some(Micros(0)),
+        |observation| observation.member_feed(2).readable = false,
+        |observation| observation.member_feed(2).failure = Some(FeedFailure::Diverged),
+        |observation| observation.member_feed(2).lag = Micros::from_millis(31_000),
+        |observation| observation.annotate(names::ANNOTATION_FENCE, "db-eu-2"),
     ];
     for (case, change) in cases.iter().enumerate() {
         let (mut operator, mut observation) = running();
