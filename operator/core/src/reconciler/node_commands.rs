@@ -36,6 +36,8 @@ pub struct NodeCommands {
     /// The nodes that get no commands, because it is unknown whether they support the feed. A push
     /// without it would make them forget their sources.
     unreported: BTreeSet<String>,
+    /// The nodes that never take over, including those that are being removed and so have no part in the feed.
+    never_promoted: BTreeSet<String>,
     /// The node that must step down, and in which epoch.
     step_down: Option<(String, Epoch)>,
 }
@@ -75,6 +77,7 @@ impl NodeCommands {
             scrub_requests: damage::scrub_requests(observation),
             hash_revision: damage::hash_revision(observation),
             unreported: unreported.map(|(name, _)| name.clone()).collect(),
+            never_promoted: observation.replicas.keys().cloned().collect(),
             view,
             await_nodes,
             previous_stopped,
@@ -88,7 +91,7 @@ impl NodeCommands {
     /// The view to push to one node. A node that never takes over gets none (V12).
     #[must_use]
     pub fn view_for(&self, name: &str) -> Option<&View> {
-        let is_replica = self.feed.get(name).is_some_and(|feed| feed.never_promoted);
+        let is_replica = self.never_promoted.contains(name);
         self.view.as_ref().filter(|_| !is_replica)
     }
 

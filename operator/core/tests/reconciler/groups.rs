@@ -1,6 +1,7 @@
 //! The commands for the nodes of a cluster with replica groups, and conflicts over their names.
 
 use serde_json::json;
+use standby_core::Micros;
 use standby_operator_core::model::Observation;
 use standby_operator_core::reconciler::{Effect, NodeCommands};
 
@@ -61,6 +62,14 @@ fn feed_goes_only_to_nodes_that_report_the_feature() {
     assert_eq!(sources(&commands, "db-eu-1"), ["db-2", "db-1"]);
     // A push without the feed would make it forget its sources.
     assert_eq!(commands.for_node("db-eu-2", ()).push, None);
+}
+
+#[test]
+fn member_that_is_being_removed_gets_no_view() {
+    let mut world = observed_with_group();
+    world.cluster.groups[0].members.pop();
+    world.member_pod(3).deleting_since = Some(Micros(0));
+    assert_eq!(commands(world).view_for("db-eu-3"), None);
 }
 
 #[test]
