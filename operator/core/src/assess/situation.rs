@@ -123,20 +123,21 @@ impl Situation {
 
     /// Why a volume must be kept although the view does not need it. While the primary is damaged,
     /// any volume may have the last intact copy of a record. While no primary is known to work, any
-    /// volume may be needed for a forced promotion. A volume that is lost, was never provisioned or
-    /// is bound to a deleted host is not kept, because writes may be waiting for its replacement.
+    /// volume may be needed for a forced promotion. A volume that is lost or was never provisioned
+    /// is not kept, because writes may be waiting for its replacement. One that is bound to a deleted
+    /// host is kept only while no primary works, because the host may return.
     pub(crate) fn reason_to_keep_spare(&self, facts: &NodeFacts) -> Option<String> {
         let pvc = facts.pvc.as_ref()?;
         let is_stranded = pvc.bound_to_host.is_some() && facts.host_gone();
-        if pvc.lost || pvc.is_pending() || is_stranded {
+        if pvc.lost || pvc.is_pending() {
             return None;
         }
         let cause = match (&self.damaged_primary, self.phase) {
-            (Some(primary), _) => format!("the primary {primary} is damaged"),
-            (None, Phase::FailoverBlocked | Phase::Suspected) => {
+            (Some(primary), _) if !is_stranded => format!("the primary {primary} is damaged"),
+            (_, Phase::FailoverBlocked | Phase::Suspected) => {
                 "no primary is known to work".to_owned()
             }
-            (None, _) => return None,
+            _ => return None,
         };
         Some(format!("it may be the last intact copy: {cause}"))
     }

@@ -93,6 +93,22 @@ fn a_deleted_pvc_keeps_its_pod_while_only_a_forced_promotion_is_left() {
 }
 
 #[test]
+fn a_deleted_pvc_on_a_deleted_host_keeps_its_pod_while_no_primary_works() {
+    let mut sim = Sim::create(3, 3);
+    sim.local_volumes = true;
+    sim.settle();
+    for name in ["db-1", "db-2", "db-3"] {
+        sim.set_host(&sim.host_of(name), Host::Gone);
+    }
+    sim.delete_pvc("db-3");
+    sim.delete_pod("db-3");
+    sim.settle();
+    sim.advance(120_000);
+    sim.settle();
+    assert!(sim.volume("db-3").is_some(), "{}", sim.text);
+}
+
+#[test]
 fn a_damaged_member_and_one_whose_pvc_is_deleted_do_not_wait_for_each_other() {
     let mut sim = Sim::with_group();
     damage(&mut sim, &["db-eu-1"]);
