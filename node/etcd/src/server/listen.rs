@@ -10,9 +10,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Once, OnceLock};
 use std::time::{Duration, Instant};
 
-use futures::StreamExt as _;
 use futures::future::Either;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use http::{Request, Response, Version};
 use hyper::body::{Body as _, Incoming};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -315,8 +315,8 @@ fn respond<S: Handler>(
         }
         Either::Right(ready(Ok(refusal)))
     };
-    async move {
-        let Ok(response) = response.await;
+    // An async block around `response` would hold that future twice, and every request would copy both.
+    response.then(move |Ok(response)| async move {
         drop(refused);
         if not_primary::is_not_primary(&response) {
             on_reject.notify_one();
@@ -329,7 +329,7 @@ fn respond<S: Handler>(
         }
         let body = Outbound::new(call, body, keeps_chunks_whole).await;
         Ok(Response::from_parts(head, body))
-    }
+    })
 }
 
 fn call_kind(path: &str) -> CallKind {

@@ -1,12 +1,12 @@
 //! Logs range deletions and auth changes. A proposed write may commit although its call is canceled
 //! or times out, so it is logged as `unknown` unless its outcome arrives.
 
+use standby_core::texts;
 use standby_diagnosis::text::escape;
 use standby_interface::request_log::{self, Kind, TARGET};
 use tonic::{Code, Status};
 
 use super::{Answer, Author, Trace, escape_nonempty};
-use crate::error::EtcdError;
 use crate::pb::commandpb::auth_change::Change;
 use crate::pb::etcdserverpb::request_op::Request;
 use crate::pb::etcdserverpb::response_op::Response;
@@ -104,7 +104,7 @@ impl<'a> Deletions<'a> {
     /// `unknown`.
     pub(crate) fn failed(&mut self, status: &Status) {
         // This refusal has the code `Unavailable`, although nothing was proposed.
-        let is_mirroring = || status.message() == EtcdError::Mirroring.to_string();
+        let is_mirroring = || status.message().contains(texts::etcd::MIRRORING);
         if !is_in_doubt(status.code()) || is_mirroring() {
             self.pending.clear();
         }
