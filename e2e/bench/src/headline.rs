@@ -44,12 +44,12 @@ const LOADS: [(&str, &str, &str); 8] = [
         "runzeo",
     ),
     (
-        "They update objects",
+        "Python clients update objects",
         "/parts/python-update/rounds",
         "runzeo",
     ),
     (
-        "They read uncached objects",
+        "Python clients read uncached objects",
         "/parts/python-cold/rounds",
         "runzeo",
     ),

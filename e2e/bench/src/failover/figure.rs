@@ -13,7 +13,10 @@ use standby_e2e::failover::Fault;
 const GROUPS: [(Fault, &str); 3] = [
     (Fault::PrimaryKilled, "Primary or leader killed"),
     (Fault::PrimaryHostGone, "Its host goes silent"),
-    (Fault::LeaderAndPrimaryGone, "So does the leading operator"),
+    (
+        Fault::LeaderAndPrimaryGone,
+        "The host of the primary and the leading operator goes silent",
+    ),
 ];
 
 /// The part of a run in the benchmark's JSON that the chart shows.
