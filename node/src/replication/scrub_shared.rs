@@ -20,7 +20,7 @@ pub struct ScrubShared {
     pub sending: Arc<()>,
     /// A read has met damage, and the node kept running.
     pub read_failed: AtomicBool,
-    /// The state has a loss that no scrub of this run has been told about.
+    /// The state has a loss that has not been reported to any scrub since the process started.
     pub has_new_loss: AtomicBool,
     /// The latest report.
     pub report: Mutex<v1::ScrubReport>,

@@ -10,8 +10,8 @@ pub(crate) struct Framed<T> {
     pub frame: Bytes,
     pub file: u32,
     pub offset: u64,
-    /// Why the stored frame is unreadable, if it is. The node has not been told yet. `value` and `frame`
-    /// are then a substitute without data, which must never be taken for the original.
+    /// Why the stored frame is unreadable, if it is. This damage has not been reported to the node yet.
+    /// `value` and `frame` are then a substitute without data, which must never be taken for the original.
     pub damage: Option<StoreError>,
 }
 
