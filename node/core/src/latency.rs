@@ -7,7 +7,8 @@
 //! - A slow node: its mean over a period is several times the fastest node's, as with a slow disk.
 //!   Each such period adds to [`Latency::slow_for`], and a healthy one subtracts from it.
 //! - Outliers: few samples are long, but they cost much of the period, as with packet loss. Such a
-//!   period adds half as much.
+//!   period adds half as much. Losses are random, so a period without one subtracts only if the
+//!   periods before it were cheap too.
 //! - A stall: writes are waiting for one follower right now, while the primary's disk and another
 //!   follower respond as usual. It sets [`Latency::stalled`] without waiting for the period's end.
 //!
@@ -20,7 +21,7 @@ use crate::ids::{Index, Micros, NodeId};
 
 /// The nodes are compared once per period.
 const PERIOD: Micros = Micros::from_millis(1_000);
-/// Upper bound of [`Latency::slow_for`], and so of the time for which a recovered node looks slow.
+/// Upper bound of [`Latency::slow_for`], so that a recovered node does not look slow for long.
 const SLOW_FOR_MAX: Micros = Micros::from_millis(20_000);
 /// A verdict lapses after this long without a write.
 const VERDICT_TTL: Micros = Micros::from_millis(300_000);
@@ -33,6 +34,8 @@ const SLOW_FACTOR: u64 = 4;
 const LOST_SLOW: Micros = Micros::from_millis(125);
 /// Below this cost, the period counts in its favor.
 const LOST_HEALTHY: Micros = Micros::from_millis(50);
+/// No period counts in its favor while the recent ones have cost this much on average.
+const LOST_RECENTLY: Micros = Micros::from_millis(80);
 /// A follower has stalled after both this time and [`STALL_FACTOR`] times its mean latency.
 const STALL_MIN: Micros = Micros::from_millis(300);
 const STALL_FACTOR: u64 = 10;
@@ -68,6 +71,9 @@ struct Gauge {
     outliers_waited: u64,
     outliers: u64,
     outlier_above: Option<u64>,
+    /// The cost of this node's outliers, and the unavoidable cost, as decaying means per period.
+    recent_cost: u64,
+    recent_unavoidable: u64,
     mean: u64,
     /// The longest sample, decaying.
     peak: u64,
@@ -122,13 +128,18 @@ impl Gauge {
     fn end_period(&mut self, fastest: u64, unavoidable: u64, now: Micros) {
         if let Some((mean, net)) = self.waited.checked_div(self.count).zip(self.net_mean()) {
             let lost = self.outliers_waited.saturating_sub(2 * unavoidable);
+            self.recent_cost = (3 * self.recent_cost + self.outliers_waited) / 4;
+            self.recent_unavoidable = (3 * self.recent_unavoidable + unavoidable) / 4;
+            let lost_recently = self.recent_cost.saturating_sub(2 * self.recent_unavoidable);
             if net > SLOW_MIN.0.max(SLOW_FACTOR * fastest) {
                 self.slow_for = self.slow_for.plus(PERIOD);
+                // This evidence is not random, so a recovery counts at once.
+                self.recent_cost = 0;
             } else if lost >= LOST_SLOW.0 && self.outliers > 1 {
                 // Packet loss delays few writes, but for long. So does a busy host, which is why
                 // this evidence counts half.
                 self.slow_for = self.slow_for.plus(Micros(PERIOD.0 / 2));
-            } else if lost < LOST_HEALTHY.0 {
+            } else if lost < LOST_HEALTHY.0 && lost_recently < LOST_RECENTLY.0 {
                 self.slow_for = self.slow_for.since(PERIOD);
             }
             self.mean = match self.mean {

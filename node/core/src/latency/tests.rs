@@ -1,3 +1,5 @@
+use std::hash::{DefaultHasher, Hash, Hasher};
+
 use super::*;
 
 const MS: u64 = 1_000;
@@ -101,6 +103,50 @@ fn packet_loss_that_costs_a_fifth_of_the_rate_counts_unless_both_followers_have_
     assert!(matches!(one.slow_seconds(), [0, 5 | 6, 0]));
     both.run(12, |index| [MS, lossy(index), lossy(index + 7)]);
     assert_eq!(both.slow_seconds(), [0; 3]);
+}
+
+/// Whether an event with a chance of one in `odds` occurs. The same `key` gives the same answer.
+fn occurs(key: impl Hash, odds: u64) -> bool {
+    let mut hasher = DefaultHasher::new();
+    key.hash(&mut hasher);
+    hasher.finish().is_multiple_of(odds)
+}
+
+/// The times of a write on busy hosts, where each of the `lossy` nodes loses 2 % of the writes.
+fn on_busy_hosts(seed: u64, index: u64, lossy: &[usize]) -> [u64; 3] {
+    let shared_stall = u64::from(occurs((seed, index), 150)) * 80 * MS;
+    std::array::from_fn(|node| {
+        let is_lost = lossy.contains(&node) && occurs((seed, index, node), 50);
+        8 * MS + shared_stall + u64::from(is_lost) * 205 * MS
+    })
+}
+
+/// The highest `slow_for` that a follower reaches in `seconds`, in seconds.
+fn worst_on_busy_hosts(seed: u64, seconds: u64, lossy: &[usize]) -> u64 {
+    let mut cluster = Cluster::healthy();
+    let start = cluster.now;
+    let mut worst = 0;
+    while cluster.now - start < seconds * PERIOD.0 {
+        cluster.write(on_busy_hosts(seed, cluster.index, lossy));
+        let [_, standby, replica] = cluster.slow_seconds();
+        worst = worst.max(standby).max(replica);
+    }
+    worst
+}
+
+#[test]
+fn random_packet_loss_adds_up_although_some_periods_have_none() {
+    let missed: Vec<u64> = (0..40)
+        .filter(|seed| worst_on_busy_hosts(*seed, 60, &[1]) < 5)
+        .collect();
+    assert_eq!(missed, [0; 0]);
+}
+
+#[test]
+fn random_packet_loss_at_both_followers_does_not_add_up() {
+    for seed in 0..4 {
+        assert!(worst_on_busy_hosts(seed, 600, &[1, 2]) < 5, "seed {seed}");
+    }
 }
 
 #[test]
