@@ -16,7 +16,10 @@ import plone_site
 from plone_site import Site
 
 EDITORS = 4
-PAGES = 15
+PAGES_PER_ROUND = 15
+# How many edits conflict depends on timing, so the rounds continue until there are enough.
+CONFLICTS = 200
+ROUNDS_MAX = 20
 RECORDING_RUNZEO = """
 import pickle, ZEO.runzeo
 from ZODB.FileStorage import FileStorage
@@ -32,10 +35,10 @@ ZEO.runzeo.main(["-C", "runzeo.conf"])
 """
 
 
-def edit(site: Site, editor: int) -> None:
+def edit(site: Site, editor: int, pages: range) -> None:
     """Adds, changes and deletes pages in the editor's own folder."""
     folder = f"folder-{editor}"
-    for number in range(PAGES):
+    for number in pages:
         page = {"title": f"Page {number} by {editor}", "subjects": [f"tag-{editor}-{number % 3}"]}
         # Zope gives up after a few conflicts.
         with contextlib.suppress(http.client.HTTPException):
@@ -43,6 +46,14 @@ def edit(site: Site, editor: int) -> None:
             site.request("PATCH", f"{folder}/page-{number}", {"description": f"w{editor}x{number}"})
             if number % 3 == 2:
                 site.request("DELETE", f"{folder}/page-{number - 1}")
+
+
+def recorded() -> list[Any]:
+    found = []
+    with Path("conflicts").open("rb") as log:
+        while log.peek():
+            found.append(pickle.load(log))
+    return found
 
 
 def conflicts() -> list[Any]:
@@ -54,14 +65,14 @@ def conflicts() -> list[Any]:
     for editor in range(EDITORS):
         site.request("POST", "", {"@type": "Folder", "id": f"folder-{editor}", "title": "Folder"})
     with ThreadPoolExecutor(EDITORS) as pool:
-        list(pool.map(edit, [site] * EDITORS, range(EDITORS)))
+        for first in range(0, ROUNDS_MAX * PAGES_PER_ROUND, PAGES_PER_ROUND):
+            pages = range(first, first + PAGES_PER_ROUND)
+            list(pool.map(edit, [site] * EDITORS, range(EDITORS), [pages] * EDITORS))
+            if len(recorded()) >= CONFLICTS:
+                break
     plone_site.stop(plone)
     plone_site.stop(runzeo)
-    found = []
-    with Path("conflicts").open("rb") as log:
-        while log.peek():
-            found.append(pickle.load(log))
-    return found
+    return recorded()
 
 
 def main() -> None:
