@@ -111,9 +111,7 @@ pub async fn start_with(
         .collect();
     for (member, http_port) in members.iter_mut().zip(&ports[2 * count..]) {
         if splits_http {
-            member.http_url = format!("{scheme}://127.0.0.1:{http_port}");
-            let flag = format!("--listen-client-http-urls={}", member.http_url);
-            member.arguments.push(flag);
+            member.serve_http_at(format!("{scheme}://127.0.0.1:{http_port}"));
         }
         if let Some(tls) = tls {
             member
@@ -161,8 +159,6 @@ pub fn on_host(
             format!("--listen-peer-urls={peer}"),
             format!("--initial-advertise-peer-urls={peer}"),
             format!("--initial-cluster={peers}"),
-            // With a separate port for HTTP, etcd serves gRPC with less CPU.
-            "--listen-client-http-urls=https://127.0.0.1:2381".to_owned(),
             "--log-level=warn".to_owned(),
         ]
         .into_iter()
@@ -177,6 +173,14 @@ pub fn on_host(
 }
 
 impl Member {
+    /// Moves HTTP to `url` from the next start on. etcd then serves gRPC with less CPU, but clients
+    /// of its JSON gateway, such as Patroni, can no longer use the client URL.
+    pub fn serve_http_at(&mut self, url: String) {
+        self.arguments
+            .push(format!("--listen-client-http-urls={url}"));
+        self.http_url = url;
+    }
+
     /// The ID of the running process.
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref()?.id()

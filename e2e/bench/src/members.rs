@@ -45,6 +45,7 @@ impl Members {
                 .for_peer(&layout.host_address(host), &peer_tls)
                 .map_err(failed)?;
             let mut member = etcd::on_host(&programs, data.path(), layout, host, &tls, &peer_tls);
+            member.serve_http_at("https://127.0.0.1:2381".to_owned());
             member.start()?;
             processes.push(member);
         }
