@@ -59,18 +59,20 @@ pub fn check(world: &mut World<impl Workload>, Round { observation, plan }: &Rou
         // Only the administrator's requests and faults take a member out.
         let in_storm = world.faults.active;
         world.groups[group].must_serve.retain(|name, uid| {
-            let pod = observation
-                .replicas
-                .get(name)
-                .and_then(|facts| facts.pod.as_ref());
+            let facts = observation.replicas.get(name);
+            let pod = facts.and_then(|facts| facts.pod.as_ref());
             let is_deleted = plan.actions.iter().any(
                 |planned| matches!(&planned.action, Action::DeletePod { node, .. } if node == name),
             );
+            // A restart that a pause held back can begin after the storm, in the moment before the
+            // operator notices the partition.
+            let is_restarted = observation.cluster.requests.restarts(name, uid)
+                && facts.is_some_and(|facts| facts.live().is_some());
             let mut groups = observation.cluster.groups.iter();
             pod.is_some_and(|pod| pod.uid == *uid && pod.deleting_since.is_none())
                 && groups.any(|group| group.members.contains(name))
                 && !observation.cluster.requests.fences(name)
-                && !(is_deleted && in_storm)
+                && !(is_deleted && (in_storm || is_restarted))
         });
         let members = plan.groups.iter().flat_map(|group| &group.members);
         let must_serve = &world.groups[group].must_serve;
