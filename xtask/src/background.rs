@@ -1,43 +1,65 @@
-//! Runs a build ahead of time, on the CPU time that other work leaves.
+//! Runs a program on the CPU time that other work leaves.
 
+use std::fs::File;
+use std::io::Seek;
 use std::process::{Child, Command, Stdio};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
-/// A silent process of the lowest priority. It is killed when dropped.
-pub struct Background(Child);
+/// A process of the lowest priority, whose output is held back. It is killed when dropped.
+pub struct Background {
+    child: Child,
+    output: File,
+}
 
 impl Background {
-    /// Starts the program of `command` with its arguments and environment.
+    /// Starts the program of `command` with its arguments, environment and directory.
     pub fn start(command: &Command) -> Result<Self> {
+        let output = tempfile::tempfile().context("cannot create a temporary file")?;
         let mut nice = Command::new("nice");
         nice.args(["-n", "19"])
             .arg(command.get_program())
             .args(command.get_args())
             .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null());
+            .stdout(output.try_clone()?)
+            .stderr(output.try_clone()?);
         for (name, value) in command.get_envs() {
             match value {
                 Some(value) => nice.env(name, value),
                 None => nice.env_remove(name),
             };
         }
-        nice.spawn().map(Self).context("cannot start `nice`")
+        if let Some(directory) = command.get_current_dir() {
+            nice.current_dir(directory);
+        }
+        let child = nice.spawn().context("cannot start `nice`")?;
+        Ok(Self { child, output })
     }
 
-    /// Waits for the process. Its exit status is ignored: the step that needs the build repeats
-    /// it, and reports any error.
+    /// Waits for a build, and ignores its output and exit status. The step that needs the build
+    /// repeats it, and reports any error.
     pub fn wait(mut self) -> Result<()> {
-        let status = self.0.wait();
+        let status = self.child.wait();
         status.map(drop).context("cannot wait for a build")
+    }
+
+    /// Waits for the process, copies its output to `report`, and fails unless it has succeeded.
+    pub fn finish(mut self, report: &mut impl std::io::Write) -> Result<()> {
+        let status = self.child.wait().context("cannot wait for a process")?;
+        self.output.rewind()?;
+        std::io::copy(&mut self.output, report)?;
+        ensure!(status.success(), "the process failed ({status})");
+        Ok(())
     }
 }
 
 impl Drop for Background {
     fn drop(&mut self) {
         // Both fail only if the process has already been reaped.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+        let _ = self.child.kill();
+        let _ = self.child.wait();
     }
 }
+
+#[cfg(test)]
+mod tests;

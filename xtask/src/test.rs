@@ -4,6 +4,7 @@
 mod binaries;
 mod jobs;
 mod journal;
+mod simulations;
 
 use std::process::Command;
 
@@ -13,6 +14,7 @@ use clap::Args;
 use self::binaries::TestBinary;
 use self::jobs::{Jobs, Shard};
 use self::journal::Journal;
+use self::simulations::Simulations;
 use crate::background::Background;
 use crate::machine::{self, Needs};
 use crate::{cargo, lint, prometheus};
@@ -117,7 +119,9 @@ pub fn run(options: &Options) -> Result<()> {
     let images =
         (!options.no_cluster).then(|| Background::start(scenarios.command().arg("--build-images")));
     let images = images.transpose()?;
+    let simulations = Simulations::start(&mut jobs, &binaries)?;
     tests_without_cluster(&mut jobs, &binaries, options.full)?;
+    simulations.finish(&mut jobs)?;
     if let Some(images) = images {
         images.wait()?;
         e2e_tests(&mut jobs, &scenarios, options)?;
@@ -163,7 +167,9 @@ fn tests_without_cluster(jobs: &mut Jobs, binaries: &[TestBinary], full: bool) -
         cargo::run(binary.command().env("STANDBY_HELM", &helm).args(arguments))
     };
     for binary in binaries {
-        jobs.run(&binary.name, || run(binary, &[]))?;
+        if let Some(arguments) = simulations::other_tests(binary) {
+            jobs.run(&binary.name, || run(binary, &arguments))?;
+        }
     }
     jobs.run("documentation tests", || {
         cargo::run(cargo::command("test").args(["--workspace", "--doc", "--quiet"]))

@@ -67,8 +67,15 @@ impl Jobs {
 
     /// Runs a job if it is due.
     pub fn run(&mut self, name: &str, job: impl FnOnce() -> Result<()>) -> Result<()> {
-        if self.is_due(name)
-            && self.attempt(name, job)?
+        if self.is_due(name) {
+            self.complete(name, job)?;
+        }
+        Ok(())
+    }
+
+    /// Runs a job that [`Self::is_due`] has selected, and records it if it passes.
+    pub fn complete(&mut self, name: &str, job: impl FnOnce() -> Result<()>) -> Result<()> {
+        if self.attempt(name, job)?
             && let Some(journal) = self.journal()
         {
             journal.record_pass(name)?;
