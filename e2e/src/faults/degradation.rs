@@ -20,6 +20,8 @@ pub enum Degradation {
     SlowDisk,
     /// Its host loses 5% of the incoming packets.
     PacketLoss,
+    /// Its host loses 10% of the incoming packets.
+    HeavyPacketLoss,
     /// Its container is held to 4% of a CPU.
     CpuLimit,
 }
@@ -39,6 +41,7 @@ impl Degradation {
                 )
             }
             Self::PacketLoss => lose_packets(cluster, host_of(cluster, pod)?.name, 20).await,
+            Self::HeavyPacketLoss => lose_packets(cluster, host_of(cluster, pod)?.name, 10).await,
             Self::CpuLimit => starve(cluster, pod, NODE_CONTAINER, 40),
         }
     }
