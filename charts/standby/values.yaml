@@ -87,7 +87,7 @@ rbac:
   aggregate: true
 
 # CPU and memory of each operator replica. The memory limit suits up to 500 clusters. For 1,000, use
-# 512Mi to avoid an OOM kill. See docs/performance.md for measurements.
+# 512Mi to avoid an OOM kill. `cargo xtask bench operator` measures it.
 resources:
   requests:
     cpu: 50m
