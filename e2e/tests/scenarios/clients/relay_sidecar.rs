@@ -104,7 +104,7 @@ async fn start_pod(db: &Database<'_>) -> Result<Pod> {
     let placement = format!("  namespace: {}\nspec:\n  nodeName: {host}\n", db.namespace);
     let manifest = example("relay.md", "As a sidecar")?
         .replace(
-            "REGISTRY/standby-node:0.4.0",
+            "REGISTRY/standby-node:0.5.0",
             &format!("standby-node:{TAG}"),
         )
         .replace("YOUR_IMAGE", "docker.io/local/pause:1")
