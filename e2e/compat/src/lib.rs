@@ -16,12 +16,18 @@ use std::path::Path;
 
 use anyhow::Result;
 use standby_api::v1alpha1::reasons::{
-    BackupReason, ConditionReason, EventReason, Fault, GroupReason, RelayReason, SiteReason,
-    StorageReason,
+    BackupReason, ConditionReason, EventReason, Fault, GroupReason, HealthReason, RelayReason,
+    SiteReason, StorageReason,
 };
 
 pub use item::{Item, Surface};
 use source::Source;
+
+/// The prefix of each chart's items, and its directory.
+const CHARTS: [(&str, &str); 2] = [
+    ("helm", "charts/standby"),
+    ("helm standby-cluster", "charts/standby-cluster"),
+];
 
 /// The sources of the node process. Each interface declares its own flags and metrics.
 const NODE: [&str; 8] = [
@@ -59,7 +65,9 @@ const SHARED_FLAGS: [(&str, &str); 2] = [
 pub fn surface(root: &Path) -> Result<Surface> {
     let read = |path: &str| Source::read(&root.join(path));
     let mut items = schema::crds(&root.join("crds"))?;
-    items.extend(schema::helm_values(&root.join("charts/standby"))?);
+    for (prefix, chart) in CHARTS {
+        items.extend(schema::helm_values(prefix, &root.join(chart))?);
+    }
     items.extend(reasons());
     items.extend(rust_api::items(&read("operator/api/src")?));
     for (program, path) in PROGRAMS {
@@ -128,6 +136,7 @@ fn reasons() -> impl Iterator<Item = Item> {
     let conditions = (ConditionReason::ALL.iter().map(|reason| reason.as_str()))
         .chain(BackupReason::ALL.iter().map(|reason| reason.as_str()))
         .chain(GroupReason::ALL.iter().map(|reason| reason.as_str()))
+        .chain(HealthReason::ALL.iter().map(|reason| reason.as_str()))
         .chain(RelayReason::ALL.iter().map(|reason| reason.as_str()))
         .chain(StorageReason::ALL.iter().map(|reason| reason.as_str()))
         .chain(SiteReason::ALL.iter().map(|reason| reason.as_str()))

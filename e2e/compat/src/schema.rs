@@ -39,15 +39,17 @@ pub fn crds(directory: &Path) -> Result<Vec<Item>> {
     Ok(items)
 }
 
-pub fn helm_values(chart: &Path) -> Result<Vec<Item>> {
+/// The values of `chart` and their defaults, as items whose names start with `prefix`.
+pub fn helm_values(prefix: &str, chart: &Path) -> Result<Vec<Item>> {
     let mut items = Vec::new();
-    fields(
-        "helm value ",
-        &read_yaml(&chart.join("values.schema.json"))?,
-        &mut items,
-    );
+    let mut schema = read_yaml(&chart.join("values.schema.json"))?;
+    // The fields of a cluster's `spec` are generated from the CRD, which is listed already.
+    if let Some(spec_fields) = schema.pointer_mut("/properties/spec/properties") {
+        *spec_fields = Value::Null;
+    }
+    fields(&format!("{prefix} value "), &schema, &mut items);
     defaults(
-        "helm default ",
+        &format!("{prefix} default "),
         &read_yaml(&chart.join("values.yaml"))?,
         &mut items,
     );
