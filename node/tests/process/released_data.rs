@@ -5,13 +5,15 @@
 
 mod support;
 
+use std::fs::DirEntry;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use etcd_client::{Client, ConnectOptions};
 use standby_store::engine::FjallEngine;
+use standby_store::log::{Log, LogOptions};
 use standby_testkit::{Interface, Polling};
 use support::{Build, FOLLOWER, Node, PASSWORD, STANDALONE, output};
 use tempfile::TempDir;
@@ -209,4 +211,49 @@ async fn the_migrated_volume_and_archive_of_e34420d0_are_whole() -> Result<()> {
         ..Fixture::new("e34420d0/migrated", Interface::Etcd)
     };
     fixture.check_with_users().await
+}
+
+#[tokio::test]
+async fn the_etcd_volume_and_archive_of_97086183_are_whole() -> Result<()> {
+    Fixture::new("97086183/etcd", Interface::Etcd)
+        .check_with_users()
+        .await
+}
+
+#[tokio::test]
+async fn the_zeo_volume_and_archive_of_97086183_are_whole() -> Result<()> {
+    let fixture = Fixture::new("97086183/zeo", Interface::Zeo);
+    fixture.check_volume_and_archive().await.map(drop)
+}
+
+#[tokio::test]
+async fn the_migrated_volume_and_archive_of_97086183_are_whole() -> Result<()> {
+    let fixture = Fixture {
+        node: FOLLOWER,
+        ..Fixture::new("97086183/migrated", Interface::Etcd)
+    };
+    fixture.check_with_users().await
+}
+
+/// A build ignores a sync mark that it cannot read, so only a loss shows that it reads this one.
+#[test]
+fn the_sync_mark_of_97086183_reveals_a_lost_newest_segment() -> Result<()> {
+    for has_mark in [true, false] {
+        let volume = Fixture::new("97086183/etcd", Interface::Etcd).unpack("data.tar.gz")?;
+        let log = volume.path().join("log");
+        let files: Vec<_> = log.read_dir()?.collect::<Result<_, _>>()?;
+        let paths = files.iter().map(DirEntry::path);
+        let segments = paths.filter(|path| path.extension().is_some_and(|kind| kind == "segment"));
+        std::fs::remove_file(segments.max().context("no segment")?)?;
+        if !has_mark {
+            std::fs::remove_file(log.join(".synced"))?;
+        }
+        let options = LogOptions {
+            segment_bytes: 4 << 20,
+            ..LogOptions::default()
+        };
+        let (_, _, recovered) = Log::open(&log, options)?;
+        assert_eq!(recovered.damaged.is_some(), has_mark);
+    }
+    Ok(())
 }
