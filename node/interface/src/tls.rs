@@ -4,6 +4,7 @@ pub mod certificate;
 mod pem;
 mod provider;
 mod remedy;
+mod roots;
 mod trust;
 mod verifier;
 mod version_1;

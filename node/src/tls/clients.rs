@@ -49,6 +49,18 @@ struct Loaded {
     at: Instant,
     config: Arc<ServerConfig>,
     verifier: Option<Arc<ClientVerifier>>,
+    /// `at` on the clock that certificates expire by.
+    at_unix: UnixTime,
+}
+
+impl Loaded {
+    /// Whether to forget the sessions, which resume without any verification.
+    fn has_stale_sessions(&self, now: UnixTime) -> bool {
+        let has_lost_a_ca = self.verifier.as_ref().is_some_and(|verifier| {
+            verifier.expired_cas(now) != verifier.expired_cas(self.at_unix)
+        });
+        has_lost_a_ca || self.at.elapsed() >= Duration::from_millis(TLS_SESSIONS_MS)
+    }
 }
 
 impl ClientPortTls {
@@ -104,8 +116,8 @@ impl ClientPortTls {
         let files = self.settings.read()?;
         let current = self.loaded();
         let has_changed = files != current.files;
-        // A new configuration also forgets the sessions, which resume without any verification.
-        if !has_changed && current.at.elapsed() < Duration::from_millis(TLS_SESSIONS_MS) {
+        // A new configuration also forgets the sessions.
+        if !has_changed && !current.has_stale_sessions(UnixTime::now()) {
             return Ok(());
         }
         let loaded = Arc::new(self.settings.build(files)?);
@@ -183,6 +195,7 @@ impl Settings {
         Ok(Loaded {
             files,
             at: Instant::now(),
+            at_unix: UnixTime::now(),
             config: Arc::new(config),
             verifier,
         })

@@ -20,6 +20,7 @@ pub type Pair = (String, String);
 pub struct Ca {
     /// Its own certificate and key.
     pub own: Pair,
+    params: CertificateParams,
     issuer: Issuer<'static, KeyPair>,
 }
 
@@ -39,15 +40,41 @@ impl Ca {
         params.key_usages = vec![KeyCertSign, CrlSign, DigitalSignature];
         let certificate = params.self_signed(&key).expect(VALID);
         let own = (certificate.pem(), key.serialize_pem());
-        let issuer = Issuer::new(params, key);
-        Self { own, issuer }
+        let issuer = Issuer::new(params.clone(), key);
+        Self {
+            own,
+            params,
+            issuer,
+        }
     }
 
     /// The holder of a client's certificate, acting as a CA.
     pub fn from_client(common_name: &str, own: Pair) -> Self {
         let key = KeyPair::from_pem(&own.1).expect(VALID);
-        let issuer = Issuer::new(params(common_name, &[]), key);
-        Self { own, issuer }
+        let params = params(common_name, &[]);
+        let issuer = Issuer::new(params.clone(), key);
+        Self {
+            own,
+            params,
+            issuer,
+        }
+    }
+
+    /// Another certificate for this CA's name and key, which expires when `year` begins.
+    pub fn own_until(&self, year: i32) -> Pair {
+        let mut params = self.params.clone();
+        params.not_after = date_time_ymd(year, 1, 1);
+        let certificate = params.self_signed(self.issuer.key()).expect(VALID);
+        (certificate.pem(), self.own.1.clone())
+    }
+
+    /// An intermediate CA that this one has issued.
+    #[must_use]
+    pub fn intermediate(&self, name: &str) -> Self {
+        let mut ca = Self::new(name);
+        let certificate = ca.params.signed_by(ca.issuer.key(), &self.issuer);
+        ca.own.0 = certificate.expect(VALID).pem();
+        ca
     }
 
     /// Issues a certificate for the alternative `names`.

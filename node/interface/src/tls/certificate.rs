@@ -44,6 +44,16 @@ pub fn expires_unix(der: &[u8]) -> Option<i64> {
     Some(parse(der).ok()?.validity().not_after.timestamp())
 }
 
+/// Whether `now` is later than the last second of a certificate's validity.
+pub(super) fn is_past(expires_unix: i64, now: UnixTime) -> bool {
+    i128::from(now.as_secs()) > i128::from(expires_unix)
+}
+
+/// Whether the certificate has expired at `now`.
+pub(super) fn has_expired(certificate: &X509Certificate<'_>, now: UnixTime) -> bool {
+    is_past(certificate.validity().not_after.timestamp(), now)
+}
+
 /// Checks the dates of a certificate that is trusted without a chain.
 pub fn check_validity(der: &[u8], now: UnixTime) -> Result<(), CertificateError> {
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);

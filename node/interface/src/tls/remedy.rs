@@ -1,6 +1,8 @@
-//! Explains the refusal of certificates that Go or OpenSSL may accept, but a node does not.
+//! Explains the refusal of certificates where the TLS error does not.
 
 use rustls::{CertificateError, Error};
+
+use super::roots::ExpiredCa;
 
 /// The usable private keys.
 pub(super) const KEY_TYPES: &str =
@@ -22,6 +24,10 @@ pub fn handshake_remedy(error: &Error) -> Option<&'static str> {
         {
             "a version 1 certificate must be signed directly by a trusted CA without name \
              constraints; issue it again with an extension, such as extendedKeyUsage=clientAuth"
+        }
+        Error::InvalidCertificate(CertificateError::Other(other)) if other.0.is::<ExpiredCa>() => {
+            "the trusted CA that issued the client's certificate has expired; trust a renewed \
+             certificate of that CA, or issue the client's certificate again from a valid CA"
         }
         _ => return None,
     })

@@ -2,8 +2,8 @@
 //!
 //! TLS verifies a certificate only in the handshake, and connections last for months. So a port
 //! registers each accepted chain here, and all of them are verified again whenever its CAs or
-//! revocation lists change. Each is verified as of the time of its handshake, so a certificate that
-//! has merely expired does not close its connection.
+//! revocation lists change. Each is verified as of the time of its handshake, so a certificate or
+//! CA that has merely expired does not close its connection.
 
 use std::collections::HashMap;
 use std::io::{self, IoSlice};

@@ -3,22 +3,21 @@
 use std::collections::HashSet;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::client::verify_server_name;
 use rustls::crypto;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, VerifierBuilderError};
-use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
-    SignatureScheme,
-};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Certificate};
 
-use super::certificate::{check_validity, dns_names, may_issue, parse};
-use super::pem::{NO_CERTIFICATE, PemError, PemFile, trusting};
+use super::certificate::{check_validity, dns_names, has_expired, may_issue, parse};
+use super::pem::{NO_CERTIFICATE, PemError, PemFile};
 use super::provider::ALGORITHMS;
+use super::roots::{ExpiredCa, Root, Roots};
 use super::version_1::Version1;
 
 /// The DNS name that marks a node's certificate.
@@ -30,11 +29,12 @@ pub const CONTROL_IDENTITIES: [&str; 2] = ["operator.standby.dev", "mirror.stand
 /// An issuer, or `None` for any, and a serial number.
 type Revocation = (Option<Vec<u8>>, Vec<u8>);
 
-/// Accepts a client certificate that is listed, or issued by a listed CA, unless it is revoked.
+/// Accepts a client certificate that is listed, or issued by a listed CA that has not expired, unless
+/// it is revoked.
 #[derive(Debug, Default)]
 pub struct ClientVerifier {
-    /// Trusts the cluster's CA and the user's. `None` if only certificates of clients are listed.
-    clients: Option<Arc<dyn ClientCertVerifier>>,
+    /// The cluster's CAs and the user's. Empty if only certificates of clients are listed.
+    roots: Roots,
     /// Trusts only the cluster's CA, because the user's can put any name in a certificate.
     nodes: Option<Arc<dyn ClientCertVerifier>>,
     /// The user's certificates. Go and OpenSSL accept a CA's as a client's own, but webpki does not.
@@ -72,12 +72,16 @@ impl ClientVerifier {
             let revoked = revocations(file, &lists)?.into_iter();
             this.revoked = revoked.map(|(_, serial)| (None, serial)).collect();
         }
-        let mut roots = cluster_ca.map_or(Ok(RootCertStore::empty()), PemFile::roots)?;
+        let mut roots = Vec::new();
+        if let Some(file) = cluster_ca {
+            // The operator replaces the cluster's CA, and removes the old one when that is safe.
+            roots.extend(file.roots()?.roots.into_iter().map(Root::permanent));
+        }
         if let Some(file) = user_ca {
             this.list(file, file.certificates()?, &mut roots)?;
         }
-        this.hints = roots.subjects();
-        this.clients = chains(roots, Vec::new()).map_err(|error| ca.error(error))?;
+        this.roots = Roots::new(roots, Vec::new()).map_err(|error| ca.error(error))?;
+        this.hints = this.roots.subjects();
         Ok(Some(this))
     }
 
@@ -87,7 +91,7 @@ impl ClientVerifier {
         let invalid = |what| PemError::Content(flag, path.into(), what);
         let files = PemFile::read_all(flag, path)?;
         let mut this = Self::default();
-        let mut roots = RootCertStore::empty();
+        let mut roots = Vec::new();
         let mut crls = Vec::new();
         for file in &files {
             let lists = file.sections()?;
@@ -101,7 +105,7 @@ impl ClientVerifier {
             return Err(invalid(NO_CERTIFICATE.to_owned()));
         }
         this.needs_crls = !crls.is_empty();
-        this.clients = chains(roots, crls).map_err(|error| invalid(error.to_string()))?;
+        this.roots = Roots::new(roots, crls).map_err(|error| invalid(error.to_string()))?;
         Ok(this)
     }
 
@@ -111,14 +115,14 @@ impl ClientVerifier {
         &mut self,
         file: &PemFile,
         certificates: Vec<CertificateDer<'static>>,
-        roots: &mut RootCertStore,
+        roots: &mut Vec<Root>,
     ) -> Result<(), PemError> {
         for der in certificates {
             let is_client = |listed: X509Certificate<'_>| {
                 !may_issue(&listed) || (!listed.is_ca() && self.is_revoked(&listed))
             };
             if !parse(&der).is_ok_and(is_client) {
-                roots.add(der.clone()).map_err(|error| file.error(error))?;
+                roots.push(Root::expiring(&der).map_err(|error| file.error(error))?);
             }
             self.listed.push(der);
         }
@@ -131,14 +135,50 @@ impl ClientVerifier {
         issuers.any(|issuer| self.revoked.contains(&(issuer, serial.clone())))
     }
 
-    /// Whether `leaf` has version 1, and one of the user's CAs has issued it.
-    fn trusts_version_1(&self, leaf: &[u8]) -> bool {
+    /// Whether `leaf` has version 1, and its issuer is a user's CA that has not expired at `time`.
+    fn trusts_version_1(&self, leaf: &[u8], time: UnixTime) -> bool {
         let leaf = Version1::parse(leaf).filter(|_| !self.needs_crls);
-        let mut issuers = self.listed.iter().filter_map(|der| parse(der).ok());
+        let listed = self.listed.iter().filter_map(|der| parse(der).ok());
+        let mut issuers = listed.filter(|issuer| !has_expired(issuer, time));
         leaf.is_some_and(|leaf| {
             issuers
                 .any(|issuer| !self.is_revoked(&issuer) && leaf.is_issued_by(&issuer, &ALGORITHMS))
         })
+    }
+
+    /// Checks that `leaf` is valid at `now`, and is listed or has a CA that has not expired at
+    /// `cas_at`.
+    fn check_issuer(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+        cas_at: UnixTime,
+    ) -> Result<(), Error> {
+        if self.listed.iter().any(|listed| listed == leaf) || self.trusts_version_1(leaf, cas_at) {
+            return Ok(check_validity(leaf, now)?);
+        }
+        let verifier = self.roots.verifier_at(cas_at);
+        let verifier = verifier.ok_or(CertificateError::UnknownIssuer)?;
+        verifier
+            .verify_client_cert(leaf, intermediates, now)
+            .map(drop)
+    }
+
+    /// Why [`Self::check_issuer`] has refused `chain`, which is not empty. Its `error` would call an
+    /// expired CA unknown.
+    fn explain(&self, error: Error, chain: &[CertificateDer<'_>], now: UnixTime) -> Error {
+        let expired = self.expired_cas(now);
+        let certificates = chain.iter().filter_map(|der| parse(der).ok());
+        let mut issuers = certificates.map(|certificate| certificate.issuer().to_string());
+        let Some(subject) = issuers.find(|issuer| expired.contains(issuer)) else {
+            return error;
+        };
+        let before_any_expiry = UnixTime::since_unix_epoch(Duration::ZERO);
+        match self.check_issuer(&chain[0], &chain[1..], now, before_any_expiry) {
+            Ok(()) => ExpiredCa { subject }.into(),
+            Err(other) => other,
+        }
     }
 
     /// Logs each of the user's CAs that has expired, and returns whether there are any.
@@ -147,18 +187,16 @@ impl ClientVerifier {
         for subject in &expired {
             tracing::warn!(
                 subject,
-                "a trusted CA has expired; replace it, because the next release will refuse its \
-                 certificates"
+                "a trusted CA has expired and no longer authenticates clients; renew or remove it"
             );
         }
         !expired.is_empty()
     }
 
-    fn expired_cas(&self, now: UnixTime) -> Vec<String> {
-        let listed = self.listed.iter();
-        let expired =
-            listed.filter(|der| check_validity(der, now) == Err(CertificateError::Expired));
-        let cas = expired.filter_map(|der| parse(der).ok()).filter(may_issue);
+    /// The subjects of the user's CAs that have expired at `now`.
+    pub fn expired_cas(&self, now: UnixTime) -> Vec<String> {
+        let listed = self.listed.iter().filter_map(|der| parse(der).ok());
+        let cas = listed.filter(|ca| may_issue(ca) && has_expired(ca, now));
         cas.map(|ca| ca.subject().to_string()).collect()
     }
 
@@ -217,18 +255,6 @@ fn revocations(
     Ok(all)
 }
 
-/// Verifies chains to `roots`; `None` if there are none.
-fn chains(
-    roots: RootCertStore,
-    crls: Vec<CertificateRevocationListDer<'static>>,
-) -> Result<Option<Arc<dyn ClientCertVerifier>>, VerifierBuilderError> {
-    if roots.is_empty() {
-        return Ok(None);
-    }
-    let builder = trusting(roots).with_crls(crls);
-    builder.only_check_end_entity_revocation().build().map(Some)
-}
-
 impl ClientCertVerifier for ClientVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &self.hints
@@ -240,14 +266,9 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if self.listed.iter().any(|listed| listed == leaf) || self.trusts_version_1(leaf) {
-            check_validity(leaf, now)?;
-        } else {
-            let clients = self.clients.as_ref();
-            let clients = clients.ok_or(CertificateError::UnknownIssuer)?;
-            clients.verify_client_cert(leaf, intermediates, now)?;
-        }
         let chain = [std::slice::from_ref(leaf), intermediates].concat();
+        self.check_issuer(leaf, intermediates, now, now)
+            .map_err(|error| self.explain(error, &chain, now))?;
         if self.is_issued_by_cluster(&chain, &CONTROL_IDENTITIES, now) {
             return Err(CertificateError::ApplicationVerificationFailure.into());
         }

@@ -201,6 +201,48 @@ async fn changed_files_take_effect_unless_they_are_unusable() {
 }
 
 #[tokio::test]
+async fn an_expired_ca_admits_no_client_until_it_is_renewed() {
+    let fixture = Fixture::new();
+    let old = Ca::new("old");
+    fixture.write("user-ca.crt", old.own_until(2001).0 + &fixture.user.own.0);
+    let server = fixture.load(IN_CLUSTER).unwrap();
+    for (ca, is_accepted) in [
+        (&old, false),
+        (&fixture.user, true),
+        (&fixture.cluster, true),
+    ] {
+        let pair = ca.issue(2, "tenant", &[]);
+        let connected = fixture.client(Some(&pair)).connect(&server).await;
+        assert_eq!(connected.is_some(), is_accepted);
+    }
+
+    fixture.write("user-ca.crt", &old.own.0);
+    server.reload().unwrap();
+    let pair = old.issue(2, "tenant", &[]);
+    assert!(fixture.client(Some(&pair)).connect(&server).await.is_some());
+}
+
+#[test]
+fn sessions_are_forgotten_when_a_ca_expires() {
+    let fixture = Fixture::new();
+    fixture.write("user-ca.crt", fixture.user.own_until(2001).0);
+    let server = fixture.load(IN_CLUSTER).unwrap();
+    let mut loaded = server
+        .settings
+        .build(server.settings.read().unwrap())
+        .unwrap();
+    // Only the CA's expiry can make these sessions stale, however slow the test is.
+    loaded.at += Duration::from_hours(1);
+    assert!(!loaded.has_stale_sessions(UnixTime::now()));
+
+    loaded.at_unix = UnixTime::since_unix_epoch(Duration::ZERO);
+    let before = Arc::clone(&loaded.config);
+    *server.current.write() = Arc::new(loaded);
+    server.reload().unwrap();
+    assert!(!Arc::ptr_eq(&before, &server.source()()));
+}
+
+#[tokio::test]
 async fn versions_and_cipher_suites_are_restricted() {
     let fixture = Fixture::new();
     let suite = async |flags: &str, version| {

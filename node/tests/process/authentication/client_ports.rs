@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use etcd_client::{Certificate, Client, ConnectOptions, Identity, Permission, TlsOptions};
 use rustls::ClientConfig;
-use standby_testkit::{Certificates, ClusterSpec, LoopbackCluster};
+use standby_testkit::{Ca, Certificates, ClusterSpec, LoopbackCluster};
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite};
-use tokio::io::{AsyncWriteExt as _, BufReader};
+use tokio::io::{AsyncWriteExt as _, BufReader, Lines};
 use tokio::net::{TcpStream, UnixStream};
-use tokio::process::{Child, Command};
+use tokio::process::{Child, ChildStderr, Command};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -20,8 +20,25 @@ use crate::support::{SMALL_SEGMENTS, binary, take_over};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 
+type Log = Lines<BufReader<ChildStderr>>;
+
+async fn next_event(log: &mut Log) -> serde_json::Value {
+    let line = timeout(TIMEOUT, log.next_line()).await;
+    let line = line.expect("the node logs in time").expect("read the log");
+    let line = line.expect("the node keeps running");
+    eprintln!("{line}");
+    serde_json::from_str(&line).expect("JSON")
+}
+
 /// Starts a standalone node, and returns it with the addresses that it listens on.
 async fn start(data_dir: &Path, flags: &[String]) -> (Child, Vec<String>) {
+    let (node, addresses, mut log) = start_with_log(data_dir, flags).await;
+    tokio::spawn(async move { while let Ok(Some(_)) = log.next_line().await {} });
+    (node, addresses)
+}
+
+/// Like [`start`], and also returns the rest of the log.
+async fn start_with_log(data_dir: &Path, flags: &[String]) -> (Child, Vec<String>, Log) {
     let mut node = Command::new(binary())
         .args(["--standalone", "--log-format=json", SMALL_SEGMENTS])
         .arg("--data-dir")
@@ -34,18 +51,11 @@ async fn start(data_dir: &Path, flags: &[String]) -> (Child, Vec<String>) {
     let mut lines = BufReader::new(node.stderr.take().expect("a pipe")).lines();
     let mut addresses = Vec::new();
     loop {
-        let line = timeout(TIMEOUT, lines.next_line()).await;
-        let line = line
-            .expect("the node starts in time")
-            .expect("read the log");
-        let line = line.expect("the node keeps running");
-        eprintln!("{line}");
-        let event: serde_json::Value = serde_json::from_str(&line).expect("JSON");
+        let event = next_event(&mut lines).await;
         if event["message"] == "listening" {
             addresses.extend(event["address"].as_str().map(str::to_owned));
         } else if event["message"] == "ready to serve client requests" {
-            tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
-            return (node, addresses);
+            return (node, addresses, lines);
         }
     }
 }
@@ -181,6 +191,43 @@ async fn client_of_the_users_ca_keeps_writing_through_a_switchover() {
     let after = client.put("a", "", None).await.expect("forwarded");
     let [before, after] = [before, after].map(|put| put.header().expect("a header").member_id());
     assert_ne!(before, after);
+}
+
+#[tokio::test]
+async fn a_client_of_an_expired_ca_is_refused_and_the_log_names_the_ca() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let [old, valid] = ["old", "valid"].map(Ca::new);
+    let bundle = old.own_until(2001).0 + &valid.own.0;
+    let [old, valid] = [("old", old), ("valid", valid)].map(|(name, ca)| {
+        let files = dir.path().join(name);
+        std::fs::create_dir(&files).expect("create a directory");
+        let (certificate, key) = ca.issue(1, "client", &["localhost"]);
+        for (file, text) in [
+            ("ca.crt", &bundle),
+            ("tls.crt", &certificate),
+            ("tls.key", &key),
+        ] {
+            std::fs::write(files.join(file), text).expect("write a file");
+        }
+        files
+    });
+    let mut flags = tls_flags(&valid).to_vec();
+    flags.push("--client-listen=127.0.0.1:0".to_owned());
+    let (_node, addresses, mut log) = start_with_log(&dir.path().join("data"), &flags).await;
+    let url = format!("https://{}", addresses[0]);
+    for (files, is_served) in [(&valid, true), (&old, false)] {
+        let mut client = client_with(files, "localhost", &url).await;
+        let put = timeout(TIMEOUT, client.put("a", "", None)).await;
+        assert_eq!(put.expect("the node responds or closes").is_ok(), is_served);
+    }
+
+    let mut event = next_event(&mut log).await;
+    while event["message"] != "rejected connection on client endpoint" {
+        event = next_event(&mut log).await;
+    }
+    for (field, part) in [("error", "CN=old"), ("remedy", "has expired")] {
+        assert!(event[field].to_string().contains(part), "{event}");
+    }
 }
 
 #[tokio::test]

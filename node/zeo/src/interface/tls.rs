@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use rustls::ServerConfig;
 use rustls::pki_types::UnixTime;
+use rustls::server::NoServerSessionStorage;
 use rustls::sign::SingleCertAndKey;
 use standby_interface::tls::{ClientVerifier, PemError, PemFile};
 
@@ -21,9 +22,12 @@ pub(super) fn server_config(
     let identity = chain.with_key(key.transpose()?.as_ref().unwrap_or(&chain))?;
     let verifier = ClientVerifier::like_runzeo("--zeo-tls-ca", ca)?;
     verifier.warn_of_expired_cas(UnixTime::now());
-    Ok(ServerConfig::builder()
+    let mut config = ServerConfig::builder()
         .with_client_cert_verifier(Arc::new(verifier))
-        .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity))))
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
+    // A session resumes without any verification, so it would outlast its certificate and its CA.
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    Ok(config)
 }
 
 #[cfg(test)]

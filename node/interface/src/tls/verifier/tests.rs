@@ -1,11 +1,11 @@
+mod expiry;
 mod openssl;
-
-use std::time::Duration;
 
 use rustls::pki_types::pem::PemObject as _;
 use standby_testkit::{Ca, Pair};
 
 use super::*;
+use crate::tls::certificate::expires_unix;
 
 /// The verifiers of etcd and of ZEO for the same certificates and revocation lists.
 fn verifiers(listed: &[&Pair], revoked: &[(&Ca, u64)]) -> [ClientVerifier; 2] {
@@ -38,6 +38,22 @@ fn verify_at(verifier: &ClientVerifier, client: &Pair, now: UnixTime) -> Result<
 
 fn verify(verifier: &ClientVerifier, client: &Pair) -> Result<(), Error> {
     verify_at(verifier, client, UnixTime::now())
+}
+
+/// The subject of the expired CA for which a client was refused.
+fn expired_ca(result: Result<(), Error>) -> Option<String> {
+    let Err(Error::InvalidCertificate(CertificateError::Other(other))) = result else {
+        return None;
+    };
+    let cause = other.0.downcast_ref::<ExpiredCa>();
+    cause.map(|cause| cause.subject.clone())
+}
+
+/// The last second in which `certificate` is valid, and the next one.
+fn around_expiry(certificate: &Pair) -> [UnixTime; 2] {
+    let der = CertificateDer::from_pem_slice(certificate.0.as_bytes()).unwrap();
+    let last = u64::try_from(expires_unix(&der).unwrap()).unwrap();
+    [last, last + 1].map(|seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds)))
 }
 
 const REVOKED: Result<(), Error> = Err(Error::InvalidCertificate(CertificateError::Revoked));
@@ -113,15 +129,6 @@ fn a_listed_client_logs_in_but_cannot_issue() {
         assert_eq!(verify(&verifier, &client.own), Ok(()));
         assert!(verify(&verifier, &client.issue(8, "root", &[])).is_err());
     }
-}
-
-#[test]
-fn an_expired_ca_is_named() {
-    let ca = Ca::new("old");
-    let [verifier, _] = verifiers(&[&ca.own, &ca.issue(1, "client", &[])], &[]);
-    assert!(verifier.expired_cas(UnixTime::now()).is_empty());
-    let later = UnixTime::since_unix_epoch(Duration::from_secs(1 << 40));
-    assert_eq!(verifier.expired_cas(later), ["CN=old"]);
 }
 
 #[test]

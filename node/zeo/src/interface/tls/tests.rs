@@ -29,3 +29,14 @@ fn unusable_files_are_named_with_their_flag() {
         assert!(error.starts_with(flag) && error.contains(cause), "{error}");
     }
 }
+
+#[test]
+fn no_session_is_kept_for_resumption() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let own = rcgen::generate_simple_self_signed([]).unwrap();
+    let path = dir.path().join("both");
+    std::fs::write(&path, own.signing_key.serialize_pem() + &own.cert.pem()).unwrap();
+    let config = server_config(&path, None, &path).unwrap();
+    assert!(!config.session_storage.can_cache());
+    assert!(!config.ticketer.enabled());
+}

@@ -103,6 +103,17 @@ fn version_1_client_needs_a_valid_unrevoked_certificate_of_an_unconstrained_ca()
 }
 
 #[test]
+fn version_1_client_is_refused_once_its_ca_expires() {
+    let [ca, client] = ["short-lived", "version-1"].map(fixture);
+    let [last_second, later] = around_expiry(&ca);
+    for verifier in verifiers(&[&ca], &[]) {
+        assert_eq!(verify_at(&verifier, &client, last_second), Ok(()));
+        let refusal = verify_at(&verifier, &client, later);
+        assert_eq!(expired_ca(refusal).unwrap(), "CN=ca");
+    }
+}
+
+#[test]
 fn ecdsa_works_with_every_curve_and_hash_but_not_with_another_key() {
     for (ca, leaf) in [
         ("ca", "P-256-sha512"),
