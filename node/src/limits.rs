@@ -170,6 +170,15 @@ pub const PRESSURE_WINDOW: usize = 10;
 pub const PRESSURE_LASTED_MAX_MS: u64 = 20_000;
 /// Interval between the packets that test a link between two followers.
 pub const LOSS_PROBE_EVERY_MS: u64 = 10;
+/// Interval between MTU probes of each peer. After a loss, it is [`HANDSHAKE_MS`].
+pub const MTU_PROBE_EVERY_MS: u64 = 4_000;
+/// Timeout for the acknowledgement of an MTU probe's small packet.
+pub const MTU_PROBE_SMALL_MS: u64 = 300;
+/// Timeout for that of its full-sized packet, which the kernel retransmits meanwhile. Both timeouts
+/// must end well within the peer's [`HANDSHAKE_MS`].
+pub const MTU_PROBE_LARGE_MS: u64 = 1_000;
+/// How long an MTU probe then waits for the peer to close the connection.
+pub const MTU_PROBE_CLOSE_MS: u64 = 1_200;
 /// Maximum number of concurrent handshakes on each of the peer, control and feed ports. They do not
 /// count as sessions, and a further one evicts an older one.
 pub const HANDSHAKES_MAX: usize = 256;

@@ -6,6 +6,7 @@
 mod counters;
 mod cpu;
 mod links;
+mod mtu;
 mod tcp_info;
 mod window;
 
@@ -21,8 +22,9 @@ use tokio_util::sync::CancellationToken;
 use self::counters::{CpuCounters, Quota, Traffic};
 use self::cpu::CpuMeter;
 use self::links::Links;
-pub use self::tcp_info::Endpoints;
+pub use self::mtu::{MtuOutcome, MtuResults};
 use self::tcp_info::Segments;
+pub use self::tcp_info::{Endpoints, Sending};
 use self::window::push;
 use crate::limits::PRESSURE_EVERY_MS;
 use crate::replication::Shared;
@@ -30,6 +32,8 @@ use crate::replication::Shared;
 /// The connections to measure, and the latest results.
 #[derive(Debug, Default)]
 pub struct Pressure {
+    /// What the MTU probes have found.
+    pub mtu: MtuResults,
     connections: Mutex<Vec<Weak<Connection>>>,
     links: Mutex<Links>,
     report: Mutex<Option<v1::Pressure>>,
@@ -74,7 +78,11 @@ impl Pressure {
     /// The latest results.
     #[must_use]
     pub fn report(&self) -> Option<v1::Pressure> {
-        self.report.lock().clone()
+        let counters = self.report.lock().clone()?;
+        Some(v1::Pressure {
+            mtu_probes: self.mtu.report(),
+            ..counters
+        })
     }
 
     fn read_links(&self, elapsed: Duration) -> Vec<v1::LinkLoss> {
@@ -124,6 +132,7 @@ fn run(pressure: &Pressure, shutdown: &CancellationToken) {
             cpu: CpuCounters::read(root).and_then(|counters| cpu.record(counters, elapsed)),
             links: pressure.read_links(elapsed),
             traffic_bytes_per_second: received.max(sent) / (now - since).as_secs().max(1),
+            mtu_probes: Vec::new(),
         };
         *pressure.report.lock() = Some(report);
     }

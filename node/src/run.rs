@@ -31,7 +31,7 @@ use crate::feed::FeedContext;
 use crate::interfaces::{Etcd, Zeo};
 use crate::limits::{DRAIN_MS, MEMORY_PER_WORKER_BYTES, QUIESCE_MS, SHUTDOWN_SWITCHOVER_MS};
 use crate::peers::network::Tcp;
-use crate::peers::{PeerContext, dialer, listener, loss_probe, views};
+use crate::peers::{PeerContext, dialer, listener, loss_probe, mtu_probe, views};
 use crate::replication::{ApplyJob, Command, LogJob, NodeReplication, Notification};
 use crate::tls::{ClientPortTls, Tls};
 use crate::{probe, repair};
@@ -247,6 +247,8 @@ impl<I: Interface> Engine<I> {
         tokio::spawn(view_task);
         crate::pressure::start(Arc::clone(&self.shared), shutdown.clone());
         let name = self.node.name.clone();
+        let mtu_task = mtu_probe::run(Arc::clone(&context), name.clone(), addresses.clone());
+        tokio::spawn(mtu_task);
         let probe_task = loss_probe::run(
             Arc::clone(&context),
             name,

@@ -4,12 +4,14 @@
 //! A follower dials the primary ([`dialer`]), which accepts it ([`listener`]); both sides then run
 //! the same [`connection`]. A node whose primary is unreachable asks the others for a later view
 //! ([`views`]), and one whose link to the primary loses packets tests its other links
-//! ([`loss_probe`]). [`network`] abstracts the sockets.
+//! ([`loss_probe`]). Every node tests its links with full-sized packets ([`mtu_probe`]). [`network`]
+//! abstracts the sockets.
 
 pub mod connection;
 pub mod dialer;
 pub mod listener;
 pub mod loss_probe;
+pub mod mtu_probe;
 pub mod network;
 pub mod views;
 pub mod wire;

@@ -78,8 +78,37 @@ impl Segments {
     }
 }
 
+/// The sending side of a connection.
+#[derive(Clone, Copy, Debug)]
+pub struct Sending {
+    /// The data that fits in one segment.
+    pub segment_bytes: usize,
+    /// The data that was written and is not acknowledged yet, whether or not it has left the host.
+    pub unacknowledged_bytes: u32,
+    /// The number of retransmitted segments.
+    pub retransmitted: u32,
+}
+
+impl Sending {
+    /// Reads the state of an established connection.
+    pub fn read(endpoints: Endpoints) -> io::Result<Self> {
+        query(endpoints, |reply| {
+            let info = tcp_info(reply)?;
+            Some(Self {
+                segment_bytes: usize::try_from(word(info, 16)?).ok()?, // tcpi_snd_mss
+                unacknowledged_bytes: word(reply, HEADER_BYTES + 60)?, // idiag_wqueue
+                retransmitted: word(info, 100)?,                       // tcpi_total_retrans
+            })
+        })
+    }
+}
+
 /// The counters of an established connection.
 pub(super) fn read(endpoints: Endpoints) -> io::Result<Segments> {
+    query(endpoints, segments)
+}
+
+fn query<T>(endpoints: Endpoints, parse: impl FnOnce(&[u8]) -> Option<T>) -> io::Result<T> {
     if !cfg!(target_os = "linux") {
         return Err(io::ErrorKind::Unsupported.into());
     }
@@ -120,22 +149,31 @@ fn field<const N: usize>(bytes: &[u8], offset: usize) -> Option<[u8; N]> {
     bytes.get(offset..)?.first_chunk().copied()
 }
 
-fn parse(reply: &[u8]) -> Option<Segments> {
+fn word(bytes: &[u8], offset: usize) -> Option<u32> {
+    field(bytes, offset).map(u32::from_ne_bytes)
+}
+
+/// The `struct tcp_info` in a reply.
+fn tcp_info(reply: &[u8]) -> Option<&[u8]> {
     let short = |bytes, offset| field(bytes, offset).map(u16::from_ne_bytes);
     // For a connection that has closed, the kernel may describe the listener instead.
     if short(reply, 4)? != SOCK_DIAG_BY_FAMILY || *reply.get(HEADER_BYTES + 1)? != TCP_ESTABLISHED {
         return None;
     }
     let mut attributes = reply.get(HEADER_BYTES + MESSAGE_BYTES..)?;
-    let info = loop {
+    loop {
         let length = usize::from(short(attributes, 0)?);
         let value = attributes.get(4..length)?;
         if short(attributes, 2)? == INET_DIAG_INFO {
-            break value;
+            return Some(value);
         }
         attributes = attributes.get(length.next_multiple_of(4)..)?;
-    };
-    let counter = |offset| field(info, offset).map(u32::from_ne_bytes);
+    }
+}
+
+fn segments(reply: &[u8]) -> Option<Segments> {
+    let info = tcp_info(reply)?;
+    let counter = |offset| word(info, offset);
     Some(Segments {
         retransmitted: counter(100)?,            // tcpi_total_retrans
         received: counter(152)?,                 // tcpi_data_segs_in

@@ -1,13 +1,14 @@
-//! What nodes report about packet loss and CPU limits. These tests need root and `nft`.
+//! What nodes report about packet loss, MTU black holes and CPU limits. These tests need root and
+//! `nft`.
 
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use etcd_client::Client;
 use standby_control::v1;
-use standby_testkit::{Cgroup, LoopbackCluster};
+use standby_testkit::{Cgroup, ClusterSpec, LoopbackCluster};
 
-use crate::support::{client, start};
+use crate::support::{binary, client, start};
 
 const TIMEOUT: Duration = Duration::from_mins(2);
 /// Set in the copy of this program that runs in a network namespace of its own.
@@ -51,8 +52,8 @@ fn link(reports: &[v1::Pressure], from: usize, to: usize) -> v1::LinkLoss {
     link.cloned().unwrap_or_default()
 }
 
-/// Drops 5 % of the packets to (`dport`) or from (`sport`) the primary's peer port.
-async fn loss_is_located(test: &str, direction: &str) {
+/// Whether this process has a network namespace of its own. If not, it runs `test` in a copy that has.
+fn is_isolated(test: &str) -> bool {
     if std::env::var_os(ISOLATED).is_none() {
         let mut copy = Command::new("unshare");
         copy.arg("--net")
@@ -67,9 +68,29 @@ async fn loss_is_located(test: &str, direction: &str) {
                 .is_ok_and(|output| output.contains("1 passed")),
             "{stdout:?}"
         );
-        return;
+        return false;
     }
     run(Command::new("ip").args(["link", "set", "lo", "up"]));
+    true
+}
+
+/// Replaces the packet filter by one that drops what matches `selector`, to (`dport`) or from (`sport`)
+/// the primary's peer port.
+fn drop_packets(cluster: &LoopbackCluster, direction: &str, selector: &str) {
+    let address = cluster.node(0).peer_address();
+    let (_, port) = address.rsplit_once(':').expect("a port");
+    run(Command::new("nft").arg(format!(
+        "table inet loss\ndelete table inet loss\n\
+         table inet loss {{\nchain input {{\ntype filter hook input priority 0;\n\
+         tcp {direction} {port} {selector} drop\n}}\n}}\n"
+    )));
+}
+
+/// Drops 5 % of the packets in one direction.
+async fn loss_is_located(test: &str, direction: &str) {
+    if !is_isolated(test) {
+        return;
+    }
     let cluster = start::<Client>(3).await;
     let reports = write_until(&cluster, |reports| {
         link(reports, 0, 2).sent.min(link(reports, 2, 0).sent) > 0
@@ -81,12 +102,7 @@ async fn loss_is_located(test: &str, direction: &str) {
         "followers probe only on suspicion"
     );
 
-    let address = cluster.node(0).peer_address();
-    let (_, port) = address.rsplit_once(':').expect("a port");
-    run(Command::new("nft").arg(format!(
-        "table inet loss {{\nchain input {{\ntype filter hook input priority 0;\n\
-         tcp {direction} {port} numgen random mod 20 0 drop\n}}\n}}\n"
-    )));
+    drop_packets(&cluster, direction, "numgen random mod 20 0");
     let lossy = |follower| {
         if direction == "dport" {
             (follower, 0)
@@ -125,6 +141,56 @@ async fn loss_on_the_way_from_the_primary_is_located() {
         "sport",
     )
     .await;
+}
+
+/// Waits until the arrivals and losses of the probes from node 1 to the node `to` satisfy `holds`.
+async fn await_probes(cluster: &LoopbackCluster, to: usize, holds: impl Fn(u32, u32) -> bool) {
+    let started = Instant::now();
+    loop {
+        let report = cluster.fresh_report(1).await.expect("a report");
+        let probes = report.pressure.unwrap_or_default().mtu_probes;
+        let found = probes.iter().find(|one| one.peer == format!("node-{to}"));
+        if found.is_some_and(|found| holds(found.arrived, found.lost)) {
+            return;
+        }
+        assert!(started.elapsed() < TIMEOUT, "{probes:?}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "waits for half a minute of probes"]
+async fn only_a_black_hole_loses_mtu_probes() {
+    if !is_isolated("pressure::only_a_black_hole_loses_mtu_probes") {
+        return;
+    }
+    run(Command::new("ip").args(["link", "set", "lo", "mtu", "1500"]));
+    let spec = ClusterSpec {
+        nodes: 3,
+        client_tls: &["mutual"; 3],
+        ..ClusterSpec::default()
+    };
+    let cluster = LoopbackCluster::start_with(binary(), spec).await;
+    let cluster = cluster.expect("start the cluster");
+    await_probes(&cluster, 0, |arrived, _| arrived > 0).await;
+
+    // Only a packet of exactly the MTU is too large.
+    drop_packets(&cluster, "dport", "meta length 1500");
+    await_probes(&cluster, 0, |_, lost| lost >= 2).await;
+    await_probes(&cluster, 2, |arrived, _| arrived >= 2).await;
+
+    drop_packets(&cluster, "dport", "");
+    await_probes(&cluster, 0, |arrived, lost| arrived + lost == 0).await;
+
+    cluster.node(0).signal("STOP").expect("stop the process");
+    drop_packets(&cluster, "dport", "meta length > 1500");
+    await_probes(&cluster, 0, |arrived, _| arrived >= 2).await;
+    cluster.node(0).signal("CONT").expect("resume the process");
+    await_probes(&cluster, 0, |arrived, _| arrived >= 3).await;
+    for at in 0..3 {
+        let log = cluster.node(at).log();
+        assert!(!log.contains("rejected a peer connection"), "{log}");
+    }
 }
 
 #[tokio::test]
