@@ -101,6 +101,12 @@ pub const CONGESTION_BYTES_PER_SECOND: u64 = 8 << 20;
 /// Under a primary with a shortage, a follower counts as slow only at this many times the latency of
 /// another.
 pub const SLOW_AMONG_FOLLOWERS_FACTOR: u64 = 4;
+/// A link has an MTU black hole once it has lost this many probes in a row. That takes longer than
+/// one interval between probes, so every other link has been probed since the fault began.
+pub const BLACK_HOLE_PROBES_LOST_MIN: u32 = 4;
+/// A link is free of black holes once this many probes in a row have arrived. When a fault of all
+/// links ends, the others have recovered by then.
+pub const BLACK_HOLE_PROBES_ARRIVED_MIN: u32 = 3;
 /// Requeue interval while a slow node holds a role.
 pub const SLOW_POLL_MS: u64 = 1_000;
 /// The wait after a role has left a slow node before it may move again for that reason.

@@ -7,8 +7,8 @@ use standby_control::{ConvertError, v1};
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View, ViewError};
 use standby_operator_core::model::{
     Capabilities, CpuPressure, FeedFailure, FeedReport, FeedState, KvHash, LinkLoss, LinkState,
-    NodeReport, NodeRole, Peer, Pressure, PrimaryLink, ScrubFinding, ScrubPass, ScrubReport,
-    SiteSubscriber, StorageReport, Subscription, Superseded, WriteStall,
+    MtuProbes, NodeReport, NodeRole, Peer, Pressure, PrimaryLink, ScrubFinding, ScrubPass,
+    ScrubReport, SiteSubscriber, StorageReport, Subscription, Superseded, WriteStall,
 };
 
 /// A malformed report.
@@ -104,6 +104,11 @@ fn pressure(pressure: v1::Pressure) -> Pressure {
         lost: link.lost,
         lossy_for: Micros(link.lossy_for_us),
     };
+    let probes = |probes: v1::MtuProbes| MtuProbes {
+        peer: probes.peer,
+        arrived: probes.arrived,
+        lost: probes.lost,
+    };
     Pressure {
         cpu: pressure.cpu.map(|cpu| CpuPressure {
             limit: Some(cpu.limit).filter(|limit| *limit > 0),
@@ -113,6 +118,7 @@ fn pressure(pressure: v1::Pressure) -> Pressure {
             starved_for: Micros(cpu.starved_for_us),
         }),
         links: pressure.links.into_iter().map(link).collect(),
+        mtu_probes: pressure.mtu_probes.into_iter().map(probes).collect(),
         traffic_bytes_per_second: pressure.traffic_bytes_per_second,
     }
 }

@@ -2,6 +2,9 @@
 
 /// Timeout for the TLS handshake with a node.
 pub const NODE_HANDSHAKE_MS: u64 = 1_000;
+/// Maximum TCP segment size of a control connection, in both directions. Its packets stay below
+/// IPv6's minimum MTU of 1,280 bytes, so that a node behind an MTU black hole can still report.
+pub const SEGMENT_BYTES_MAX: u32 = 1_200;
 /// The session with an archiver or mirror is closed after this long without a report.
 pub const TASK_SESSION_TIMEOUT_MS: u64 = 10_000;
 /// Delay before reconnecting to an archiver or mirror.

@@ -41,7 +41,7 @@ pub struct Target {
     pub pod: String,
     /// The pod's UID.
     pub uid: String,
-    /// The `host:port` of its control port.
+    /// The `ip:port` of its control port.
     pub address: String,
 }
 

@@ -8,10 +8,10 @@ use super::situation::Situation;
 use crate::health::connectivity::{follower_reaching_primary, unreachable_reason};
 use crate::health::primary::{self, Failure, is_suspicion};
 use crate::limits;
-use crate::model::{NodeFacts, Observation, PvcFacts};
+use crate::model::{NodeFacts, Observation, PvcFacts, Shortage};
 use crate::rules::candidates::{self, Vacancy};
 use crate::rules::data_loss::{self, ApprovedLoss};
-use crate::rules::{Context, longest_log, switchover, takeover_grace};
+use crate::rules::{Context, longest_log, slow_nodes, switchover, takeover_grace};
 
 /// The primary has not stored the view that was pushed to it. If it is reachable and that lasts too
 /// long, its disk must be hung or full without it reporting so, and another complete node is
@@ -67,6 +67,33 @@ pub(super) fn assess_suspected(ctx: Context<'_>, view: &View, why: String) -> Si
         suspicion: Some(why.clone()),
         ..Situation::new(Phase::Suspected, why)
     }
+}
+
+/// Turns `situation` into a failover if the primary is at fault for an MTU black hole, and cannot
+/// switch over. One large message blocks its connection to a standby or to the operator for good.
+pub(super) fn escape_black_hole(ctx: Context<'_>, view: &View, situation: Situation) -> Situation {
+    let cluster = &ctx.observation.cluster;
+    let may_move = cluster.automatic && cluster.replace_slow_nodes && !cluster.requests.paused;
+    let can_switch_over = situation.phase == Phase::SwitchingOver
+        || (situation.phase == Phase::Healthy && situation.suspicion.is_none());
+    if !may_move || can_switch_over || situation.failure.is_some() {
+        return situation;
+    }
+    let is_next = |node: &NodeId| {
+        candidates::successors(ctx, view, Vacancy::PrimaryFailed).first() == Some(node)
+    };
+    if !slow_nodes::primary_without_black_hole(ctx, view).is_some_and(|node| is_next(&node)) {
+        return situation;
+    }
+    let failure = Failure {
+        fault: Fault::WritePathStuck,
+        why: format!(
+            "{} {}, and cannot switch over",
+            view.primary.name,
+            Shortage::BlackHole
+        ),
+    };
+    assess_failed(ctx, view, failure)
 }
 
 /// The primary has stepped down. That is final within the epoch (V8), so some node must be

@@ -52,9 +52,13 @@ fn assess_phase(ctx: Context<'_>) -> Situation {
 
 fn assess_primary(ctx: Context<'_>, view: &View) -> Situation {
     match primary::evaluate(ctx.observation, view) {
-        PrimaryHealth::Healthy => replication::assess(ctx, view),
+        PrimaryHealth::Healthy => {
+            failover::escape_black_hole(ctx, view, replication::assess(ctx, view))
+        }
         PrimaryHealth::Adopting { why } => failover::assess_adopting(ctx, view, why),
-        PrimaryHealth::Suspected { why } => failover::assess_suspected(ctx, view, why),
+        PrimaryHealth::Suspected { why } => {
+            failover::escape_black_hole(ctx, view, failover::assess_suspected(ctx, view, why))
+        }
         PrimaryHealth::SteppedDown { drained } => failover::assess_stepped_down(ctx, view, drained),
         PrimaryHealth::Failed(failure) => failover::assess_failed(ctx, view, failure),
     }

@@ -7,7 +7,7 @@ use standby_core::{NodeId, View};
 
 use super::situation::Situation;
 use crate::health::degraded::is_damaged;
-use crate::health::disk;
+use crate::health::{black_hole, disk};
 use crate::limits;
 use crate::model::{NodeReport, Observation};
 use crate::rules::sync_standby::is_caught_up;
@@ -43,6 +43,12 @@ pub(crate) fn targets(
             && (writes_blocked || is_sound)
             && (accepts_surplus || observation.wanted(&node.name))
     });
+    // Behind a black hole, a standby still acknowledges small writes, which is better than none.
+    let would_stall = |node: &NodeId| black_hole::would_stall_writes(observation, &node.name);
+    let is_better = |node: &NodeId| !would_stall(node) && is_caught_up(observation, primary, node);
+    if has_standby || targets.iter().any(is_better) {
+        targets.retain(|node| !would_stall(node));
+    }
     // A node that is due for replacement is chosen only if there is no other. Otherwise two such
     // nodes would pass the role back and forth.
     let is_due = |node: &NodeId| rollout::is_due(observation, &node.name);

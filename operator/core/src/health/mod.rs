@@ -1,6 +1,7 @@
 //! Health evaluation of nodes from a single observation. Each verdict carries a human-readable
 //! reason.
 
+pub(crate) mod black_hole;
 pub(crate) mod compatibility;
 pub(crate) mod connectivity;
 pub(crate) mod degraded;

@@ -6,6 +6,7 @@
 
 use standby_core::{Micros, NodeId};
 
+use super::black_hole;
 use crate::limits;
 use crate::model::{CpuPressure, LinkLoss, NodeReport, Observation, Shortage};
 
@@ -43,6 +44,11 @@ pub(crate) fn would_end(observation: &Observation, shortage: Shortage, pair: [&N
         Shortage::PacketLoss(permille) => {
             is_clean(observation, pair, permille) && !primary.is_some_and(may_congest_its_link)
         }
+        Shortage::BlackHole => {
+            let names = pair.map(|node| node.name.as_str());
+            let is_at_fault = |name: &&str| black_hole::is_at_fault(observation, name);
+            black_hole::is_clean(observation, names) && !names.iter().any(is_at_fault)
+        }
         Shortage::CpuLimit(_) | Shortage::CpuContention(_) => {
             pair.iter()
                 .all(|node| has_more_cpu(observation, node, shortage))
@@ -51,10 +57,11 @@ pub(crate) fn would_end(observation: &Observation, shortage: Shortage, pair: [&N
     }
 }
 
-/// Why `primary` keeps its role, if no other node is known to be free of `shortage`.
+/// Why `node` keeps its role, if no other node is known to be free of `shortage`.
 pub(crate) fn obstacle(
     observation: &Observation,
     primary: &NodeReport,
+    node: &NodeId,
     shortage: Shortage,
 ) -> Option<&'static str> {
     let followers = || primary.peers.iter().map(|peer| &peer.node);
@@ -72,6 +79,8 @@ pub(crate) fn obstacle(
         Shortage::PacketLoss(permille) => followers()
             .all(|one| followers().all(|other| !is_clean(observation, [one, other], permille)))
             .then_some("no link between other nodes is known to be better"),
+        Shortage::BlackHole => (!black_hole::is_at_fault(observation, &node.name))
+            .then_some("either end may be at fault, and no move is known to help"),
     }
 }
 
@@ -109,7 +118,7 @@ fn has_more_cpu(observation: &Observation, node: &NodeId, shortage: Shortage) ->
             cpu.limit.unwrap_or(u64::MAX) / limits::CPU_LIMIT_FACTOR >= primary_limit
         }
         Shortage::CpuContention(used) => could_get_far_more(cpu, used),
-        Shortage::PacketLoss(_) => false,
+        Shortage::PacketLoss(_) | Shortage::BlackHole => false,
     }
 }
 

@@ -33,7 +33,7 @@ pub use moment::Moment;
 pub use observation::{Colocation, NodeFacts, Observation, Recorded, Stream, role_in};
 pub use phase::{PhaseExt, phase_exits};
 pub use precondition::{Precondition, Recovery, SitePromotion, check_record};
-pub use pressure::{CpuPressure, LinkLoss, Pressure};
+pub use pressure::{CpuPressure, LinkLoss, MtuProbes, Pressure};
 pub use relay::{RelayFacts, RelayHosts};
 pub use report::{
     Capabilities, LinkState, NodeReport, NodeRole, Peer, PrimaryLink, StorageReport, WriteStall,

@@ -12,6 +12,8 @@ pub struct Pressure {
     pub cpu: Option<CpuPressure>,
     /// The packet loss toward each node that this one has recently sent to.
     pub links: Vec<LinkLoss>,
+    /// Whether full-sized packets reach each peer.
+    pub mtu_probes: Vec<MtuProbes>,
     /// The bytes that the pod sends or receives per second, whichever is more.
     pub traffic_bytes_per_second: u64,
 }
@@ -45,6 +47,24 @@ pub struct LinkLoss {
     pub lossy_for: Micros,
 }
 
+/// The fate of the last full-sized packets that a node has sent to another, while small ones passed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MtuProbes {
+    /// The receiver's name.
+    pub peer: String,
+    /// How many in a row have arrived.
+    pub arrived: u32,
+    /// How many in a row were lost.
+    pub lost: u32,
+}
+
+impl MtuProbes {
+    /// Whether chance cannot explain the losses.
+    pub(crate) fn show_black_hole(&self) -> bool {
+        self.lost >= limits::BLACK_HOLE_PROBES_LOST_MIN
+    }
+}
+
 impl Pressure {
     /// Clears the figures that change with every report, so that two reports differ only if a
     /// shortage has begun or ended.
@@ -60,6 +80,10 @@ impl Pressure {
             link.sent = 0;
             link.lost = 0;
             link.lossy_for = threshold;
+        }
+        self.mtu_probes.retain(MtuProbes::show_black_hole);
+        for probes in &mut self.mtu_probes {
+            probes.lost = limits::BLACK_HOLE_PROBES_LOST_MIN;
         }
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use standby_core::Micros;
 
-/// What a primary lacks, according to the kernels' counters.
+/// What a node lacks, according to the kernels' counters. Only a black hole is also found in followers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shortage {
     /// It uses up its CPU limit, in millicores.
@@ -13,15 +13,18 @@ pub enum Shortage {
     CpuContention(u64),
     /// Its link to every follower loses at least this many packets in a thousand.
     PacketLoss(u64),
+    /// Some of its links drop full-sized packets, and pass small ones.
+    BlackHole,
 }
 
 impl Shortage {
-    /// The shortage in two words.
+    /// The shortage in a few words.
     pub(crate) fn label(self) -> &'static str {
         match self {
             Self::CpuLimit(_) => "CPU limit",
             Self::CpuContention(_) => "CPU contention",
             Self::PacketLoss(_) => "packet loss",
+            Self::BlackHole => "MTU black hole",
         }
     }
 }
@@ -42,6 +45,7 @@ impl fmt::Display for Shortage {
                 permille / 10,
                 permille % 10
             ),
+            Self::BlackHole => f.write_str("has an MTU black hole that drops full-sized packets"),
         }
     }
 }
@@ -51,9 +55,11 @@ impl fmt::Display for Shortage {
 pub struct SlowNode {
     /// The pod name.
     pub name: String,
-    /// The shortage that slows it down as primary, if there is one. In that case, `latency` includes
-    /// the wait for its standbys, and `peers` is empty.
+    /// The shortage that slows it down, if there is one. In that case, `peers` is empty, and a
+    /// primary's `latency` may include the wait for its standbys.
     pub shortage: Option<Shortage>,
+    /// With a black hole, the nodes at the other end of the affected links.
+    pub black_hole_peers: Vec<String>,
     /// Its mean time to make a write durable.
     pub latency: Micros,
     /// The same latency of the other nodes.
@@ -66,7 +72,11 @@ pub struct SlowNode {
 impl fmt::Display for SlowNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(shortage) = self.shortage {
-            return write!(f, "{} {shortage}: {}", self.name, self.outlook);
+            write!(f, "{} {shortage}", self.name)?;
+            if shortage == Shortage::BlackHole {
+                write!(f, " to or from {}", self.black_hole_peers.join(" and "))?;
+            }
+            return write!(f, ": {}", self.outlook);
         }
         let ms = |time: Micros| format!("{}.{} ms", time.0 / 1_000, time.0 % 1_000 / 100);
         write!(

@@ -3,6 +3,7 @@
 use standby_core::Micros;
 
 use super::planner::Planner;
+use crate::health::black_hole;
 use crate::limits;
 use crate::model::SlowNode;
 use crate::rules::slow_nodes;
@@ -16,8 +17,13 @@ impl Planner<'_> {
             return;
         };
         let mut findings = slow_nodes::findings(observation, primary);
-        // The primary may be slow for several causes, but is listed once. A cause that leads to a
-        // switchover is preferred, and after that a shortage.
+        // A node may be slow for several causes, but is listed once. A black hole explains the others.
+        let mut black_holes = findings.clone();
+        black_holes.retain(|finding| finding.is_black_hole());
+        findings.retain(|finding| {
+            finding.is_black_hole() || black_holes.iter().all(|other| other.node != finding.node)
+        });
+        // For the primary, a cause that leads to a switchover is preferred, and after that a shortage.
         let of_primary = findings.extract_if(.., |finding| *finding.node == primary.node);
         let main_cause = of_primary.min_by_key(|finding| {
             let stays = slow_nodes::move_from(ctx, view, primary, *finding).is_err();
@@ -34,7 +40,7 @@ impl Planner<'_> {
                 .filter(|slow_move| slow_move.old == *node);
             let outlook = match (running, slow_nodes::move_from(ctx, view, primary, finding)) {
                 (Some(running), _) => format!("{} replaces it", running.new.name),
-                _ if own.slow_for.as_millis() < limits::SLOW_AFTER_MS => continue,
+                _ if !finding.has_lasted(limits::SLOW_AFTER_MS) => continue,
                 (None, Ok(_)) if ctx.tracker.slow_moves.api_responds(ctx.now) == Some(false) => {
                     "it keeps its role while the API server is slow".to_owned()
                 }
@@ -45,9 +51,11 @@ impl Planner<'_> {
             let peers = primary
                 .latencies()
                 .filter(|(peer, _)| *peer != node && shortage.is_none());
+            let other_ends = black_hole::reported_peers(observation, &node.name);
             self.plan.slow_nodes.push(SlowNode {
                 name: node.name.clone(),
                 shortage,
+                black_hole_peers: other_ends.into_iter().map(str::to_owned).collect(),
                 latency: stall.map_or(own.mean, |stall| stall.waiting),
                 peers: peers
                     .map(|(peer, latency)| (peer.name.clone(), latency.mean))

@@ -10,9 +10,9 @@ use super::longest_log::{self, Exemption};
 use super::rollout;
 use crate::health::connectivity::no_report_reason;
 use crate::health::degraded::{is_damaged, is_slow};
-use crate::health::disk;
 use crate::health::eligibility::{Obstacle, first_obstacle};
 use crate::health::primary::refusing_complete_nodes;
+use crate::health::{black_hole, disk};
 use crate::model::{NodeFacts, NodeReport, NodeRole};
 
 /// Whether a node could be promoted now without losing writes.
@@ -93,6 +93,7 @@ pub(crate) fn promotable(ctx: Context<'_>, view: &View) -> Vec<NodeId> {
             tier(report),
             report.is_damaged(),
             disk::cannot_take_writes(observation, name),
+            black_hole::broken_links(observation, name),
             // Such a node would soon have to switch over again.
             !observation.wanted(name) || rollout::is_due(observation, name),
             is_slow(observation, &report.node),

@@ -5,9 +5,9 @@ use standby_core::{Latency, Micros, NodeId, View};
 
 use super::candidates;
 use super::context::Context;
-use super::sync_standby::{Overlap, can_relieve, lasting_replacements};
+use super::sync_standby::{Overlap, can_relieve, lasting_replacements, ranked_candidates};
 use crate::health::degraded::{is_slow, latency};
-use crate::health::shortage;
+use crate::health::{black_hole, shortage};
 use crate::limits;
 use crate::model::{NodeReport, Observation, Shortage};
 use crate::tracker::{Role, SlowMove};
@@ -38,12 +38,27 @@ pub(crate) fn due_move(ctx: Context<'_>, view: &View) -> Option<SlowMove> {
 pub(crate) struct Finding<'a> {
     pub node: &'a NodeId,
     pub latency: Latency,
-    /// The cause, if the node is a primary that lacks CPU or loses packets.
+    /// The cause, if the node lacks CPU or loses packets.
     pub shortage: Option<Shortage>,
 }
 
-/// The nodes that are slow or have stalled. The primary appears once for each cause.
-pub(crate) fn findings<'a>(observation: &Observation, primary: &'a NodeReport) -> Vec<Finding<'a>> {
+impl Finding<'_> {
+    /// Whether the finding has held for `duration_ms`. A black hole needs no further wait, because it
+    /// is found only after several probes, and stops large writes altogether.
+    pub(crate) fn has_lasted(self, duration_ms: u64) -> bool {
+        self.is_black_hole() || self.latency.slow_for.as_millis() >= duration_ms
+    }
+
+    pub(crate) fn is_black_hole(self) -> bool {
+        self.shortage == Some(Shortage::BlackHole)
+    }
+}
+
+/// The nodes that are slow or have stalled. A node appears once for each cause.
+pub(crate) fn findings<'a>(
+    observation: &'a Observation,
+    primary: &'a NodeReport,
+) -> Vec<Finding<'a>> {
     let measured = primary.latencies().map(|(node, latency)| Finding {
         node,
         latency,
@@ -59,7 +74,7 @@ pub(crate) fn findings<'a>(observation: &Observation, primary: &'a NodeReport) -
             || lags_other_followers(primary, finding.node)
     };
     let measured = measured.filter(|finding| shortages.is_empty() || is_own_fault(finding));
-    let mut findings: Vec<_> = measured.collect();
+    let mut findings: Vec<_> = black_holes(observation).chain(measured).collect();
     for (shortage, slow_for) in shortages {
         let awaited = primary.peers.iter().filter(|peer| peer.awaited);
         let waits = awaited.filter_map(|peer| peer.latency);
@@ -77,10 +92,23 @@ pub(crate) fn findings<'a>(observation: &Observation, primary: &'a NodeReport) -
             shortage: Some(shortage),
         });
     }
-    findings.retain(|Finding { latency, .. }| {
-        latency.stalled || latency.slow_for.as_millis() >= limits::SLOW_AFTER_MS
-    });
+    findings.retain(|finding| finding.latency.stalled || finding.has_lasted(limits::SLOW_AFTER_MS));
     findings
+}
+
+fn black_holes(observation: &Observation) -> impl Iterator<Item = Finding<'_>> {
+    let reports = observation.nodes.values().flat_map(|facts| &facts.report);
+    reports
+        .map(|report| &report.node)
+        .filter(|node| !black_hole::reported_peers(observation, &node.name).is_empty())
+        .map(|node| Finding {
+            node,
+            latency: Latency {
+                mean: latency(observation, node).unwrap_or_default().mean,
+                ..Latency::default()
+            },
+            shortage: Some(Shortage::BlackHole),
+        })
 }
 
 /// Whether `node` is a follower that is slow even in comparison with the other followers.
@@ -109,7 +137,7 @@ pub(crate) fn move_from(
     } else if view.synchronous.contains(old) {
         (
             Role::Standby,
-            faster_standby(observation, view, primary, old, own),
+            faster_standby(observation, view, primary, finding),
         )
     } else {
         return Err("writes do not wait for it".into());
@@ -126,7 +154,7 @@ pub(crate) fn move_from(
     let new = new.ok_or_else(|| {
         let obstacle = finding
             .shortage
-            .and_then(|cause| shortage::obstacle(observation, primary, cause));
+            .and_then(|cause| shortage::obstacle(observation, primary, old, cause));
         obstacle.unwrap_or("no faster node can take its role")
     })?;
     if let Some(wait) = ctx.tracker.slow_moves.pending_wait(role, observation.wall) {
@@ -140,7 +168,7 @@ pub(crate) fn move_from(
         Role::Standby if costs_a_zone(observation, view, old, &new) => limits::SLOW_ZONE_AFTER_MS,
         Role::Standby => 0,
     };
-    if own.slow_for.as_millis() < required_ms {
+    if !finding.has_lasted(required_ms) {
         return Err(format!("{} takes over if this lasts", new.name));
     }
     let fault = match finding.shortage {
@@ -173,6 +201,9 @@ fn faster_primary(
     primary: &NodeReport,
     slow: Finding<'_>,
 ) -> Option<NodeId> {
+    if slow.is_black_hole() {
+        return primary_without_black_hole(ctx, view);
+    }
     let observation = ctx.observation;
     let are_faster = |pair: [&NodeId; 2]| match slow.shortage {
         Some(shortage) => {
@@ -193,13 +224,31 @@ fn faster_primary(
     })
 }
 
+/// The node to promote if the primary is at fault for a black hole. Its next standby need not be caught
+/// up, because the black hole may be what keeps it behind.
+pub(crate) fn primary_without_black_hole(ctx: Context<'_>, view: &View) -> Option<NodeId> {
+    let observation = ctx.observation;
+    if !black_hole::is_at_fault(observation, &view.primary.name) {
+        return None;
+    }
+    let followers = ranked_candidates(observation, view, None);
+    candidates::promotable(ctx, view).into_iter().find(|node| {
+        let can_follow = |other: &NodeId| {
+            observation.wanted(&other.name)
+                && shortage::would_end(observation, Shortage::BlackHole, [node, other])
+        };
+        can_relieve(observation, node, &view.primary) && followers.iter().any(can_follow)
+    })
+}
+
 fn faster_standby(
     observation: &Observation,
     view: &View,
     primary: &NodeReport,
-    old: &NodeId,
-    slow: Latency,
+    finding: Finding<'_>,
 ) -> Option<NodeId> {
+    let old = finding.node;
+    let slow = finding.latency;
     let keeps_hosts_apart = |node: &NodeId| {
         let mut copies = view.complete.iter().filter(|copy| *copy != old);
         copies.all(|copy| {
@@ -208,7 +257,10 @@ fn faster_standby(
         })
     };
     let helps = |node: &NodeId| {
-        if slow.stalled {
+        if finding.is_black_hole() {
+            black_hole::would_stall_writes(observation, &old.name)
+                && shortage::would_end(observation, Shortage::BlackHole, [&view.primary, node])
+        } else if slow.stalled {
             !is_slow(observation, node) && can_end_stall(primary, node, slow)
         } else {
             // Writes also wait for the primary's disk. If that is as slow, the replica may only

@@ -9,12 +9,13 @@ use super::candidates::{self, Vacancy};
 use super::context::Context;
 use super::sync_standby::{can_relieve, is_caught_up, is_degraded};
 use super::{rollout, slow_nodes};
+use crate::health::black_hole;
 use crate::health::connectivity::no_report_reason;
 use crate::health::degraded::is_damaged;
 use crate::health::eligibility::{Obstacle, first_obstacle};
 use crate::health::standby::{self, StandbyHealth};
 use crate::limits;
-use crate::model::{NodeFacts, NodeReport, NodeRole, Observation};
+use crate::model::{NodeFacts, NodeReport, NodeRole, Observation, Shortage};
 use crate::spec::policy::MayMove;
 use crate::spec::requests::NodeRequest;
 use crate::tracker::Role;
@@ -400,6 +401,11 @@ fn reason_to_postpone(
         // A rolling update cannot wait, because a cluster of two never rebuilds a damaged node.
         if target.is_damaged() && !primary.is_damaged() && switchover.trigger != Trigger::Rollout {
             return Some(format!("{name} has damaged files"));
+        }
+        if black_hole::is_at_fault(observation, &name)
+            && !black_hole::is_at_fault(observation, &view.primary.name)
+        {
+            return Some(format!("{name} {}", Shortage::BlackHole));
         }
     }
     // The standby has no more than a rolled-back primary, so no node could be promoted after a

@@ -9,9 +9,9 @@ use super::context::Context;
 use super::rollout;
 use crate::health::connectivity::peer_alive;
 use crate::health::degraded::{is_damaged, is_slow};
-use crate::health::disk;
 use crate::health::eligibility::{Obstacle, could_lead};
 use crate::health::standby::blocks_writes_for;
+use crate::health::{black_hole, disk};
 use crate::limits;
 use crate::model::{NodeReport, Observation};
 
@@ -23,6 +23,8 @@ struct Rank {
     losing_volume: bool,
     disconnected: bool,
     bad_disk: bool,
+    /// The number of its links with an MTU black hole.
+    broken_links: usize,
     resyncing: bool,
     damaged: bool,
     /// The node would soon have to leave the role again.
@@ -130,6 +132,7 @@ pub(crate) fn ranked_to_join(
             losing_volume: facts.is_losing_volume(),
             disconnected: !connected,
             bad_disk: disk::cannot_take_writes(observation, name),
+            broken_links: black_hole::broken_links(observation, name),
             resyncing: peer.is_some_and(|peer| peer.in_snapshot),
             damaged: report.is_damaged(),
             due_for_replacement: rollout::is_due(observation, name),
@@ -212,11 +215,12 @@ pub(crate) fn swap_for_better_standby(ctx: Context<'_>, view: &View) -> Option<S
     })
 }
 
-/// Whether `node` is damaged, is slow, or recently lost a role for being slow.
+/// Whether `node` is damaged, is behind a black hole, is slow, or recently lost a role for being slow.
 pub(crate) fn is_degraded(ctx: Context<'_>, node: &NodeId) -> bool {
     let observation = ctx.observation;
     let was_slow = ctx.tracker.slow_moves.avoids(&node.name, observation.wall);
     is_damaged(observation, node)
+        || black_hole::would_stall_writes(observation, &node.name)
         || (observation.cluster.replace_slow_nodes && (was_slow || is_slow(observation, node)))
 }
 
@@ -291,6 +295,7 @@ pub(super) fn lasting_replacements(
         node != old
             && can_relieve(observation, node, old)
             && is_caught_up(observation, primary, node)
+            && !black_hole::would_stall_writes(observation, &node.name)
     });
     nodes
 }

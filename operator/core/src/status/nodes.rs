@@ -11,7 +11,7 @@ use super::inputs::Inputs;
 use crate::health::compatibility::Mismatch;
 use crate::health::connectivity::is_resyncing;
 use crate::health::disk;
-use crate::model::{LinkState, NodeFacts, NodeRole, Stream, role_in};
+use crate::model::{LinkState, NodeFacts, NodeRole, Shortage, Stream, role_in};
 use crate::rules::damage;
 
 pub(super) fn rows(inputs: Inputs<'_>) -> Vec<NodeStatus> {
@@ -34,7 +34,10 @@ fn row(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> NodeStatus {
         .iter()
         .find(|verdict| verdict.name == name);
     let slow = inputs.plan.slow_nodes.iter().find(|node| node.name == name);
+    let has_black_hole = slow.is_some_and(|node| node.shortage == Some(Shortage::BlackHole));
     let (healthy, reason) = match check_health(inputs, name, facts) {
+        Ok(activity) if has_black_hole => (true, format!("{activity}, but has an MTU black hole")),
+        Err(problem) if has_black_hole => (false, format!("{problem}; it has an MTU black hole")),
         Ok(activity) if slow.is_some() => (true, format!("{activity}, but is slow")),
         Ok(activity) if observation.has_holes(name) => {
             (true, format!("{activity}; its history has holes"))

@@ -1,5 +1,6 @@
 //! Planner tests: each builds an observation and checks the plan made for it.
 
+pub mod black_holes;
 mod catching_up;
 mod compatibility;
 mod damage_roles;

@@ -6,6 +6,7 @@ use standby_operator_core::model::{Observation, WriteStall};
 use standby_operator_core::reconciler::Effect;
 
 use super::driver::Driver;
+use crate::planner::black_holes::{ALL, TO_PRIMARY, TO_STANDBY, black_holes};
 use crate::planner::shortages::{cpu, link, lossy, starved, throttled};
 use crate::support::{ObservationExt, healthy_view, id};
 
@@ -73,6 +74,17 @@ fn steps_down(driver: &Driver) -> bool {
     driver.count(
         |effect| matches!(effect, Effect::Planned(round) if round.plan.phase == Phase::SwitchingOver),
     ) > 0
+}
+
+#[test]
+fn a_black_hole_moves_only_the_role_of_the_node_at_fault() {
+    let moves = |lost: &[(u32, u32)]| {
+        let driver = after(|observation| black_holes(observation, lost));
+        (steps_down(&driver), swaps_standby(&driver))
+    };
+    assert_eq!(moves(&TO_PRIMARY), (true, false));
+    assert_eq!(moves(&TO_STANDBY), (false, true));
+    assert_eq!(moves(&ALL), (false, false));
 }
 
 #[test]

@@ -22,6 +22,7 @@ fn a_slow_node_is_named_with_its_latency_and_its_peers() {
     let with_latency = |micros| {
         let mut plan = observation.first_plan(Micros(0));
         plan.slow_nodes.push(SlowNode {
+            black_hole_peers: Vec::new(),
             name: "db-2".into(),
             shortage: None,
             latency: Micros(micros),

@@ -39,7 +39,7 @@ pub(super) fn check(report: &v1::Report) -> Result<(), ReportError> {
         report
             .pressure
             .as_ref()
-            .map(|pressure| pressure.links.len()),
+            .map(|pressure| pressure.links.len().max(pressure.mtu_probes.len())),
         scrub.map(|scrub| scrub.findings.len().max(scrub.answered.len())),
         feed.map(|feed| feed.subscribers.len()),
     ];
