@@ -17,7 +17,8 @@ use prometheus::Registry;
 use standby_core::replica::Input;
 use standby_core::{Epoch, View};
 use standby_interface::{
-    Departures, Interface, LEVEL_2, ListenAddress, OutcomeOf, Port, Role, RoleInfo, ServeParts,
+    Bypasses, Departures, Interface, LEVEL_2, ListenAddress, OutcomeOf, Port, Role, RoleInfo,
+    ServeParts,
 };
 use standby_store::volume::FeedSettings;
 use tokio::net::TcpListener;
@@ -104,10 +105,15 @@ async fn serve<I: Interface>(
     let registry = Registry::new();
     crate::metrics::start(&registry, &engine.shared, &role)?;
     let departures = Departures::default();
+    let bypasses = Bypasses::default();
+    let service_delay = Duration::from_millis(config.service_delay_ms);
+    let redirect = bypasses.clone().run(service_delay);
+    tasks.spawn(shutdown.clone().run_until_cancelled_owned(redirect));
+    let sources = engine.report_sources(&ports);
     if let Some(probe) = ports.probe {
         let probe = move_to_runtime(probe, control_runtime)?;
         let shared = Arc::clone(&engine.shared);
-        let relays = engine.role_streams(ports.read_only.as_ref(), departures.clone());
+        let relays = probe::RoleStreams::new(sources, departures.clone(), bypasses.clone());
         let server = probe::serve(probe, shared, relays, registry.clone(), shutdown.clone());
         tasks.spawn_on(server, control_runtime);
     }
@@ -119,8 +125,8 @@ async fn serve<I: Interface>(
     if let Some(control) = ports.control {
         engine.replicate(config, ports.peer, tls.clone(), &tasks, &shutdown);
         let control = move_to_runtime(control, control_runtime)?;
-        let server =
-            crate::control::serve(engine.session(), control, tls.clone(), shutdown.clone());
+        let session = engine.session(bypasses.clone());
+        let server = crate::control::serve(session, control, tls.clone(), shutdown.clone());
         tasks.spawn_on(
             watch.clone().port("--control-listen", server),
             control_runtime,
@@ -141,7 +147,8 @@ async fn serve<I: Interface>(
         registry,
         standalone: config.standalone,
         departures,
-        service_delay: Duration::from_millis(config.service_delay_ms),
+        bypasses,
+        service_delay,
         shutdown: shutdown.clone(),
     });
     tasks.spawn(watch.port(
@@ -288,30 +295,32 @@ impl<I: Interface> Engine<I> {
         Ok(())
     }
 
-    fn role_streams(&self, read_only: Option<&Port>, departures: Departures) -> probe::RoleStreams {
-        let read_only_port = read_only.and_then(|port| match port.address() {
+    fn report_sources(&self, ports: &Ports) -> probe::ReportSources {
+        let number = |port: &Port| match port.address() {
             ListenAddress::Tcp(address) => Some(address.port()),
             ListenAddress::Unix(_) => None,
-        });
+        };
         let shared = Arc::clone(&self.shared);
         let view = self.handles.view.clone();
         let node = self.node.clone();
-        let read_port = move || {
+        let is_synchronous = move || {
             let is_standby = |view: &View| view.synchronous.contains(&node);
-            let is_synchronous = view.borrow().as_ref().is_some_and(is_standby);
-            read_only_port.filter(|_| shared.is_readable() && !is_synchronous)
+            view.borrow().as_ref().is_some_and(is_standby)
         };
-        let sources = probe::ReportSources {
+        probe::ReportSources {
             cluster_id: self.cluster_id.clone(),
             run: self.run.clone(),
             role: self.handles.role.clone(),
             addresses: self.handles.addresses.clone(),
-            read_port: Box::new(read_port),
-        };
-        probe::RoleStreams::new(sources, departures)
+            client_port: number(&ports.client),
+            forwarding_port: ports.ha.as_ref().and_then(number),
+            read_port: ports.read_only.as_ref().and_then(number),
+            is_readable: Box::new(move || shared.is_readable()),
+            is_synchronous: Box::new(is_synchronous),
+        }
     }
 
-    fn session(&self) -> Arc<Session> {
+    fn session(&self, bypasses: Bypasses) -> Arc<Session> {
         let interface = Arc::clone(&self.interface);
         let role = self.handles.role.clone();
         Arc::new(Session {
@@ -324,6 +333,7 @@ impl<I: Interface> Engine<I> {
             clock: self.clock,
             changed: self.handles.changed.clone(),
             mirror: MirrorTarget::new(&self.interface, Handle::current()),
+            bypasses,
             quiesce: Arc::new(move |epoch| {
                 Box::pin(quiesce(
                     Arc::clone(&interface),

@@ -164,6 +164,7 @@ impl Interface for Etcd {
             registry: parts.registry,
             proxy: self.proxy.clone(),
             departures: parts.departures,
+            bypasses: parts.bypasses,
             max_concurrent_streams: listen.max_concurrent_streams,
             without_gateway: listen.enable_grpc_gateway == Some(false),
         };

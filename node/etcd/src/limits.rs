@@ -226,6 +226,9 @@ pub const CLIENT_KEEPALIVE_INTERVAL_MS: u64 = 10_000;
 pub const CLIENT_KEEPALIVES_MAX: u32 = 3;
 /// Grace period for in-flight requests when connections are closed.
 pub const CLOSE_GRACE_MS: u64 = 1_000;
+/// Grace period for the requests of a client that is sent back to its relay. It is as long as the
+/// deadlines that clients commonly set.
+pub const BYPASS_GRACE_MS: u64 = 5_000;
 /// Interval between accepted connections while calls are being refused.
 pub const ACCEPT_OVERLOAD_MS: u64 = 10;
 /// Delay after `accept` fails, for example for lack of file descriptors.

@@ -16,6 +16,7 @@ use standby_store::engine::{Engine, FjallOptions};
 use standby_store::scrub::Scrubbable;
 use tokio_util::sync::CancellationToken;
 
+use crate::bypasses::Bypasses;
 use crate::departures::Departures;
 use crate::machine::{MachineError, StateMachine};
 use crate::port::{ListenAddress, Port, Stream};
@@ -189,6 +190,8 @@ pub struct ServeParts<O> {
     pub standalone: bool,
     /// The relays whose clients should reconnect.
     pub departures: Departures,
+    /// The clients that should reconnect because they bypass a relay.
+    pub bypasses: Bypasses,
     /// How much longer than usual a change to a Service may take to reach the clients' hosts.
     pub service_delay: Duration,
     /// Canceled when the server must close its connections and return.

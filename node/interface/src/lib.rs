@@ -2,6 +2,7 @@
 //! and opaque bytes; the protocol handles their outcomes.
 
 pub mod budget;
+mod bypasses;
 mod connections;
 mod departures;
 mod interface;
@@ -16,6 +17,7 @@ pub mod tls;
 pub mod units;
 mod writer;
 
+pub use bypasses::{Bypasses, KnownRelay};
 pub use connections::{ConnectionLimits, ConnectionSlots};
 pub use departures::Departures;
 pub use interface::{

@@ -13,6 +13,8 @@ pub const FILES_RESERVED_DIVISOR: u64 = standby_store::limits::ENGINE_FILES_DIVI
 pub const MEMORY_PER_CONNECTION_BYTES: u64 = 128 << 10;
 /// Minimum interval between warnings that all connection slots are taken.
 pub const CONNECTIONS_WARNING_EVERY_MS: u64 = 60_000;
+/// How long a change to a Service usually takes to reach every host, with a margin.
+pub const SERVICE_UPDATE: Duration = Duration::from_secs(3);
 /// A request or a hold of the commit lock that takes this long is logged.
 pub const SLOW_REQUEST: Duration = Duration::from_millis(100);
 /// The lines of the request log that may wait for standard error.

@@ -1,6 +1,8 @@
 //! The relay's decisions, without I/O: which nodes to follow, which ones get new connections, and
 //! whose connections are reset.
 
+mod detour;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Instant;
@@ -75,6 +77,8 @@ struct Node {
     reused_at: Option<Instant>,
     /// When a read-only client last refused the node.
     refused_at: Option<Instant>,
+    /// Since when every report has said that the node is in contact with its primary.
+    follows_since: Option<Instant>,
 }
 
 impl Node {
@@ -90,6 +94,7 @@ impl Node {
             succeeded_at: None,
             reused_at: None,
             refused_at: None,
+            follows_since: None,
         }
     }
 
@@ -112,6 +117,8 @@ impl Node {
                 if clusters.is_some_and(|(before, after)| before != after) {
                     self.reused_at = Some(now);
                 }
+                let since = self.follows_since.filter(|_| self.is_reachable());
+                self.follows_since = report.follows.then(|| since.unwrap_or(now));
                 self.report = Some(report);
                 self.contact = Contact::Connected;
                 self.reported_at = now;
@@ -138,6 +145,10 @@ pub struct Cluster {
     nodes: BTreeMap<NodeAddress, Node>,
     /// When a node of the cluster last reported.
     reached_at: Option<Instant>,
+    /// When a primary last reported.
+    primary_reported_at: Option<Instant>,
+    /// Since when a primary has been reachable without interruption.
+    primary_reachable_since: Option<Instant>,
 }
 
 impl Cluster {
@@ -148,6 +159,8 @@ impl Cluster {
             id,
             nodes: BTreeMap::new(),
             reached_at: None,
+            primary_reported_at: None,
+            primary_reachable_since: None,
         }
     }
 
@@ -182,6 +195,7 @@ impl Cluster {
                 self.reached_at = Some(now);
             }
         }
+        self.track_primary(now);
     }
 
     /// The addresses to follow.
@@ -193,6 +207,11 @@ impl Cluster {
     pub fn reachable(&self) -> usize {
         let members = self.members();
         members.filter(|(_, node, _)| node.is_reachable()).count()
+    }
+
+    /// The port at which the nodes serve read-write clients, once one has named it.
+    pub fn client_port(&self) -> Option<u16> {
+        self.members().find_map(|(_, _, report)| report.client_port)
     }
 
     /// Why the relay has reached no node yet, or none for [`ISOLATED_AFTER`].
@@ -209,7 +228,7 @@ impl Cluster {
     /// The node for new connections. A primary does not qualify once any node has reported a later
     /// epoch, so that a partitioned one gets no clients back when its successor fails.
     pub fn primary(&self) -> Option<NodeAddress> {
-        let latest = self.members().map(|(_, _, report)| report.epoch).max()?;
+        let latest = self.latest_epoch()?;
         self.members()
             .find(|(_, node, report)| {
                 report.primary && report.epoch == latest && node.is_reachable()
@@ -221,6 +240,7 @@ impl Cluster {
     /// to.
     pub fn destinations(&self, access: Access, now: Instant) -> Vec<(NodeAddress, SocketAddr)> {
         match access {
+            Access::ReadWrite if self.is_cut_off_from_primary(now) => self.detours(now),
             Access::ReadWrite => Vec::from_iter(self.primary().map(|node| (node, node.client()))),
             Access::ReadOnly => self.readable(now),
         }
@@ -278,6 +298,10 @@ impl Cluster {
         } else {
             node.silent.then_some(Reset::Silent)
         }
+    }
+
+    fn latest_epoch(&self) -> Option<u64> {
+        self.members().map(|(_, _, report)| report.epoch).max()
     }
 
     fn name(&mut self, address: NodeAddress, now: Instant) -> Option<&mut Node> {

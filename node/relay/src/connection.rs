@@ -26,6 +26,8 @@ pub struct Route {
     /// Selects one of the destinations. It increases with each connection, so that they are used in
     /// round-robin order.
     pub rotation: usize,
+    /// The port to connect to in place of the destination's.
+    pub port: Option<u16>,
     pub hold_timeout: Duration,
 }
 
@@ -147,10 +149,13 @@ async fn connect_to_node(
     let mut pause = CONNECT_PAUSE_MIN;
     loop {
         let chosen = choose(&destinations.borrow_and_update(), rotation);
-        let Some(destination) = chosen else {
+        let Some(mut destination) = chosen else {
             destinations.changed().await.ok()?;
             continue;
         };
+        if let Some(port) = route.port {
+            destination.address.set_port(port);
+        }
         let attempt = async {
             let connected = connect(&destination).await;
             if let Err(error) = &connected {

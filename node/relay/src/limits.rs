@@ -50,6 +50,12 @@ pub const SWITCHOVER_SILENCE: Duration = Duration::from_millis(800);
 /// of the two can overtake each other.
 pub const SWITCHOVER_GRACE: Duration = Duration::from_millis(500);
 
+/// How long the primary must be silent, while a follower stays in contact with it, before the relay
+/// concludes that only its own path is broken. A lost primary is replaced sooner.
+pub const DETOUR_AFTER: Duration = Duration::from_secs(2);
+/// How long the primary must answer again before clients are asked to leave a detour.
+pub const DETOUR_ENDS_AFTER: Duration = Duration::from_secs(10);
+
 /// A reader that leaves a replica sooner than this has probably refused it, as ZEO does with a
 /// server that is behind its cache.
 pub const REFUSAL_WITHIN: Duration = Duration::from_secs(1);
@@ -67,8 +73,12 @@ pub const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 pub const LOOKUP_INTERVAL_SEARCHING: Duration = Duration::from_millis(500);
 /// Timeout for a DNS lookup, including the resolver's own retries.
 pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
-/// Threads for DNS lookups.
-pub const LOOKUP_THREADS_MAX: usize = 2;
+/// Threads for DNS lookups and for reading `--nodes-file`.
+pub const LOOKUP_THREADS_MAX: usize = 3;
+/// Interval between reads of `--nodes-file`.
+pub const NODES_FILE_INTERVAL: Duration = Duration::from_secs(1);
+/// Size of `--nodes-file`.
+pub const NODES_FILE_BYTES_MAX: u64 = 64 << 10;
 /// How long a DNS answer is assumed to be stale: twice the TTL of a default cluster DNS.
 pub const DNS_STALE: Duration = Duration::from_mins(1);
 
@@ -93,6 +103,10 @@ pub const KEEPALIVE: Duration = Duration::from_secs(15);
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Timeout for a whole connection to the relay's probe port.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Interval at which the thread that relays clients shows that it runs.
+pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+/// How long that thread may show nothing before `/livez` fails. It allows for a starved CPU.
+pub const STALLED_AFTER: Duration = Duration::from_secs(30);
 /// How long a relay behind a Service keeps running after SIGTERM even when idle, because kube-proxy
 /// may still route to it.
 pub const SHUTDOWN_DELAY: Duration = Duration::from_secs(2);

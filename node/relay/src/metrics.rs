@@ -33,8 +33,10 @@ impl Reason {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Metrics {
     pub has_primary: bool,
+    pub is_cut_off: bool,
     pub reachable_nodes: usize,
     pub connections: usize,
+    pub connections_limit: usize,
     pub held: usize,
     pub accepted: usize,
     resets: [usize; REASONS.len()],
@@ -55,6 +57,11 @@ impl fmt::Display for Metrics {
                 usize::from(self.has_primary),
             ),
             (
+                "standby_relay_primary_unreachable",
+                "1 while followers reach a primary that the relay does not.",
+                usize::from(self.is_cut_off),
+            ),
+            (
                 "standby_relay_reachable_nodes",
                 "Addresses at which a node of the cluster answers.",
                 self.reachable_nodes,
@@ -63,6 +70,11 @@ impl fmt::Display for Metrics {
                 "standby_relay_connections",
                 "Open client connections, including held ones.",
                 self.connections,
+            ),
+            (
+                "standby_relay_connections_limit",
+                "The most client connections that the relay accepts.",
+                self.connections_limit,
             ),
             (
                 "standby_relay_held_connections",

@@ -1,6 +1,7 @@
 //! The relay's flags.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, value_parser};
@@ -21,6 +22,11 @@ pub struct Options {
     #[arg(long, env = "STANDBY_RELAY_READ_LISTEN", value_name = "ADDRESS:PORT")]
     pub read_listen: Option<SocketAddr>,
 
+    /// Listen address for ZEO clients, if the cluster may serve either interface. It leads to the
+    /// same port of the primary. Once a node has named its port, the other interface's ports close.
+    #[arg(long, env = "STANDBY_RELAY_ZEO_LISTEN", value_name = "ADDRESS:PORT")]
+    pub zeo_listen: Option<SocketAddr>,
+
     /// The cluster's nodes and their client port, usually the headless Service NAME-nodes. Repeat
     /// the flag or use commas for several names or addresses. The probe port defaults to 2382.
     #[arg(
@@ -31,6 +37,11 @@ pub struct Options {
         required = true
     )]
     pub(crate) nodes: Vec<Seed>,
+
+    /// A file with further nodes, one `IP:PORT[:PROBE_PORT]` on each line, for use while DNS is down.
+    /// It may change or be missing.
+    #[arg(long, env = "STANDBY_RELAY_NODES_FILE", value_name = "PATH")]
+    pub nodes_file: Option<PathBuf>,
 
     /// Ignore nodes of any other cluster. By default, the ID is learned from the nodes.
     #[arg(long, env = "STANDBY_RELAY_CLUSTER_ID", value_name = "ID",

@@ -11,8 +11,9 @@ use standby_core::texts::readiness::{BEFORE_EPOCH, PRIMARY, STEPPED_DOWN};
 
 /// The byte that requests a report. No HTTP request starts with it.
 pub const PING: u8 = 0x05;
-/// The byte that follows a ping when the relay is about to stop. The node then asks the clients that
-/// are connected from the relay's address to reconnect. Older nodes take it for a ping.
+/// The byte that follows a ping when the relay is about to stop, or ends a detour through the node.
+/// The node then asks the clients that are connected from the relay's address to reconnect. Older
+/// nodes take it for a ping.
 pub const STOPPING: u8 = 0x04;
 /// The name and value of the header with which a node offers role streams.
 pub const FEATURE_HEADER: (&str, &str) = ("standby-role-stream", "1");
@@ -22,6 +23,7 @@ pub const READINESS_REQUEST: &[u8] =
 
 /// A node's role. Relays ignore fields that they do not know.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a field on the wire")]
 pub struct Report {
     /// The cluster's ID. A polled node has none.
     pub cluster: Option<String>,
@@ -33,6 +35,13 @@ pub struct Report {
     pub primary: bool,
     /// The addresses of the cluster's candidates, which the node learns sooner than DNS does.
     pub nodes: Vec<IpAddr>,
+    /// The port for read-write clients.
+    pub client_port: Option<u16>,
+    /// The port at which the node forwards requests to the primary, if it has one.
+    pub forwarding_port: Option<u16>,
+    /// Whether the node is a synchronous standby.
+    #[serde(default)]
+    pub synchronous: bool,
     /// The port for read-only clients, if the node has one and has data. A synchronous standby
     /// reports none, because load on it would delay every write.
     pub read_port: Option<u16>,

@@ -1,6 +1,7 @@
 //! Starts the relay's tasks, accepts clients, and shuts down.
 
 use std::hash::{BuildHasher as _, RandomState};
+use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,8 +18,9 @@ use crate::connection::Route;
 use crate::limits::{ACCEPT_PAUSE, SHUTDOWN_DELAY};
 use crate::metrics::Reason;
 use crate::options::Options;
+use crate::probe::Probes;
 use crate::state::State;
-use crate::{connection, discovery, pipe, probe, watcher};
+use crate::{connection, discovery, pipe, watcher};
 
 /// The relay's open ports.
 #[derive(Debug)]
@@ -27,6 +29,8 @@ pub struct Listeners {
     pub clients: TcpListener,
     /// The port of `--read-listen`.
     pub readers: Option<TcpListener>,
+    /// The port of `--zeo-listen`.
+    pub zeo_clients: Option<TcpListener>,
     /// The port of `--probe-listen`.
     pub probes: Option<TcpListener>,
 }
@@ -34,23 +38,32 @@ pub struct Listeners {
 /// Relays clients until `terminate` has resolved and they have left, or the
 /// shutdown timeout has passed. It needs a single-threaded runtime of its own; dropping that closes
 /// the remaining connections.
-pub async fn serve(options: &Options, listeners: Listeners, terminate: impl Future<Output = ()>) {
+pub async fn serve(
+    options: &Options,
+    listeners: Listeners,
+    terminate: impl Future<Output = ()>,
+) -> io::Result<()> {
     let state = Arc::new(State::new(options.cluster_id.clone(), options.memory_limit));
+    let connections_max = options.max_connections as usize;
+    state.count(|metrics| metrics.connections_limit = connections_max);
     let terminating = CancellationToken::new();
     let mut tasks = JoinSet::new();
     tasks.spawn(watcher::run(Arc::clone(&state)));
     for (index, seed) in options.nodes.iter().enumerate() {
         tasks.spawn(discovery::run(Arc::clone(&state), index, seed.clone()));
     }
-    if let Some(probes) = listeners.probes {
-        let state = Arc::clone(&state);
-        let terminating = terminating.clone();
-        tasks.spawn(probe::serve(probes, state, terminating));
+    if let Some(path) = options.nodes_file.clone() {
+        let index = options.nodes.len();
+        tasks.spawn(discovery::follow_file(Arc::clone(&state), index, path));
+    }
+    if let Some(listener) = listeners.probes {
+        let probes = Probes::new(Arc::clone(&state), terminating.clone());
+        tasks.spawn(probes.start(listener)?);
     }
     let clients = Clients {
         options,
         state,
-        slots: Slots::new(options.max_connections as usize),
+        slots: Slots::new(connections_max),
         tasks: TaskTracker::new(),
     };
     let shut_down = async {
@@ -58,17 +71,26 @@ pub async fn serve(options: &Options, listeners: Listeners, terminate: impl Futu
         terminating.cancel();
         clients.drain().await;
     };
-    let accept_readers = async {
-        match &listeners.readers {
-            Some(listener) => clients.accept(listener, Access::ReadOnly).await,
-            None => std::future::pending().await,
-        }
+    let accept_all = async {
+        tokio::join!(
+            clients.serve_port(Some(listeners.clients), PortKind::Clients),
+            clients.serve_port(listeners.zeo_clients, PortKind::ZeoClients),
+            clients.serve_port(listeners.readers, PortKind::Readers),
+        )
     };
     tokio::select! {
-        () = clients.accept(&listeners.clients, Access::ReadWrite) => {}
-        () = accept_readers => {}
+        _ = accept_all => {}
         () = shut_down => {}
     }
+    Ok(())
+}
+
+/// The ports for clients, as in [`Listeners`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PortKind {
+    Clients,
+    ZeoClients,
+    Readers,
 }
 
 struct Clients<'a> {
@@ -80,9 +102,30 @@ struct Clients<'a> {
 }
 
 impl Clients<'_> {
-    async fn accept(&self, listener: &TcpListener, access: Access) {
+    /// Accepts the clients of one port, until it turns out to belong to the other interface. Then the
+    /// port closes, because the application that shares a sidecar's pod may need it.
+    async fn serve_port(&self, listener: Option<TcpListener>, kind: PortKind) {
+        let Some(listener) = listener else { return };
+        let zeo_port = self.options.zeo_listen.map(|address| address.port());
+        let (access, port) = match kind {
+            PortKind::Clients => (Access::ReadWrite, None),
+            PortKind::ZeoClients => (Access::ReadWrite, zeo_port),
+            PortKind::Readers => (Access::ReadOnly, None),
+        };
+        let is_unneeded = async {
+            let serves_zeo = zeo_port? == self.state.client_port().await;
+            (serves_zeo == (kind == PortKind::Clients)).then_some(())
+        };
+        tokio::select! {
+            () = self.accept(&listener, access, port) => {}
+            Some(()) = is_unneeded => {}
+        }
+    }
+
+    async fn accept(&self, listener: &TcpListener, access: Access, port: Option<u16>) {
         let mut route = Route {
             access,
+            port,
             // The start is random, or the first reader on every host would go to the same replica.
             rotation: usize::try_from(RandomState::new().hash_one(()) >> 32).unwrap_or_default(),
             hold_timeout: Duration::from_millis(self.options.hold_timeout_ms.into()),

@@ -1,7 +1,7 @@
 //! The state that the relay's tasks share. It feeds events to the [`Cluster`], and carries out its
 //! decisions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -29,7 +29,7 @@ pub struct Link {
     pinged: AtomicU64,
     /// The number of the latest ping that was answered.
     answered: watch::Sender<u64>,
-    /// Whether the next ping must tell the node that the relay is stopping.
+    /// Whether the next ping must ask the node to make the relay's clients reconnect.
     announces_stop: AtomicBool,
     /// The current group of relayed connections, indexed by [`Access`].
     connections: [Mutex<Arc<ConnectionGroup>>; 2],
@@ -98,7 +98,12 @@ impl Link {
             .await;
     }
 
-    /// Returns `true` once after [`State::announce_stop`].
+    fn announce_stop(&self) {
+        self.announces_stop.store(true, Ordering::Relaxed);
+        self.ping_wanted.notify_one();
+    }
+
+    /// Returns `true` once after [`Link::announce_stop`].
     pub fn take_stop_announcement(&self) -> bool {
         self.announces_stop.swap(false, Ordering::Relaxed)
     }
@@ -147,6 +152,8 @@ struct Inner {
     links: BTreeMap<NodeAddress, Arc<Link>>,
     /// Links that have no watcher yet.
     unwatched: Vec<Arc<Link>>,
+    /// The followers that may have clients which took a detour.
+    detours: BTreeSet<NodeAddress>,
     metrics: Metrics,
     warned_at: Option<Instant>,
 }
@@ -158,6 +165,8 @@ pub struct State {
     inner: Mutex<Inner>,
     /// The nodes for new connections, indexed by [`Access`].
     destinations: [watch::Sender<Vec<Destination>>; 2],
+    /// The nodes' port for read-write clients, once one has named it.
+    client_port: watch::Sender<Option<u16>>,
     links_added: Notify,
 }
 
@@ -169,10 +178,12 @@ impl State {
                 cluster: Cluster::new(cluster_id),
                 links: BTreeMap::new(),
                 unwatched: Vec::new(),
+                detours: BTreeSet::new(),
                 metrics: Metrics::default(),
                 warned_at: None,
             }),
             destinations: Default::default(),
+            client_port: watch::Sender::new(None),
             links_added: Notify::new(),
         }
     }
@@ -193,7 +204,14 @@ impl State {
         self.inner.lock().cluster.isolation(Instant::now())
     }
 
-    /// The nodes for new connections. With [`Access::ReadWrite`], it is at most the primary.
+    /// Waits until a node has named its port for read-write clients.
+    pub async fn client_port(&self) -> u16 {
+        let mut port = self.client_port.subscribe();
+        let named = port.wait_for(Option::is_some).await;
+        (named.ok().and_then(|port| *port)).expect("the sender lives as long as `self`")
+    }
+
+    /// The nodes for new connections. With [`Access::ReadWrite`], it is the primary or a detour.
     pub fn destinations(&self, access: Access) -> watch::Receiver<Vec<Destination>> {
         self.destinations[access as usize].subscribe()
     }
@@ -201,8 +219,7 @@ impl State {
     /// Notifies the nodes that this relay is stopping, so that they ask its clients to reconnect.
     pub fn announce_stop(&self) {
         for link in self.inner.lock().links.values() {
-            link.announces_stop.store(true, Ordering::Relaxed);
-            link.ping_wanted.notify_one();
+            link.announce_stop();
         }
     }
 
@@ -245,6 +262,12 @@ impl State {
         }
         inner.metrics.has_primary = inner.cluster.primary().is_some();
         inner.metrics.reachable_nodes = inner.cluster.reachable();
+        inner.follow_detours(now);
+        if self.client_port.borrow().is_none()
+            && let Some(port) = inner.cluster.client_port()
+        {
+            self.client_port.send_replace(Some(port));
+        }
         for access in Access::ALL {
             let current = inner.destinations(access, now);
             let published = &self.destinations[access as usize];
@@ -252,6 +275,11 @@ impl State {
                 continue;
             }
             match (access, current.first()) {
+                (Access::ReadWrite, Some(Destination { address, .. }))
+                    if inner.metrics.is_cut_off =>
+                {
+                    tracing::info!(%address, "relaying through a follower");
+                }
                 (Access::ReadWrite, Some(Destination { address, .. })) => {
                     tracing::info!(%address, "found the primary");
                 }
@@ -271,6 +299,36 @@ impl Inner {
             Some(Destination { link, address })
         };
         destinations.filter_map(with_link).collect()
+    }
+
+    /// Reports a partition from the primary, and asks the clients of a detour to reconnect when it
+    /// should end.
+    fn follow_detours(&mut self, now: Instant) {
+        let is_cut_off = self.cluster.is_cut_off_from_primary(now);
+        let was_cut_off = std::mem::replace(&mut self.metrics.is_cut_off, is_cut_off);
+        if is_cut_off && !was_cut_off {
+            tracing::warn!(
+                "the primary is unreachable from this host, but its followers reach it, so no \
+                 failover will follow; check the network between the two hosts"
+            );
+        }
+        if is_cut_off {
+            let followers = self.cluster.destinations(Access::ReadWrite, now);
+            self.detours.extend(followers.iter().map(|(node, _)| node));
+        }
+        self.detours.retain(|node| {
+            // A follower that was promoted needs to give up no client.
+            let is_primary = self.cluster.primary() == Some(*node);
+            let Some(link) = self.links.get(node).filter(|_| !is_primary) else {
+                return false;
+            };
+            let should_leave = self.cluster.should_leave_detour(*node, now);
+            if should_leave {
+                tracing::info!(address = %node, "ending the detour through a follower");
+                link.announce_stop();
+            }
+            !should_leave
+        });
     }
 
     fn reset_connections(&mut self, now: Instant) {

@@ -93,6 +93,7 @@ async fn serve(options: Options) -> anyhow::Result<()> {
     let listeners = Listeners {
         clients: listen("--listen", options.listen)?,
         readers: optional("--read-listen", options.read_listen)?,
+        zeo_clients: optional("--zeo-listen", options.zeo_listen)?,
         probes: optional("--probe-listen", options.probe_listen)?,
     };
     tracing::info!(address = %listeners.clients.local_addr()?, "relay started");
@@ -102,8 +103,8 @@ async fn serve(options: Options) -> anyhow::Result<()> {
             _ = interrupt.recv() => {}
         }
     };
-    standby_relay::serve(&options, listeners, signaled).await;
-    Ok(())
+    let served = standby_relay::serve(&options, listeners, signaled).await;
+    served.context("cannot serve --probe-listen")
 }
 
 fn listen(flag: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {

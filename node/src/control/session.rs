@@ -8,6 +8,7 @@ use standby_control::session::{NodeSession, SessionError};
 use standby_control::{ConvertError, v1};
 use standby_core::replica::Input;
 use standby_core::{ClusterId, Epoch, Index, NodeId, Position, feed};
+use standby_interface::Bypasses;
 use standby_store::log::LogReader;
 use standby_store::volume::PeerAddress;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -42,6 +43,8 @@ pub struct Session {
     pub quiesce: Quiesce,
     /// Takes a mirror's calls.
     pub mirror: super::MirrorTarget,
+    /// Learns which hosts lack their relay.
+    pub bypasses: Bypasses,
 }
 
 /// Lets the interface finish its work in progress, if this node leads the given epoch. It resolves
@@ -138,6 +141,8 @@ impl Session {
                 may_convert.store(push.may_convert, std::sync::atomic::Ordering::Relaxed);
                 let taken = raised.and(self.configure_feed(&push));
                 let taken = taken.and(self.configure_scrub(&push));
+                let hosts = push.hosts_without_relay.iter().cloned();
+                self.bypasses.set_hosts(hosts.collect());
                 // The view is taken regardless, because it may fence this node (V2).
                 self.push_view(push)?;
                 return Ok(taken.err());

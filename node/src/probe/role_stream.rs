@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
 use standby_core::ClusterId;
-use standby_interface::{Departures, Role, RoleInfo, Slot};
+use standby_interface::{Bypasses, Departures, Role, RoleInfo, Slot};
 use standby_relay::limits::NODES_MAX;
 use standby_relay::report::{Report, STOPPING};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -27,26 +27,36 @@ pub struct ReportSources {
     pub role: watch::Receiver<RoleInfo>,
     /// The addresses of the cluster's candidates.
     pub addresses: Addresses,
-    /// Returns the current [`Report::read_port`].
-    pub read_port: Box<dyn Fn() -> Option<u16> + Send + Sync>,
+    /// The port for read-write clients.
+    pub client_port: Option<u16>,
+    /// The port that forwards requests to the primary.
+    pub forwarding_port: Option<u16>,
+    /// The port for read-only clients.
+    pub read_port: Option<u16>,
+    /// Returns whether the node has data to serve.
+    pub is_readable: Box<dyn Fn() -> bool + Send + Sync>,
+    /// Returns whether the node is a synchronous standby.
+    pub is_synchronous: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
 /// Serves role streams.
 pub struct RoleStreams {
     pub(super) sources: ReportSources,
     departures: Departures,
+    bypasses: Bypasses,
     slots: Semaphore,
 }
 
 impl RoleStreams {
-    /// Reports from `sources`, and announces the relays that stop to `departures`.
+    /// Reports from `sources`. It names the relays that stop to `departures`, and all to `bypasses`.
     #[must_use]
-    pub fn new(sources: ReportSources, departures: Departures) -> Self {
+    pub fn new(sources: ReportSources, departures: Departures, bypasses: Bypasses) -> Self {
         let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let by_files = usize::try_from(files / ROLE_STREAMS_FILES_DIVISOR).unwrap_or(usize::MAX);
         Self {
             sources,
             departures,
+            bypasses,
             slots: Semaphore::new(ROLE_STREAMS_MAX.min(by_files)),
         }
     }
@@ -63,6 +73,7 @@ impl RoleStreams {
                 .map(drop);
         };
         drop(probe_slot);
+        let _relay = self.bypasses.add_relay(stream.peer_addr()?.ip());
         while timeout(limit, self.report(&mut stream, &mut role)).await?? {}
         Ok(())
     }
@@ -95,13 +106,18 @@ impl RoleStreams {
         let addresses = self.sources.addresses.borrow();
         let peers = addresses.0.iter();
         let peers = peers.filter_map(|node| node.peer.parse::<SocketAddr>().ok());
+        let synchronous = (self.sources.is_synchronous)();
+        let is_readable = (self.sources.is_readable)();
         Report {
             cluster: Some(self.sources.cluster_id.0.clone()),
             run: Some(self.sources.run.clone()),
             epoch: info.epoch.0,
             primary: matches!(info.role, Role::Primary | Role::PrimaryWaiting),
             nodes: peers.map(|peer| peer.ip()).take(NODES_MAX).collect(),
-            read_port: (self.sources.read_port)(),
+            client_port: self.sources.client_port,
+            forwarding_port: self.sources.forwarding_port.filter(|_| is_readable),
+            synchronous,
+            read_port: (self.sources.read_port).filter(|_| is_readable && !synchronous),
             follows: info.role == Role::Follower && info.primary_alive,
             reply,
         }

@@ -3,6 +3,8 @@ use std::collections::BTreeSet;
 use standby_core::{ClusterId, Epoch, Index};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
+use standby_interface::{Bypasses, Departures};
+
 use super::*;
 
 fn registry() -> (Registry, watch::Receiver<RoleInfo>) {
@@ -27,9 +29,13 @@ pub(super) fn relays(role: watch::Receiver<RoleInfo>) -> RoleStreams {
         run: "run".into(),
         role,
         addresses,
-        read_port: Box::new(|| None),
+        client_port: None,
+        forwarding_port: None,
+        read_port: None,
+        is_readable: Box::new(|| true),
+        is_synchronous: Box::new(|| false),
     };
-    RoleStreams::new(sources, standby_interface::Departures::default())
+    RoleStreams::new(sources, Departures::default(), Bypasses::default())
 }
 
 #[test]

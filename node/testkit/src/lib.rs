@@ -554,6 +554,7 @@ impl LoopbackCluster {
             peers,
             level: self.level,
             may_convert: false,
+            hosts_without_relay: Vec::new(),
             feed: None,
             scrub: self.scrub.clone(),
         };

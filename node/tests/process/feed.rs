@@ -196,7 +196,11 @@ async fn zeo_resync_resumes_and_fans_out() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "etcd releases its log only after 64 MiB; part of the full tier"]
 async fn etcd_resync_resumes_and_fans_out() {
-    resync_resumes_and_fans_out::<etcd_client::Client>(72, 30 * MIB).await;
+    Box::pin(resync_resumes_and_fans_out::<etcd_client::Client>(
+        72,
+        30 * MIB,
+    ))
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

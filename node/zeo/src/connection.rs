@@ -164,8 +164,8 @@ impl Connection {
                 self.resume_vote().await?;
             }
             let more_input = self.handle_input().await?;
-            self.in_transaction
-                .store(self.open.is_some(), Ordering::Relaxed);
+            let in_transaction = self.open.is_some() || !self.finishing.is_empty();
+            self.in_transaction.store(in_transaction, Ordering::Relaxed);
             self.answer_loads().await?;
             self.continue_download().await?;
             let held_until = self.flush_or_hold().await?;

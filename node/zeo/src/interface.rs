@@ -127,6 +127,7 @@ impl Interface for Zeo {
             connections: slots.clone(),
             shares: self.shares,
             service_delay: parts.service_delay,
+            bypasses: parts.bypasses.clone(),
         };
         let writers = acceptor(Access::ReadWrite);
         let readers = acceptor(Access::ReadOnly);

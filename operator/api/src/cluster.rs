@@ -22,7 +22,8 @@ pub use self::failover::{
 #[allow(deprecated, reason = "released paths")]
 pub use self::frozen::{Failover, StandbyCluster, StandbyClusterSpec, Storage};
 pub use self::network::{
-    NetworkPolicyOptions, NetworkSource, Relay, ServiceOptions, ServiceTemplate, ServiceType,
+    NetworkPolicyOptions, NetworkSource, Relay, RelayFallback, RelayMode, ServiceOptions,
+    ServiceTemplate, ServiceType,
 };
 pub use self::pods::{Deletion, ImagePullPolicy, PodMetadata, Resources};
 pub use self::tls::{Client, ClientCaSecret, ServerSecret, Tls};

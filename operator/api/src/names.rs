@@ -16,6 +16,9 @@ pub const LABEL_ROLE: &str = "standby.dev/role";
 /// Pod label: the `StandbyCluster` that a relay serves. Relay pods lack [`LABEL_CLUSTER`], so that
 /// nothing which selects a cluster's pods takes them for nodes.
 pub const LABEL_RELAY: &str = "standby.dev/relay";
+/// Pod label that asks for a relay as a sidecar: `CLUSTER` or `CLUSTER.NAMESPACE`, or several of
+/// those joined by `_`.
+pub const LABEL_RELAY_FOR: &str = "standby.dev/relay-for";
 
 /// Value of `app.kubernetes.io/name`.
 pub const APP_NAME: &str = "standby";

@@ -31,8 +31,8 @@ pub use crate::backup::{
 pub use crate::cluster::{
     Client, ClientCaSecret, Deletion, Detection, Durability, EtcdAuth, EtcdOptions, FailoverLimit,
     FailoverMode, ImagePullPolicy, Interface, Maintenance, MaintenanceWindow, NetworkPolicyOptions,
-    NetworkSource, PasswordSecret, PodMetadata, Preference, Reads, Relay, Resources, ServerSecret,
-    ServiceOptions, ServiceTemplate, ServiceType, Tls,
+    NetworkSource, PasswordSecret, PodMetadata, Preference, Reads, Relay, RelayFallback, RelayMode,
+    Resources, ServerSecret, ServiceOptions, ServiceTemplate, ServiceType, Tls,
 };
 pub use crate::group::{GroupNodeStatus, GroupStatus, GroupStorage, Promotion, ReplicaGroup};
 pub use crate::migration::{EtcdSource, MirrorPhase, MirrorStatus};

@@ -214,3 +214,12 @@ pub const SITE_CERTIFICATE_WARNING_DAYS: i64 = 90;
 /// How long the primary must report a follower as lost or far behind before that follower leaves the
 /// Service `NAME-ha`. Followers reconnect after every view change.
 pub const FORWARDER_DETACHED_MS: u64 = 1_000;
+
+/// The hosts that the hints of one endpoint may name. Kubernetes sets this limit.
+pub const HOSTS_PER_ENDPOINT_HINT_MAX: usize = 8;
+/// The hosts without a relay that are named to the nodes.
+pub const HOSTS_WITHOUT_RELAY_PUSHED_MAX: usize = 64;
+/// The length of `status.hostsWithoutRelay`.
+pub const HOSTS_WITHOUT_RELAY_LISTED_MAX: usize = 16;
+/// The hosts that one clause of a condition's message names.
+pub const HOSTS_IN_MESSAGE_MAX: usize = 5;

@@ -2,8 +2,13 @@
 
 use standby_api::names;
 use standby_core::{Index, Micros};
-use standby_operator_core::model::{LinkState, Moment, Observation, RelayFacts, RelayHosts};
-use standby_operator_core::plan::{draining_forwarders, forwarders, named_nodes, plan};
+use standby_operator_core::model::{
+    HostWithoutRelay, LinkState, Moment, Observation, RelayAbsence, RelayFacts, RelayHosts,
+};
+use standby_operator_core::plan::{
+    draining_forwarders, forwarders, named_nodes, plan, relay_fallbacks,
+};
+use standby_operator_core::spec::relay::Routing;
 use standby_operator_core::status::status;
 use standby_operator_core::tracker::{Impact, Route, Tracker, Writer};
 
@@ -198,13 +203,111 @@ fn relay_ready_follows_the_daemon_set() {
             updated,
             isolated,
         });
-        observation.cluster.relay = Some(RelayFacts { hosts });
+        observation.cluster.relay = Some(RelayFacts {
+            hosts,
+            ..RelayFacts::default()
+        });
         let found = condition(&observation, &tracker, "RelayReady");
         assert_eq!(found.unwrap(), expected);
     }
     observation.cluster.hibernated = true;
     let found = condition(&observation, &tracker, "RelayReady");
     assert_eq!(found.unwrap(), "False Hibernated");
+}
+
+/// Of nine selected hosts, `a` to `d` have lost their relay. `windows` is not selected.
+fn with_missing_relays(routing: Routing) -> Observation {
+    let host = |name: &str| HostWithoutRelay {
+        absence: match name {
+            "windows" => RelayAbsence::NotSelected,
+            _ => RelayAbsence::Failed,
+        },
+        name: name.to_owned(),
+    };
+    let mut observation = forwarding();
+    observation.cluster.relay = Some(RelayFacts {
+        routing,
+        uncovered: Some(["a", "b", "c", "d", "windows"].map(host).to_vec()),
+        hosts: Some(RelayHosts {
+            desired: 9,
+            ready: 5,
+            updated: 9,
+            isolated: 0,
+        }),
+    });
+    observation
+}
+
+fn fallbacks(observation: &Observation) -> Option<Vec<String>> {
+    let found = relay_fallbacks(observation, &Tracker::default())?;
+    let all = found.primary.iter().chain(&found.followers);
+    Some(
+        all.map(|one| format!("{}:{}", one.node, one.hosts.join(",")))
+            .collect(),
+    )
+}
+
+#[test]
+fn each_node_stands_in_for_one_relay_unless_hints_name_the_hosts() {
+    let of = |routing| fallbacks(&with_missing_relays(routing));
+    assert_eq!(of(Routing::Local), None);
+    assert_eq!(
+        of(Routing::LocalOrDirect).unwrap(),
+        ["db-1:a", "db-2:b", "db-3:c"]
+    );
+    assert_eq!(
+        of(Routing::PreferSameNode).unwrap(),
+        ["db-1:a,b,c,d,windows"]
+    );
+    assert_eq!(of(Routing::Primary).unwrap(), ["db-1:"]);
+
+    let mut observation = with_missing_relays(Routing::LocalOrDirect);
+    observation.lose(2);
+    assert_eq!(fallbacks(&observation).unwrap(), ["db-1:a", "db-3:b"]);
+}
+
+#[test]
+fn the_fallbacks_stay_as_they_are_until_the_relays_are_listed() {
+    let mut observation = with_missing_relays(Routing::LocalOrDirect);
+    observation.cluster.relay.as_mut().unwrap().uncovered = None;
+    assert_eq!(fallbacks(&observation), None);
+}
+
+#[test]
+fn the_status_says_which_hosts_are_served_without_a_relay() {
+    for (routing, expected) in [
+        (
+            Routing::Local,
+            "; clients on a, b, c, d, windows cannot connect to db-relay;",
+        ),
+        (
+            Routing::LocalOrDirect,
+            "; clients on a, b, c bypass the relay; clients on d, windows cannot connect to db-relay;",
+        ),
+    ] {
+        let observation = with_missing_relays(routing);
+        let moment = Moment {
+            now: Micros(0),
+            wall: observation.wall,
+        };
+        let planned = observation.first_plan(moment.now);
+        let status = status(
+            &observation,
+            &planned,
+            &Tracker::default(),
+            None,
+            None,
+            moment,
+        );
+        assert_eq!(status.hosts_without_relay, ["a", "b", "c", "d"]);
+        let message = &status
+            .conditions
+            .iter()
+            .find(|one| one.type_ == "RelayReady")
+            .unwrap()
+            .message;
+        assert!(message.contains(expected), "{message}");
+    }
 }
 
 #[test]

@@ -32,6 +32,7 @@ struct Cluster {
     nodes: Vec<Node>,
     /// The Unix time of the last damage on each node. A rebuild can be over between two scrapes.
     damaged: Vec<(String, i64)>,
+    hosts_without_relay: Vec<String>,
     /// The epoch up to which changes of the primary are counted. `None` before the first status.
     counted_epoch: Option<i64>,
     failovers: u64,
@@ -148,6 +149,8 @@ impl Cluster {
             ))
         });
         self.damaged = damaged.collect();
+        self.hosts_without_relay
+            .clone_from(&status.hosts_without_relay);
 
         let is_failover = |change: &&FailoverStatus| change.fault != Fault::Switchover.as_str();
         let changes = &status.failovers;
@@ -176,6 +179,7 @@ struct Series {
     node_healthy: IntGaugeVec,
     node_lag: IntGaugeVec,
     node_damaged: IntGaugeVec,
+    relay_missing: IntGaugeVec,
     slow_latency: GaugeVec,
     failovers: IntCounterVec,
     failover_time: IntGaugeVec,
@@ -212,6 +216,11 @@ impl Series {
                 "standby_operator_cluster_node_last_damage_timestamp_seconds",
                 "When a scrub last found new damage on the node",
                 &["cluster_namespace", "cluster_name", "cluster_node"],
+            )?,
+            relay_missing: gauge(
+                "standby_operator_cluster_relay_missing",
+                "1 for each ready host that should run a relay, but has no ready one",
+                &["cluster_namespace", "cluster_name", "host"],
             )?,
             slow_latency: GaugeVec::new(
                 Opts::new(
@@ -272,6 +281,9 @@ impl Series {
         for (node, time) in &cluster.damaged {
             set(&self.node_damaged, &[node], *time);
         }
+        for host in &cluster.hosts_without_relay {
+            set(&self.relay_missing, &[host], 1);
+        }
         for (kind, count) in [
             ("failover", cluster.failovers),
             ("switchover", cluster.switchovers),
@@ -294,12 +306,13 @@ impl Series {
         }
     }
 
-    fn all(&self) -> [&dyn Collector; 9] {
+    fn all(&self) -> [&dyn Collector; 10] {
         [
             &self.conditions,
             &self.node_healthy,
             &self.node_lag,
             &self.node_damaged,
+            &self.relay_missing,
             &self.slow_latency,
             &self.failovers,
             &self.failover_time,

@@ -1160,8 +1160,21 @@ spec:
                 - Confirmed
                 type: string
               relay:
-                description: Runs a relay on every host, behind the Service NAME-relay. It moves the clients of its host to a new primary, whatever their settings. Set it to {} for the defaults.
+                description: 'Creates the Service NAME-relay. A relay on the client''s host moves it to a new primary, whatever its settings. {fallback: Direct} is recommended.'
                 properties:
+                  fallback:
+                    description: How the clients of a host without a ready relay are served.
+                    enum:
+                    - Disabled
+                    - Direct
+                    - PreferSameNode
+                    type: string
+                  mode:
+                    description: Where relays run.
+                    enum:
+                    - Host
+                    - Sidecar
+                    type: string
                   podTemplate:
                     description: 'An overlay for the relay''s pods, in the form {metadata: {labels, annotations}, spec: POD SPEC}, for example to set nodeSelector, tolerations, or the resources of the container named relay. The operator refuses unknown fields and those that it owns.'
                     type: object
@@ -2184,6 +2197,13 @@ spec:
                 x-kubernetes-list-map-keys:
                 - epoch
                 x-kubernetes-list-type: map
+              hostsWithoutRelay:
+                description: The first 16 ready hosts that should run a relay, but have no ready one.
+                items:
+                  maxLength: 253
+                  type: string
+                maxItems: 16
+                type: array
               mirror:
                 description: The progress of spec.bootstrap.etcd with follow. Unset until the first copy is complete.
                 properties:

@@ -106,7 +106,7 @@ impl Bench<'_> {
         let step = progress.step("puts with and without archiving");
         let mut results = Results {
             interval_ms: self.options.interval_ms,
-            puts: self.puts().await?,
+            puts: Box::pin(self.puts()).await?,
             ..Results::default()
         };
         step.done();

@@ -86,16 +86,13 @@ impl Endpoint {
 
 impl EndpointTls {
     /// Performs the handshake. The caller applies the timeout.
-    pub(super) async fn handshake(
-        &self,
-        mut stream: Box<dyn Stream>,
-    ) -> io::Result<(Box<dyn Stream>, Option<Peer>)> {
+    pub(super) async fn handshake(&self, mut stream: Box<dyn Stream>) -> io::Result<Established> {
         if self.allows_plaintext {
             let first = stream.read_u8().await?;
             let (reader, writer) = tokio::io::split(stream);
             stream = Box::new(tokio::io::join(Cursor::new([first]).chain(reader), writer));
             if first != TLS_HANDSHAKE {
-                return Ok((stream, None));
+                return Ok(Established::plaintext(stream));
             }
         }
         let limit =
@@ -104,11 +101,39 @@ impl EndpointTls {
             .accept_with(stream, limit)
             .await?;
         let (_, session) = stream.get_ref();
-        let Some(chain) = session.peer_certificates().map(<[_]>::to_vec) else {
-            return Ok((Box::new(stream), None));
+        let server_name = session.server_name().map(str::to_owned);
+        let chain = session.peer_certificates().map(<[_]>::to_vec);
+        let peer = chain
+            .as_ref()
+            .map(|chain| Peer::from((self.identify)(chain)));
+        let stream: Box<dyn Stream> = match chain {
+            Some(chain) => Box::new(self.trust.guard(stream, chain)),
+            None => Box::new(stream),
         };
-        let peer = Peer::from((self.identify)(&chain));
-        Ok((Box::new(self.trust.guard(stream, chain)), Some(peer)))
+        Ok(Established {
+            stream,
+            peer,
+            server_name,
+        })
+    }
+}
+
+/// A connection after its TLS handshake, if it had one.
+pub(super) struct Established {
+    pub stream: Box<dyn Stream>,
+    /// Whom the client's certificate names.
+    pub peer: Option<Peer>,
+    /// The server that the client asked for.
+    pub server_name: Option<String>,
+}
+
+impl Established {
+    pub(super) fn plaintext(stream: Box<dyn Stream>) -> Self {
+        Self {
+            stream,
+            peer: None,
+            server_name: None,
+        }
     }
 }
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use prometheus::Registry;
-use standby_interface::{Departures, Replication, RoleInfo, ServeError};
+use standby_interface::{Bypasses, Departures, Replication, RoleInfo, ServeError};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -46,6 +46,8 @@ pub struct ServerOptions {
     pub proxy: SwitchoverProxy,
     /// The relays whose clients get a GOAWAY.
     pub departures: Departures,
+    /// The clients that get one because they bypass a relay.
+    pub bypasses: Bypasses,
     /// The limit on the concurrent calls of each HTTP/2 connection, and of the JSON gateway.
     pub max_concurrent_streams: Option<u32>,
     /// Whether the JSON gateway is off.
@@ -75,6 +77,7 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
             options.max_concurrent_streams,
         );
         connections.departures = options.departures.clone();
+        connections.bypasses = options.bypasses.clone();
         let diagnosis = DiagnosisService::new(node.clone(), connections.top.clone());
         Self {
             maintenance: MaintenanceService::new(node.clone()),

@@ -21,7 +21,9 @@ use parking_lot::Mutex;
 use rustls::CertificateError;
 use standby_diagnosis::top::Top;
 use standby_interface::tls::handshake_remedy;
-use standby_interface::{ConnectionLimits, ConnectionSlots, Departures, MemberInfo, Slot, Stream};
+use standby_interface::{
+    Bypasses, ConnectionLimits, ConnectionSlots, Departures, MemberInfo, Slot, Stream,
+};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -30,16 +32,18 @@ use tonic::body::Body;
 use super::authority::LenientAuthority;
 use super::connections::{CloseSignals, Generation};
 use super::dispatch::is_grpc;
+use super::endpoint::Established;
 use super::ping_acks::DelayedPingAcks;
 use super::preface::PrefaceTimeout;
-use super::{Endpoint, EndpointTls, Handler, Peer, not_primary, rebalance};
+use super::{Endpoint, EndpointTls, Handler, not_primary, rebalance};
 use crate::call::{self, Call, CallKind, Outbound};
 use crate::error::EtcdError;
 use crate::gateway::Gateway;
 use crate::limits::{
-    ACCEPT_OVERLOAD_MS, ACCEPT_RETRY_MS, CLIENT_CONNECTIONS_MAX, CLIENT_HANDSHAKE_MS,
-    CLOSE_GRACE_MS, H2_CONNECTION_WINDOW_BYTES, H2_KEEPALIVE_INTERVAL_MS, H2_KEEPALIVE_TIMEOUT_MS,
-    H2_RESETS_PENDING_MAX, H2_STREAM_WINDOW_BYTES, HANDSHAKE_WARNING_EVERY_MS,
+    ACCEPT_OVERLOAD_MS, ACCEPT_RETRY_MS, BYPASS_GRACE_MS, CLIENT_CONNECTIONS_MAX,
+    CLIENT_HANDSHAKE_MS, CLOSE_GRACE_MS, H2_CONNECTION_WINDOW_BYTES, H2_KEEPALIVE_INTERVAL_MS,
+    H2_KEEPALIVE_TIMEOUT_MS, H2_RESETS_PENDING_MAX, H2_STREAM_WINDOW_BYTES,
+    HANDSHAKE_WARNING_EVERY_MS,
 };
 use crate::listing::ListingBody;
 use crate::memory::Memory;
@@ -60,6 +64,7 @@ pub struct ClientServer {
     /// Asks the clients that named none of these members to reconnect.
     pub(super) rebalance: watch::Sender<Vec<MemberInfo>>,
     pub(super) departures: Departures,
+    pub(super) bypasses: Bypasses,
     pub(super) top: Top,
 }
 
@@ -80,6 +85,7 @@ impl ClientServer {
             streams_max: streams_max.into_iter().chain(calls_max).min(),
             warned: Arc::default(),
             departures: Departures::default(),
+            bypasses: Bypasses::default(),
             top: Top::default(),
             rebalance: watch::Sender::default(),
         }
@@ -183,6 +189,8 @@ enum Close {
     AtOnce,
     /// With a GOAWAY, after which the requests in flight may finish.
     Gracefully,
+    /// Like `Gracefully`, but streams end after the grace period, so that watches move too.
+    WithStreams,
 }
 
 struct Connection<S> {
@@ -196,7 +204,9 @@ struct Connection<S> {
 impl<S: Handler> Connection<S> {
     async fn run(self, stream: Box<dyn Stream>, tls: Option<EndpointTls>, generation: Generation) {
         let Some(tls) = tls else {
-            return self.serve_http(stream, None, generation).await;
+            return self
+                .serve_http(Established::plaintext(stream), generation)
+                .await;
         };
         let limit = Duration::from_millis(CLIENT_HANDSHAKE_MS);
         let eviction = self.slot.eviction();
@@ -206,13 +216,14 @@ impl<S: Handler> Connection<S> {
             handshake = tokio::time::timeout(limit, tls.handshake(stream)) => handshake,
         };
         match handshake {
-            Ok(Ok((stream, peer))) => self.serve_http(stream, peer, generation).await,
+            Ok(Ok(established)) => self.serve_http(established, generation).await,
             Ok(Err(error)) => self.server.log_failed_handshake(self.address, &error),
             Err(_) => tracing::debug!("a client's TLS handshake timed out"),
         }
     }
 
-    async fn serve_http(self, io: Box<dyn Stream>, peer: Option<Peer>, generation: Generation) {
+    async fn serve_http(self, established: Established, generation: Generation) {
+        let peer = established.peer;
         let service = self.service;
         let slot = self.slot;
         if peer.is_some() {
@@ -231,7 +242,7 @@ impl<S: Handler> Connection<S> {
             .address
             .map_or("unix".to_owned(), |address| address.to_string());
         let source = || self.server.top.source(address);
-        let io = shared.source.get_or_init(source).meter(io);
+        let io = shared.source.get_or_init(source).meter(established.stream);
         let handler = hyper::service::service_fn(move |request: Request<Incoming>| {
             first_request.call_once(|| slot.identify());
             if let Some(named) = request.uri().authority() {
@@ -252,6 +263,8 @@ impl<S: Handler> Connection<S> {
         tokio::pin!(connection);
         let peer_ip = self.address.map(|address| address.ip());
         let relay_stops = self.server.departures.of(peer_ip);
+        let server_name = established.server_name.as_deref();
+        let relay_returns = self.server.bypasses.must_reconnect(server_name, peer_ip);
         let must_close = async {
             tokio::select! {
                 biased;
@@ -262,6 +275,7 @@ impl<S: Handler> Connection<S> {
                 () = eviction.cancelled() => Close::AtOnce,
                 () = generation.closing.cancelled() => Close::Gracefully,
                 () = relay_stops => Close::Gracefully,
+                () = relay_returns => Close::WithStreams,
                 () = not_primary::reconnect_delay(&rejected) => Close::Gracefully,
                 () = rebalance::must_move(self.server.rebalance.subscribe(), &authority) => Close::Gracefully,
             }
@@ -269,12 +283,13 @@ impl<S: Handler> Connection<S> {
         // Polling any of the signals in `must_close` takes a lock. `FuturesUnordered` polls them
         // only after one has woken it, and not for every frame of the connection.
         let mut must_close = FuturesUnordered::from_iter([must_close]);
-        let result = tokio::select! {
+        let (result, ends_streams) = tokio::select! {
             biased;
-            end = connection.as_mut() => Some(end),
+            end = connection.as_mut() => (Some(end), false),
             Some(close) = must_close.next() => match close {
                 Close::AtOnce => return,
-                Close::Gracefully => None,
+                Close::Gracefully => (None, false),
+                Close::WithStreams => (None, true),
             },
         };
         // A forced close is always preceded by a graceful one.
@@ -284,6 +299,7 @@ impl<S: Handler> Connection<S> {
                 end = connection.as_mut() => Some(end),
                 () = shared.aborted() => None,
                 () = generation.closed.cancelled() => None,
+                () = tokio::time::sleep(Duration::from_millis(BYPASS_GRACE_MS)), if ends_streams => None,
             }
         } else {
             result

@@ -2,6 +2,7 @@ use std::time::Duration;
 
 use super::*;
 
+mod detour;
 mod readers;
 
 fn address(node: u8) -> NodeAddress {

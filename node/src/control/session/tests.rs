@@ -77,6 +77,7 @@ async fn execute_all(
             is_mirroring: Box::new(|| false),
             call: Box::new(|_| Box::pin(async { None })),
         },
+        bypasses: Bypasses::default(),
     };
     let (near, far) = tokio::io::duplex(64 << 10);
     let mut operator = OperatorSession::new(near);

@@ -153,7 +153,7 @@ pub async fn moves_under_load(program: &Path) -> Result<()> {
     assert_fails(source.put("a", "", None).await, FROZEN);
 
     archiver.catch_up(&cluster).await?;
-    assert_restores(&url[..1], &mut target).await
+    Box::pin(assert_restores(&url[..1], &mut target)).await
 }
 
 /// Finishes the cutover of an etcd that loses its access control, and starts that again.

@@ -4,22 +4,24 @@
 //! refused its connection, but abandons one that accepted it and then failed.
 
 use std::io;
-use std::net::SocketAddr;
-use std::sync::Arc;
+use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rustls::ServerConnection;
 use standby_interface::limits::TLS_BUFFER_BYTES;
 use standby_interface::tls::Trust;
-use standby_interface::{ConnectionSlots, Listener, Port, Role, RoleInfo, Slot, Stream, TlsSource};
+use standby_interface::{
+    Bypasses, ConnectionSlots, Listener, Port, Role, RoleInfo, Slot, Stream, TlsSource,
+};
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use super::limits::{ACCEPT_RETRY_MS, HOLD_MS, REDIRECT_DELAY_MS, REDIRECT_MS, TLS_HANDSHAKE_MS};
-use super::socket::ClientSocket;
+use super::socket::{ClientSocket, SocketFlags};
 use crate::{Access, Server, ZeoShares};
 
 /// The TLS settings of both ports.
@@ -40,6 +42,7 @@ pub(super) struct Acceptor {
     pub shares: ZeoShares,
     /// See [`standby_interface::ServeParts::service_delay`].
     pub service_delay: Duration,
+    pub bypasses: Bypasses,
 }
 
 /// A connection that the server does not count yet.
@@ -47,8 +50,15 @@ struct Accepted {
     stream: Box<dyn Stream>,
     peer: String,
     tls: Option<PortTls>,
-    /// Whether the client has an open transaction. The server sets it, and the socket reads it.
-    in_transaction: Arc<AtomicBool>,
+    source: Option<IpAddr>,
+    flags: SocketFlags,
+}
+
+/// A connection after its TLS handshake, if it had one.
+struct Established {
+    stream: Box<dyn Stream>,
+    /// The server that the client asked for.
+    server_name: Option<String>,
 }
 
 impl Acceptor {
@@ -58,14 +68,28 @@ impl Acceptor {
             let (accepted, slot) = self.accept(listener).await;
             let server = self.server.clone();
             let access = self.access;
+            let bypasses = self.bypasses.clone();
             tokio::spawn(async move {
                 let peer = accepted.peer.clone();
-                let in_transaction = Arc::clone(&accepted.in_transaction);
-                if let Some(stream) = accepted.handshake(&slot).await {
-                    server
-                        .serve_connection(stream, access, peer, &slot, in_transaction)
-                        .await;
+                let source = accepted.source;
+                let flags = accepted.flags.clone();
+                let Some(Established {
+                    stream,
+                    server_name,
+                }) = accepted.handshake(&slot).await
+                else {
+                    return;
+                };
+                let relay_returns = bypasses.must_reconnect(server_name.as_deref(), source);
+                let connection =
+                    server.serve_connection(stream, access, peer, &slot, flags.in_transaction);
+                let mut connection = pin!(connection);
+                tokio::select! {
+                    biased;
+                    () = &mut connection => return,
+                    () = relay_returns => flags.must_reconnect.store(true, Ordering::Relaxed),
                 }
+                connection.await;
             });
         }
     }
@@ -114,7 +138,7 @@ impl Acceptor {
             let (accepted, slot) = self.accept(listener).await;
             tokio::spawn(async move {
                 sleep(Duration::from_millis(REDIRECT_DELAY_MS)).await;
-                if let Some(mut stream) = accepted.handshake(&slot).await {
+                if let Some(Established { mut stream, .. }) = accepted.handshake(&slot).await {
                     // The connection closes either way.
                     let limit = Duration::from_millis(REDIRECT_DELAY_MS);
                     let _ = timeout(limit, stream.shutdown()).await;
@@ -126,12 +150,12 @@ impl Acceptor {
     async fn accept_stream(
         &self,
         listener: &Listener,
-        in_transaction: &Arc<AtomicBool>,
+        flags: &SocketFlags,
     ) -> io::Result<(Box<dyn Stream>, Option<SocketAddr>)> {
         match listener {
             Listener::Tcp(listener) => {
                 let (stream, peer) = listener.accept().await?;
-                let socket = ClientSocket::new(stream, &self.shares, Arc::clone(in_transaction));
+                let socket = ClientSocket::new(stream, &self.shares, flags.clone());
                 Ok((Box::new(socket), Some(peer)))
             }
             Listener::Unix(listener) => Ok((Box::new(listener.accept().await?.0), None)),
@@ -141,16 +165,17 @@ impl Acceptor {
     /// Also returns the slot to hold until the connection closes.
     async fn accept(&self, listener: &Listener) -> (Accepted, Slot) {
         loop {
-            let in_transaction = Arc::default();
-            match self.accept_stream(listener, &in_transaction).await {
+            let flags = SocketFlags::default();
+            match self.accept_stream(listener, &flags).await {
                 Ok((stream, address)) => {
+                    let source = address.as_ref().map(SocketAddr::ip);
                     let accepted = Accepted {
                         stream,
                         peer: address.map_or("unix".to_owned(), |address| address.to_string()),
                         tls: self.tls.clone(),
-                        in_transaction,
+                        source,
+                        flags,
                     };
-                    let source = address.as_ref().map(SocketAddr::ip);
                     return (accepted, self.connections.acquire(source).await);
                 }
                 Err(error) => {
@@ -164,9 +189,12 @@ impl Acceptor {
 
 impl Accepted {
     /// Completes the TLS handshake, if the port uses TLS.
-    async fn handshake(self, slot: &Slot) -> Option<Box<dyn Stream>> {
+    async fn handshake(self, slot: &Slot) -> Option<Established> {
         let Some(tls) = self.tls else {
-            return Some(self.stream);
+            return Some(Established {
+                stream: self.stream,
+                server_name: None,
+            });
         };
         let limit = |tls: &mut ServerConnection| tls.set_buffer_limit(Some(TLS_BUFFER_BYTES));
         let handshake = TlsAcceptor::from((tls.config)()).accept_with(self.stream, limit);
@@ -175,11 +203,18 @@ impl Accepted {
         match slot.eviction().run_until_cancelled(handshake).await? {
             Ok(Ok(stream)) => {
                 let (_, session) = stream.get_ref();
-                let Some(chain) = session.peer_certificates().map(<[_]>::to_vec) else {
-                    return Some(Box::new(stream));
+                let server_name = session.server_name().map(str::to_owned);
+                let stream: Box<dyn Stream> = match session.peer_certificates().map(<[_]>::to_vec) {
+                    Some(chain) => {
+                        slot.identify();
+                        Box::new(tls.trust.guard(stream, chain))
+                    }
+                    None => Box::new(stream),
                 };
-                slot.identify();
-                return Some(Box::new(tls.trust.guard(stream, chain)));
+                return Some(Established {
+                    stream,
+                    server_name,
+                });
             }
             Ok(Err(error)) if is_refused_certificate(&error) => {
                 tracing::warn!(peer, %error, "rejected a client's certificate");

@@ -20,31 +20,36 @@ use tokio::net::TcpStream;
 use super::limits::{CLIENT_DEAD_AFTER_MS, KEEPALIVE_MS, KEEPALIVES_MAX};
 use crate::shares::ZeoShares;
 
+/// What a socket learns from the layers above it.
+#[derive(Clone, Default)]
+pub(super) struct SocketFlags {
+    /// Whether the client has an open transaction.
+    pub in_transaction: Arc<AtomicBool>,
+    /// Whether the input ends as soon as the client has none, so that the client reconnects.
+    pub must_reconnect: Arc<AtomicBool>,
+}
+
 pub(super) struct ClientSocket {
     stream: TcpStream,
-    in_transaction: Arc<AtomicBool>,
+    flags: SocketFlags,
     has_timeout: bool,
 }
 
 impl ClientSocket {
-    pub(super) fn new(
-        stream: TcpStream,
-        shares: &ZeoShares,
-        in_transaction: Arc<AtomicBool>,
-    ) -> Self {
+    pub(super) fn new(stream: TcpStream, shares: &ZeoShares, flags: SocketFlags) -> Self {
         if let Err(error) = configure(&stream, shares) {
             // A socket that rejects options is about to close anyway.
             tracing::debug!(%error, "cannot set options on a client socket");
         }
         Self {
             stream,
-            in_transaction,
+            flags,
             has_timeout: false,
         }
     }
 
     fn update_timeout(&mut self) -> io::Result<()> {
-        let needs_timeout = self.in_transaction.load(Ordering::Relaxed);
+        let needs_timeout = self.flags.in_transaction.load(Ordering::Relaxed);
         if std::mem::replace(&mut self.has_timeout, needs_timeout) == needs_timeout {
             return Ok(());
         }
@@ -74,6 +79,12 @@ impl AsyncRead for ClientSocket {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         self.update_timeout()?;
+        let flags = &self.flags;
+        if flags.must_reconnect.load(Ordering::Relaxed)
+            && !flags.in_transaction.load(Ordering::Relaxed)
+        {
+            return Poll::Ready(Ok(()));
+        }
         Pin::new(&mut self.stream).poll_read(context, buffer)
     }
 }

@@ -30,17 +30,51 @@ pub struct ServiceOptions {
     pub high_availability: Option<ServiceTemplate>,
 }
 
-/// A relay on every host, behind the Service NAME-relay.
+/// The relays behind the Service NAME-relay.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Relay {
+    /// Where relays run. Host, the default, runs one on every host. Sidecar runs none: pods with
+    /// the label standby.dev/relay-for get their own, and NAME-relay leads others to the primary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mode: Option<RelayMode>,
+    /// Where NAME-relay leads the clients of a host that has no ready relay. Direct leads them to
+    /// a node, for one host per node with Etcd and for one host with Zeo. PreferSameNode serves any
+    /// number of hosts, and needs kube-proxy 1.34 or later. With Disabled, the default, they
+    /// cannot connect.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fallback: Option<RelayFallback>,
     /// An overlay for the relay's pods, in the form {metadata: {labels, annotations}, spec: POD
     /// SPEC}, for example to set nodeSelector, tolerations, or the resources of the container named
     /// relay. The operator refuses unknown fields and those that it owns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::schemas::embedded_object")]
     pub pod_template: Option<Value>,
+}
+
+/// Where relays run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub enum RelayMode {
+    /// On every host, in a DaemonSet.
+    #[default]
+    Host,
+    /// In the clients' pods.
+    Sidecar,
+}
+
+/// How the clients of a host without a ready relay are served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub enum RelayFallback {
+    /// Not at all.
+    Disabled,
+    /// By a node. All other hosts keep their own relay, with any network plugin.
+    Direct,
+    /// By the primary or another host's relay. A network plugin that ignores this traffic
+    /// distribution spreads all clients over all hosts.
+    PreferSameNode,
 }
 
 /// The type and metadata of one Service.

@@ -215,8 +215,8 @@ pub struct StandbyClusterSpec {
     /// The cluster's Services.
     #[serde(default)]
     pub services: ServiceOptions,
-    /// Runs a relay on every host, behind the Service NAME-relay. It moves the clients of its host
-    /// to a new primary, whatever their settings. Set it to {} for the defaults.
+    /// Creates the Service NAME-relay. A relay on the client's host moves it to a new primary,
+    /// whatever its settings. {fallback: Direct} is recommended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub relay: Option<Relay>,
     /// Continuous backup to object storage or a PVC. Raises the format level to 2.

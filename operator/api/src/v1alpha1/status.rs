@@ -106,6 +106,10 @@ pub struct StandbyClusterStatus {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     #[schemars(length(max = 16))]
     pub replica_groups: Vec<GroupStatus>,
+    /// The first 16 ready hosts that should run a relay, but have no ready one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), inner(length(max = 253)))]
+    pub hosts_without_relay: Vec<String>,
     /// The scrubs of each node that has begun one, including the nodes of replica groups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]

@@ -217,7 +217,10 @@ pub fn cluster_facts(cluster: &ValidatedCluster, object: &StandbyCluster) -> Clu
         sites: cluster.sites.clone(),
         is_archived: cluster.backups.archive.is_some(),
         bootstrap: BootstrapFacts::new(cluster, object.status.as_ref()),
-        relay: cluster.relay.as_ref().map(|_| RelayFacts::default()),
+        relay: cluster.relay.as_ref().map(|relay| RelayFacts {
+            routing: relay.routing,
+            ..RelayFacts::default()
+        }),
         deleting: object.metadata.deletion_timestamp.is_some(),
         retain_volumes: cluster.storage.retain || retain,
         protected: cluster.protected,

@@ -34,7 +34,7 @@ pub use observation::{Colocation, NodeFacts, Observation, Recorded, Stream, role
 pub use phase::{PhaseExt, phase_exits};
 pub use precondition::{Precondition, Recovery, SitePromotion, check_record};
 pub use pressure::{CpuPressure, LinkLoss, MtuProbes, Pressure};
-pub use relay::{RelayFacts, RelayHosts};
+pub use relay::{HostWithoutRelay, RelayAbsence, RelayFacts, RelayHosts};
 pub use report::{
     Capabilities, LinkState, NodeReport, NodeRole, Peer, PrimaryLink, StorageReport, WriteStall,
 };

@@ -51,7 +51,7 @@ pub enum Effect {
     /// A plan was made. This only informs the driver.
     Planned(Arc<Round>),
     /// Update the commands of every node's stream.
-    CommandNodes(NodeCommands),
+    CommandNodes(Box<NodeCommands>),
     /// Write a read-write slice concurrently with the pass, then report [`Input::EndpointWritten`].
     PublishEndpoint(EndpointWrite),
     /// Emit a Kubernetes Event.

@@ -208,7 +208,8 @@ impl Reconciler {
         let round = Arc::new(Round { observation, plan });
         self.effects.push(Effect::Planned(round.clone()));
         let commands = NodeCommands::from_round(&round);
-        self.effects.extend(commands.map(Effect::CommandNodes));
+        self.effects
+            .extend(commands.map(Box::new).map(Effect::CommandNodes));
         for family in address_families(&round.observation, slices) {
             self.publish_endpoint(&round, family, slices, now);
         }

@@ -4,11 +4,14 @@
 use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::ObjectReference;
-use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
+use k8s_openapi::api::discovery::v1::{
+    Endpoint, EndpointConditions, EndpointHints, EndpointPort, EndpointSlice, ForNode,
+};
 use standby_api::{NodeRole, addresses, names, site};
 
 use super::service::{self, Access, PORT_NAME_CLIENT};
-use super::{feed, limits, meta};
+use super::{feed, limits, meta, relay};
+use crate::spec::relay::Routing;
 use crate::spec::validate::ValidatedCluster;
 
 /// The label that ties a slice to its Service.
@@ -196,6 +199,82 @@ pub fn nodes(
     slice
 }
 
+/// A node's address that stands in for the relays of some hosts, or without any, for all relays.
+#[derive(Clone, Debug)]
+pub struct StandIn<'a> {
+    /// The node.
+    pub target: Target,
+    /// The hosts.
+    pub hosts: &'a [&'a str],
+}
+
+/// The names of the slices that [`relay_primary`] and [`relay_followers`] build.
+#[must_use]
+pub fn relay_slice_names(cluster: &str, family: Family) -> [String; 2] {
+    [addresses::relay_name(cluster), relay::private_name(cluster)]
+        .map(|name| slice_name(&name, family))
+}
+
+/// Builds the slice that leads clients of `NAME-relay` to the primary.
+#[must_use]
+pub fn relay_primary(
+    cluster: &ValidatedCluster,
+    slice_family: Family,
+    stand_ins: &[StandIn<'_>],
+) -> EndpointSlice {
+    let profile = cluster.profile();
+    let mut slice = relay_slice(cluster, profile.read_write_port, slice_family, stand_ins);
+    let read_only = profile.read_only_port.map(|number| NamedPort {
+        name: relay::PORT_NAME_READ_ONLY,
+        number,
+    });
+    let ports = slice.ports.get_or_insert_default();
+    ports.extend(read_only.map(NamedPort::build));
+    slice
+}
+
+/// Builds the slice that leads clients of `NAME-relay` to followers, if the interface forwards.
+#[must_use]
+pub fn relay_followers(
+    cluster: &ValidatedCluster,
+    slice_family: Family,
+    stand_ins: &[StandIn<'_>],
+) -> Option<EndpointSlice> {
+    let port = cluster.profile().forwarding_port?;
+    let mut slice = relay_slice(cluster, port, slice_family, stand_ins);
+    let [_, name] = relay_slice_names(&cluster.name, slice_family);
+    slice.metadata.name = Some(name);
+    Some(slice)
+}
+
+fn relay_slice(
+    cluster: &ValidatedCluster,
+    port: u16,
+    slice_family: Family,
+    stand_ins: &[StandIn<'_>],
+) -> EndpointSlice {
+    let service = addresses::relay_name(&cluster.name);
+    let port = NamedPort::client(port);
+    let mut slice = slice_of(cluster, &service, port, slice_family, [].iter());
+    let routing = cluster.relay.as_ref().map(|relay| relay.routing);
+    let hint = |host: &&str| ForNode {
+        name: (*host).to_owned(),
+    };
+    let build = |StandIn { target, hosts }: &StandIn<'_>| Endpoint {
+        node_name: hosts.first().map(|host| (*host).to_owned()),
+        hints: (routing == Some(Routing::PreferSameNode)).then(|| EndpointHints {
+            for_nodes: Some(hosts.iter().map(hint).collect()),
+            for_zones: None,
+        }),
+        ..endpoint(cluster, target)
+    };
+    slice.endpoints = (stand_ins.iter())
+        .filter(|stand_in| family(stand_in.target.address) == slice_family)
+        .map(build)
+        .collect();
+    slice
+}
+
 fn slice<'a>(
     cluster: &ValidatedCluster,
     access: Access,
@@ -207,7 +286,7 @@ fn slice<'a>(
     slice_of(cluster, &service, port, slice_family, targets)
 }
 
-/// The only port of a slice.
+/// A port of a slice.
 #[derive(Clone, Copy)]
 struct NamedPort {
     name: &'static str,
@@ -219,6 +298,15 @@ impl NamedPort {
         Self {
             name: PORT_NAME_CLIENT,
             number,
+        }
+    }
+
+    fn build(self) -> EndpointPort {
+        EndpointPort {
+            name: Some(self.name.to_owned()),
+            port: Some(self.number.into()),
+            protocol: Some("TCP".to_owned()),
+            ..EndpointPort::default()
         }
     }
 }
@@ -250,12 +338,7 @@ fn slice_of<'a>(
         }
         .to_owned(),
         endpoints,
-        ports: Some(vec![EndpointPort {
-            name: Some(port.name.to_owned()),
-            port: Some(port.number.into()),
-            protocol: Some("TCP".to_owned()),
-            ..EndpointPort::default()
-        }]),
+        ports: Some(vec![port.build()]),
     }
 }
 

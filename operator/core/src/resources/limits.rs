@@ -60,6 +60,25 @@ pub const RELAY_SURGE: &str = "50%";
 /// `minReadySeconds` instead, the `DaemonSet` controller can lose its timer and stall the update.
 pub const RELAY_PRE_STOP_SECONDS: i64 = 5;
 
+/// Mount path of the nodes' addresses in a relay's pod.
+pub const RELAY_NODES_DIR: &str = "/etc/standby/relay";
+/// Allows a minute for a relay's start, on a busy host.
+pub const RELAY_STARTUP_FAILURES_MAX: i32 = 60;
+/// Period of a relay's liveness probe. Its clients hang for as long as it does.
+pub const RELAY_LIVENESS_PERIOD_SECONDS: i32 = 1;
+/// Restarts a relay that has not answered for two probe timeouts. A single failure could be a paused
+/// host's.
+pub const RELAY_LIVENESS_FAILURES_MAX: i32 = 2;
+/// Grace period of a relay that failed its liveness probe. It cannot drain its clients.
+pub const RELAY_LIVENESS_GRACE_SECONDS: i64 = 1;
+/// The connections of a relay without a memory limit: the most that any node takes.
+pub const RELAY_CONNECTIONS_MAX: u64 = 20_000;
+/// The connections of a relay with the lowest memory limit.
+pub const RELAY_CONNECTIONS_MIN: u64 = 1_024;
+/// A relay takes one connection for each this much of its memory limit. Three quarters of that are
+/// for the data of slow readers.
+pub const RELAY_MEMORY_PER_CONNECTION_BYTES: u64 = 32 << 10;
+
 /// Lifetime of a cluster's CA.
 pub const CA_VALID_DAYS: i64 = 3_650;
 /// How long both CAs are trusted before the new one starts issuing, and again before the old one is

@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use standby_api::{NetworkSource, names};
 
-use super::{feed, limits, meta};
+use super::{feed, limits, meta, relay};
 use crate::spec::validate::ValidatedCluster;
 
 /// Builds the policy, unless the spec disables it. By default clients may connect from anywhere,
@@ -26,13 +26,12 @@ pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
         candidates.clone()
     };
     let profile = cluster.profile();
-    let client_ports =
-        relayed_ports(cluster).chain(profile.forwarding_port.filter(|_| !cluster.never_promoted));
     let forwarders = profile.forwards_requests.then(|| nodes.clone());
     let clients = sources.iter().map(source).chain(forwarders);
     let clients = (!sources.is_empty()).then(|| clients.collect());
     // Without a namespace selector, the relay's labels count only in the cluster's own namespace.
-    let admits_relay = cluster.relay.is_some() && !cluster.never_promoted && !sources.is_empty();
+    let admits_relay =
+        relay::on_hosts(cluster).is_some() && !cluster.never_promoted && !sources.is_empty();
     let relay = admits_relay.then(|| vec![pods(meta::relay_selector_labels(&cluster.name))]);
     let open_feed = cluster
         .sites
@@ -42,8 +41,8 @@ pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
     let mirror = cluster.backups.followed();
     let mirror = mirror.map(|_| vec![pods(meta::task_selector_labels(&cluster.name))]);
     let rules = [
-        Some(allow(client_ports, clients)),
-        relay.map(|relay| allow(relayed_ports(cluster), Some(relay))),
+        Some(allow(client_ports(cluster), clients)),
+        relay.map(|relay| allow(client_ports(cluster), Some(relay))),
         (!cluster.never_promoted).then(|| allow([limits::PORT_PEER], Some(vec![candidates]))),
         Some(allow([limits::PORT_CONTROL], Some(vec![operator(cluster)]))),
         mirror.map(|mirror| allow([limits::PORT_CONTROL], Some(mirror))),
@@ -83,7 +82,7 @@ pub(super) fn relay_spec(cluster: &ValidatedCluster) -> Option<NetworkPolicySpec
         let to_nodes = NetworkPolicyEgressRule {
             to: Some(vec![nodes]),
             ports: Some(
-                relayed_ports(cluster)
+                client_ports(cluster)
                     .chain([limits::PORT_PROBE])
                     .map(tcp)
                     .collect(),
@@ -108,6 +107,12 @@ pub(super) fn relay_spec(cluster: &ValidatedCluster) -> Option<NetworkPolicySpec
 fn relayed_ports(cluster: &ValidatedCluster) -> impl Iterator<Item = u16> {
     let profile = cluster.profile();
     std::iter::once(profile.read_write_port).chain(profile.read_only_port)
+}
+
+/// The client ports of a node. A relay uses the forwarding port while it cannot reach the primary.
+fn client_ports(cluster: &ValidatedCluster) -> impl Iterator<Item = u16> {
+    let forwarding = cluster.profile().forwarding_port;
+    relayed_ports(cluster).chain(forwarding.filter(|_| !cluster.never_promoted))
 }
 
 /// Nodes connect to each other by address, and to another site by name.

@@ -1,38 +1,58 @@
-//! The per-host relay: a `DaemonSet` behind a Service that routes only within each host.
+//! The per-host relay: a `DaemonSet` behind a Service that routes within each host.
+
+mod container;
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use k8s_openapi::DeepMerge;
 use k8s_openapi::api::apps::v1::{
     DaemonSet, DaemonSetSpec, DaemonSetUpdateStrategy, RollingUpdateDaemonSet,
 };
 use k8s_openapi::api::core::v1::{
-    Container, ContainerPort, EnvVar, Lifecycle, LifecycleHandler, PodSecurityContext, PodSpec,
-    PodTemplateSpec, ResourceRequirements, Service, ServicePort, SleepAction, Toleration,
+    Affinity, ConfigMap, ConfigMapVolumeSource, NodeAffinity, NodeSelector,
+    NodeSelectorRequirement, NodeSelectorTerm, PodSecurityContext, PodSpec, PodTemplateSpec,
+    ResourceRequirements, Service, ServicePort, Toleration, Volume,
 };
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use standby_api::{ServiceTemplate, addresses, names};
 
+use self::container::container;
 use super::{limits, meta, network_policy, pod, service};
 use crate::spec::last_healthy::Revision;
-use crate::spec::relay::{CONTAINER, Relay};
+use crate::spec::relay::{Relay, Routing};
 use crate::spec::validate::ValidatedCluster;
 
-const PORT_NAME_READ_ONLY: &str = "read-only";
+pub(super) const PORT_NAME_READ_ONLY: &str = "read-only";
+/// The volume with the nodes' addresses, and its only file.
+const NODES_VOLUME: &str = "standby-nodes";
+const NODES_FILE: &str = "nodes";
+/// The label of EKS's Fargate nodes. A `DaemonSet`'s pod for one stays pending.
+const FARGATE: (&str, &str) = ("eks.amazonaws.com/compute-type", "fargate");
 
-/// Builds the Service `NAME-relay`, if the spec has a relay. A client reaches only the relay on its
-/// own host, which cannot go silent without it.
+/// The relay's settings, if the spec asks for one on every host.
+#[must_use]
+pub fn on_hosts(cluster: &ValidatedCluster) -> Option<&Relay> {
+    let relay = cluster.relay.as_deref();
+    relay.filter(|relay| relay.routing.has_host_relays())
+}
+
+/// Builds the Service `NAME-relay`, if the spec has a relay. A client reaches the relay on its own
+/// host, which cannot go silent without it.
 #[must_use]
 pub fn service(cluster: &ValidatedCluster) -> Option<Service> {
-    cluster.relay.as_ref()?;
+    let routing = cluster.relay.as_ref()?.routing;
     let name = addresses::relay_name(&cluster.name);
     let port = cluster.profile().read_write_port;
     let mut built = service::from_template(cluster, name, ServiceTemplate::default(), port, port);
     built.metadata.labels = Some(labels(cluster));
     let spec = built.spec.get_or_insert_default();
+    // The selector stays even if no relay runs. Without one, Kubernetes would leave its last
+    // endpoints behind.
     spec.selector = Some(meta::relay_selector_labels(&cluster.name));
     if let Some(port) = cluster.profile().read_only_port {
         spec.ports.get_or_insert_default().push(ServicePort {
@@ -43,29 +63,55 @@ pub fn service(cluster: &ValidatedCluster) -> Option<Service> {
             ..ServicePort::default()
         });
     }
-    spec.internal_traffic_policy = Some("Local".to_owned());
+    let (policy, distribution) = match routing {
+        Routing::Local | Routing::LocalOrDirect => ("Local", None),
+        Routing::PreferSameNode => ("Cluster", Some("PreferSameNode")),
+        Routing::Primary => ("Cluster", None),
+    };
+    spec.internal_traffic_policy = Some(policy.to_owned());
+    spec.traffic_distribution = distribution.map(str::to_owned);
     Some(built)
 }
 
-/// The name of the `NetworkPolicy`. The dot keeps it apart from that of a group named `relay`.
+/// The name of the relay's objects that no client names. The dot keeps them apart from those of a
+/// group named `relay`, and of another cluster.
 #[must_use]
-pub fn policy_name(cluster: &str) -> String {
+pub fn private_name(cluster: &str) -> String {
     format!("{cluster}.relay")
 }
 
-/// Builds the policy of the relay's pods, unless the spec disables policies.
+/// Builds the `ConfigMap` in which a starting relay finds the nodes while DNS is down. It has the
+/// addresses in `slices`, which are those of `NAME-nodes`.
 #[must_use]
-pub fn policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
-    Some(NetworkPolicy {
-        spec: Some(network_policy::relay_spec(cluster)?),
-        metadata: meta::owned(cluster, policy_name(&cluster.name), labels(cluster)),
+pub fn node_addresses(cluster: &ValidatedCluster, slices: &[EndpointSlice]) -> Option<ConfigMap> {
+    on_hosts(cluster)?;
+    let port = cluster.profile().read_write_port;
+    let endpoints = slices.iter().flat_map(|slice| &slice.endpoints);
+    let lines: Vec<String> = endpoints
+        .filter_map(|endpoint| endpoint.addresses.first()?.parse().ok())
+        .map(|ip| format!("{}:{}\n", SocketAddr::new(ip, port), limits::PORT_PROBE))
+        .collect();
+    Some(ConfigMap {
+        metadata: meta::owned(cluster, private_name(&cluster.name), labels(cluster)),
+        data: Some([(NODES_FILE.to_owned(), lines.concat())].into()),
+        ..ConfigMap::default()
     })
 }
 
-/// Builds the `DaemonSet`, if the spec has a relay and is not hibernated.
+/// Builds the policy of the relay's pods, unless there are none or the spec disables policies.
+#[must_use]
+pub fn policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
+    on_hosts(cluster)?;
+    Some(NetworkPolicy {
+        spec: Some(network_policy::relay_spec(cluster)?),
+        metadata: meta::owned(cluster, private_name(&cluster.name), labels(cluster)),
+    })
+}
+
+/// Builds the `DaemonSet`, if the spec has a relay on every host and is not hibernated.
 #[must_use]
 pub fn daemon_set(cluster: &ValidatedCluster) -> Option<DaemonSet> {
-    let relay = cluster.relay.as_ref().filter(|_| !cluster.hibernated)?;
+    let relay = on_hosts(cluster).filter(|_| !cluster.hibernated)?;
     let name = addresses::relay_name(&cluster.name);
     Some(DaemonSet {
         metadata: meta::owned(cluster, name, labels(cluster)),
@@ -73,7 +119,7 @@ pub fn daemon_set(cluster: &ValidatedCluster) -> Option<DaemonSet> {
             selector: network_policy::matching(meta::relay_selector_labels(&cluster.name)),
             min_ready_seconds: None,
             revision_history_limit: Some(1),
-            // A host without a relay drops its clients' packets, so the new pod starts first.
+            // A host without a relay may drop its clients' packets, so the new pod starts first.
             update_strategy: Some(DaemonSetUpdateStrategy {
                 type_: Some("RollingUpdate".to_owned()),
                 rolling_update: Some(RollingUpdateDaemonSet {
@@ -142,7 +188,8 @@ fn pod_spec(cluster: &ValidatedCluster, relay: &Relay) -> PodSpec {
     let of_node = containers.find(|container| container.name == pod::CONTAINER);
     let linux = [("kubernetes.io/os".to_owned(), "linux".to_owned())];
     let mut spec = PodSpec {
-        containers: vec![container(cluster, of_node.unwrap_or_default())],
+        containers: vec![container(cluster, relay, of_node.unwrap_or_default())],
+        affinity: Some(avoid_fargate()),
         automount_service_account_token: Some(false),
         enable_service_links: Some(false),
         image_pull_secrets: node.image_pull_secrets,
@@ -156,6 +203,16 @@ fn pod_spec(cluster: &ValidatedCluster, relay: &Relay) -> PodSpec {
         tolerations: Some(vec![Toleration {
             operator: Some("Exists".to_owned()),
             ..Toleration::default()
+        }]),
+        volumes: Some(vec![Volume {
+            name: NODES_VOLUME.to_owned(),
+            config_map: Some(ConfigMapVolumeSource {
+                name: private_name(&cluster.name),
+                // A quota or a hand-written role may keep the operator from creating it.
+                optional: Some(true),
+                ..ConfigMapVolumeSource::default()
+            }),
+            ..Volume::default()
         }]),
         ..PodSpec::default()
     };
@@ -173,59 +230,23 @@ fn pod_spec(cluster: &ValidatedCluster, relay: &Relay) -> PodSpec {
     spec
 }
 
-fn container(cluster: &ValidatedCluster, of_node: Container) -> Container {
-    let client = cluster.profile().read_write_port;
-    let probe = limits::PORT_PROBE;
-    let nodes = addresses::nodes_service_name(&cluster.name);
-    let port = |(name, port): (&str, u16)| ContainerPort {
-        name: Some(name.to_owned()),
-        container_port: port.into(),
-        protocol: Some("TCP".to_owned()),
-        ..ContainerPort::default()
+fn avoid_fargate() -> Affinity {
+    let (key, value) = FARGATE;
+    let term = NodeSelectorTerm {
+        match_expressions: Some(vec![NodeSelectorRequirement {
+            key: key.to_owned(),
+            operator: "NotIn".to_owned(),
+            values: Some(vec![value.to_owned()]),
+        }]),
+        match_fields: None,
     };
-    let read_only = cluster.profile().read_only_port;
-    let mut ports = vec![
-        (service::PORT_NAME_CLIENT, client),
-        (pod::PORT_NAME_PROBE, probe),
-    ];
-    ports.extend(read_only.map(|number| (PORT_NAME_READ_ONLY, number)));
-    // An older image would refuse a flag, but ignores a variable.
-    let read_listen = read_only.map(|number| EnvVar {
-        name: "STANDBY_RELAY_READ_LISTEN".to_owned(),
-        value: Some(format!("0.0.0.0:{number}")),
-        value_from: None,
-    });
-    let service_delay_seconds = cluster.service_delay.as_secs().cast_signed();
-    let mut readiness = of_node.readiness_probe.unwrap_or_default();
-    // Older images ignore the query.
-    readiness.http_get.get_or_insert_default().path = Some("/readyz?nodes".to_owned());
-    Container {
-        name: CONTAINER.to_owned(),
-        args: Some(vec![
-            "relay".to_owned(),
-            format!("--listen=0.0.0.0:{client}"),
-            format!("--nodes={nodes}.{}.svc:{client}:{probe}", cluster.namespace),
-            format!("--cluster-id={}", cluster.id),
-            format!("--probe-listen=0.0.0.0:{probe}"),
-            "--log-format=json".to_owned(),
-        ]),
-        env: read_listen.map(|variable| vec![variable]),
-        ports: Some(ports.into_iter().map(port).collect()),
-        image: of_node.image,
-        image_pull_policy: of_node.image_pull_policy,
-        lifecycle: Some(Lifecycle {
-            pre_stop: Some(LifecycleHandler {
-                sleep: Some(SleepAction {
-                    seconds: limits::RELAY_PRE_STOP_SECONDS + service_delay_seconds,
-                }),
-                ..LifecycleHandler::default()
+    Affinity {
+        node_affinity: Some(NodeAffinity {
+            required_during_scheduling_ignored_during_execution: Some(NodeSelector {
+                node_selector_terms: vec![term],
             }),
-            ..Lifecycle::default()
+            ..NodeAffinity::default()
         }),
-        liveness_probe: of_node.liveness_probe,
-        readiness_probe: Some(readiness),
-        security_context: of_node.security_context,
-        termination_message_policy: of_node.termination_message_policy,
-        ..Container::default()
+        ..Affinity::default()
     }
 }

@@ -10,6 +10,7 @@ pub(crate) mod damage;
 pub(crate) mod data_loss;
 pub(crate) mod groups;
 pub(crate) mod longest_log;
+pub(crate) mod relay;
 pub(crate) mod restore;
 pub(crate) mod rollout;
 pub(crate) mod routes;

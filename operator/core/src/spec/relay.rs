@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Container, PodSpec};
 use serde_json::{Value, json};
+use standby_api::v1alpha1::{Client, RelayFallback, RelayMode};
 
 use super::embedded::{self, members};
 use super::invalid::{Invalid, check_memory_limit, check_reserved};
@@ -38,9 +39,33 @@ const OPEN_CONTAINER_FIELDS: [&str; 6] = [
     "securityContext",
 ];
 
-/// The user's overlay for the relay's pods.
+/// Where the Service `NAME-relay` leads a client.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Routing {
+    /// To the relay on its host, or nowhere.
+    #[default]
+    Local,
+    /// To the relay on its host, or else to a node.
+    LocalOrDirect,
+    /// To the relay on its host, or else to the primary or any relay.
+    PreferSameNode,
+    /// To the primary. Clients with a sidecar do not use the Service.
+    Primary,
+}
+
+impl Routing {
+    /// Whether the operator runs a relay on every host.
+    #[must_use]
+    pub fn has_host_relays(self) -> bool {
+        self != Self::Primary
+    }
+}
+
+/// How clients reach a relay, and the user's overlay for its pods.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Relay {
+    /// What `mode` and `fallback` amount to.
+    pub routing: Routing,
     /// Additional pod labels.
     pub labels: BTreeMap<String, String>,
     /// Additional pod annotations.
@@ -50,8 +75,23 @@ pub struct Relay {
 }
 
 /// The result is boxed because most clusters have no relay, and a pod spec is large.
-pub(super) fn validate(given: &standby_api::Relay, errors: &mut Vec<Invalid>) -> Box<Relay> {
+pub(super) fn validate(
+    given: &standby_api::Relay,
+    client_tls: Client,
+    errors: &mut Vec<Invalid>,
+) -> Box<Relay> {
     let mut relay = Box::<Relay>::default();
+    relay.routing = match (given.mode, given.fallback) {
+        (Some(RelayMode::Sidecar), _) => Routing::Primary,
+        (_, Some(RelayFallback::PreferSameNode)) => Routing::PreferSameNode,
+        (_, Some(RelayFallback::Direct)) => Routing::LocalOrDirect,
+        _ => Routing::Local,
+    };
+    if relay.routing == Routing::Primary && client_tls == Client::Disabled {
+        let problem = "cannot be Sidecar with spec.tls.client: Disabled, because an injected sidecar \
+                       does not know the cluster's ID, and could lead clients to another cluster";
+        errors.push(Invalid::field("spec.relay.mode", problem));
+    }
     let template = given.pod_template.as_ref();
     let template = template.and_then(|template| embedded::within_limits(ROOT, template, errors));
     for (name, value) in template.into_iter().flat_map(members) {

@@ -16,6 +16,7 @@ mod internal_error;
 mod nodes;
 mod normalize;
 mod refusals;
+mod relay;
 mod requests;
 mod routes;
 mod scrubs;
@@ -112,6 +113,7 @@ pub fn status(
     status.selector = Some(format!("{}={}", names::LABEL_CLUSTER, cluster.name));
     status.nodes = nodes;
     status.replica_groups = groups::rows(inputs);
+    status.hosts_without_relay = relay::hosts_without_relay(observation);
     status.site = site::status(inputs);
     status.failovers = failovers::rows(inputs);
     status

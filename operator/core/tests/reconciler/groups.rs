@@ -15,7 +15,7 @@ fn commands(mut world: Observation) -> NodeCommands {
     driver.world = world;
     driver.start();
     let found = driver.effects.into_iter().find_map(|effect| match effect {
-        Effect::CommandNodes(commands) => Some(commands),
+        Effect::CommandNodes(commands) => Some(*commands),
         _ => None,
     });
     found.expect("commands")

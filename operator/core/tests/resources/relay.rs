@@ -45,6 +45,59 @@ fn a_zeo_relay_also_has_the_read_only_port() {
 }
 
 #[test]
+fn only_a_request_changes_how_the_service_routes() {
+    for (relay, expected) in [
+        (json!({}), json!(["Local", null])),
+        (json!({ "fallback": "Direct" }), json!(["Local", null])),
+        (
+            json!({ "fallback": "PreferSameNode" }),
+            json!(["Cluster", "PreferSameNode"]),
+        ),
+        (json!({ "mode": "Sidecar" }), json!(["Cluster", null])),
+    ] {
+        let spec = json!(service(&valid_with(&json!({ "relay": relay }))))["spec"].clone();
+        assert_eq!(
+            json!([spec["internalTrafficPolicy"], spec["trafficDistribution"]]),
+            expected
+        );
+    }
+}
+
+#[test]
+fn sidecar_mode_runs_no_pods_and_needs_tls() {
+    let mut spec = json!({ "relay": { "mode": "Sidecar" } });
+    let cluster = valid_with(&spec);
+    assert_eq!((daemon_set(&cluster), policy(&cluster)), (None, None));
+    spec["tls"] = json!({ "client": "Disabled" });
+    assert_refused(&spec, "spec.relay.mode cannot be Sidecar");
+}
+
+#[test]
+fn the_connection_limit_follows_the_memory_limit_unless_the_user_sets_it() {
+    const NAME: &str = "STANDBY_RELAY_MAX_CONNECTIONS";
+    let memory = |limit| json!({ "name": "relay", "resources": { "limits": { "memory": limit } } });
+    let own = json!({ "name": "relay", "env": [{ "name": NAME, "value": "7" }] });
+    for (container, expected) in [
+        (json!({ "name": "relay" }), "20000"),
+        (memory("128Mi"), "4096"),
+        (memory("16Mi"), "1024"),
+        (own, "7"),
+    ] {
+        let overlay = json!({ "spec": { "containers": [container] } });
+        let built = template(&valid_with(&json!({ "relay": { "podTemplate": overlay } })));
+        let variables = built["spec"]["containers"][0]["env"]
+            .as_array()
+            .unwrap()
+            .iter();
+        let limits = variables.filter(|variable| variable["name"] == NAME);
+        assert_eq!(
+            limits.map(|limit| &limit["value"]).collect::<Vec<_>>(),
+            [expected]
+        );
+    }
+}
+
+#[test]
 fn a_service_delay_reaches_nodes_and_relays_and_restarts_no_node() {
     let plain = valid_with(&json!({ "relay": {} }));
     let delayed = ValidatedCluster {

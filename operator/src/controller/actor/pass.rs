@@ -168,10 +168,13 @@ impl Actor {
         let mut facts = cluster_facts(&cluster, resource);
         self.observe_backups(resource, &mut facts);
         self.volumes.mark_classes(&mut facts);
-        if let Some(relay) = &mut facts.relay {
-            relay.hosts = self.context.caches.relays.hosts(&self.key);
-        }
         let caches = &self.context.caches;
+        if let Some(relay) = &mut facts.relay
+            && relay.routing.has_host_relays()
+            && !facts.hibernated
+        {
+            observe::relays(caches, &self.key, relay);
+        }
         let hosts = || caches.hosts().collect();
         self.volumes.place(caches.hosts_version(), hosts);
         let mut nodes = observe::nodes(

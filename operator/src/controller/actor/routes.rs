@@ -1,6 +1,5 @@
 //! Performs a batch of writes for `NAME-ha`, `NAME-nodes` or the per-host relay.
 
-use k8s_openapi::api::core::v1::Endpoints;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use standby_operator_core::reconciler::background::{RouteBatch, RouteDone, RouteObjects};
 use standby_operator_core::spec::validate::ValidatedCluster;
@@ -9,14 +8,14 @@ use tracing::warn;
 use super::events::intervention_event;
 use super::refusals::write_result;
 use crate::context::Context;
-use crate::controller::apply::objects::apply_own;
+use crate::controller::apply::objects::{Object, apply_own};
 use crate::controller::apply::services::apply_service;
 use crate::controller::apply::{StepError, endpoints, routes};
 
 pub(super) async fn run(context: &Context, batch: RouteBatch) -> RouteDone {
     let write_slices = async || {
         let slices = batch.slices.as_ref()?;
-        let written = publish(context, &batch.cluster, slices, batch.endpoints()).await;
+        let written = publish(context, &batch, slices).await;
         Some(write_result(context, "routes", written))
     };
     let mut objects = None;
@@ -44,18 +43,31 @@ pub(super) async fn run(context: &Context, batch: RouteBatch) -> RouteDone {
 
 async fn publish(
     context: &Context,
-    cluster: &ValidatedCluster,
+    batch: &RouteBatch,
     slices: &[EndpointSlice],
-    for_kube_dns: Option<Endpoints>,
 ) -> Result<(), StepError> {
+    let cluster = &batch.cluster;
     endpoints::write_slices(context, cluster, slices).await?;
-    if let Some(object) = for_kube_dns
+    let loss = "kube-dns cannot resolve the nodes without Endpoints; CoreDNS can";
+    apply_unless_refused(context, cluster, batch.endpoints(), loss).await?;
+    let loss = "without their ConfigMap, relays need DNS to start";
+    apply_unless_refused(context, cluster, batch.node_addresses(), loss).await
+}
+
+/// Applies an object that few clients need. If it is refused, logs what is lost without it.
+async fn apply_unless_refused(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    object: Option<impl Object>,
+    loss: &str,
+) -> Result<(), StepError> {
+    if let Some(object) = object
         && let Err(error) = apply_own(context, cluster, &object).await
     {
         if intervention_event(&error).is_none() {
             return Err(error);
         }
-        warn!(%error, "kube-dns cannot resolve the nodes without Endpoints; CoreDNS can");
+        warn!(%error, "{loss}");
     }
     Ok(())
 }

@@ -1,12 +1,15 @@
 //! Writes and removes the per-host relay.
 
 use k8s_openapi::api::apps::v1::DaemonSet;
-use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::core::v1::{ConfigMap, Service};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::api::{Api, DeleteParams};
 use standby_api::addresses;
+use standby_operator_core::resources::endpoint_slice::{Family, relay_slice_names};
 use standby_operator_core::resources::relay;
 use standby_operator_core::spec::last_healthy::Revision;
+use standby_operator_core::spec::relay::Routing;
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
@@ -25,13 +28,16 @@ pub async fn relay(context: &Context, cluster: &ValidatedCluster) -> Result<(), 
         Err(error) if error.is_forbidden() => return Err(StepError::NoDaemonSets),
         other => other?,
     };
-    let policy_name = relay::policy_name(&cluster.name);
+    let routing = cluster.relay.as_ref().map(|relay| relay.routing);
+    if routing.is_none_or(|routing| routing == Routing::Local) {
+        delete_fallbacks(context, cluster).await?;
+    }
     let Some(wanted) = relay::service(cluster) else {
         if let Some(uid) = running {
             // The caller comes back while the Service exists.
             return stop(context, cluster, &name, &uid).await;
         }
-        delete_own::<NetworkPolicy>(context, cluster, &policy_name).await?;
+        delete_pod_dependencies(context, cluster).await?;
         return Ok(delete_own::<Service>(context, cluster, &name).await?);
     };
     // A refused Service must not keep a stricter policy from the pods that already run.
@@ -39,9 +45,18 @@ pub async fn relay(context: &Context, cluster: &ValidatedCluster) -> Result<(), 
     if published.is_err() && running.is_none() {
         return published;
     }
+    if relay::on_hosts(cluster).is_none() {
+        // The relays serve until the Service leads past them.
+        published?;
+        return match running {
+            Some(uid) => stop(context, cluster, &name, &uid).await,
+            None => delete_pod_dependencies(context, cluster).await,
+        };
+    }
     if let Some(policy) = relay::policy(cluster) {
         apply_own(context, cluster, &policy).await?;
     } else {
+        let policy_name = relay::private_name(&cluster.name);
         delete_own::<NetworkPolicy>(context, cluster, &policy_name).await?;
     }
     // Relays are built from the last healthy spec. If an earlier release has already given them
@@ -61,6 +76,31 @@ pub async fn relay(context: &Context, cluster: &ValidatedCluster) -> Result<(), 
         stop(context, cluster, &name, &uid).await?;
     }
     published
+}
+
+/// Deletes the slices that lead clients of `NAME-relay` to nodes.
+async fn delete_fallbacks(context: &Context, cluster: &ValidatedCluster) -> Result<(), StepError> {
+    let names = Family::ALL.map(|family| relay_slice_names(&cluster.name, family));
+    for name in names.as_flattened() {
+        if context.caches.has_slice(&cluster.namespace, name) {
+            delete_own::<EndpointSlice>(context, cluster, name).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Deletes the objects that only the relays' pods needed.
+async fn delete_pod_dependencies(
+    context: &Context,
+    cluster: &ValidatedCluster,
+) -> Result<(), StepError> {
+    let name = relay::private_name(&cluster.name);
+    delete_own::<NetworkPolicy>(context, cluster, &name).await?;
+    match delete_own::<ConfigMap>(context, cluster, &name).await {
+        // A role without this permission has created none.
+        Err(error) if error.is_forbidden() => Ok(()),
+        other => Ok(other?),
+    }
 }
 
 /// Applies the `DaemonSet`. If a policy refuses it, tries again with narrower tolerations.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::{Node, Taint};
+use k8s_openapi::api::core::v1::{Affinity, Node, Taint};
 use kube::ResourceExt;
 use standby_api::SpreadPolicy;
 use standby_operator_core::model::NodeFacts;
@@ -46,19 +46,25 @@ pub fn mark_movable(
     }
 }
 
-fn is_schedulable(host: &Node, cluster: &ValidatedCluster) -> bool {
-    let labels = host.labels();
-    let selected = cluster
-        .node_selector
-        .iter()
-        .all(|(key, value)| labels.get(key) == Some(value));
-    let affinity = cluster.scheduling.affinity.node_affinity.as_ref();
+/// Whether a host has the labels of a node selector, and meets a required node affinity.
+pub(super) fn is_selected<'a>(
+    host: &Node,
+    mut labels: impl Iterator<Item = (&'a String, &'a String)>,
+    affinity: Option<&Affinity>,
+) -> bool {
+    let affinity = affinity.and_then(|affinity| affinity.node_affinity.as_ref());
     let required = affinity.and_then(|affinity| {
         affinity
             .required_during_scheduling_ignored_during_execution
             .as_ref()
     });
-    let selected = selected && required.is_none_or(|hosts| fits(hosts, host));
+    labels.all(|(key, value)| host.labels().get(key) == Some(value))
+        && required.is_none_or(|hosts| fits(hosts, host))
+}
+
+fn is_schedulable(host: &Node, cluster: &ValidatedCluster) -> bool {
+    let affinity = &cluster.scheduling.affinity;
+    let selected = is_selected(host, cluster.node_selector.iter(), Some(affinity));
     let tolerated = |taint: &Taint| {
         taint.effect == "PreferNoSchedule"
             || cluster.tolerations.iter().any(|one| tolerates(one, taint))

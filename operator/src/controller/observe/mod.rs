@@ -4,6 +4,7 @@ mod backup;
 mod hosts;
 mod name_owner;
 mod orphans;
+mod relay;
 #[cfg(test)]
 mod tests;
 mod volumes;
@@ -33,6 +34,7 @@ pub use backup::task_pods;
 pub use hosts::mark_movable;
 pub use name_owner::name_conflict;
 pub use orphans::{Orphan, orphans};
+pub use relay::relays;
 pub use volumes::Volumes;
 
 /// The host label that names its zone.

@@ -3,11 +3,11 @@
 
 use std::fmt::Debug;
 
-use k8s_openapi::api::apps::v1::DaemonSet;
+use k8s_openapi::api::apps::v1::{DaemonSet, DaemonSetSpec};
 use k8s_openapi::api::core::v1::{
     ContainerStatus, Node, NodeSpec, NodeStatus, PersistentVolumeClaim,
-    PersistentVolumeClaimStatus, Pod, PodSpec, PodStatus, Service, ServicePort, ServiceSpec,
-    Toleration,
+    PersistentVolumeClaimStatus, Pod, PodSpec, PodStatus, PodTemplateSpec, Service, ServicePort,
+    ServiceSpec, Toleration,
 };
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -63,7 +63,12 @@ impl Prune for Pod {
         let mut containers = self.spec.iter_mut().flat_map(|spec| &mut spec.containers);
         let node = containers.find(|container| container.name == CONTAINER);
         let image = node.and_then(|container| container.image.take());
+        let is_relay = self.labels().contains_key(names::LABEL_RELAY);
         self.spec = self.spec.take().map(|spec| PodSpec {
+            // It names the host for which a relay waits.
+            affinity: spec
+                .affinity
+                .filter(|_| is_relay && spec.node_name.is_none()),
             node_name: spec.node_name,
             tolerations: spec.tolerations.map(for_scheduling).map(shrink),
             ..PodSpec::default()
@@ -115,10 +120,22 @@ fn shrink<T>(mut list: Vec<T>) -> Vec<T> {
     list
 }
 
-/// Only the status is needed.
+/// Keeps the status, and what selects the hosts.
 impl Prune for DaemonSet {
     fn prune(&mut self) {
-        self.spec = None;
+        let pod = self.spec.take().and_then(|spec| spec.template.spec);
+        self.spec = pod.map(|pod| DaemonSetSpec {
+            template: PodTemplateSpec {
+                metadata: None,
+                spec: Some(PodSpec {
+                    affinity: pod.affinity,
+                    node_selector: pod.node_selector,
+                    tolerations: pod.tolerations,
+                    ..PodSpec::default()
+                }),
+            },
+            ..DaemonSetSpec::default()
+        });
     }
 }
 

@@ -21,7 +21,8 @@ use crate::key::Key;
 pub struct Relays {
     daemon_sets: Scoped<DaemonSet>,
     pods: Scoped<Pod>,
-    isolated: NameIndex,
+    pods_of: NameIndex,
+    pods_synced: SyncTracker,
 }
 
 impl Relays {
@@ -30,23 +31,41 @@ impl Relays {
             synced: &SyncTracker::default(),
             ..*watch
         };
-        let isolated = NameIndex::default();
-        let index = isolated.clone();
+        let pods_synced = SyncTracker::default();
+        let watch_pods = Watch {
+            synced: &pods_synced,
+            ..watch
+        };
+        let pods_of = NameIndex::default();
+        let index = pods_of.clone();
         let saw_pod = move |pod: &Pod, gone: bool| {
             let key = Key {
                 namespace: pod.namespace()?,
                 name: pod.labels().get(names::LABEL_RELAY)?.clone(),
             };
-            Some(index.set(key, pod.name_any(), gone || !is_isolated(pod)))
+            Some(index.set(key, pod.name_any(), gone))
         };
         let of_relays = watcher::Config::default().labels(names::LABEL_RELAY);
         Self {
             daemon_sets: watch.scoped(labeled, &Arc::default(), |daemon_set: &DaemonSet, _| {
                 cluster_of(daemon_set)
             }),
-            pods: watch.scoped(&of_relays, &Arc::default(), saw_pod),
-            isolated,
+            pods: watch_pods.scoped(&of_relays, &Arc::default(), saw_pod),
+            pods_of,
+            pods_synced,
         }
+    }
+
+    /// The pods of a cluster's relay, once they have been listed.
+    #[must_use]
+    pub fn pods(&self, key: &Key) -> Option<Vec<Arc<Pod>>> {
+        let synced = &self.pods_synced;
+        (synced.is_synced(&key.namespace) && synced.is_synced_cluster_wide()).then(|| {
+            let names = self.pods_of.names(key).into_iter();
+            let pods = names.filter_map(|name| self.pods.get(&key.namespace, &name));
+            pods.filter(|pod| pod.labels().get(names::LABEL_RELAY) == Some(&key.name))
+                .collect()
+        })
     }
 
     /// The `DaemonSet` of a cluster's relay.
@@ -63,8 +82,8 @@ impl Relays {
         let status = relay.status.as_ref()?;
         let is_current = Some(status.observed_generation?) >= relay.metadata.generation;
         let updated = status.updated_number_scheduled.filter(|_| is_current);
-        let isolated: BTreeSet<String> = (self.isolated.names(key).iter())
-            .filter_map(|name| self.pods.get(&key.namespace, name))
+        let isolated: BTreeSet<String> = (self.pods(key).into_iter().flatten())
+            .filter(|pod| is_isolated(pod))
             .filter_map(|pod| pod.spec.as_ref()?.node_name.clone())
             .collect();
         Some(RelayHosts {

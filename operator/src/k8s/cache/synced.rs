@@ -51,6 +51,14 @@ impl SyncTracker {
         kinds.is_none_or(|kinds| missing(kinds).is_none())
     }
 
+    /// Whether the caches that span all namespaces have synced.
+    pub fn is_synced_cluster_wide(&self) -> bool {
+        let caches = self.0.borrow();
+        caches
+            .get(&None)
+            .is_none_or(|kinds| missing(kinds).is_none())
+    }
+
     /// Waits until all caches have synced, passing what is still missing to `report`. Namespaces
     /// that cannot be listed are skipped after a timeout and returned.
     pub async fn all(&self, report: impl Fn(String)) -> Vec<String> {

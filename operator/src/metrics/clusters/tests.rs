@@ -47,6 +47,7 @@ pub(in crate::metrics) fn status(reason: &str, changes: &[(i64, Fault)]) -> Stan
             "slowLatencyMicros": 66_000, "peerLatencyMicros": 4_000,
         }],
         "scrubs": [{"name": "db-3"}, {"name": "db-eu-1", "lastDamageTime": "1970-01-01T00:01:40Z"}],
+        "hostsWithoutRelay": ["host-a"],
         "failovers": failovers.collect::<Vec<_>>(),
     });
     serde_json::from_value(status).unwrap()
@@ -64,6 +65,7 @@ fn only_the_latest_status_has_series() {
         "node_healthy{cluster_node=db-3,role=replica} 1",
         "node_lag_entries{cluster_node=db-3} 7",
         "node_last_damage_timestamp_seconds{cluster_node=db-eu-1} 100",
+        "relay_missing{host=host-a} 1",
         "slow_node_latency_seconds{cluster_node=db-3,of=node} 0.066",
         "slow_node_latency_seconds{cluster_node=db-3,of=peer} 0.004",
     ];

@@ -17,5 +17,7 @@ string_enum! {
         Hibernated = "Hibernated",
         /// A relay runs, but reaches no node.
         NodesUnreachable = "NodesUnreachable",
+        /// The relays run in the clients' pods, so the operator runs none.
+        Sidecar = "Sidecar",
     }
 }

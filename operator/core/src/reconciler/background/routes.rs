@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::{Endpoints, Service};
+use k8s_openapi::api::core::v1::{ConfigMap, Endpoints, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use standby_api::addresses;
 use standby_core::Micros;
@@ -12,10 +12,10 @@ use super::apply_schedule::ApplySchedule;
 use super::inputs::{Inputs, WriteResult, record};
 use super::slices::{Digest, digests};
 use super::work::BackgroundWork;
-use crate::model::Event;
-use crate::plan::{draining_forwarders, forwarders, named_nodes};
+use crate::model::{Event, Observation};
+use crate::plan::{Fallback, draining_forwarders, forwarders, named_nodes, relay_fallbacks};
 use crate::reconciler::endpoint::endpoint_targets;
-use crate::resources::endpoint_slice::{self, Target};
+use crate::resources::endpoint_slice::{self, StandIn, Target};
 use crate::resources::service::{self, Access};
 use crate::resources::{endpoints, relay};
 use crate::spec::validate::ValidatedCluster;
@@ -44,6 +44,17 @@ impl RouteBatch {
     pub fn endpoints(&self) -> Option<Endpoints> {
         let slices = self.slices.as_ref()?;
         (self.route == Route::NodeNames).then(|| endpoints::nodes(&self.cluster, slices))
+    }
+
+    /// The nodes' addresses for the relays, to write after the slices. Relays need them only while
+    /// DNS is down, so a refusal does not fail the batch.
+    #[must_use]
+    pub fn node_addresses(&self) -> Option<ConfigMap> {
+        let slices = self
+            .slices
+            .as_ref()
+            .filter(|_| self.route == Route::NodeNames)?;
+        relay::node_addresses(&self.cluster, slices)
     }
 }
 
@@ -176,7 +187,7 @@ fn desired(route: Route, inputs: &Inputs<'_>, tracker: &Tracker) -> Option<Desir
             let slice = |family| endpoint_slice::nodes(cluster, family, &named);
             (service::nodes(cluster), Some(families.map(slice).collect()))
         }
-        Route::Relay => return desired_relay(inputs),
+        Route::Relay => return desired_relay(inputs, tracker),
     };
     Some(Desired {
         matches: vec![inputs.cached.service_matches(&service)],
@@ -185,12 +196,12 @@ fn desired(route: Route, inputs: &Inputs<'_>, tracker: &Tracker) -> Option<Desir
     })
 }
 
-fn desired_relay(inputs: &Inputs<'_>) -> Option<Desired> {
+fn desired_relay(inputs: &Inputs<'_>, tracker: &Tracker) -> Option<Desired> {
     let cluster = inputs.cluster;
     let cached = inputs.cached;
     let is_running = cached.has_relay();
     let matches = if let Some(service) = relay::service(cluster) {
-        let should_run = !cluster.hibernated;
+        let should_run = relay::on_hosts(cluster).is_some() && !cluster.hibernated;
         vec![
             cached.service_matches(&service),
             Some(is_running == should_run),
@@ -202,6 +213,37 @@ fn desired_relay(inputs: &Inputs<'_>) -> Option<Desired> {
     Some(Desired {
         objects: RouteObjects::Relay,
         matches,
-        slices: None,
+        slices: fallback_slices(inputs, tracker),
     })
+}
+
+/// The slices of `NAME-relay` that lead to nodes. Kubernetes writes those that lead to relays.
+fn fallback_slices(inputs: &Inputs<'_>, tracker: &Tracker) -> Option<Vec<EndpointSlice>> {
+    let observation = &inputs.round.observation;
+    let fallbacks = relay_fallbacks(observation, tracker)?;
+    let primary = stand_ins(observation, fallbacks.primary.as_slice());
+    let followers = stand_ins(observation, &fallbacks.followers);
+    let mut slices = Vec::new();
+    for &family in &inputs.families {
+        slices.push(endpoint_slice::relay_primary(
+            inputs.cluster,
+            family,
+            &primary,
+        ));
+        slices.extend(endpoint_slice::relay_followers(
+            inputs.cluster,
+            family,
+            &followers,
+        ));
+    }
+    Some(slices)
+}
+
+fn stand_ins<'a>(observation: &Observation, fallbacks: &'a [Fallback<'a>]) -> Vec<StandIn<'a>> {
+    let mut stand_ins = Vec::new();
+    for Fallback { node, hosts } in fallbacks {
+        let targets = endpoint_targets(observation, node).into_iter();
+        stand_ins.extend(targets.map(|target| StandIn { target, hosts }));
+    }
+    stand_ins
 }

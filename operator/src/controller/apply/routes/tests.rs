@@ -30,6 +30,23 @@ async fn removal_keeps_the_policy_until_the_pods_are_gone() {
 }
 
 #[tokio::test]
+async fn sidecar_mode_keeps_only_the_service() {
+    let (context, store) = storing_context(&[("configmaps/db.relay", labeled("db"))]);
+    let mut cluster = with_relay();
+    relay(&context, &cluster).await.unwrap();
+    cluster.relay.as_mut().unwrap().routing = Routing::Primary;
+    relay(&context, &cluster).await.unwrap();
+    let while_pods_stop = [
+        "configmaps/db.relay",
+        "networkpolicies/db.relay",
+        "services/db-relay",
+    ];
+    assert_eq!(names_in(&store), while_pods_stop);
+    relay(&context, &cluster).await.unwrap();
+    assert_eq!(names_in(&store), ["services/db-relay"]);
+}
+
+#[tokio::test]
 async fn hibernation_and_a_disabled_policy_remove_their_objects() {
     let (context, store) = storing_context(&[]);
     relay(&context, &with_relay()).await.unwrap();

@@ -1,0 +1,108 @@
+//! Sends the clients that bypass a missing relay back to it once it has returned.
+//!
+//! While a host has no relay, the Service `NAME-relay` can lead its clients straight to the primary.
+//! Such a connection would outlast the relay's absence, and then hang if the primary's host went
+//! silent. A node recognizes it by the server name in its TLS handshake, and by a source address
+//! that is no relay's. It does not know the client's host, so whenever any host gets its relay back,
+//! all such clients reconnect.
+
+use std::collections::{BTreeSet, HashMap};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+
+use crate::limits::SERVICE_UPDATE;
+
+/// The end of the name of a relay's Service.
+const RELAY_SUFFIX: &str = "-relay";
+
+/// What a node knows of the relays. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub struct Bypasses(Arc<Inner>);
+
+#[derive(Debug, Default)]
+struct Inner {
+    /// The number of role streams from each relay's address.
+    relays: Mutex<HashMap<IpAddr, usize>>,
+    /// The hosts that lack their relay, as the operator last named them.
+    hosts: Mutex<BTreeSet<String>>,
+    relay_returned: Notify,
+    must_reconnect: watch::Sender<()>,
+}
+
+/// Counts an address as a relay's until this is dropped.
+#[derive(Debug)]
+pub struct KnownRelay {
+    bypasses: Bypasses,
+    address: IpAddr,
+}
+
+impl Drop for KnownRelay {
+    fn drop(&mut self) {
+        let mut relays = self.bypasses.0.relays.lock();
+        match relays.get_mut(&self.address) {
+            Some(streams) if *streams > 1 => *streams -= 1,
+            _ => drop(relays.remove(&self.address)),
+        }
+    }
+}
+
+impl Bypasses {
+    /// Notes that a relay follows this node from `address`.
+    #[must_use]
+    pub fn add_relay(&self, address: IpAddr) -> KnownRelay {
+        let address = address.to_canonical();
+        *self.0.relays.lock().entry(address).or_default() += 1;
+        let bypasses = self.clone();
+        KnownRelay { bypasses, address }
+    }
+
+    /// Records the hosts whose clients bypass their relay.
+    pub fn set_hosts(&self, hosts: BTreeSet<String>) {
+        let mut known = self.0.hosts.lock();
+        if !known.is_subset(&hosts) {
+            self.0.relay_returned.notify_one();
+        }
+        *known = hosts;
+    }
+
+    /// Resolves the futures of [`Bypasses::must_reconnect`] after each return of a relay, as soon
+    /// as the Service leads to it. It runs until it is dropped.
+    pub async fn run(self, service_delay: Duration) {
+        loop {
+            self.0.relay_returned.notified().await;
+            tokio::time::sleep(SERVICE_UPDATE + service_delay).await;
+            self.0.must_reconnect.send_replace(());
+        }
+    }
+
+    /// Resolves when the client that has just asked for `server_name` from `source` should
+    /// reconnect.
+    pub fn must_reconnect(
+        &self,
+        server_name: Option<&str>,
+        source: Option<IpAddr>,
+    ) -> impl Future<Output = ()> + use<> {
+        let service = server_name.and_then(|name| name.split('.').next());
+        let names_relay = service.is_some_and(|service| service.ends_with(RELAY_SUFFIX));
+        let source = source.filter(|_| names_relay);
+        let inner = Arc::clone(&self.0);
+        let mut signals = inner.must_reconnect.subscribe();
+        async move {
+            while let Some(source) = source
+                && signals.changed().await.is_ok()
+            {
+                if !inner.relays.lock().contains_key(&source.to_canonical()) {
+                    return;
+                }
+            }
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

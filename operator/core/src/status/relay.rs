@@ -1,0 +1,110 @@
+//! What the status says of the relays: the reason and message of `RelayReady`, and the hosts that
+//! lack one.
+
+use standby_api::v1alpha1::reasons::RelayReason;
+use standby_api::{addresses, names};
+
+use super::inputs::Inputs;
+use crate::limits::{HOSTS_IN_MESSAGE_MAX, HOSTS_WITHOUT_RELAY_LISTED_MAX};
+use crate::model::{Observation, RelayAbsence, RelayFacts};
+use crate::resources::limits::PORT_PROBE;
+use crate::rules::relay::relay_fallbacks;
+use crate::spec::relay::Routing;
+
+/// The reason and the message of `RelayReady`, unless an object was refused.
+pub(super) fn state(inputs: Inputs<'_>, facts: &RelayFacts) -> (RelayReason, String) {
+    let cluster = &inputs.observation.cluster;
+    if cluster.hibernated {
+        let message = "no relay runs while the cluster is hibernated";
+        return (RelayReason::Hibernated, message.to_owned());
+    }
+    let name = addresses::relay_name(&cluster.name);
+    if !facts.routing.has_host_relays() {
+        let message = format!(
+            "relays run only as sidecars, in pods with the label {}; {name} leads other clients \
+             straight to the primary",
+            names::LABEL_RELAY_FOR
+        );
+        return (RelayReason::Sidecar, message);
+    }
+    let Some(hosts) = facts.hosts else {
+        let message = format!("waiting for DaemonSet {name}");
+        return (RelayReason::Starting, message);
+    };
+    let summary = format!(
+        "{} of {} selected hosts have a ready relay",
+        hosts.ready, hosts.desired
+    );
+    let effects = effects_on_clients(inputs, facts);
+    if hosts.desired == 0 {
+        let message = format!("spec.relay.podTemplate selects no host{effects}");
+        (RelayReason::NoHosts, message)
+    } else if hosts.ready < hosts.desired && hosts.isolated > 0 {
+        let message = format!(
+            "the relays on {} of {} hosts reach no node{}{effects}",
+            hosts.isolated,
+            hosts.desired,
+            isolation_advice(inputs.observation)
+        );
+        (RelayReason::NodesUnreachable, message)
+    } else if hosts.ready < hosts.desired {
+        let message = format!("{summary}{effects}; see the pods and Events of DaemonSet {name}");
+        (RelayReason::HostsNotReady, message)
+    } else if hosts.updated < hosts.desired {
+        let message = format!("{summary}, {} of them up to date{effects}", hosts.updated);
+        (RelayReason::Updating, message)
+    } else {
+        (RelayReason::Running, format!("{summary}{effects}"))
+    }
+}
+
+/// The value of `status.hostsWithoutRelay`. The `DaemonSet` decides whether any host lacks a relay,
+/// because an admission plugin may select fewer hosts than its template does.
+pub(super) fn hosts_without_relay(observation: &Observation) -> Vec<String> {
+    let is_short =
+        |facts: &&RelayFacts| facts.hosts.is_none_or(|hosts| hosts.ready < hosts.desired);
+    let relay = observation.cluster.relay.iter().filter(is_short);
+    relay
+        .flat_map(|facts| facts.uncovered_hosts(RelayAbsence::is_fault))
+        .take(HOSTS_WITHOUT_RELAY_LISTED_MAX)
+        .map(str::to_owned)
+        .collect()
+}
+
+/// Names the hosts without a ready relay, by what their clients get. Each clause starts with `; `.
+fn effects_on_clients(inputs: Inputs<'_>, facts: &RelayFacts) -> String {
+    let fallbacks = relay_fallbacks(inputs.observation, inputs.tracker).unwrap_or_default();
+    let (direct, others): (Vec<&str>, Vec<&str>) =
+        (facts.uncovered_hosts(|_| true)).partition(|host| fallbacks.serves(host));
+    let effect_on_others = if facts.routing == Routing::PreferSameNode {
+        "go through another host".to_owned()
+    } else {
+        let name = addresses::relay_name(&inputs.observation.cluster.name);
+        format!("cannot connect to {name}")
+    };
+    clause(&direct, "bypass the relay") + &clause(&others, &effect_on_others)
+}
+
+fn clause(hosts: &[&str], effect: &str) -> String {
+    let (named, rest) = hosts.split_at(hosts.len().min(HOSTS_IN_MESSAGE_MAX));
+    let named = named.join(", ");
+    match (hosts.len(), rest.len()) {
+        (0, _) => String::new(),
+        (_, 0) => format!("; clients on {named} {effect}"),
+        (_, more) => format!("; clients on {named} and {more} more {effect}"),
+    }
+}
+
+fn isolation_advice(observation: &Observation) -> String {
+    if observation
+        .all_nodes()
+        .all(|(_, facts)| facts.live().is_none())
+    {
+        return ", and neither does the operator".to_owned();
+    }
+    format!(
+        "; check that DNS resolves {}, and that NetworkPolicies let the relays reach DNS and port \
+         {PORT_PROBE} of the nodes",
+        addresses::nodes_service_name(&observation.cluster.name)
+    )
+}

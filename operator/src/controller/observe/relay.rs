@@ -1,0 +1,110 @@
+//! Finds the hosts that have no ready relay.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use k8s_openapi::api::core::v1::{Node, Pod, PodSpec, Taint};
+use kube::ResourceExt;
+use standby_operator_core::model::{HostWithoutRelay, RelayAbsence, RelayFacts};
+
+use super::hosts::is_selected;
+use crate::k8s::cache::Caches;
+use crate::k8s::host::{host_ready, tolerates};
+use crate::key::Key;
+
+/// The taints that Kubernetes makes the pods of every `DaemonSet` tolerate.
+const ALWAYS_TOLERATED: [&str; 6] = [
+    "node.kubernetes.io/not-ready",
+    "node.kubernetes.io/unreachable",
+    "node.kubernetes.io/disk-pressure",
+    "node.kubernetes.io/memory-pressure",
+    "node.kubernetes.io/pid-pressure",
+    "node.kubernetes.io/unschedulable",
+];
+
+/// Adds what the caches know of a cluster's relays to `facts`.
+pub fn relays(caches: &Caches, key: &Key, facts: &mut RelayFacts) {
+    facts.hosts = caches.relays.hosts(key);
+    let daemon_set = caches.relays.daemon_set(key);
+    let spec = daemon_set.as_ref().and_then(|set| set.spec.as_ref());
+    let template = spec.and_then(|spec| spec.template.spec.as_ref());
+    let pods = caches.relays.pods(key);
+    facts.uncovered = pods.map(|pods| uncovered(caches.hosts(), template, &pods));
+}
+
+/// Without a `template`, every host should have a relay.
+fn uncovered(
+    hosts: impl Iterator<Item = Arc<Node>>,
+    template: Option<&PodSpec>,
+    pods: &[Arc<Pod>],
+) -> Vec<HostWithoutRelay> {
+    let mut pods_on: HashMap<&str, Vec<&Pod>> = HashMap::new();
+    for pod in pods {
+        if let Some(host) = pod.spec.as_ref().and_then(intended_host) {
+            pods_on.entry(host).or_default().push(pod);
+        }
+    }
+    let without_relay = |host: Arc<Node>| {
+        let name = host.name_any();
+        let pods = pods_on.get(name.as_str()).map_or(&[][..], Vec::as_slice);
+        let absence = if pods.iter().any(|pod| is_endpoint(pod)) {
+            return None;
+        } else if !host_ready(&host) {
+            RelayAbsence::HostNotReady
+        } else if template.is_some_and(|template| !runs_on(template, &host)) {
+            RelayAbsence::NotSelected
+        } else if pods.iter().any(|pod| has_started(pod)) {
+            RelayAbsence::Failed
+        } else if pods.is_empty() {
+            RelayAbsence::NotCreated
+        } else {
+            RelayAbsence::Pending
+        };
+        Some(HostWithoutRelay { absence, name })
+    };
+    let mut found: Vec<_> = hosts.filter_map(without_relay).collect();
+    found.sort();
+    found
+}
+
+/// The host of a `DaemonSet`'s pod. Until the pod is scheduled, only its affinity names it.
+fn intended_host(pod: &PodSpec) -> Option<&str> {
+    pod.node_name.as_deref().or_else(|| {
+        let affinity = pod.affinity.as_ref()?.node_affinity.as_ref()?;
+        let required = &affinity.required_during_scheduling_ignored_during_execution;
+        let term = required.as_ref()?.node_selector_terms.first()?;
+        let name = term.match_fields.as_ref()?.first()?;
+        Some(name.values.as_ref()?.first()?)
+    })
+}
+
+/// Whether Kubernetes lists the pod as a ready endpoint of its Service.
+fn is_endpoint(pod: &Pod) -> bool {
+    let statuses = pod.status.iter();
+    let mut conditions = statuses.flat_map(|status| &status.conditions).flatten();
+    pod.metadata.deletion_timestamp.is_none()
+        && conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
+}
+
+fn has_started(pod: &Pod) -> bool {
+    let phase = pod
+        .status
+        .as_ref()
+        .and_then(|status| status.phase.as_deref());
+    phase.is_some_and(|phase| phase != "Pending")
+}
+
+fn runs_on(template: &PodSpec, host: &Node) -> bool {
+    let tolerated = |taint: &Taint| {
+        let mut tolerations = template.tolerations.iter().flatten();
+        taint.effect == "PreferNoSchedule"
+            || ALWAYS_TOLERATED.contains(&taint.key.as_str())
+            || tolerations.any(|toleration| tolerates(toleration, taint))
+    };
+    let mut taints = host.spec.iter().flat_map(|spec| &spec.taints).flatten();
+    let labels = template.node_selector.iter().flatten();
+    is_selected(host, labels, template.affinity.as_ref()) && taints.all(tolerated)
+}
+
+#[cfg(test)]
+mod tests;
