@@ -96,6 +96,8 @@ pub enum Verb {
     Top(Top),
     /// Open a local port that follows the primary, and print the settings for etcdctl or ZEO.
     Connect(Connect),
+    /// Print a patch that adds the relay as a sidecar to a Deployment or another workload.
+    Sidecar(Sidecar),
     /// Move the primary role to another node without data loss.
     Switchover(Switchover),
     /// Promote a node after the primary has failed, as Manual mode requires. A node that may be
@@ -195,6 +197,17 @@ pub struct Connect {
     /// Log in as etcd's user root, with the password of spec.etcd.auth.
     #[arg(long)]
     pub root: bool,
+}
+
+/// Arguments of `sidecar`.
+#[derive(Debug, Args)]
+pub struct Sidecar {
+    /// The clusters that the workload uses. Optional if the namespace has exactly one.
+    #[arg(value_name = "CLUSTER", num_args = 0..=limits::SIDECARS_MAX)]
+    pub clusters: Vec<String>,
+    /// The DNS domain of the Kubernetes cluster.
+    #[arg(long, default_value = "cluster.local", value_name = "DOMAIN")]
+    pub cluster_domain: String,
 }
 
 /// Flags shared by the verbs that modify a cluster.

@@ -22,6 +22,7 @@ pub mod report;
 pub mod request;
 mod restore;
 mod rewind;
+mod sidecar;
 mod site_manifest;
 mod terminal;
 mod text;

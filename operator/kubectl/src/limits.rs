@@ -66,3 +66,10 @@ pub const LOG_BYTES: i64 = 8 << 20;
 pub const fn ms(milliseconds: u64) -> Duration {
     Duration::from_millis(milliseconds)
 }
+
+/// The sidecars of one pod. Each takes a loopback address, and Istio uses 127.0.0.6.
+pub const SIDECARS_MAX: usize = 4;
+/// The probe port of a pod's first sidecar. Further ones count up from it.
+pub const SIDECAR_PROBE_PORT: u16 = 23_820;
+/// The connections of a sidecar: the most that any node takes.
+pub const SIDECAR_CONNECTIONS_MAX: u32 = 20_000;

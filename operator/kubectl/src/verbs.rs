@@ -19,7 +19,7 @@ use crate::output::{Output, ProgressLine};
 use crate::render::Render;
 use crate::request::{self, Approval, Change, DataLossApproval, Request};
 use crate::transfer::maintenance;
-use crate::{connect, cutover, diagnosis, restore, rewind, site_manifest, transfer};
+use crate::{connect, cutover, diagnosis, restore, rewind, sidecar, site_manifest, transfer};
 
 /// Exit code for a request that the operator refused or that became void.
 const REFUSED: u8 = 4;
@@ -61,6 +61,7 @@ async fn dispatch<W: Write>(client: &ApiClient, verb: Verb, output: &mut Output<
             Ok(u8::from(!document.missing.is_empty()))
         }
         Verb::Connect(args) => connect::run(client, &args, output).await.map(|()| 0),
+        Verb::Sidecar(args) => sidecar::print(client, &args, output).await.map(|()| 0),
         Verb::Report(args) => write_report(client, &args, output).await,
         Verb::Backups(args) => {
             let cluster = client.find(args.cluster.as_deref()).await?;
@@ -197,6 +198,7 @@ async fn parse_request(
         | Verb::Rewind(_)
         | Verb::Cutover(_)
         | Verb::Connect(_)
+        | Verb::Sidecar(_)
         | Verb::Plan(_)
         | Verb::Why(_)
         | Verb::Usage(_)

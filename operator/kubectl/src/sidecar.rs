@@ -1,0 +1,149 @@
+//! `sidecar`: the patch that does by hand what the chart's `MutatingAdmissionPolicy` does for a
+//! labeled pod. Both use the same names, so the policy leaves a patched pod alone.
+
+use std::io::Write;
+
+use k8s_openapi::api::core::v1::{Container, LocalObjectReference, Pod};
+use kube::api::ListParams;
+use kube::{Api, ResourceExt};
+use serde_json::{Value, json};
+use standby_api::v1alpha1::{Client, StandbyCluster, StandbyView};
+use standby_api::{addresses, names};
+
+use crate::cli::{Format, Sidecar};
+use crate::client::{ApiCall, ApiClient, with_timeout};
+use crate::cluster::full_name;
+use crate::error::{Error, Result};
+use crate::limits::{API_CALL_MS, SIDECAR_CONNECTIONS_MAX, SIDECAR_PROBE_PORT};
+use crate::output::Output;
+
+/// Prints a strategic merge patch for the pod template of a workload.
+pub(crate) async fn print<W: Write>(
+    client: &ApiClient,
+    args: &Sidecar,
+    output: &mut Output<W>,
+) -> Result<()> {
+    let mut names: Vec<Option<&str>> = args.clusters.iter().map(|name| Some(&**name)).collect();
+    if names.is_empty() {
+        names.push(None);
+    }
+    let mut containers = Vec::new();
+    let mut aliases = Vec::new();
+    let mut pull_secrets = Vec::new();
+    for (name, position) in names.into_iter().zip(0..) {
+        let cluster = client.find(name).await?;
+        let (node, secrets) = node_container(client, &cluster).await?;
+        let id = required_id(client, &cluster).await?;
+        containers.push(container(&cluster, &node, id.as_deref(), position));
+        pull_secrets.extend(secrets);
+        aliases.push(host_alias(&cluster, &args.cluster_domain, position));
+    }
+    let mut pod = json!({"initContainers": containers, "hostAliases": aliases});
+    if !pull_secrets.is_empty() {
+        pod["imagePullSecrets"] = json!(pull_secrets);
+    }
+    let patch = json!({"spec": {"template": {"spec": pod}}});
+    match output.format() {
+        Format::Json => output.write(&format!("{patch:#}\n")),
+        Format::Text | Format::Yaml => output.write(&serde_yaml::to_string(&patch)?),
+    }
+}
+
+/// A node's container and pull secrets. The relay is a command of that image.
+async fn node_container(
+    client: &ApiClient,
+    cluster: &StandbyCluster,
+) -> Result<(Container, Vec<LocalObjectReference>)> {
+    let namespace = cluster.namespace().unwrap_or_default();
+    let pods: Api<Pod> = Api::namespaced(client.kube.clone(), &namespace);
+    let name = cluster.name_any();
+    let selector = format!("{}={name},{}", names::LABEL_CLUSTER, names::LABEL_INSTANCE);
+    let call = ApiCall::new("list", "pods", Some(&namespace));
+    let params = ListParams::default().labels(&selector);
+    let listed = with_timeout(API_CALL_MS, call, pods.list(&params)).await?;
+    let found = listed.into_iter().find_map(|pod| {
+        let spec = pod.spec?;
+        let mut containers = spec.containers.into_iter();
+        let node = containers.find(|container| container.name == "node")?;
+        Some((node, spec.image_pull_secrets.unwrap_or_default()))
+    });
+    found.ok_or_else(|| Error::Refused {
+        why: format!("{} has no pod to take the image from", full_name(cluster)),
+        suggestion: Some("try again once the cluster runs".to_owned()),
+    })
+}
+
+/// The cluster's ID, if no certificate keeps clients from another cluster. Otherwise the relay
+/// learns it, and so also follows a cluster that is restored under the same name.
+async fn required_id(client: &ApiClient, cluster: &StandbyCluster) -> Result<Option<String>> {
+    if cluster.spec.tls.client != Client::Disabled {
+        return Ok(None);
+    }
+    let namespace = cluster.namespace().unwrap_or_default();
+    let views: Api<StandbyView> = Api::namespaced(client.kube.clone(), &namespace);
+    let call = ApiCall::new("get", "standbyviews.standby.dev", Some(&namespace));
+    let view = with_timeout(API_CALL_MS, call, views.get(&cluster.name_any())).await?;
+    Ok(Some(view.spec.cluster_id))
+}
+
+fn loopback(position: u16) -> String {
+    format!("127.0.0.{}", position + 1)
+}
+
+fn container(cluster: &StandbyCluster, node: &Container, id: Option<&str>, position: u16) -> Value {
+    let profile = cluster.spec.interface.profile();
+    let client_port = profile.read_write_port;
+    let probe_port = SIDECAR_PROBE_PORT + position;
+    let address = loopback(position);
+    let nodes = addresses::nodes_service_name(&cluster.name_any());
+    let namespace = cluster.namespace().unwrap_or_default();
+    let mut args = vec![
+        "relay".to_owned(),
+        format!("--nodes={nodes}.{namespace}.svc:{client_port}"),
+        format!("--listen={address}:{client_port}"),
+        format!("--probe-listen=0.0.0.0:{probe_port}"),
+        format!("--max-connections={SIDECAR_CONNECTIONS_MAX}"),
+    ];
+    let read_only = profile.read_only_port;
+    args.extend(read_only.map(|port| format!("--read-listen={address}:{port}")));
+    args.extend(id.map(|id| format!("--cluster-id={id}")));
+    let name = match position {
+        0 => "standby-relay".to_owned(),
+        _ => format!("standby-relay-{}", position + 1),
+    };
+    let probe = json!({"path": "/livez", "port": probe_port});
+    json!({
+        "name": name,
+        "image": node.image,
+        "restartPolicy": "Always",
+        "args": args,
+        "startupProbe": {"httpGet": probe, "periodSeconds": 1, "failureThreshold": 60},
+        "livenessProbe": {
+            "httpGet": probe,
+            "periodSeconds": 1,
+            "timeoutSeconds": 2,
+            "failureThreshold": 2,
+            "terminationGracePeriodSeconds": 1,
+        },
+        "resources": {"requests": {"cpu": "10m", "memory": "8Mi"}},
+        "securityContext": {
+            "allowPrivilegeEscalation": false,
+            "capabilities": {"drop": ["ALL"]},
+            "readOnlyRootFilesystem": true,
+            "runAsNonRoot": true,
+            "seccompProfile": {"type": "RuntimeDefault"},
+        },
+    })
+}
+
+fn host_alias(cluster: &StandbyCluster, domain: &str, position: u16) -> Value {
+    let service = addresses::relay_name(&cluster.name_any());
+    let qualified = format!("{service}.{}", cluster.namespace().unwrap_or_default());
+    let hostnames = [
+        format!("{qualified}.svc.{domain}"),
+        format!("{qualified}.svc"),
+        qualified,
+        service,
+    ];
+    json!({"ip": loopback(position), "hostnames": hostnames})
+}
