@@ -12,7 +12,7 @@ preset: ""
 spec:
   interface: Etcd
   instances: 3
-  # Clients connect to NAME-relay.
+  # Clients connect to NAME-relay. Unless it is set, a new cluster gets `fallback: Direct`.
   relay: {}
   # Refuses to delete the cluster or its namespace. `helm uninstall` then leaves all objects in place.
   deletionProtection: true

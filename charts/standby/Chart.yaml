@@ -15,13 +15,13 @@ annotations:
   artifacthub.io/containsSecurityUpdates: "true"
   artifacthub.io/changes: |
     - kind: added
-      description: Revocation of a cluster's certificates within five minutes
+      description: A fallback for the clients of a host without a relay
+    - kind: added
+      description: Relays as sidecars, by a pod label
     - kind: security
-      description: One tenant's objects or nodes could stop failovers for all clusters
-    - kind: security
-      description: Idle connections could get nodes and the operator restarted
+      description: An expired CA still authenticated clients
     - kind: fixed
-      description: The operator overwrote other applications' objects that had the names of a cluster's
+      description: A primary whose host dropped large packets kept its role
   artifacthub.io/crds: |
     - kind: StandbyCluster
       version: v1alpha1

@@ -72,6 +72,13 @@ crds:
 # "unless crds.install and rbac.create are both false". crds.keep keeps them on uninstall too.
 admissionPolicies: auto
 
+# Give pods with the label standby.dev/relay-for a relay as a sidecar. This needs admissionPolicies, and
+# a Kubernetes with MutatingAdmissionPolicies, which are on by default from 1.36.
+relaySidecar:
+  enabled: true
+  # The sidecar's resources. If empty, it requests 10m of CPU and 8Mi of memory.
+  resources: {}
+
 serviceAccount:
   # Create a ServiceAccount for the operator.
   create: true
@@ -152,7 +159,7 @@ metrics:
     # Additional labels, for the Prometheus selector to match.
     labels: {}
   podMonitor:
-    # Create a PodMonitor for the storage nodes. Requires the Prometheus Operator.
+    # Create PodMonitors for the storage nodes and the relays. Requires the Prometheus Operator.
     enabled: false
     # The scrape interval.
     interval: 15s

@@ -73,6 +73,18 @@
 {{- else if eq .Values.preset "plaintext" -}}
 {{- $_ := set $tls "client" "Disabled" -}}
 {{- end -}}
+{{- if and (kindIs "map" $spec.relay) (not (hasKey $spec.relay "fallback")) (ne (toString $spec.relay.mode) "Sidecar") -}}
+{{- /* An upgrade does not change how the clients of an existing relay are routed. */ -}}
+{{- $existing := false -}}
+{{- if .Release.IsUpgrade -}}
+{{- $existing = dig "spec" "relay" false (lookup "standby.dev/v1alpha1" "StandbyCluster" .Release.Namespace $name) -}}
+{{- end -}}
+{{- if not (kindIs "map" $existing) -}}
+{{- $_ := set $spec.relay "fallback" "Direct" -}}
+{{- else if $existing.fallback -}}
+{{- $_ := set $spec.relay "fallback" $existing.fallback -}}
+{{- end -}}
+{{- end -}}
 {{- if $tls -}}
 {{- $_ := set $spec "tls" $tls -}}
 {{- end -}}

@@ -321,3 +321,32 @@ groups:
         annotations:
           summary: A pack of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} failed.
           description: The ZEO database keeps growing until a pack succeeds.
+
+  - name: standby.relays
+    rules:
+      - alert: StandbyRelayMissing
+        expr: max by (cluster_namespace, cluster_name, host) (standby_operator_cluster_relay_missing)
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.host }} has no relay of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }}."
+          description: The condition RelayReady says whether that host's clients are served without it.
+      - alert: StandbyRelayFull
+        expr: |
+          max by (cluster_namespace, cluster_name, host) (
+            standby_relay_connections / standby_relay_connections_limit > 0.9
+            or increase(standby_relay_resets_total{reason="limit"}[5m]) > 0)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The relay of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} on {{ $labels.host }} is full.
+          description: It has reset new connections, or has used 90 % of its limit.
+      - alert: StandbyRelayPartitioned
+        expr: max by (cluster_namespace, cluster_name, host) (standby_relay_primary_unreachable) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.host }} cannot reach the primary of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }}.
+          description: No failover will follow. That host's etcd clients go through a follower, and its ZEO clients wait.

@@ -34,6 +34,30 @@ true
 {{- end -}}
 {{- end -}}
 
+{{/* The API version of the policy that injects relays. Empty if the chart does not install it. */}}
+{{- define "standby.relaySidecarApiVersion" -}}
+{{- $isEnabled := ne (toString (.Values.relaySidecar | default dict).enabled) "false" -}}
+{{- if and $isEnabled (include "standby.admissionPolicies" .) -}}
+{{- if .Capabilities.APIVersions.Has "admissionregistration.k8s.io/v1/MutatingAdmissionPolicy" -}}
+v1
+{{- else if .Capabilities.APIVersions.Has "admissionregistration.k8s.io/v1beta1/MutatingAdmissionPolicy" -}}
+v1beta1
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Matches the creation of the pods that ask for a relay. */}}
+{{- define "standby.relaySidecarPods" -}}
+objectSelector:
+  matchExpressions:
+    - {key: standby.dev/relay-for, operator: Exists}
+resourceRules:
+  - apiGroups: [""]
+    apiVersions: [v1]
+    resources: [pods]
+    operations: [CREATE]
+{{- end -}}
+
 {{- define "standby.policyMetadata" -}}
 labels:
   {{- include "standby.labels" . | nindent 2 }}
@@ -132,6 +156,10 @@ annotations:
 - apiGroups: [apps]
   resources: [daemonsets]
   verbs: [get, list, watch, create, patch, delete]
+# Publish the nodes' addresses to those relays, which can then start while DNS is down.
+- apiGroups: [""]
+  resources: [configmaps]
+  verbs: [get, create, patch, delete]
 # Emit Events.
 - apiGroups: [events.k8s.io]
   resources: [events]

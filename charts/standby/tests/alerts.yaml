@@ -512,3 +512,33 @@ tests:
       - eval_time: 16m
         expr: count by (cluster_name) (ALERTS{alertname="StandbyRepairOverdue", alertstate="firing"})
         exp_samples: [{labels: '{cluster_name="large"}', value: 1}]
+
+  - name: relays
+    interval: 1m
+    input_series:
+      - {series: 'standby_operator_cluster_relay_missing{cluster_namespace="shop", cluster_name="db", host="a"}', values: 1x6}
+      - {series: 'standby_operator_cluster_relay_missing{cluster_namespace="shop", cluster_name="db", host="new"}', values: 1 stale}
+      - {series: 'standby_relay_connections{host="a"}', values: 950x6}
+      - {series: 'standby_relay_connections_limit{host="a"}', values: 1000x6}
+      - {series: 'standby_relay_connections{host="b"}', values: 500x6}
+      - {series: 'standby_relay_connections_limit{host="b"}', values: 1000x6}
+      - {series: 'standby_relay_resets_total{host="b", reason="silent"}', values: 0+5x6}
+      - {series: 'standby_relay_resets_total{host="c", reason="limit"}', values: 0+5x6}
+      - {series: 'standby_relay_primary_unreachable{host="a"}', values: 0x6}
+      - {series: 'standby_relay_primary_unreachable{host="b"}', values: 1x6}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: StandbyRelayMissing
+        exp_alerts:
+          - exp_labels: {cluster_namespace: shop, cluster_name: db, host: a, severity: warning}
+            exp_annotations:
+              summary: a has no relay of shop/db.
+              description: The condition RelayReady says whether that host's clients are served without it.
+              runbook_url: docs/runbook.md#standbyrelaymissing
+    promql_expr_test:
+      - eval_time: 4m
+        expr: count by (host) (ALERTS{alertname="StandbyRelayFull", alertstate="firing"})
+        exp_samples: [{labels: '{host="a"}', value: 1}, {labels: '{host="c"}', value: 1}]
+      - eval_time: 4m
+        expr: count by (host) (ALERTS{alertname="StandbyRelayPartitioned", alertstate="firing"})
+        exp_samples: [{labels: '{host="b"}', value: 1}]

@@ -140,6 +140,21 @@ fn admission_policies_are_kept_and_skipped_only_for_an_installer_without_cluster
 }
 
 #[test]
+fn sidecars_are_injected_only_where_kubernetes_can_do_it() {
+    let policy = |version: &str, more: &[&str]| {
+        let api = format!(
+            "--api-versions=admissionregistration.k8s.io/{version}/MutatingAdmissionPolicy"
+        );
+        let rendered = render("default", &[&[api.as_str()], more].concat());
+        rendered.contains(&format!("/{version}\nkind: MutatingAdmissionPolicy\n"))
+    };
+    assert!(policy("v1", &[]) && policy("v1beta1", &[]));
+    assert!(!policy("v1alpha1", &[]));
+    assert!(!policy("v1", &["--set=relaySidecar.enabled=false"]));
+    assert!(!policy("v1", &["--set=admissionPolicies=false"]));
+}
+
+#[test]
 fn namespaced_operator_can_only_remove_finalizers_cluster_wide() {
     let manifests = render("full", &["--set", "crds.install=false"]);
     let roles: Vec<&str> = manifests

@@ -51,7 +51,11 @@ fn spec(values: &str) -> Value {
 #[test]
 fn values_override_the_production_defaults() {
     let default = spec("name=");
-    assert_eq!(default["relay"], json!({}));
+    assert_eq!(default["relay"], json!({"fallback": "Direct"}));
+    for (field, value) in [("fallback", "Disabled"), ("mode", "Sidecar")] {
+        let relay = spec(&format!("spec.relay.{field}={value}"))["relay"].clone();
+        assert_eq!(relay, json!({field: value}));
+    }
     assert_eq!(
         default["etcd"],
         json!({"quota": "8192Mi", "autoCompactionRetention": "1h"})
