@@ -174,6 +174,8 @@ impl Prune for Service {
             labels: labels.contains_key(names::LABEL_GROUP).then_some(labels),
             name: self.metadata.name.take(),
             namespace: self.metadata.namespace.take(),
+            // The watch continues from it, and would otherwise list all Services again.
+            resource_version: self.metadata.resource_version.take(),
             ..ObjectMeta::default()
         };
         self.spec = self.spec.take().map(|spec| ServiceSpec {

@@ -48,3 +48,22 @@ fn only_a_read_write_slice_keeps_its_cluster() {
         assert_eq!(pruned(Access::ReadOnly, family), json!(null));
     }
 }
+
+#[test]
+fn every_kind_keeps_the_version_from_which_its_watch_continues() {
+    fn version<K: Prune>() -> Option<String> {
+        let object = json!({"metadata": {"name": "db", "resourceVersion": "7"}});
+        let mut object: K = serde_json::from_value(object).expect("an object");
+        object.prune();
+        object.resource_version()
+    }
+    let versions = [
+        version::<DaemonSet>(),
+        version::<EndpointSlice>(),
+        version::<Node>(),
+        version::<PersistentVolumeClaim>(),
+        version::<Pod>(),
+        version::<Service>(),
+    ];
+    assert_eq!(json!(versions), json!(vec!["7"; 6]));
+}
