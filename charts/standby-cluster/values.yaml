@@ -6,7 +6,8 @@ name: ""
 #   plaintext  No TLS, for clients that have none. Requires spec.networkPolicy.clientsFrom.
 preset: ""
 
-# The spec of the StandbyCluster. Any of its fields may be set here; null removes one of these defaults.
+# The spec of the StandbyCluster. Any of its fields may be set here. false turns off relay, resources,
+# placement or a map in those, and null removes any of these defaults.
 # Unless they are set, etcd's quota is 40 % of a volume of 6Gi or more, and its history is kept for an
 # hour (with the preset kamaji, for five minutes).
 spec:
@@ -33,6 +34,9 @@ kamaji:
   caSecret: ""
   # The name of the DataStore, which is not namespaced. Defaults to the cluster's name.
   dataStoreName: ""
+  # Kamaji before edge-26.2.5 refuses a DataStore whose Secrets do not exist yet. For it, install with
+  # false, and upgrade with true once cert-manager has issued them.
+  createDataStore: true
 
 test:
   # The image of `helm test`. It needs sh, wget and nc.

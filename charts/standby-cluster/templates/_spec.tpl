@@ -1,3 +1,30 @@
+{{/* Removes the nulls from a map and the maps below it. Helm removes a null only together with a
+     default, and with --reuse-values there is none. */}}
+{{- define "standby-cluster.dropNulls" -}}
+{{- $map := . -}}
+{{- range $key, $value := $map -}}
+{{- if kindIs "invalid" $value -}}
+{{- $_ := unset $map $key -}}
+{{- else if kindIs "map" $value -}}
+{{- include "standby-cluster.dropNulls" $value -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Removes what is turned off from .Values.spec. Every template that reads the spec calls this
+     first. Helm 4 ignores a null in a parent chart's values, so false also turns a default off. */}}
+{{- define "standby-cluster.dropDisabled" -}}
+{{- $spec := .Values.spec -}}
+{{- include "standby-cluster.dropNulls" $spec -}}
+{{- range $map := list ($spec.resources | default dict) ($spec.placement | default dict) $spec -}}
+{{- range $key := list "relay" "resources" "requests" "limits" "placement" "spread" -}}
+{{- if kindIs "bool" (get $map $key) -}}
+{{- $_ := unset $map $key -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{/* Refuses values that the schema cannot. */}}
 {{- define "standby-cluster.check" -}}
 {{- $spec := .Values.spec -}}

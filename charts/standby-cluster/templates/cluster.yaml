@@ -1,3 +1,4 @@
+{{- include "standby-cluster.dropDisabled" . -}}
 apiVersion: standby.dev/v1alpha1
 kind: StandbyCluster
 metadata:

@@ -1,3 +1,4 @@
+{{- include "standby-cluster.dropDisabled" . }}
 {{- if eq .Values.preset "kamaji" }}
 {{- $name := include "standby-cluster.name" . }}
 {{- $namespace := .Release.Namespace }}
@@ -98,6 +99,7 @@ data:
   password: {{ dig "data" "password" (randAlphaNum 32 | b64enc) $existing }}
 ---
 {{- end }}
+{{- if ne (toString .Values.kamaji.createDataStore) "false" }}
 apiVersion: kamaji.clastix.io/v1alpha1
 kind: DataStore
 metadata:
@@ -118,4 +120,5 @@ spec:
         secretReference: {namespace: {{ $namespace | quote }}, name: {{ $name }}-kamaji-root, keyPath: tls.crt}
       privateKey:
         secretReference: {namespace: {{ $namespace | quote }}, name: {{ $name }}-kamaji-root, keyPath: tls.key}
+{{- end }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- include "standby-cluster.dropDisabled" . }}
 {{- $name := include "standby-cluster.name" . }}
 # Succeeds once a node is ready, which takes a live primary, and the clients' address accepts a
 # connection. With clientsFrom, this pod is no client, and checks only the node.

@@ -77,6 +77,27 @@ fn values_override_the_production_defaults() {
 }
 
 #[test]
+fn false_turns_a_default_off_and_a_null_without_a_default_is_dropped() {
+    let own = spec("spec.relay=false,spec.placement=false,spec.resources.limits=false");
+    assert!(own["relay"].is_null() && own["placement"].is_null());
+    assert_eq!(
+        own["resources"],
+        json!({"requests": {"cpu": "500m", "memory": "1Gi"}})
+    );
+    assert_eq!(
+        spec("spec.backup=null,spec.resources.limits.cpu=null"),
+        spec("name=")
+    );
+}
+
+#[test]
+fn the_data_store_can_be_left_for_a_second_run() {
+    let rendered = objects(CHART, "preset=kamaji,kamaji.createDataStore=false");
+    let counts = ["DataStore", "Certificate"].map(|kind| of_kind(&rendered, kind).len());
+    assert_eq!(counts, [0, 3]);
+}
+
+#[test]
 fn the_preset_kamaji_matches_its_snapshot() {
     let values = "preset=kamaji,spec.etcd.auth.rootPasswordSecret.name=root,spec.tls.extraNames={db.example.org,192.0.2.1}";
     spec(values);
@@ -96,21 +117,22 @@ fn an_existing_ca_replaces_the_generated_one() {
 }
 
 #[test]
-fn as_a_dependency_it_takes_another_name_than_the_release() {
+fn as_a_dependency_it_takes_another_name_and_the_parents_values() {
     let parent = tempfile::tempdir().unwrap();
     let metadata = "{apiVersion: v2, name: shop, version: 1.0.0,
         dependencies: [{name: standby-cluster, version: '*', alias: etcd, condition: etcd.enabled}]}";
     std::fs::write(parent.path().join("Chart.yaml"), metadata).unwrap();
+    let values = "etcd: {spec: {relay: false}}";
+    std::fs::write(parent.path().join("values.yaml"), values).unwrap();
     let destination = format!("--destination={}/charts", parent.path().display());
     assert!(helm(&["package", CHART, &destination]).status.success());
     let rendered = objects(
         parent.path().to_str().unwrap(),
         "etcd.enabled=true,global.any=1",
     );
-    assert_eq!(
-        of_kind(&rendered, "StandbyCluster")[0]["metadata"]["name"],
-        "db-db"
-    );
+    let cluster = &of_kind(&rendered, "StandbyCluster")[0];
+    assert_eq!(cluster["metadata"]["name"], "db-db");
+    assert!(cluster["spec"]["relay"].is_null());
 }
 
 #[test]
@@ -122,6 +144,7 @@ fn wrong_values_are_refused_by_name() {
         ("spec.instances=0", "/spec/instances"),
         ("spec.storage.sise=1Gi", "sise"),
         ("spec.storage=null", "storage"),
+        ("spec.relay=true", "/spec/relay"),
         ("spec.interface=Redis", "/spec/interface"),
         (
             "spec.resources.limits.memory=512m",
