@@ -27,8 +27,8 @@ use standby_workload::{Target, Tls};
 /// The container name in a node's pod.
 pub const NODE_CONTAINER: &str = "node";
 
-/// Appended to a [`manifest`], runs a relay on every host.
-pub const RELAY: &str = "  relay: {}\n";
+/// Appended to a [`manifest`], runs a relay on every host, as the README does.
+pub const RELAY: &str = "  relay: {fallback: Direct}\n";
 
 /// Appended to a [`manifest`], keeps slow nodes in their roles.
 pub const KEEP_SLOW_NODES: &str = "  failover: {replaceSlowNodes: false}\n";

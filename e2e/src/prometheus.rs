@@ -1,4 +1,4 @@
-//! A real Prometheus on loopback, configured from the chart's own rules and `PodMonitor`.
+//! A real Prometheus on loopback, configured from the chart's own rules and `PodMonitor`s.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -17,7 +17,7 @@ use tokio::process::{Child, Command};
 
 use crate::cluster::Cluster;
 use crate::command;
-use crate::error::{Error, Result, ensure};
+use crate::error::{Error, Result};
 use crate::operator::{OPERATOR_NAMESPACE, RELEASE, operator_pods};
 use crate::paths::{self, cache_directory};
 
@@ -38,15 +38,20 @@ pub struct Sample {
 }
 
 impl Prometheus {
-    /// Starts scraping the operators, and the nodes in `namespace`, every second.
+    /// Starts scraping the operators, and the nodes and relays in `namespace`, every second.
     pub async fn start(cluster: &Cluster, namespace: &str) -> Result<Self> {
         let directory = tempfile::tempdir().map_err(Error::file("create", std::env::temp_dir()))?;
         let path = |name: &str| directory.path().join(name);
         let rules = chart_object(cluster, "prometheusrule", "prometheusRule").await?;
+        let jobs = [
+            operator_job(cluster).await?,
+            pod_job(cluster, namespace, "nodes", "metrics").await?,
+            pod_job(cluster, namespace, "relays", "relaymetrics").await?,
+        ];
         let config = json!({
             "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
             "rule_files": ["rules.yaml"],
-            "scrape_configs": [operator_job(cluster).await?, node_job(cluster, namespace).await?],
+            "scrape_configs": jobs,
         });
         for (name, value) in [("rules.yaml", &rules["spec"]), ("prometheus.yaml", &config)] {
             std::fs::write(path(name), value.to_string()).map_err(Error::file("write", name))?;
@@ -118,6 +123,7 @@ fn target(pod: &Pod, port: u16) -> Option<Value> {
         "pod": pod.name_any(),
         "__meta_kubernetes_namespace": pod.namespace(),
         "__meta_kubernetes_pod_name": pod.name_any(),
+        "__meta_kubernetes_pod_node_name": pod.spec.as_ref()?.node_name,
     });
     for (name, value) in pod.labels() {
         let name = name.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
@@ -132,9 +138,9 @@ async fn operator_job(cluster: &Cluster) -> Result<Value> {
     Ok(json!({"job_name": "operator", "static_configs": targets}))
 }
 
-/// The job that the Prometheus Operator would derive from the `PodMonitor`.
-async fn node_job(cluster: &Cluster, namespace: &str) -> Result<Value> {
-    let monitor = chart_object(cluster, "metrics", "podMonitor").await?;
+/// The job that the Prometheus Operator would derive from the `PodMonitor` in `template`.
+async fn pod_job(cluster: &Cluster, namespace: &str, name: &str, template: &str) -> Result<Value> {
+    let monitor = chart_object(cluster, template, "podMonitor").await?;
     let selector: LabelSelector = serde_json::from_value(monitor["spec"]["selector"].clone())?;
     let selector = Selector::try_from(selector)
         .map_err(|error| Error::Unexpected(format!("the PodMonitor's selector: {error}")))?;
@@ -144,14 +150,11 @@ async fn node_job(cluster: &Cluster, namespace: &str) -> Result<Value> {
         .objects::<Pod>(namespace)
         .list(&selected)
         .await?;
-    ensure(!pods.items.is_empty(), || {
-        "the PodMonitor selects no pod".to_owned()
-    })?;
     let targets: Vec<Value> = pods.iter().filter_map(|pod| target(pod, 2382)).collect();
     let relabelings = monitor["spec"]["podMetricsEndpoints"][0]["relabelings"].to_string();
     let relabelings = relabelings
         .replace("sourceLabels", "source_labels")
         .replace("targetLabel", "target_label");
     let relabelings: Value = serde_json::from_str(&relabelings)?;
-    Ok(json!({"job_name": "nodes", "static_configs": targets, "relabel_configs": relabelings}))
+    Ok(json!({"job_name": name, "static_configs": targets, "relabel_configs": relabelings}))
 }

@@ -1,7 +1,7 @@
 //! etcd, the API server, the controller manager and the scheduler, as processes on the test
 //! machine. Each can be stopped and started separately, and none is restarted automatically.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -38,6 +38,12 @@ pub const ALL: [Program; 4] = [
 
 /// The grace period between SIGTERM and SIGKILL.
 const STOP_GRACE: Duration = Duration::from_secs(5);
+
+/// Turns on `MutatingAdmissionPolicy` where it is still in beta.
+const BETA_MUTATING_POLICIES: [&str; 2] = [
+    "--feature-gates=MutatingAdmissionPolicy=true",
+    "--runtime-config=admissionregistration.k8s.io/v1beta1=true",
+];
 
 impl Program {
     /// The name of the binary.
@@ -87,8 +93,12 @@ impl Program {
             log: self.log(layout),
             cgroup: layout.control_cgroup(),
         };
-        let arguments = [&self.arguments(layout)[..], more].concat();
-        let process = daemon.start(&programs.path(self.name()), &arguments)?;
+        let program = programs.path(self.name());
+        let mut arguments = [&self.arguments(layout)[..], more].concat();
+        if self == Self::ApiServer && has_beta_mutating_policies(&program) {
+            arguments.extend(BETA_MUTATING_POLICIES.map(String::from));
+        }
+        let process = daemon.start(&program, &arguments)?;
         self.pid_file(layout).write(process)
     }
 
@@ -119,6 +129,16 @@ impl Program {
         )
         .await
     }
+}
+
+fn has_beta_mutating_policies(api_server: &Path) -> bool {
+    let output = std::process::Command::new(api_server)
+        .arg("--version")
+        .output();
+    output.is_ok_and(|output| {
+        let version = String::from_utf8_lossy(&output.stdout);
+        version.contains("v1.34.") || version.contains("v1.35.")
+    })
 }
 
 fn pki(layout: Layout, file: &str) -> String {

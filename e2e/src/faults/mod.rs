@@ -12,6 +12,7 @@ mod delay;
 mod disk;
 mod guard;
 mod locate;
+mod mtu;
 mod packets;
 mod process;
 mod wan;
@@ -40,11 +41,14 @@ pub use self::disk::{
 };
 pub use self::guard::FaultGuard;
 pub use self::locate::{container_processes, host_of};
+pub use self::mtu::{BlackHole, announce_path_mtu};
 pub use self::packets::{
-    Direction, drop_pod_traffic, isolate, lose_packets, next_address, partition_clients,
-    partition_one_way, partition_pods,
+    Direction, block_dns, drop_pod_traffic, isolate, lose_packets, next_address, partition_clients,
+    partition_hosts, partition_one_way, partition_pods,
 };
-pub use self::process::{kill_container, starve, stop_container, stop_host, stop_kubelet};
+pub use self::process::{
+    configure_kubelet, kill_container, starve, stop_container, stop_host, stop_kubelet,
+};
 pub use self::wan::{TrafficMeter, WanLink};
 pub use self::webhook::delay_api_writes;
 
@@ -62,6 +66,7 @@ pub async fn heal(cluster: &Cluster) -> Result<()> {
         }
         host.power_on().await?;
     }
+    packets::remove_tables(&layout.switch()).await?;
     network::forget_unanswered_connections(layout).await?;
     for program in control_plane::ALL {
         if program != Program::ApiServer {

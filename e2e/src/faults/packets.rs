@@ -71,6 +71,23 @@ pub async fn isolate(cluster: &Cluster, one: &Pod, others: &[Pod]) -> Result<Vec
     Ok(partitions)
 }
 
+/// Partitions two hosts and their pods from each other. Both stay reachable for everything else.
+pub async fn partition_hosts(cluster: &Cluster, one: Host, other: Host) -> Result<[FaultGuard; 2]> {
+    let drop_from = async |from: Host, at: Host| {
+        let address = cluster.layout.host_address(from.name);
+        let pods = cluster.layout.pod_subnet(from.name);
+        let rule = format!("iifname eth0 ip saddr {{ {address}, {pods} }} drop");
+        drop_packets(cluster, at.name, "prerouting", &[rule]).await
+    };
+    Ok([drop_from(one, other).await?, drop_from(other, one).await?])
+}
+
+/// Drops the DNS queries of a host's pods.
+pub async fn block_dns(cluster: &Cluster, name: HostName) -> Result<FaultGuard> {
+    let rule = "meta l4proto { tcp, udp } th dport 53 drop".to_owned();
+    drop_packets(cluster, name, "prerouting", &[rule]).await
+}
+
 /// Drops packets from other hosts to a node's client port.
 pub async fn partition_clients(cluster: &Cluster, node: &Pod, port: u16) -> Result<FaultGuard> {
     let host = host_of(cluster, node)?;

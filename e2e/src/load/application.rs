@@ -52,6 +52,8 @@ pub struct Application {
     directory: TempDir,
     /// The Node name of its host, or `None` for the test machine.
     node: Option<String>,
+    /// A process of its pod, if it runs in one.
+    pod_process: Option<i32>,
     /// The port on which it listens if it is a kube-apiserver.
     pub api_port: u16,
 }
@@ -99,6 +101,7 @@ impl Application {
         Ok(Self {
             directory,
             node: None,
+            pod_process: None,
             api_port: API_PORT + 1,
         })
     }
@@ -109,6 +112,15 @@ impl Application {
     pub fn on_host(mut self, node: &str) -> Self {
         self.node = Some(node.to_owned());
         self
+    }
+
+    /// Moves the application into the pod of `process`, whose network and hosts file it then uses.
+    pub fn in_pod_of(mut self, process: i32) -> Result<Self> {
+        let hosts = format!("/proc/{process}/root/etc/hosts");
+        std::fs::copy(&hosts, self.directory().join("hosts"))
+            .map_err(Error::file("copy", hosts))?;
+        self.pod_process = Some(process);
+        Ok(self)
     }
 
     /// The IP address at which the application is reachable.
@@ -131,12 +143,14 @@ impl Application {
     /// Runs `program` in a mount namespace with the application's `/etc/hosts`.
     pub fn command(&self, program: &Path) -> Command {
         let script = r#"mount --bind "$0" /etc/hosts && exec "$@""#;
-        let enter_host = |node| ["nsenter".to_owned(), format!("--net=/run/netns/{node}")];
+        let of_pod = self.pod_process.map(|pid| format!("/proc/{pid}/ns/net"));
+        let network = of_pod.or(self.node.as_ref().map(|node| format!("/run/netns/{node}")));
+        let enter = |network| ["nsenter".to_owned(), format!("--net={network}")];
         let mut command = Command::new("unshare");
         command
             .args(["--mount", "sh", "-c", script])
             .arg(self.directory().join("hosts"))
-            .args(self.node.iter().flat_map(enter_host))
+            .args(network.into_iter().flat_map(enter))
             .arg(program)
             .kill_on_drop(true);
         for proxy in ["HTTPS_PROXY", "https_proxy"] {

@@ -20,6 +20,8 @@ pub mod lease_deleted;
 pub mod lossy_primary;
 pub mod lossy_standby;
 pub mod manual_mode;
+pub mod mtu_black_hole;
+pub mod mtu_black_hole_everywhere;
 pub mod one_way_partition;
 pub mod operator_down;
 pub mod operator_partitioned_from_all;

@@ -59,7 +59,7 @@ async fn check(env: &TestEnv) -> Result<()> {
     })
     .await?;
     let store = Store::start(env).await?;
-    let additions = "  relay: {}\n  backup:\n    onCreate: RestoreIfPresent\n";
+    let additions = "  relay: {fallback: Direct}\n  backup:\n    onCreate: RestoreIfPresent\n";
     let manifest = store.sample().replace("  backup:\n", additions);
     let db = Database::apply(&env.cluster, namespace, &manifest).await?;
     db.wait_for_relays().await?;

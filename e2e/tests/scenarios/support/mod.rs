@@ -11,6 +11,8 @@ pub mod outages;
 pub mod patroni;
 pub mod planned_changes;
 pub mod registry;
+pub mod relay_client;
+pub mod relays;
 pub mod sites;
 pub mod slow_nodes;
 pub mod tenants;

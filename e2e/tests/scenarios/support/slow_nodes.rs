@@ -42,7 +42,8 @@ pub async fn wait_until_named(db: &Database<'_>, kind: &str, pod: &Pod) -> Resul
     wait_for_message(db, kind, &pod.name_any()).await
 }
 
-async fn wait_for_message(db: &Database<'_>, kind: &str, text: &str) -> Result<()> {
+/// Waits until the condition `kind` is true and its message contains `text`.
+pub async fn wait_for_message(db: &Database<'_>, kind: &str, text: &str) -> Result<()> {
     let message = db.wait_for_status(kind, FAILOVER_TIMEOUT, |status| {
         match status
             .conditions

@@ -1,6 +1,6 @@
-"""Writes through `localhost` with a client that has default settings, and logs each outcome.
+"""Writes through `db-relay` with a ZEO client that has default settings, and logs each outcome.
 
-Usage: sidecar_client.py etcd|zeo PORT TLS_DIRECTORY
+Usage: relay_client.py PORT TLS_DIRECTORY
 """
 
 import logging
@@ -9,20 +9,8 @@ import sys
 import time
 from collections.abc import Callable
 
+SERVER = "db-relay"
 PAUSE_SECONDS = 0.01
-
-
-def etcd_writer(port: int, tls: str) -> Callable[[], object]:
-    import etcd3
-
-    client = etcd3.client(
-        host="localhost",
-        port=port,
-        ca_cert=f"{tls}/ca.crt",
-        cert_cert=f"{tls}/tls.crt",
-        cert_key=f"{tls}/tls.key",
-    )
-    return lambda: client.put("time", str(time.time()))
 
 
 def zeo_writer(port: int, tls: str) -> Callable[[], object]:
@@ -30,7 +18,7 @@ def zeo_writer(port: int, tls: str) -> Callable[[], object]:
 
     context = ssl.create_default_context(cafile=f"{tls}/ca.crt")
     context.load_cert_chain(f"{tls}/tls.crt", f"{tls}/tls.key")
-    db = ZEO.DB(("localhost", port), ssl=context, ssl_server_hostname="localhost")
+    db = ZEO.DB((SERVER, port), ssl=context)
 
     def write() -> None:
         with db.transaction() as connection:
@@ -40,10 +28,10 @@ def zeo_writer(port: int, tls: str) -> Callable[[], object]:
 
 
 def main() -> None:
-    interface, port, tls = sys.argv[1:]
+    port, tls = sys.argv[1:]
     # The errors that matter are raised, and a traceback would bury the outcomes.
     logging.disable()
-    write = {"etcd": etcd_writer, "zeo": zeo_writer}[interface](int(port), tls)
+    write = zeo_writer(int(port), tls)
     while True:
         try:
             write()

@@ -1,0 +1,35 @@
+//! A relay is killed three times, under a kubelet with the default restart backoff. Each time, its
+//! client writes again long before the relay is back.
+
+use std::time::Duration;
+
+use serde_json::json;
+use standby_e2e::error::Result;
+use standby_e2e::faults;
+
+use crate::runner::TestEnv;
+use crate::support::relays::{RELAY_CONTAINER, Relayed, restarts};
+
+const PAUSE_MAX: Duration = Duration::from_secs(3);
+
+pub async fn run(env: &TestEnv) -> Result<()> {
+    let relayed = Relayed::start(env).await?;
+    let backoff = json!({"maxContainerRestartPeriod": "300s"});
+    let _kubelet = faults::configure_kubelet(relayed.host, "crashLoopBackOff", backoff).await?;
+    for kill in 1..=3 {
+        let kill_relay = async || {
+            let relay = relayed.relay().await?;
+            faults::kill_container(&env.cluster, &relay, RELAY_CONTAINER)?;
+            while restarts(&relayed.relay().await?) == restarts(&relay) {
+                relayed.client.wait_for_writes().await?;
+            }
+            // Otherwise the next kill would not concern the client.
+            relayed.wait_until_relayed().await
+        };
+        let title = format!("kill {kill}");
+        (relayed.client)
+            .expect_pause_below(PAUSE_MAX, &title, kill_relay)
+            .await?;
+    }
+    relayed.client.finish(&relayed.db).await
+}
