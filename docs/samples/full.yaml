@@ -118,8 +118,10 @@ spec:
       loadBalancerSourceRanges: [10.1.0.0/16]
       # loadBalancerClass: example.org/lb
       # nodePort: 32379
-  # A relay on every host, behind the Service NAME-relay. `relay: {}` takes the defaults. Default: none.
+  # The Service NAME-relay. Default: none.
   # relay:
+  #   mode: Host        # or Sidecar
+  #   fallback: Direct  # or PreferSameNode. Default: Disabled.
   #   podTemplate:
   #     spec:
   #       nodeSelector: {pool: web}

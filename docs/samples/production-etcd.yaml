@@ -10,7 +10,7 @@ metadata:
 spec:
   interface: Etcd
   # Clients connect to https://db-relay:2379, with the Secret db-client-tls.
-  relay: {}
+  relay: {fallback: Direct}
   instances: 3
   # Refuses to delete the cluster or its namespace.
   deletionProtection: true

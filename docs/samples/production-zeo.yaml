@@ -10,7 +10,7 @@ metadata:
 spec:
   interface: Zeo
   # Clients connect to site-relay:8100, with the Secret site-client-tls.
-  relay: {}
+  relay: {fallback: Direct}
   instances: 3
   # Refuses to delete the cluster or its namespace.
   deletionProtection: true

@@ -8,7 +8,7 @@ spec:
   # Refuses to delete the cluster or its namespace.
   deletionProtection: true
   # Clients connect to site-relay:8100, which moves them off a host that has gone silent.
-  relay: {}
+  relay: {fallback: Direct}
   storage:
     size: 20Gi
   resources:

@@ -6,7 +6,7 @@ metadata:
 spec:
   interface: Zeo
   deletionProtection: true
-  relay: {}
+  relay: {fallback: Direct}
   storage:
     size: 20Gi
   resources:
@@ -35,7 +35,7 @@ metadata:
 spec:
   interface: Zeo
   deletionProtection: true
-  relay: {}
+  relay: {fallback: Direct}
   storage:
     size: 20Gi
   resources:
