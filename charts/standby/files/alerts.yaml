@@ -119,7 +119,7 @@ groups:
             {{- with printf "standby_operator_cluster_slow_node_latency_seconds{of='peer',cluster_namespace=%q,cluster_node=%q}"
             $labels.cluster_namespace $labels.cluster_node | query }}, and its fastest peer
             {{ . | first | value | humanizeDuration }}{{ end }}.
-            `kubectl standby top` shows who loads the cluster.
+            The condition SlowNodes names the cause, and `kubectl standby top` shows who loads the cluster.
       # It outlasts the rebuild, because the disk may be failing.
       - alert: StandbyNodeDamaged
         expr: |

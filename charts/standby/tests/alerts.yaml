@@ -478,7 +478,7 @@ tests:
               summary: bad-2 of shop/bad is slow.
               description: >-
                 It takes 66ms to store a write, and its fastest peer 4ms.
-                `kubectl standby top` shows who loads the cluster.
+                The condition SlowNodes names the cause, and `kubectl standby top` shows who loads the cluster.
               runbook_url: docs/runbook.md#standbynodeslow
 
   - name: damage, repairs and volumes

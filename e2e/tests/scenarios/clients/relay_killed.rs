@@ -6,16 +6,23 @@ use std::time::Duration;
 use serde_json::json;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
+use standby_e2e::interface::Interface;
 
 use crate::runner::TestEnv;
 use crate::support::relays::{RELAY_CONTAINER, Relayed, restarts};
 
 const PAUSE_MAX: Duration = Duration::from_secs(3);
+/// After a refused connection, a ZEO client sleeps for up to this long, whatever the Service does.
+const ZEO_RETRY_SLEEP: Duration = Duration::from_secs(2);
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let relayed = Relayed::start(env).await?;
     let backoff = json!({"maxContainerRestartPeriod": "300s"});
     let _kubelet = faults::configure_kubelet(relayed.host, "crashLoopBackOff", backoff).await?;
+    let pause_max = match env.interface {
+        Interface::Etcd => PAUSE_MAX,
+        Interface::Zeo => PAUSE_MAX + ZEO_RETRY_SLEEP,
+    };
     for kill in 1..=3 {
         let kill_relay = async || {
             let relay = relayed.relay().await?;
@@ -28,7 +35,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         };
         let title = format!("kill {kill}");
         (relayed.client)
-            .expect_pause_below(PAUSE_MAX, &title, kill_relay)
+            .expect_pause_below(pause_max, &title, kill_relay)
             .await?;
     }
     relayed.client.finish(&relayed.db).await
