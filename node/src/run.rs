@@ -315,6 +315,7 @@ impl<I: Interface> Engine<I> {
             client_port: number(&ports.client),
             forwarding_port: ports.ha.as_ref().and_then(number),
             read_port: ports.read_only.as_ref().and_then(number),
+            is_candidate: !self.shared.feed.never_promoted,
             is_readable: Box::new(move || shared.is_readable()),
             is_synchronous: Box::new(is_synchronous),
         }

@@ -39,6 +39,9 @@ pub struct Report {
     pub client_port: Option<u16>,
     /// The port at which the node forwards requests to the primary, if it has one.
     pub forwarding_port: Option<u16>,
+    /// Whether the node may become primary. Others follow a source, perhaps in another site.
+    #[serde(default)]
+    pub candidate: bool,
     /// Whether the node is a synchronous standby.
     #[serde(default)]
     pub synchronous: bool,

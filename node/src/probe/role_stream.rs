@@ -33,6 +33,8 @@ pub struct ReportSources {
     pub forwarding_port: Option<u16>,
     /// The port for read-only clients.
     pub read_port: Option<u16>,
+    /// Whether the node may become primary.
+    pub is_candidate: bool,
     /// Returns whether the node has data to serve.
     pub is_readable: Box<dyn Fn() -> bool + Send + Sync>,
     /// Returns whether the node is a synchronous standby.
@@ -116,6 +118,7 @@ impl RoleStreams {
             nodes: peers.map(|peer| peer.ip()).take(NODES_MAX).collect(),
             client_port: self.sources.client_port,
             forwarding_port: self.sources.forwarding_port.filter(|_| is_readable),
+            candidate: self.sources.is_candidate,
             synchronous,
             read_port: (self.sources.read_port).filter(|_| is_readable && !synchronous),
             follows: info.role == Role::Follower && info.primary_alive,

@@ -32,6 +32,7 @@ pub(super) fn relays(role: watch::Receiver<RoleInfo>) -> RoleStreams {
         client_port: None,
         forwarding_port: None,
         read_port: None,
+        is_candidate: true,
         is_readable: Box::new(|| true),
         is_synchronous: Box::new(|| false),
     };

@@ -59,12 +59,12 @@ impl Cluster {
         self.primary_reachable_since = answers.then(|| self.primary_reachable_since.unwrap_or(now));
     }
 
-    /// The nodes that have followed for as long as the primary may be silent. One that has only
+    /// The candidates that have followed for as long as the primary may be silent. One that has only
     /// just found a new primary may merely be ahead of the relay.
     fn steady_followers(&self, now: Instant) -> impl Iterator<Item = (NodeAddress, &Report)> {
         let latest = self.latest_epoch();
         self.members().filter_map(move |(address, node, report)| {
-            let is_steady = now - node.follows_since? >= DETOUR_AFTER;
+            let is_steady = report.candidate && now - node.follows_since? >= DETOUR_AFTER;
             let is_current = Some(report.epoch) == latest && now - node.reported_at < DETOUR_AFTER;
             (is_steady && is_current && node.is_reachable()).then_some((address, report))
         })

@@ -171,9 +171,8 @@ impl Actor {
         let caches = &self.context.caches;
         if let Some(relay) = &mut facts.relay
             && relay.routing.has_host_relays()
-            && !facts.hibernated
         {
-            observe::relays(caches, &self.key, relay);
+            observe::relays(caches, &self.key, facts.hibernated, relay);
         }
         let hosts = || caches.hosts().collect();
         self.volumes.place(caches.hosts_version(), hosts);

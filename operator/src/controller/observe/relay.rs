@@ -23,7 +23,12 @@ const ALWAYS_TOLERATED: [&str; 6] = [
 ];
 
 /// Adds what the caches know of a cluster's relays to `facts`.
-pub fn relays(caches: &Caches, key: &Key, facts: &mut RelayFacts) {
+pub fn relays(caches: &Caches, key: &Key, is_hibernated: bool, facts: &mut RelayFacts) {
+    if is_hibernated {
+        // No host should have a relay, and no fallback may keep the address of a deleted pod.
+        facts.uncovered = Some(Vec::new());
+        return;
+    }
     facts.hosts = caches.relays.hosts(key);
     let daemon_set = caches.relays.daemon_set(key);
     let spec = daemon_set.as_ref().and_then(|set| set.spec.as_ref());

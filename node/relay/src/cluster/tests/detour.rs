@@ -6,6 +6,7 @@ const REPLICA: u8 = 3;
 fn follower(node: u8, epoch: u64) -> Report {
     Report {
         follows: true,
+        candidate: true,
         synchronous: node == STANDBY,
         forwarding_port: Some(2384),
         ..report(node, epoch, false)
@@ -87,6 +88,18 @@ fn a_slow_failover_causes_no_detour() {
     f.pass(5_000);
     // The replica's report overtakes that of the new primary.
     f.report(REPLICA, follower(REPLICA, 6));
+    assert!(!f.cluster.is_cut_off_from_primary(f.now));
+}
+
+#[test]
+fn a_replica_of_another_site_has_no_primary_to_be_cut_off_from() {
+    let mut f = Fixture::resolved(Some("ours"));
+    for _ in 0..20 {
+        f.pass(200);
+        let mut subscriber = follower(REPLICA, 5);
+        subscriber.candidate = false;
+        f.report(REPLICA, subscriber);
+    }
     assert!(!f.cluster.is_cut_off_from_primary(f.now));
 }
 

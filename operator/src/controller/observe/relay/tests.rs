@@ -3,7 +3,7 @@ use standby_operator_core::resources::relay::daemon_set;
 use standby_operator_core::spec::validate::ValidatedCluster;
 
 use super::*;
-use crate::test_support::cluster;
+use crate::test_support::{cluster, context, key};
 
 fn host(name: &str, label: (&str, &str), ready: &str) -> Arc<Node> {
     let mut labels = json!({"kubernetes.io/os": "linux", "kubernetes.io/arch": "amd64"});
@@ -73,4 +73,11 @@ fn every_host_without_a_ready_relay_is_found_with_the_cause() {
         "down HostNotReady",
     ];
     assert_eq!(found.iter().map(describe).collect::<Vec<_>>(), expected);
+}
+
+#[tokio::test]
+async fn a_hibernated_cluster_lacks_no_relay() {
+    let mut facts = RelayFacts::default();
+    relays(&context().0.caches, &key(), true, &mut facts);
+    assert_eq!(facts.uncovered, Some(Vec::new()));
 }
