@@ -82,12 +82,15 @@ impl Relay {
         http::get(&self.probe_address, path).await
     }
 
-    /// The sum of the series whose names and labels start with `standby_relay_` and `name`.
+    /// The sum of the series of `standby_relay_` and `name`, which may include labels.
     pub async fn metric(&self, name: &str) -> anyhow::Result<u64> {
         let text = self.get("/metrics").await?;
         let prefix = format!("standby_relay_{name}");
         ensure!(text.contains(&prefix), "no metric {prefix} in {text}");
-        let series = text.lines().filter(|line| line.starts_with(&prefix));
+        let series = text.lines().filter(|line| {
+            line.strip_prefix(&prefix)
+                .is_some_and(|rest| rest.starts_with([' ', '{']))
+        });
         let values = series.map(|line| line.rsplit(' ').next().unwrap_or_default().parse::<u64>());
         Ok(values.sum::<Result<_, _>>()?)
     }
