@@ -56,6 +56,8 @@ pub struct Context {
     pub client: Client,
     /// Settings from the operator's flags.
     pub settings: Settings,
+    /// The host that this replica runs on, if known.
+    pub host: Option<String>,
     /// The monotonic clock.
     pub clock: Clock,
     /// Watch caches. They may be stale, so safety must not depend on them.

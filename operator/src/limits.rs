@@ -1,13 +1,17 @@
 //! Timeouts and bounds of the operator's I/O. Names end in their unit. Those that the simulator
 //! shares are in [`standby_operator_core::reconciler::limits`].
 
+use standby_operator_core::reconciler::limits::API_URGENT_TIMEOUT_MS;
 pub use standby_operator_nodes::clock::{duration, ms};
 
-/// Delay after which a slow failover or takeover call is sent a second time, concurrently.
-pub const API_HEDGE_DELAY_MS: u64 = 700;
-/// Delay after which a slow election call is sent a second time, concurrently. The first request may
-/// have gone to an API server that is down.
-pub const LEASE_HEDGE_DELAY_MS: u64 = 500;
+/// How often a call of the election, a failover or a takeover is sent at most. The attempts are
+/// spread evenly over its timeout.
+pub const API_ATTEMPTS_MAX: u32 = 4;
+/// How long an idle connection for calls is kept. It is the time between two attempts of a failover
+/// call, so a later attempt gets a connection that is new or has answered since the last one.
+pub const API_IDLE_MS: u64 = API_URGENT_TIMEOUT_MS / API_ATTEMPTS_MAX as u64;
+/// The time after which a further connection is attempted while none has been established.
+pub const API_CONNECT_AGAIN_MS: u64 = 100;
 
 /// How long a leader may reach nodes on only one of several hosts before it resigns.
 pub const ISOLATION_TIMEOUT_MS: u64 = 10_000;

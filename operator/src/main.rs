@@ -38,6 +38,7 @@ use crate::k8s::cache::{self, Caches};
 use crate::k8s::clients::Clients;
 use crate::leader::election::{Candidate, ElectionEnd};
 use crate::leader::isolation::Resignations;
+use crate::leader::leadership::Leadership;
 use crate::leader::term::{self, TermEnd};
 use crate::limits::{EVENTS_QUEUED_MAX, ISOLATION_REJOIN_DELAY_MS, SHUTDOWN_MS, ms};
 use crate::metrics::Metrics;
@@ -128,7 +129,9 @@ async fn run(
     let config = Config::infer()
         .await
         .context("cannot find the API server: no service account and no kubeconfig")?;
-    let clients = Clients::new(config).context("cannot create a Kubernetes API client")?;
+    let leadership = Arc::<Leadership>::default();
+    let clients = Clients::new(config, leadership.clone())
+        .context("cannot create a Kubernetes API client")?;
     let metrics = Arc::new(Metrics::new()?);
     let readiness = Arc::new(Readiness::default());
     readiness.wait(cache::TOPIC, "nothing has been listed yet");
@@ -139,12 +142,11 @@ async fn run(
         stop.clone(),
     );
     let serving = tokio::spawn(probes_and_metrics);
-    let clock = Clock::start();
     let caches = Caches::start(&clients.watches, &flags.namespaces(), watermarks, &stop);
     let context = Arc::new(context(
         &flags,
         clients.calls,
-        clock,
+        leadership,
         caches,
         heartbeats.clone(),
         metrics,
@@ -221,7 +223,7 @@ async fn stop_and_release(
 fn context(
     flags: &Flags,
     client: Client,
-    clock: Clock,
+    leadership: Arc<Leadership>,
     caches: Caches,
     heartbeats: Handle,
     metrics: Arc<Metrics>,
@@ -233,11 +235,12 @@ fn context(
     };
     Context {
         settings: flags.settings(),
-        clock,
+        host: flags.host_name.clone().filter(|name| !name.is_empty()),
+        clock: Clock::start(),
         caches,
         wakers: Wakers::default(),
         admissions: admissions::Admissions::default(),
-        leadership: Arc::default(),
+        leadership,
         reachability: Arc::default(),
         reporter,
         events: Arc::new(Semaphore::new(EVENTS_QUEUED_MAX)),
@@ -253,7 +256,7 @@ fn candidate(flags: &Flags, client: Client, context: &Context) -> Candidate {
         leases: Api::namespaced(client, &flags.lease_namespace),
         name: flags.lease_name.clone(),
         identity: flags.identity.clone(),
-        host: flags.host_name.clone().filter(|name| !name.is_empty()),
+        host: context.host.clone(),
         times: flags.lease_times(),
         clock: context.clock,
         leadership: context.leadership.clone(),

@@ -129,6 +129,7 @@ pub fn context_of(client: Client, caches: Caches) -> Context {
         reporter,
         client,
         settings: settings(),
+        host: None,
         clock: Clock::start(),
         caches,
         wakers: Wakers::default(),

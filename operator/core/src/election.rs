@@ -7,6 +7,10 @@
 //! A short lease cannot be renewed through a slow API server, which would leave no leader. A
 //! candidate whose writes time out therefore writes a longer duration into the lease, and shortens
 //! it again once responses are fast.
+//!
+//! A leader that cannot renew in time is *suspended*: it does nothing, but keeps what it knows. If
+//! the lease still names it afterwards, no other replica has led in between, and it resumes. The
+//! others leave it a moment for that, because a new leader must first learn about every cluster.
 
 mod early;
 
@@ -16,6 +20,7 @@ use self::early::Evidence;
 pub use self::early::{ANNOTATION_HOLDER, Holder};
 use crate::limits::{
     LEASE_CALL_MS, LEASE_DOUBLINGS_MAX, LEASE_QUICK_WRITES, LEASE_STRETCH_KEPT_MS,
+    LEASE_SUSPENDED_MAX_MS,
 };
 
 /// The election's timing. The holder steps down before another replica may take over.
@@ -162,6 +167,26 @@ pub struct Election {
     /// When a write last timed out.
     last_write_timeout: Micros,
     evidence: Evidence,
+    suspension: Option<Suspension>,
+    /// When the observed version of the lease was first read again after an outage.
+    outage_ended: Option<Micros>,
+}
+
+/// What a suspended leader remembers of its lease.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Suspension {
+    since: Micros,
+    /// The last version that it saw, if that is a number.
+    version: Option<u64>,
+}
+
+impl Suspension {
+    /// Whether what the leader knew is still valid, given that `lease` names it. An earlier version
+    /// shows that the API server's store was restored from a backup.
+    fn may_resume(&self, lease: &ObservedLease, now: Micros) -> bool {
+        now.since(self.since).as_millis() < LEASE_SUSPENDED_MAX_MS
+            && lease.version.parse().ok() >= self.version
+    }
 }
 
 impl Election {
@@ -172,6 +197,9 @@ impl Election {
             .observed
             .as_ref()
             .filter(|lease| lease.version == version);
+        if same.is_none() {
+            self.outage_ended = None;
+        }
         self.observed = Some(ObservedLease {
             holder: holder.to_owned(),
             version: version.to_owned(),
@@ -186,8 +214,35 @@ impl Election {
         self.renewed.is_some()
     }
 
+    /// Whether this replica has stopped leading, and may yet resume.
+    #[must_use]
+    pub fn is_suspended(&self) -> bool {
+        self.suspension.is_some()
+    }
+
+    /// Suspends the leader `me` after [`Verdict::Lost`]. Returns `false` if it cannot resume, in
+    /// which case it must forget all it knows.
+    pub fn suspend(&mut self, me: &str, now: Micros) -> bool {
+        let was_leader = self.renewed.take().is_some();
+        let held = self.held_by(me).filter(|_| was_leader);
+        self.suspension = held.map(|lease| Suspension {
+            since: now,
+            version: lease.version.parse().ok(),
+        });
+        self.is_suspended()
+    }
+
+    fn held_by(&self, replica: &str) -> Option<&ObservedLease> {
+        let lease = self.observed.as_ref();
+        lease.filter(|lease| lease.holder == replica)
+    }
+
     /// Records the response to a read that was sent at `sent`.
     pub fn record_read(&mut self, times: &LeaseTimes, sent: Micros, now: Micros) {
+        let unread = now.since(self.evidence.read_at);
+        if unread >= times.retry_every.plus(times.retry_every) {
+            self.outage_ended.get_or_insert(now);
+        }
         self.reads = self.reads.relaxed(times, now.since(sent));
         self.evidence.record_read(sent, now);
         // A follower never writes, so it would not otherwise learn that writes are fast again.
@@ -209,6 +264,7 @@ impl Election {
     ) {
         self.observe(me, version, self.duration(times), now);
         self.renewed = Some(sent);
+        self.suspension = None;
         let relaxed = self.writes.relaxed(times, now.since(sent));
         self.fast_writes = if relaxed < self.writes {
             self.fast_writes + 1
@@ -279,10 +335,13 @@ pub enum Verdict {
 /// Decides the next step for the replica `me`.
 #[must_use]
 pub fn evaluate(election: &Election, me: &str, times: &LeaseTimes, now: Micros) -> Verdict {
-    let holds = election
-        .observed
-        .as_ref()
-        .is_some_and(|lease| lease.holder == me);
+    let held = election.held_by(me);
+    let holds = held.is_some();
+    if let Some(suspension) = &election.suspension
+        && !held.is_some_and(|lease| suspension.may_resume(lease, now))
+    {
+        return Verdict::Lost;
+    }
     if let Some(renewed) = election.renewed {
         let age = now.since(renewed);
         if !holds || age >= election.writes.of(times.renew_deadline) {
@@ -307,6 +366,9 @@ pub fn evaluate(election: &Election, me: &str, times: &LeaseTimes, now: Micros) 
     // Clamp the duration so that a bad value cannot block the election forever.
     let longest = Stretch::MAX.of(times.duration);
     let duration = lease.duration.clamp(times.duration, longest);
+    // The outage has probably kept the holder from renewing too.
+    let resumed_by = election.outage_ended.map(|at| at.plus(times.retry_every));
+    let duration = duration.max(resumed_by.unwrap_or_default().since(lease.changed));
     if unchanged >= duration {
         return Verdict::Acquire;
     }

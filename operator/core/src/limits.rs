@@ -189,6 +189,9 @@ pub const LEASE_STRETCH_KEPT_MS: u64 = 60_000;
 pub const LEASE_OVERDUE_MS: u64 = 200;
 /// How long after its last read of the lease a follower keeps monitoring the leader's host.
 pub const LEASE_UNREAD_MAX_MS: u64 = 10_000;
+/// How long a suspended leader keeps what it knows. It exceeds the 15 s for which a lost API server
+/// stays in its Service.
+pub const LEASE_SUSPENDED_MAX_MS: u64 = 30_000;
 /// A silent member leaves its group's Service once another member has been heard this much later.
 /// `detection.silenceMinMs` applies instead if it is longer.
 pub const MEMBER_SILENT_MS: u64 = 3_000;

@@ -15,7 +15,7 @@ use standby_control::session::{self, OperatorSession};
 use standby_control::v1;
 use standby_core::detect::Thresholds;
 use standby_core::{Epoch, Micros};
-use standby_operator_core::model::{NodeReport, Stream};
+use standby_operator_core::model::{NodeReport, NodeRole, Stream};
 use standby_operator_core::reconciler::{self, Command, NodeLink, Requeue, Session};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Handle;
@@ -145,6 +145,11 @@ impl NodeStream {
         });
     }
 
+    /// Stops commanding the node. The stream goes on pinging it.
+    pub fn withdraw_commands(&self) {
+        self.set_commands(Commands::default());
+    }
+
     /// Whether the node is reachable, and its last report.
     #[must_use]
     pub fn state(&self, now: Micros, thresholds: &Thresholds) -> (Stream, Option<NodeReport>) {
@@ -243,7 +248,7 @@ impl Task {
         mut node: OperatorSession<IO>,
     ) -> Result<(), SessionError> {
         self.session.on_connected(self.config.clock.now());
-        self.send_commands(&mut node)?;
+        let mut has_pushed = self.send_commands(&mut node)?;
         let mut ticks = tokio::time::interval(duration(self.config.heartbeat));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -254,16 +259,16 @@ impl Task {
                     self.on_report(report)?;
                 }
                 changed = self.commands.changed() => {
-                    if changed.is_err() {
+                    if changed.is_err() || (has_pushed && self.is_withdrawn_from_primary()) {
                         return Ok(());
                     }
-                    self.send_commands(&mut node)?;
+                    has_pushed |= self.send_commands(&mut node)?;
                 }
                 _ = ticks.tick() => {
                     let now = self.config.clock.now();
                     let must_retry = self.link.lock().take_retry(now);
                     if must_retry {
-                        self.send_commands(&mut node)?;
+                        has_pushed |= self.send_commands(&mut node)?;
                     }
                     let ping = self.session.on_heartbeat(now);
                     let (sequence, ping) = ping.ok_or(SessionError::Timeout)?;
@@ -273,17 +278,27 @@ impl Task {
         }
     }
 
+    /// Whether a primary must no longer rely on this operator to announce its replacement. It does so for as
+    /// long as a session that has pushed a view stays open.
+    fn is_withdrawn_from_primary(&self) -> bool {
+        let link = self.link.lock();
+        let role = link.report().map(|report| report.role);
+        role == Some(NodeRole::Primary) && self.commands.borrow().push.is_none()
+    }
+
+    /// Returns whether the commands included a view.
+    ///
     /// Fails, which closes the connection, if the send buffer is full. A dropped command would never be sent again,
     /// whereas the next connection starts with the current commands.
     fn send_commands<IO: AsyncRead + AsyncWrite + Unpin>(
         &mut self,
         node: &mut OperatorSession<IO>,
-    ) -> Result<(), SessionError> {
+    ) -> Result<bool, SessionError> {
         let commands = self.commands.borrow_and_update().clone();
         for (sequence, command) in self.session.messages(&commands) {
             node.send(&encode(sequence, command))?;
         }
-        Ok(())
+        Ok(commands.push.is_some())
     }
 
     fn on_report(&mut self, report: v1::Report) -> Result<(), SessionError> {

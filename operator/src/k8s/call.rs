@@ -19,6 +19,7 @@ use standby_operator_core::reconciler::limits::{API_TIMEOUT_MS, API_URGENT_TIMEO
 use tokio::time::Instant;
 
 use crate::clock::Clock;
+use crate::k8s::hedge::hedge;
 use crate::k8s::priority_limiter::{Priority, PriorityLimiter};
 use crate::limits::{self, duration, ms};
 use crate::metrics::CALLS;
@@ -82,8 +83,8 @@ impl ApiError {
 #[derive(Clone, Copy, Debug)]
 pub struct CallPolicy {
     timeout_ms: u64,
-    /// Delay after which [`call_hedged`] sends a second, concurrent request.
-    hedge_after_ms: Option<u64>,
+    /// How many concurrent requests [`call_hedged`] may send.
+    attempts: u32,
     priority: Option<Priority>,
 }
 
@@ -99,7 +100,7 @@ impl CallPolicy {
     pub const fn election(timeout_ms: u64) -> Self {
         Self {
             timeout_ms,
-            hedge_after_ms: Some(limits::LEASE_HEDGE_DELAY_MS),
+            attempts: limits::API_ATTEMPTS_MAX,
             priority: None,
         }
     }
@@ -108,19 +109,19 @@ impl CallPolicy {
 /// Policy for background work.
 pub const BACKGROUND: CallPolicy = CallPolicy {
     timeout_ms: API_TIMEOUT_MS,
-    hedge_after_ms: None,
+    attempts: 1,
     priority: Some(Priority::Background),
 };
 /// Policy for the first calls that a new leader makes for each cluster.
 pub const TAKEOVER: CallPolicy = CallPolicy {
     timeout_ms: API_URGENT_TIMEOUT_MS,
-    hedge_after_ms: Some(limits::API_HEDGE_DELAY_MS),
+    attempts: limits::API_ATTEMPTS_MAX,
     priority: Some(Priority::Takeover),
 };
 /// Policy for calls that a failover waits for.
 pub const FAILOVER: CallPolicy = CallPolicy {
     timeout_ms: API_URGENT_TIMEOUT_MS,
-    hedge_after_ms: Some(limits::API_HEDGE_DELAY_MS),
+    attempts: limits::API_ATTEMPTS_MAX,
     priority: Some(Priority::Failover),
 };
 
@@ -172,8 +173,8 @@ pub async fn call_api<T>(
     }
 }
 
-/// Like [`call_api`], but sends a second, concurrent request if the policy asks for it and the first is
-/// slow: the first may have gone to an API server that is down.
+/// Like [`call_api`], but sends further, concurrent requests while there is no response, if the policy asks
+/// for it. An earlier one may have gone to an API server that is down, or to an etcd leader that is.
 ///
 /// Use only for requests that are safe to repeat. Of two writes with the same `resourceVersion`,
 /// one succeeds and the other conflicts.
@@ -185,21 +186,11 @@ pub async fn call_hedged<T, F>(
 where
     F: Future<Output = kube::Result<T>>,
 {
-    let hedge = async {
-        match policy.hedge_after_ms {
-            Some(after) => tokio::time::sleep(ms(after)).await,
-            None => std::future::pending().await,
-        }
-        call().await
-    };
-    let response = async {
-        tokio::select! {
-            response = call() => response,
-            response = hedge => response,
-        }
-    };
-    // Boxed so that the caller's future does not hold both requests inline.
-    call_api(policy, what, Box::pin(response)).await
+    let interval = ms(policy.timeout_ms) / policy.attempts;
+    // An error from the API server is a response too.
+    let is_response = |result: &kube::Result<T>| matches!(result, Ok(_) | Err(kube::Error::Api(_)));
+    let response = hedge(call, policy.attempts, interval, is_response);
+    call_api(policy, what, response).await
 }
 
 /// What an apply does with fields that another client has set.

@@ -1,4 +1,4 @@
-//! Readiness, cordons and taints of hosts.
+//! Zones, readiness, cordons and taints of hosts.
 
 use k8s_openapi::api::core::v1::{Node, Taint, Toleration};
 
@@ -9,6 +9,15 @@ const REMOVAL_TAINTS: [&str; 4] = [
     "karpenter.sh/disrupted",
     "karpenter.sh/disruption",
 ];
+/// The host label that names its zone.
+const LABEL_ZONE: &str = "topology.kubernetes.io/zone";
+
+/// The zone of a host, if it has one.
+#[must_use]
+pub fn zone(host: &Node) -> Option<String> {
+    host.metadata.labels.as_ref()?.get(LABEL_ZONE).cloned()
+}
+
 /// Whether a host is cordoned or about to be drained.
 #[must_use]
 pub fn cordoned(host: &Node) -> bool {

@@ -61,8 +61,8 @@ impl Candidate {
         let mut election = Election::default();
         let mut lease: Option<Lease> = None;
         loop {
-            let next_wait = self.step(&mut election, &mut lease);
-            let Some(wait) = next_wait.await else {
+            let next_wait = self.step(&mut election, &mut lease).await;
+            let Some(wait) = next_wait.or_else(|| self.suspend(&mut election)) else {
                 let why = "leadership was lost and this replica is rejoining the election: the lease \
                      was taken or not renewed";
                 self.readiness.wait(TOPIC, why);
@@ -82,9 +82,23 @@ impl Candidate {
         }
     }
 
+    /// Suspends a leader that may yet resume. Returns the time until its next step.
+    fn suspend(&self, election: &mut Election) -> Option<Micros> {
+        if !election.suspend(&self.identity, self.clock.now()) {
+            return None;
+        }
+        let why = "the lease was not renewed in time; suspended until it is";
+        warn!("{why}");
+        self.readiness.wait(TOPIC, why);
+        Some(Micros(0))
+    }
+
     fn role(&self, election: &Election) -> Role {
         if election.is_leader() {
             return Role::Leader;
+        }
+        if election.is_suspended() {
+            return Role::Suspended;
         }
         let host = election.monitored_host(self.host.as_deref(), self.clock.now());
         Role::Follower {
@@ -93,7 +107,7 @@ impl Candidate {
     }
 
     /// Runs one election step, bounded by the renew deadline while leading. Returns the time until
-    /// the next step, or `None` if leadership is lost.
+    /// the next step, or `None` if this replica must stop leading.
     async fn step(&self, election: &mut Election, lease: &mut Option<Lease>) -> Option<Micros> {
         let Some(remaining) = election.remaining(&self.times, self.clock.now()) else {
             return self.read_and_write(election, lease).await;
@@ -116,7 +130,7 @@ impl Candidate {
             if let Err(error) = self.read(election, lease).await {
                 warn!(%error, "failed to read the leader election lease");
                 self.readiness.wait(TOPIC, error.to_string());
-                return Some(self.times.retry_every);
+                return self.wait_after_call(election, Some(&error));
             }
             self.readiness.ready(TOPIC);
             election.set_silent_hosts(self.leadership.silent_hosts());
@@ -130,7 +144,8 @@ impl Candidate {
             }
         }
         let first = !election.is_leader();
-        match self.write(election, lease).await {
+        let written = self.write(election, lease).await;
+        match &written {
             Ok(()) => {
                 self.readiness.ready(TOPIC);
                 if first {
@@ -151,11 +166,19 @@ impl Candidate {
                 }
             }
         }
+        self.wait_after_call(election, written.err().as_ref())
+    }
+
+    /// The time until the next step after a call that ended with `error`, if any.
+    fn wait_after_call(&self, election: &Election, error: Option<&ApiError>) -> Option<Micros> {
+        let soon = Micros::from_millis(LEASE_RETRY_MS);
+        let has_waited = matches!(error, Some(ApiError::Timeout { .. }));
         match evaluate(election, &self.identity, &self.times, self.clock.now()) {
             Verdict::Lost => None,
             Verdict::Lead { wait } => Some(wait),
-            // The lease is about to expire, so retry quickly.
-            Verdict::Renew => Some(Micros::from_millis(LEASE_RETRY_MS)),
+            // The lease is about to expire.
+            Verdict::Renew => Some(soon),
+            _ if has_waited || election.is_suspended() => Some(soon),
             _ => Some(self.times.retry_every),
         }
     }

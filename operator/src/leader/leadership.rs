@@ -8,7 +8,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::key::Key;
 
-/// This replica's role. It is the leader at most once per term, and until the term ends.
+/// This replica's role. Once it has led, it is no follower again until the term ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Role {
     /// It writes nothing, and sends nodes nothing but pings.
@@ -18,6 +18,9 @@ pub enum Role {
     },
     /// It reconciles all clusters.
     Leader,
+    /// It has led, and could not renew the lease in time. It writes nothing, and sends nodes
+    /// nothing but pings.
+    Suspended,
 }
 
 /// The state of the election, as far as the actors share it.
@@ -52,6 +55,12 @@ impl Leadership {
     #[must_use]
     pub fn roles(&self) -> watch::Receiver<Role> {
         self.role.subscribe()
+    }
+
+    /// Resolves as soon as this replica is suspended.
+    pub async fn suspended(&self) {
+        // Waiting cannot fail, because `self` holds the sender.
+        let _ = self.roles().wait_for(|role| *role == Role::Suspended).await;
     }
 
     /// Sets the role, and notifies the subscribers if it changed.

@@ -1,6 +1,6 @@
-//! Runs each leadership term on a fresh runtime. On losing leadership the runtime is dropped, which
-//! stops all of the leader's tasks and the node streams they own, and the process rejoins the
-//! election.
+//! Runs each leadership term on a fresh runtime. On losing leadership for good the runtime is
+//! dropped, which stops all of the leader's tasks and the node streams they own, and the process
+//! rejoins the election.
 //!
 //! Exiting would have the same effect, but a rolling restart of the API servers would then put the
 //! pod into a crash loop backoff of up to five minutes.

@@ -50,7 +50,7 @@ pub(super) struct Evidence {
     holder: Option<Holder>,
     silent_hosts: BTreeSet<String>,
     /// When the lease was last read.
-    read_at: Micros,
+    pub(super) read_at: Micros,
     /// How long that read took.
     read_took: Micros,
 }

@@ -156,3 +156,61 @@ fn a_zero_time_is_rejected_with_its_flag_name() {
         "--lease-retry-every-ms is 0: it must be 1 or more"
     );
 }
+
+/// A leader that last renewed at 0, and was suspended at its deadline.
+fn suspended() -> Election {
+    let mut election = Election::default();
+    election.record_write(ME, "9", &LeaseTimes::default(), ms(0), ms(0));
+    assert_eq!(verdict(&election, 2_200), Verdict::Lost);
+    assert!(election.suspend(ME, ms(2_200)));
+    assert!(!election.is_leader());
+    election
+}
+
+#[test]
+fn a_suspended_leader_resumes_if_the_lease_still_names_it() {
+    let mut election = suspended();
+    // A renewal that seemed lost may have been written.
+    election.observe(ME, "10", ms(3_000), ms(9_000));
+    assert_eq!(verdict(&election, 9_000), Verdict::Acquire);
+    election.record_write(ME, "11", &LeaseTimes::default(), ms(9_000), ms(9_010));
+    assert!(election.is_leader() && !election.is_suspended());
+}
+
+#[test]
+fn a_suspension_is_final_after_another_holder_a_restored_store_or_its_time_limit() {
+    let limit = 2_200 + LEASE_SUSPENDED_MAX_MS;
+    for (holder, version, now) in [
+        ("operator-b", "10", 4_000),
+        ("", "11", 4_000),
+        (ME, "8", 4_000),
+        (ME, "9", limit),
+    ] {
+        let mut election = suspended();
+        election.observe(holder, version, ms(3_000), ms(now));
+        assert_eq!(verdict(&election, now), Verdict::Lost, "{holder} {version}");
+        assert!(!election.suspend(ME, ms(now)));
+    }
+}
+
+#[test]
+fn a_leader_that_has_seen_another_holder_is_not_suspended() {
+    let mut election = Election::default();
+    election.record_write(ME, "9", &LeaseTimes::default(), ms(0), ms(0));
+    election.observe("operator-b", "10", ms(3_000), ms(10));
+    assert!(!election.suspend(ME, ms(10)));
+}
+
+#[test]
+fn the_holder_gets_one_moment_to_resume_after_an_outage() {
+    let mut election = Election::default();
+    let mut read = |now| {
+        election.record_read(&LeaseTimes::default(), ms(now), ms(now));
+        election.observe("operator-b", "7", ms(3_000), ms(now));
+        verdict(&election, now)
+    };
+    read(5_000);
+    assert_eq!(read(12_000), Verdict::Follow { wait: ms(500) });
+    // Reads that stay slow do not postpone the takeover again.
+    assert_eq!(read(14_000), Verdict::Acquire);
+}

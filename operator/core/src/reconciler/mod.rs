@@ -83,7 +83,7 @@ pub struct Reconciler {
     record: ViewRecord,
     /// When `recorded` was last confirmed by a live read or by our own write.
     confirmed_at: Option<Micros>,
-    /// The primary was on the previous leader's host, so a failover may wait for the first read.
+    /// Writes depended on the previous leader's host or zone, so a failover may wait for the first read.
     was_monitored: bool,
     /// The round whose view was sent last, until that view is seen recorded.
     unconfirmed_write: Option<Arc<Round>>,

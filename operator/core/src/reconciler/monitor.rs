@@ -1,5 +1,6 @@
 //! What a replica that does not lead does for a cluster with its primary or a standby on the leader's
-//! host. It only pings the nodes, so that it notices the loss of that host and can then act at once.
+//! host or in its zone. It only pings the nodes, so that it notices their loss and can act as soon as
+//! it leads.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +21,8 @@ use crate::model::{ClusterFacts, NodeFacts, Observation, Recorded, Stream};
 pub struct Monitoring {
     /// The primary and its standbys are reachable.
     pub connected: bool,
+    /// At least one node is reachable.
+    pub reaches_a_node: bool,
     /// A node on the leader's host is silent, its peer has lost it too, and a leader may replace it.
     pub host_lost: bool,
     /// When to evaluate the cluster again.
@@ -30,23 +33,28 @@ impl Default for Monitoring {
     fn default() -> Self {
         Self {
             connected: false,
+            reaches_a_node: false,
             host_lost: false,
             requeue: Requeue::after(Micros::from_millis(REPLAN_MAX_MS)),
         }
     }
 }
 
-/// The nodes to keep streams to: every candidate if writes depend on a node on `leader_host`.
-/// A leader that has a report from each of them needs no takeover grace period.
+/// The nodes to keep streams to: every candidate if writes depend on a node on `leader_host` or in
+/// `leader_zone`. A leader that has a report from each of them needs no takeover grace period.
 #[must_use]
 pub fn monitored_nodes(
     view: &View,
     mut nodes: BTreeMap<String, NodeFacts>,
     leader_host: &str,
+    leader_zone: Option<&str>,
 ) -> Option<BTreeMap<String, NodeFacts>> {
     nodes.retain(|_, facts| !facts.never_promoted);
-    let shares_host = awaited_nodes(view).any(|node| runs_on(&nodes, node, leader_host));
-    shares_host.then_some(nodes)
+    let fails_with_leader = awaited_nodes(view).any(|node| {
+        runs_on(&nodes, node, leader_host)
+            || leader_zone.is_some_and(|zone| runs_in(&nodes, node, zone))
+    });
+    fails_with_leader.then_some(nodes)
 }
 
 fn awaited_nodes(view: &View) -> impl Iterator<Item = &NodeId> {
@@ -56,6 +64,11 @@ fn awaited_nodes(view: &View) -> impl Iterator<Item = &NodeId> {
 fn runs_on(nodes: &BTreeMap<String, NodeFacts>, node: &NodeId, host: &str) -> bool {
     let pod = nodes.get(&node.name).and_then(|facts| facts.pod.as_ref());
     pod.is_some_and(|pod| pod.host.as_deref() == Some(host))
+}
+
+fn runs_in(nodes: &BTreeMap<String, NodeFacts>, node: &NodeId, zone: &str) -> bool {
+    let pod = nodes.get(&node.name).and_then(|facts| facts.pod.as_ref());
+    pod.is_some_and(|pod| pod.zone.as_deref() == Some(zone))
 }
 
 impl Reconciler {
@@ -76,6 +89,7 @@ impl Reconciler {
         };
         Monitoring {
             connected: awaited_nodes(view).all(|node| observation.live(node).is_some()),
+            reaches_a_node: observation.live_reports().next().is_some(),
             host_lost: awaited_nodes(view).any(|node| {
                 runs_on(&observation.nodes, node, leader_host) && is_lost(&observation, view, node)
             }),

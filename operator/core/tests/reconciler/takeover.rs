@@ -45,12 +45,24 @@ fn candidates_are_monitored_only_if_writes_depend_on_the_leaders_host() {
     world.pod_of(2).host = Some("h2".into());
     world.node_of(3).never_promoted = true;
     let names = |host| {
-        let nodes = monitored_nodes(&healthy_view(), world.nodes.clone(), host)?;
+        let nodes = monitored_nodes(&healthy_view(), world.nodes.clone(), host, None)?;
         Some(nodes.into_keys().collect::<Vec<_>>().join(" "))
     };
     assert_eq!(names("h1").as_deref(), Some("db-1 db-2"));
     assert_eq!(names("h2"), names("h1"));
     assert_eq!(names("h3"), None);
+}
+
+#[test]
+fn candidates_are_monitored_if_writes_depend_on_the_leaders_zone() {
+    let mut world = Driver::new().world;
+    for (serial, zone) in [(1, "a"), (2, "b"), (3, "c")] {
+        world.pod_of(serial).zone = Some(zone.into());
+    }
+    let is_monitored =
+        |zone| monitored_nodes(&healthy_view(), world.nodes.clone(), "leader", zone).is_some();
+    let zones = [Some("a"), Some("b"), Some("c"), None];
+    assert_eq!(zones.map(is_monitored), [true, true, false, false]);
 }
 
 #[test]

@@ -61,6 +61,7 @@ impl FakeNode {
                 node: Some(node),
                 cluster_id: "c".into(),
                 run: "r".into(),
+                role: v1::Role::Primary.into(),
                 ..v1::Report::default()
             };
             if self.commands.send(order).await.is_err() || operator.send(&report).is_err() {
@@ -308,6 +309,30 @@ async fn new_session_starts_with_the_current_commands() {
     let report = report.expect("has a report");
     assert_eq!(report.node, NodeId::new("db-1", "00ff"));
     assert_eq!(report.pod_uid, "uid");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn withdrawn_commands_leave_a_primary_with_a_session_that_only_pings() {
+    let authority = authority();
+    let mut node = node(&authority, "db-1").await;
+    let operator = dial(&authority, "db-1", node.address);
+    operator.until(|_, reported| reported).await;
+    operator.stream.set_commands(Commands {
+        push: Some(push()),
+        step_down: None,
+    });
+    node.next_non_ping().await;
+    operator.stream.withdraw_commands();
+    let first_of_next_session = async {
+        loop {
+            let order = node.commands.recv().await.expect("a command");
+            if order.sequence == 1 {
+                return order.order;
+            }
+        }
+    };
+    let first = timeout(LIMIT, first_of_next_session).await;
+    assert_eq!(first, Ok(Some(v1::order::Order::Ping(v1::Ping {}))));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -51,7 +51,7 @@ impl<W: Workload> World<W> {
         let view = View::try_from(operator.cache.view.1.as_deref()?).ok()?;
         let resource = operator.cache.cluster.1.clone()?;
         let nodes = self.cached_nodes(which, &mut FirstSeen::default());
-        let mut nodes = monitored_nodes(&view, nodes, leader_host)?;
+        let mut nodes = monitored_nodes(&view, nodes, leader_host, None)?;
         self.actor(which)?.load_spec(resource, &[], moment);
         let facts = self.observe_streams(which, &mut nodes)?;
         let reconciler = &mut self.actor(which)?.reconciler;

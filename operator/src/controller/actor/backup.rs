@@ -31,6 +31,13 @@ pub(super) struct BackupPods {
     mirror: Option<TaskStream<MirrorReport>>,
 }
 
+impl BackupPods {
+    /// Closes the sessions until the next pass.
+    pub(super) fn close_sessions(&mut self) {
+        (self.archiver, self.mirror) = (None, None);
+    }
+}
+
 impl Actor {
     /// Collects the facts about the backup pods, and keeps the sessions with them.
     pub(super) fn observe_backups(&mut self, resource: &StandbyCluster, facts: &mut ClusterFacts) {

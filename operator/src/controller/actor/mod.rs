@@ -95,7 +95,7 @@ impl Actor {
             return;
         }
         self.context.metrics.per_cluster.track(&self.key);
-        loop {
+        while self.wait_while_suspended(&stop).await {
             let span = info_span!(
                 "cluster",
                 namespace = %self.key.namespace,

@@ -1,5 +1,6 @@
-//! The actor's work until this replica leads. If the primary or a standby is on the leader's host, it keeps streams
-//! to the nodes and reports that node's loss to the election. The streams carry over into the first pass.
+//! The actor's work while this replica does not lead. If the primary or a standby is on the leader's host or in
+//! its zone, it keeps streams to the nodes, and reports a loss on that host to the election. The streams carry over
+//! into the first pass.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,9 @@ use tracing::{Instrument, info_span};
 use super::{Actor, telemetry};
 use crate::controller::observe::{self, FirstSeen};
 use crate::k8s::cache::InvalidCluster;
+use crate::k8s::host::zone;
 use crate::leader::leadership::Role;
+use crate::nodes::stream::NodeStream;
 
 type Cached = Result<StandbyCluster, Box<InvalidCluster>>;
 
@@ -22,6 +25,7 @@ impl Actor {
     /// Returns `true` once this replica leads, and `false` if the cluster is deleted or `stop` is canceled first.
     pub(super) async fn monitor_until_leading(&mut self, stop: &CancellationToken) -> bool {
         let mut connected = false;
+        let mut reaches_a_node = false;
         let mut identity_read_at = self.context.clock.now();
         let leads = loop {
             let Role::Follower { monitored_host } = self.context.leadership.role() else {
@@ -42,6 +46,7 @@ impl Actor {
             let change = i64::from(monitoring.connected) - i64::from(connected);
             self.context.metrics.monitored_clusters.add(change);
             connected = monitoring.connected;
+            reaches_a_node = monitoring.reaches_a_node;
             let clock = self.context.clock;
             tokio::select! {
                 () = self.wake.notified() => {}
@@ -52,12 +57,30 @@ impl Actor {
         self.context.leadership.set_silent_host(&self.key, None);
         let gauge = &self.context.metrics.monitored_clusters;
         gauge.sub(i64::from(connected));
-        if !connected {
+        if !reaches_a_node {
             // The leader may have revoked this identity since it was read.
             self.tls.send_replace(None);
         }
         self.reconciler.take_over();
         leads
+    }
+
+    /// Commands nothing for as long as this replica is suspended. Returns `false` if `stop` is canceled first.
+    pub(super) async fn wait_while_suspended(&mut self, stop: &CancellationToken) -> bool {
+        while self.context.leadership.role() == Role::Suspended {
+            self.streams
+                .values()
+                .for_each(NodeStream::withdraw_commands);
+            self.backups.close_sessions();
+            if stop
+                .run_until_cancelled(self.wake.notified())
+                .await
+                .is_none()
+            {
+                return false;
+            }
+        }
+        true
     }
 
     /// Makes the next evaluation read the TLS identity again from time to time, because the leader renews it.
@@ -74,7 +97,9 @@ impl Actor {
         let leader_host = leader_host?;
         let view = self.context.caches.view(&self.key)?;
         let view = View::try_from(&view.0.as_ref().ok()?.spec).ok()?;
-        let mut nodes = monitored_nodes(&view, self.cached_nodes(&cached), leader_host)?;
+        let zone = self.zone_to_monitor(leader_host);
+        let nodes = self.cached_nodes(&cached);
+        let mut nodes = monitored_nodes(&view, nodes, leader_host, zone.as_deref())?;
         let resource = self.load_spec(cached);
         let cluster = self.reconciler.spec().cluster()?.clone();
         // Open connections keep working without the identity.
@@ -88,6 +113,13 @@ impl Actor {
             self.reconciler
                 .monitor(facts, &view, nodes, leader_host, wall),
         )
+    }
+
+    /// The leader's zone, unless this replica would be lost with it.
+    fn zone_to_monitor(&self, leader_host: &str) -> Option<String> {
+        let zone_of = |host: &str| zone(&*self.context.caches.host(host)?);
+        let own = self.context.host.as_deref().and_then(zone_of);
+        zone_of(leader_host).filter(|zone| Some(zone) != own.as_ref())
     }
 
     /// The nodes without their history: the leader's timers start when it takes over.

@@ -20,7 +20,7 @@ use super::authority::{self, Ca, create, get, is_left_over};
 use super::objects::apply_over;
 use super::{StepError, adopt, pods};
 use crate::context::Context;
-use crate::k8s::call::{BACKGROUND, TAKEOVER, call_api};
+use crate::k8s::call::{BACKGROUND, TAKEOVER, call_hedged};
 use crate::key::Key;
 use crate::nodes::tls::OperatorTls;
 
@@ -91,12 +91,8 @@ pub async fn identity(
 ) -> Result<Option<OperatorTls>, StepError> {
     let name = secret::operator_name(&key.name);
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &key.namespace);
-    let found = call_api(
-        TAKEOVER,
-        format!("read Secret {name}"),
-        secrets.get_opt(&name),
-    )
-    .await?;
+    let what = format!("read Secret {name}");
+    let found = call_hedged(TAKEOVER, what, || secrets.get_opt(&name)).await?;
     let ours = found.filter(|found| !is_left_over(found, &key.name, uid));
     Ok(ours.as_ref().and_then(OperatorTls::from_secret))
 }

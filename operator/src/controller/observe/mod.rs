@@ -27,7 +27,7 @@ use standby_operator_core::spec::groups::member_of;
 use standby_operator_core::spec::validate::bytes;
 
 use crate::context::Context;
-use crate::k8s::host::{cordons, host_ready};
+use crate::k8s::host::{cordons, host_ready, zone};
 use crate::key::Key;
 
 pub use backup::task_pods;
@@ -37,8 +37,6 @@ pub use orphans::{Orphan, orphans};
 pub use relay::relays;
 pub use volumes::Volumes;
 
-/// The host label that names its zone.
-const LABEL_ZONE: &str = "topology.kubernetes.io/zone";
 /// The PVC annotation that names the host for which the volume was provisioned.
 const ANNOTATION_SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
@@ -188,7 +186,7 @@ pub fn nodes(
         pod.sandbox_pending_since = sandbox_pending_since(&object, facts.host, seen, now);
         pod.host_ready_since = ready_since(&pod, facts.host, seen, now);
         pod.cordoned = host.as_deref().is_some_and(is_cordoned);
-        pod.zone = host.and_then(|host| host.labels().get(LABEL_ZONE).cloned());
+        pod.zone = host.as_deref().and_then(zone);
         facts.never_promoted = meta::is_never_promoted(object.labels());
         // This replaces what holds the PVC, which cannot go away before its pod in any case.
         facts.held = held_by_finalizers("pod", &*object, seen, now);

@@ -2,6 +2,7 @@ use super::*;
 use crate::test_support::{Server, failure, key, serve, server};
 use http::Method;
 use serde_json::{Value, json};
+use tokio::task::JoinHandle;
 
 fn candidate() -> (Candidate, Server) {
     let (client, server) = server("operators");
@@ -91,12 +92,13 @@ async fn acquires_a_released_lease_with_compare_and_swap() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn leader_steps_down_at_the_renew_deadline_and_reports_why() {
+async fn leader_is_suspended_at_the_renew_deadline_and_reports_why() {
     let (candidate, mut server) = candidate();
     let times = candidate.times;
     let clock = candidate.clock;
     let readiness = candidate.readiness.clone();
-    let run = tokio::spawn(candidate.run(CancellationToken::new()));
+    let leadership = candidate.leadership.clone();
+    tokio::spawn(candidate.run(CancellationToken::new()));
     serve(&mut server, 200, stored("", "7")).await;
     serve(&mut server, 200, stored("a", "8")).await;
     let took = clock.now();
@@ -104,7 +106,7 @@ async fn leader_steps_down_at_the_renew_deadline_and_reports_why() {
     let _unanswered = server.next_request().await.expect("a retry");
     let why = readiness.missing().join("\n");
     assert!(why.starts_with("election: write the lease: "), "{why}");
-    assert_eq!(run.await.expect("task finishes"), ElectionEnd::Lost);
+    leadership.suspended().await;
     let after = clock.now().since(took);
     let late = Micros::from_millis(10);
     assert!(
@@ -112,7 +114,49 @@ async fn leader_steps_down_at_the_renew_deadline_and_reports_why() {
         "{after:?}"
     );
     let why = readiness.missing().join("\n");
-    assert!(why.starts_with("election: leadership was lost"), "{why}");
+    assert!(why.contains("suspended"), "{why}");
+}
+
+/// Runs a leader until it is suspended, and returns it with the server that has ignored it.
+async fn suspended_leader() -> (JoinHandle<ElectionEnd>, Arc<Leadership>, Server) {
+    let (candidate, mut server) = candidate();
+    let leadership = candidate.leadership.clone();
+    let run = tokio::spawn(candidate.run(CancellationToken::new()));
+    serve(&mut server, 200, stored("", "7")).await;
+    serve(&mut server, 200, stored("a", "8")).await;
+    let mut unanswered = Vec::new();
+    loop {
+        tokio::select! {
+            biased;
+            () = leadership.suspended() => return (run, leadership.clone(), server),
+            request = server.next_request() => unanswered.push(request),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn suspended_leader_resumes_within_its_term() {
+    let (run, leadership, mut server) = suspended_leader().await;
+    serve(&mut server, 200, stored("a", "8")).await;
+    assert_eq!(leadership.role(), Role::Suspended);
+    let (_, written) = serve(&mut server, 200, stored("a", "9")).await;
+    assert_eq!(written["metadata"]["resourceVersion"], "8");
+    let mut roles = leadership.roles();
+    let resumed = roles.wait_for(|role| *role == Role::Leader).await;
+    assert!(resumed.is_ok() && !run.is_finished());
+}
+
+#[tokio::test(start_paused = true)]
+async fn suspended_leader_ends_its_term_once_another_has_led() {
+    let (run, _, mut server) = suspended_leader().await;
+    serve(&mut server, 200, stored("b", "9")).await;
+    assert_eq!(run.await.expect("task finishes"), ElectionEnd::Lost);
+}
+
+#[tokio::test(start_paused = true)]
+async fn suspended_leader_ends_its_term_if_the_api_stays_away() {
+    let (run, _, _server) = suspended_leader().await;
+    assert_eq!(run.await.expect("task finishes"), ElectionEnd::Lost);
 }
 
 #[tokio::test(start_paused = true)]
@@ -155,8 +199,10 @@ async fn candidate_requests_a_longer_lease_after_a_write_timeout() {
     let (candidate, mut server) = candidate();
     tokio::spawn(candidate.run(CancellationToken::new()));
     serve(&mut server, 200, stored("", "7")).await;
-    let _unanswered = server.next_request().await.expect("a write");
-    let _hedged = server.next_request().await.expect("the hedged write");
+    let mut unanswered = Vec::new();
+    for _ in 0..crate::limits::API_ATTEMPTS_MAX {
+        unanswered.push(server.next_request().await.expect("a write"));
+    }
     serve(&mut server, 200, stored("", "7")).await;
     let (_, longer) = serve(&mut server, 200, stored("a", "8")).await;
     assert_eq!(longer["spec"]["leaseDurationSeconds"], 6);
