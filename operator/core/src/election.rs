@@ -377,7 +377,7 @@ pub fn evaluate(election: &Election, me: &str, times: &LeaseTimes, now: Micros) 
         return Verdict::AcquireEarly;
     }
     Verdict::Follow {
-        wait: times.retry_every.min(due.since(unchanged)),
+        wait: election.poll_interval(times).min(due.since(unchanged)),
     }
 }
 

@@ -187,6 +187,8 @@ pub const LEASE_STRETCH_KEPT_MS: u64 = 60_000;
 /// How late a renewal must be before a follower takes the lease from a leader whose host is silent. A
 /// read of the lease that takes this long shows that the API server may be the cause.
 pub const LEASE_OVERDUE_MS: u64 = 200;
+/// How soon a follower reads the lease again after a slow read, if the leader's host is silent.
+pub const LEASE_REREAD_MS: u64 = 100;
 /// How long after its last read of the lease a follower keeps monitoring the leader's host.
 pub const LEASE_UNREAD_MAX_MS: u64 = 10_000;
 /// How long a suspended leader keeps what it knows. It exceeds the 15 s for which a lost API server

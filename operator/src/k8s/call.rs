@@ -125,6 +125,12 @@ pub const FAILOVER: CallPolicy = CallPolicy {
     priority: Some(Priority::Failover),
 };
 
+/// Policy for pointing a Service to a new primary.
+pub const ENDPOINT: CallPolicy = CallPolicy {
+    priority: Some(Priority::Endpoint),
+    ..FAILOVER
+};
+
 /// Waits for a permit from the limiter, then runs `call` with a timeout.
 pub async fn call_api<T>(
     policy: CallPolicy,
@@ -187,9 +193,13 @@ where
     F: Future<Output = kube::Result<T>>,
 {
     let interval = ms(policy.timeout_ms) / policy.attempts;
-    // An error from the API server is a response too.
-    let is_response = |result: &kube::Result<T>| matches!(result, Ok(_) | Err(kube::Error::Api(_)));
-    let response = hedge(call, policy.attempts, interval, is_response);
+    let is_final = |result: &kube::Result<T>| match result {
+        Ok(_) => true,
+        // A conflict may come from another attempt, whose success is still on its way.
+        Err(kube::Error::Api(status)) => !status.is_conflict() && !status.is_already_exists(),
+        Err(_) => false,
+    };
+    let response = hedge(call, policy.attempts, interval, is_final);
     call_api(policy, what, response).await
 }
 

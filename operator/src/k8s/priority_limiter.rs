@@ -22,8 +22,10 @@ use crate::limits::{
 /// Priority of a call, highest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Priority {
-    /// Calls that a failover waits for: the view and the read-write endpoint.
+    /// Calls for the view, which every write waits for in a failover.
     Failover,
+    /// Writes of the read-write endpoint, which a relay's clients do not wait for.
+    Endpoint,
     /// The reads and writes that a new leader needs for each cluster before it can fail any over.
     Takeover,
     /// All other calls.
@@ -35,14 +37,25 @@ impl Priority {
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
-            Self::Failover => "failover",
+            Self::Failover | Self::Endpoint => "failover",
             Self::Takeover => "first",
             Self::Background => "usual",
         }
     }
+
+    /// Whether a call may start, given the number of `pending` calls of each priority.
+    fn may_start(self, pending: &[usize; PRIORITIES]) -> bool {
+        match self {
+            // Only a queue holds it back, so that one cluster's hanging call delays no other's failover.
+            Self::Endpoint => pending[Self::Failover as usize] <= API_FAILOVER_CALLS_MAX,
+            Self::Failover | Self::Takeover | Self::Background => {
+                pending[..self as usize].iter().all(|count| *count == 0)
+            }
+        }
+    }
 }
 
-const PRIORITIES: usize = 3;
+const PRIORITIES: usize = 4;
 
 /// Limits concurrent API calls per priority.
 pub struct PriorityLimiter {
@@ -94,6 +107,7 @@ impl PriorityLimiter {
     pub fn new() -> Self {
         let permits = [
             API_FAILOVER_CALLS_MAX,
+            API_FAILOVER_CALLS_MAX,
             API_TAKEOVER_CALLS_MAX,
             API_BACKGROUND_CALLS_MAX,
         ];
@@ -115,8 +129,7 @@ impl PriorityLimiter {
         let permit = timeout(ms(API_QUEUE_TIMEOUT_MS), permit).await.ok()?;
         let permit = permit.expect("the semaphores are never closed");
         let mut others = self.pending.subscribe();
-        let higher_idle =
-            others.wait_for(|pending| pending[..priority as usize].iter().all(|one| *one == 0));
+        let higher_idle = others.wait_for(|pending| priority.may_start(pending));
         // Proceed after the timeout anyway, so that continuous or hanging failover calls cannot
         // starve this one.
         let _ = timeout(ms(API_YIELD_MAX_MS), higher_idle).await;
@@ -162,7 +175,7 @@ struct PendingCall<'a> {
 
 impl<'a> PendingCall<'a> {
     fn new(all: &'a watch::Sender<[usize; PRIORITIES]>, priority: Priority) -> Self {
-        // Waiters only care about a count reaching zero, so do not notify them.
+        // Waiters only care about a count that falls, so do not notify them.
         all.send_if_modified(|pending| {
             pending[priority as usize] += 1;
             false
@@ -176,7 +189,7 @@ impl Drop for PendingCall<'_> {
         self.all.send_if_modified(|pending| {
             let count = &mut pending[self.priority as usize];
             *count -= 1;
-            *count == 0
+            *count == 0 || *count == API_FAILOVER_CALLS_MAX
         });
     }
 }

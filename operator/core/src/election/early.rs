@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use standby_core::Micros;
 
 use super::{Election, LeaseTimes};
-use crate::limits::{LEASE_OVERDUE_MS, LEASE_UNREAD_MAX_MS};
+use crate::limits::{LEASE_OVERDUE_MS, LEASE_REREAD_MS, LEASE_UNREAD_MAX_MS};
 
 /// The annotation of the Lease in which its holder describes itself.
 pub const ANNOTATION_HOLDER: &str = "standby.dev/holder";
@@ -82,6 +82,18 @@ impl Election {
         let host = self.evidence.holder.as_ref()?.host.as_str();
         let is_recent = now.since(self.evidence.read_at).as_millis() < LEASE_UNREAD_MAX_MS;
         (is_recent && own_host != Some(host)).then_some(host)
+    }
+
+    /// How long a follower waits before it reads the lease again. That is sooner than usual if only a
+    /// slow read keeps it from taking over early, as at the end of an election in the API's etcd.
+    pub(super) fn poll_interval(&self, times: &LeaseTimes) -> Micros {
+        let evidence = &self.evidence;
+        let margin = Micros::from_millis(LEASE_OVERDUE_MS);
+        let mut hosts = evidence.holder.iter().map(|holder| &holder.host);
+        if evidence.read_took >= margin && hosts.any(|host| evidence.silent_hosts.contains(host)) {
+            return times.retry_every.min(Micros::from_millis(LEASE_REREAD_MS));
+        }
+        times.retry_every
     }
 
     /// How long the lease may stay unchanged before it is taken early. `None` unless the leader's host

@@ -18,7 +18,7 @@ use super::{Actor, Done, telemetry};
 use crate::controller::apply::{StepError, endpoints, pki, view};
 use crate::controller::observe;
 use crate::k8s::cache::InvalidCluster;
-use crate::k8s::call::{CallPolicy, FAILOVER, TAKEOVER};
+use crate::k8s::call::{ENDPOINT, FAILOVER, TAKEOVER};
 use crate::nodes::stream::NodeStream;
 
 impl Actor {
@@ -42,7 +42,11 @@ impl Actor {
             input = match last {
                 Effect::ReadView(urgency) => {
                     let watermark = self.context.caches.view_watermark(&self.key);
-                    let result = view::read(&self.context, &self.key, policy(urgency)).await;
+                    let policy = match urgency {
+                        Urgency::Failover => FAILOVER,
+                        Urgency::Takeover => TAKEOVER,
+                    };
+                    let result = view::read(&self.context, &self.key, policy).await;
                     let result = result.map(|found| found.map(Box::new)).map_err(api_failure);
                     Input::ViewRead { result, watermark }
                 }
@@ -221,17 +225,13 @@ impl Actor {
         let cluster = self.cluster();
         self.spawn(async move {
             let endpoint = &write.endpoint;
-            let policy = policy(write.urgency);
+            let policy = match write.urgency {
+                Urgency::Failover => ENDPOINT,
+                Urgency::Takeover => TAKEOVER,
+            };
             let written =
                 endpoints::read_write(&context, &cluster, endpoint, write.version, policy);
             Done::Endpoint(endpoint.family, written.await)
         });
-    }
-}
-
-fn policy(urgency: Urgency) -> CallPolicy {
-    match urgency {
-        Urgency::Failover => FAILOVER,
-        Urgency::Takeover => TAKEOVER,
     }
 }

@@ -203,3 +203,22 @@ async fn available_permits_follow_the_adaptive_limit() {
     assert_eq!(permits, API_BACKGROUND_CALLS_MAX - in_flight);
     assert_eq!(limiter.background.lock().permits, permits);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_endpoint_waits_only_while_calls_for_views_are_queued() {
+    use futures::poll;
+
+    let limiter = PriorityLimiter::new();
+    let mut running = Vec::new();
+    for _ in 0..API_FAILOVER_CALLS_MAX {
+        running.push(limiter.acquire(Priority::Failover).await);
+    }
+    assert!(poll!(Box::pin(limiter.acquire(Priority::Endpoint))).is_ready());
+
+    let mut queued = Box::pin(limiter.acquire(Priority::Failover));
+    assert!(poll!(&mut queued).is_pending());
+    let mut endpoint = Box::pin(limiter.acquire(Priority::Endpoint));
+    assert!(poll!(&mut endpoint).is_pending());
+    running.pop();
+    assert!(poll!(&mut endpoint).is_ready());
+}

@@ -81,6 +81,15 @@ fn a_slow_api_server_rules_out_an_early_takeover() {
 }
 
 #[test]
+fn a_slow_read_is_repeated_soon_if_the_leaders_host_is_silent() {
+    let mut election = follower();
+    election.record_read(&LeaseTimes::default(), ms(1_000), ms(1_900));
+    assert_eq!(verdict(&election, 1_900), Verdict::Follow { wait: ms(100) });
+    election.record_read(&LeaseTimes::default(), ms(2_000), ms(2_010));
+    assert_eq!(verdict(&election, 2_010), Verdict::AcquireEarly);
+}
+
+#[test]
 fn a_follower_monitors_the_leaders_host_from_elsewhere_while_it_reads_the_lease() {
     let election = follower();
     assert_eq!(election.monitored_host(Some("h2"), ms(500)), Some("h1"));
