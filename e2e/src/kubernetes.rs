@@ -39,6 +39,8 @@ impl Kubernetes {
             Config::from_custom_kubeconfig(read, &KubeConfigOptions::default()).await?;
         config.connect_timeout = Some(Duration::from_secs(3));
         config.read_timeout = Some(API_CALL_TIMEOUT);
+        // Measure the read timeout from the request, not from the connection's last use.
+        config.reset_reader_on_write = true;
         Ok(Self {
             client: Client::try_from(config)?,
             kubeconfig,

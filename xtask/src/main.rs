@@ -44,8 +44,8 @@ enum Task {
     Demo(Forwarded),
     /// Build release images, and load them if the local Kubernetes is up.
     Images(Forwarded),
-    /// Run a benchmark: failover, control-plane, detection, degraded, scrub, etcd, large, zeo, groups, backup, log,
-    /// footprint or operator.
+    /// Run a benchmark: failover, zone, control-plane, detection, degraded, scrub, etcd, large, zeo, groups, backup,
+    /// log, footprint or operator.
     Bench(Forwarded),
     /// Inject random faults on the local Kubernetes and check every history.
     Soak(Forwarded),

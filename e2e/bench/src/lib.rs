@@ -24,8 +24,10 @@ pub mod overload;
 pub mod processes;
 mod rounds;
 pub mod scrub;
+mod simulation;
 pub mod soak;
 pub mod zeo;
+pub mod zone;
 
 use std::path::{Path, PathBuf};
 

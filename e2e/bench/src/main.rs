@@ -82,6 +82,9 @@ enum Bench {
     },
     /// Run a Kubernetes control plane on Standby and on three members of etcd, and lose each host.
     ControlPlane(bench::control_plane::Options),
+    /// Lose each zone with its API server, under one real cluster and many simulated ones, and compare
+    /// with three members of etcd.
+    Zone(bench::zone::Options),
     /// Compare Standby with a three-member etcd, using etcd's load generator.
     Etcd {
         /// Run only these workloads (comma-separated).
@@ -219,6 +222,7 @@ async fn measure(number: u8, what: Bench, json: Option<&Path>) -> Result<()> {
         Bench::ControlPlane(options) => {
             Box::pin(bench::control_plane::run(&options, number, json)).await?;
         }
+        Bench::Zone(options) => Box::pin(bench::zone::run(&options, number, json)).await?,
         Bench::Large(options) => bench::large::run(&options, json).await?,
         Bench::Chart(options) => bench::headline::run(&options)?,
         Bench::Zeo(options) => bench::zeo::run(&options, number, json).await?,

@@ -17,6 +17,8 @@ pub enum Command {
     Start(Vec<Name>),
     /// Requests the counters.
     Count,
+    /// Requests the state of each cluster's writes.
+    Writes,
 }
 
 /// Identifies a node.
@@ -59,6 +61,9 @@ pub enum Answer {
     Failed(String),
     /// The counters.
     Counted(Counters),
+    /// Since when each cluster has accepted writes, in microseconds since the Unix epoch, or `None`
+    /// if it accepts none.
+    WritableSince(Vec<Option<i64>>),
 }
 
 /// Traffic totals across all connections since the fleet started.

@@ -138,6 +138,12 @@ impl Cluster {
         self.0.insert(primary.id.name.clone(), primary);
     }
 
+    /// Whether a write would be acknowledged now.
+    #[must_use]
+    pub fn is_writable(&self) -> bool {
+        self.primary().is_some_and(|primary| self.serves(primary))
+    }
+
     /// The running primary with the highest epoch.
     fn primary(&self) -> Option<&Node> {
         self.0

@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result};
 use rustls::server::WebPkiClientVerifier;
@@ -28,6 +28,7 @@ use crate::wire::{Counts, MeteredStream, count};
 /// The state of one cluster, and a channel that notifies its sessions of changes.
 struct Shared {
     cluster: Mutex<Cluster>,
+    writable_since: Mutex<Option<SystemTime>>,
     changed: watch::Sender<u64>,
     falsifier: Option<Falsifier>,
 }
@@ -41,8 +42,22 @@ impl Shared {
     }
 
     fn change(&self, change: impl FnOnce(&mut Cluster)) {
-        change(&mut self.cluster());
+        let mut cluster = self.cluster();
+        change(&mut cluster);
+        let mut since = self.writable_since();
+        let is_writable = cluster.is_writable();
+        *since = is_writable.then(|| since.unwrap_or_else(SystemTime::now));
         self.changed.send_modify(|count| *count += 1);
+    }
+
+    fn writable_since(&self) -> MutexGuard<'_, Option<SystemTime>> {
+        let locked = self.writable_since.lock();
+        locked.unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn writable_since_us(&self) -> Option<i64> {
+        let since = (*self.writable_since())?.duration_since(UNIX_EPOCH).ok()?;
+        i64::try_from(since.as_micros()).ok()
     }
 }
 
@@ -75,6 +90,11 @@ impl Fleet {
             Command::Kill(names) => names.iter().try_for_each(|name| self.kill(name)),
             Command::Start(names) => self.start_all(&names).await,
             Command::Count => return Answer::Counted(self.counts.now()),
+            Command::Writes => {
+                let clusters = self.clusters.values();
+                let times = clusters.map(|cluster| cluster.writable_since_us());
+                return Answer::WritableSince(times.collect());
+            }
         };
         match done {
             Ok(()) => Answer::Done,
@@ -89,6 +109,7 @@ impl Fleet {
         let shared = self.clusters.entry(member.name.cluster).or_insert_with(|| {
             Arc::new(Shared {
                 cluster: Mutex::default(),
+                writable_since: Mutex::default(),
                 changed: watch::Sender::new(0),
                 falsifier,
             })

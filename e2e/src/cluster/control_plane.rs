@@ -7,6 +7,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 
 use super::cgroup;
+use super::host::Host;
 use super::layout::{API_PORT, Ipv6Layout, Layout};
 use super::pid_file::PidFile;
 use super::process::Daemon;
@@ -84,7 +85,7 @@ impl Program {
         self.start_with(layout, programs, &[])
     }
 
-    /// Starts the program with additional flags unless it is running.
+    /// Starts the program with other or additional flags unless it is running.
     pub fn start_with(self, layout: Layout, programs: &Programs, more: &[String]) -> Result<()> {
         if self.process(layout).is_some() {
             return Ok(());
@@ -94,12 +95,37 @@ impl Program {
             cgroup: layout.control_cgroup(),
         };
         let program = programs.path(self.name());
-        let mut arguments = [&self.arguments(layout)[..], more].concat();
-        if self == Self::ApiServer && has_beta_mutating_policies(&program) {
+        let process = daemon.start(&program, &self.arguments_with(layout, &program, more))?;
+        self.pid_file(layout).write(process)
+    }
+
+    /// Like [`Program::start_with`], on a host. The program dies when the host loses power.
+    pub(super) fn start_on(self, host: Host, programs: &Programs, more: &[String]) -> Result<()> {
+        let daemon = Daemon {
+            log: host.logs().join(format!("{}.log", self.name())),
+            cgroup: format!("{}/host", host.node()),
+        };
+        let program = programs.path(self.name());
+        let mut arguments = vec![
+            format!("--net=/run/netns/{}", host.node()),
+            programs.text(self.name()),
+        ];
+        arguments.extend(self.arguments_with(host.layout, &program, more));
+        daemon
+            .start(Path::new("/usr/bin/nsenter"), &arguments)
+            .map(drop)
+    }
+
+    /// The usual flags, of which `more` replaces those with the same name.
+    fn arguments_with(self, layout: Layout, program: &Path, more: &[String]) -> Vec<String> {
+        let name = |flag: &String| flag.split('=').next().map(str::to_owned);
+        let mut arguments = self.arguments(layout);
+        arguments.retain(|usual| !more.iter().any(|flag| name(flag) == name(usual)));
+        arguments.extend_from_slice(more);
+        if self == Self::ApiServer && has_beta_mutating_policies(program) {
             arguments.extend(BETA_MUTATING_POLICIES.map(String::from));
         }
-        let process = daemon.start(&program, &arguments)?;
-        self.pid_file(layout).write(process)
+        arguments
     }
 
     /// Kills the program with SIGKILL and waits for it to exit.

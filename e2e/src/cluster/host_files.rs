@@ -228,7 +228,10 @@ fn policy_rules(host: Host) -> String {
          {tool} -w -A FORWARD -s {machine} -p tcp -m multiport --dports 2382,8080 -j ACCEPT\n\
          {tool} -w -A FORWARD -m conntrack --ctstate NEW -j NFQUEUE --queue-num {POLICY_QUEUE} || exit 1"
     ));
-    rules.collect::<Vec<_>>().join("\n")
+    // Simulated pods have no host that would share the work of admitting their connections.
+    let simulated = host.layout.simulated_subnet();
+    let exempt = format!("iptables -w -I FORWARD -d {simulated} -j ACCEPT");
+    rules.chain([exempt]).collect::<Vec<_>>().join("\n")
 }
 
 /// The host's init script. It waits for the file `go` before it starts anything that needs the API

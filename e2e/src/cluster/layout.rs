@@ -195,7 +195,7 @@ impl Layout {
         format!("{}.{}.0/24", self.base(), host.index())
     }
 
-    /// The CIDR of simulated pods, on a control plane without hosts.
+    /// The CIDR of simulated pods.
     pub fn simulated_subnet(self) -> String {
         format!("{}.16.0/20", self.base())
     }

@@ -13,10 +13,11 @@ mod pid_file;
 mod pki;
 mod process;
 pub mod standalone;
+pub mod zonal;
 
 use std::path::{Path, PathBuf};
 
-use futures::future::try_join_all;
+use futures::future::{try_join, try_join_all};
 use standby_e2e_base::output::save;
 use tokio::time::{Duration, timeout};
 
@@ -58,6 +59,20 @@ impl Cluster {
 
     /// Like [`Cluster::up`], for any layout.
     pub async fn up_with(layout: Layout, progress: &Progress) -> Result<Self> {
+        let start_api = async |programs: &Programs| {
+            Program::Etcd.start(layout, programs)?;
+            Program::ApiServer.start(layout, programs)?;
+            api_ready(layout, programs).await
+        };
+        Self::up_around(layout, start_api, progress).await
+    }
+
+    /// Creates a cluster whose API `start_api` starts and waits for, once the network exists.
+    async fn up_around(
+        layout: Layout,
+        start_api: impl AsyncFnOnce(&Programs) -> Result<Kubernetes>,
+        progress: &Progress,
+    ) -> Result<Self> {
         lock::acquire(layout.number())?;
         let programs = Box::pin(programs::for_cluster(progress)).await?;
         let step = progress.step("removing leftovers of an earlier run");
@@ -67,17 +82,8 @@ impl Cluster {
         let step = progress.step("starting one control plane and three hosts");
         let hosts = HOSTS.map(|name| Host { layout, name });
         prepare(layout, &hosts, &programs).await?;
-        Program::Etcd.start(layout, &programs)?;
-        Program::ApiServer.start(layout, &programs)?;
-        try_join_all(hosts.iter().map(|host| host.power_on())).await?;
-        let pause = images::pause(&programs, &layout.directory())?;
-        let dns = images::dns(&programs, &layout.directory())?;
-        let loaded = try_join_all(hosts.iter().map(|host| async {
-            host.runtime_ready(&programs).await?;
-            host.load(&programs, &pause).await?;
-            host.load(&programs, &dns).await
-        }));
-        let (api, _) = futures::future::try_join(api_ready(layout, &programs), loaded).await?;
+        let started = try_join(start_api(&programs), start_hosts(layout, &hosts, &programs));
+        let (api, ()) = Box::pin(started).await?;
         step.done();
 
         let cluster = Self {
@@ -258,6 +264,19 @@ async fn prepare(layout: Layout, hosts: &[Host], programs: &Programs) -> Result<
     hosts
         .iter()
         .try_for_each(|host| host_files::write(*host, programs))
+}
+
+/// Powers the hosts on, and loads the images that every cluster needs.
+async fn start_hosts(layout: Layout, hosts: &[Host], programs: &Programs) -> Result<()> {
+    try_join_all(hosts.iter().map(|host| host.power_on())).await?;
+    let pause = images::pause(programs, &layout.directory())?;
+    let dns = images::dns(programs, &layout.directory())?;
+    let loaded = try_join_all(hosts.iter().map(|host| async {
+        host.runtime_ready(programs).await?;
+        host.load(programs, &pause).await?;
+        host.load(programs, &dns).await
+    }));
+    loaded.await.map(drop)
 }
 
 async fn api_ready(layout: Layout, programs: &Programs) -> Result<Kubernetes> {

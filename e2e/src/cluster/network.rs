@@ -127,6 +127,12 @@ pub async fn create_standalone(layout: Layout) -> Result<()> {
     ))
     .await?;
     line(&format!("ip link set {root} up")).await?;
+    add_simulated_pods(layout).await
+}
+
+/// Makes the addresses of the simulated pods local to the test machine.
+pub async fn add_simulated_pods(layout: Layout) -> Result<()> {
+    let root = layout.root_link();
     let pods = layout.simulated_subnet();
     line(&format!("ip route add local {pods} dev {root}"))
         .await
@@ -197,14 +203,20 @@ async fn create_host(layout: Layout, host: HostName) -> Result<()> {
     Ok(())
 }
 
-/// Adds the routes to Services and to the pods of all hosts but `own`. They are lost when the link
-/// goes down, so this runs whenever it comes up.
+/// Adds the routes to Services, to simulated pods, and to the pods of all hosts but `own`. They are
+/// lost when the link goes down, so this runs whenever it comes up.
 async fn routes(layout: Layout, name: &str, own: Option<HostName>) -> Result<()> {
     // A connection to a Service IP needs a route before kube-proxy can translate it.
     let services = layout.service_subnet();
     line(&format!(
         "ip -n {name} route replace {services} via {}",
         layout.switch_address()
+    ))
+    .await?;
+    let simulated = layout.simulated_subnet();
+    let machine = layout.control_address();
+    line(&format!(
+        "ip -n {name} route replace {simulated} via {machine}"
     ))
     .await?;
     for other in HOSTS.into_iter().filter(|other| Some(*other) != own) {

@@ -37,9 +37,12 @@ pub fn create(layout: Layout) -> Result<()> {
     let front = Authority::new(&directory, "front")?;
 
     let control = layout.control_address();
+    let members = HOSTS.map(|host| layout.host_address(host));
     etcd.issue(
         &directory,
-        &Subject::new("etcd", "etcd").at([control.clone()]),
+        &Subject::new("etcd", "etcd")
+            .at([control.clone()])
+            .at(members.clone()),
     )?;
     etcd.issue(&directory, &Subject::new("etcd-client", "kube-apiserver"))?;
     front.issue(
@@ -59,7 +62,9 @@ pub fn create(layout: Layout) -> Result<()> {
     ]);
     kube.issue(
         &directory,
-        &Subject::new("apiserver", "kube-apiserver").at(addresses),
+        &Subject::new("apiserver", "kube-apiserver")
+            .at(addresses)
+            .at(members),
     )?;
     let masters = "system:masters";
     kube.issue(

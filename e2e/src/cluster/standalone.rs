@@ -16,8 +16,6 @@ use crate::kubernetes::Kubernetes;
 use crate::programs::{self, Programs};
 use crate::progress::Progress;
 
-/// The modules of [`programs::MODULES`] that it needs.
-const REQUIRED_MODULES: [&str; 3] = ["etcd", "kube", "helm"];
 /// The lifetime of a service account token, in seconds.
 const TOKEN_SECONDS: i64 = 24 * 60 * 60;
 /// Logs request metadata without bodies, and omits the `RequestReceived` stage.
@@ -38,7 +36,7 @@ impl ControlPlane {
     /// Starts the control plane of cluster `number`, after removing any leftovers of an earlier
     /// run.
     pub async fn up(number: u8, progress: &Progress) -> Result<Self> {
-        let programs = programs::build_some(&REQUIRED_MODULES, progress)?;
+        let programs = Box::pin(programs::for_cluster(progress)).await?;
         let layout = Layout::new(number);
         let step = progress.step("starting etcd and an API server");
         remove(layout).await?;
@@ -73,17 +71,6 @@ impl ControlPlane {
     /// The path of the API server's audit log.
     pub fn audit_log(&self) -> PathBuf {
         audit_log(self.layout)
-    }
-
-    /// Creates a service account. Pods need one, and no controller is running to create it.
-    pub async fn account(&self, namespace: &str, name: &str) -> Result<()> {
-        let account = serde_json::from_value(json!({"metadata": {"name": name}}))?;
-        let accounts: Api<ServiceAccount> = self.api.objects(namespace);
-        accounts
-            .create(&PostParams::default(), &account)
-            .await
-            .map(drop)
-            .map_err(Error::from)
     }
 
     /// Writes a kubeconfig that authenticates as the given service account.

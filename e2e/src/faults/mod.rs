@@ -44,7 +44,7 @@ pub use self::locate::{container_processes, host_of};
 pub use self::mtu::{BlackHole, announce_path_mtu};
 pub use self::packets::{
     Direction, block_dns, drop_pod_traffic, isolate, lose_packets, next_address, partition_clients,
-    partition_hosts, partition_one_way, partition_pods,
+    partition_hosts, partition_one_way, partition_pods, silence_addresses, silence_api_connections,
 };
 pub use self::process::{
     configure_kubelet, kill_container, starve, stop_container, stop_host, stop_kubelet,

@@ -96,6 +96,39 @@ pub async fn partition_clients(cluster: &Cluster, node: &Pod, port: u16) -> Resu
     drop_packets(cluster, host.name, "prerouting", &[rule]).await
 }
 
+/// Drops the packets between a host's pods and `addresses`.
+pub async fn silence_addresses(
+    cluster: &Cluster,
+    name: HostName,
+    addresses: &[Ipv4Addr],
+) -> Result<FaultGuard> {
+    let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+    let rule = |side| format!("ip {side} {{ {} }} drop", addresses.join(", "));
+    drop_packets(cluster, name, "prerouting", &["saddr", "daddr"].map(rule)).await
+}
+
+/// Drops the packets of the connections that a pod now has to the API's Service, as if one load
+/// balancer had lost them all. New connections work.
+pub async fn silence_api_connections(cluster: &Cluster, pod: &Pod) -> Result<FaultGuard> {
+    let host = host_of(cluster, pod)?;
+    let from = pod_address(pod)?;
+    let to = cluster.layout.api_service_address();
+    let tracked = line(&format!(
+        "ip netns exec {} conntrack --dump --proto tcp --orig-src {from} --orig-dst {to}",
+        host.node()
+    ))
+    .await?;
+    // The first port in an entry is that of the connection's original direction.
+    let ports = tracked.lines().filter_map(|entry| {
+        entry
+            .split(' ')
+            .find_map(|word| word.strip_prefix("sport="))
+    });
+    let ports = ports.collect::<Vec<_>>().join(", ");
+    let rule = format!("ip saddr {from} ip daddr {to} tcp sport {{ {ports} }} drop");
+    drop_packets(cluster, host.name, "prerouting", &[rule]).await
+}
+
 /// Drops one in `one_in` of the packets that a host receives on its link.
 pub async fn lose_packets(cluster: &Cluster, name: HostName, one_in: u32) -> Result<FaultGuard> {
     let rule = format!("iifname eth0 numgen random mod {one_in} 0 drop");

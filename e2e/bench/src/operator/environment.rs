@@ -3,19 +3,14 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::Arc;
 
-use futures::{StreamExt, TryStreamExt, stream};
-use k8s_openapi::api::core::v1::{Namespace, Node, ServiceAccount};
-use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
+use k8s_openapi::api::core::v1::ServiceAccount;
+use kube::api::{Api, ListParams};
 use kube::{Client, ResourceExt};
-use serde_json::json;
-use standby_api::v1alpha1::StandbyCluster;
 use tokio::process::{Child, Command};
 use tokio::time::Duration;
 
-use super::fleet::Fleet;
-use super::kubelet::{HOSTS, Kubelet, host};
+use crate::simulation::Simulation;
 use standby_e2e::cargo::{self, Profile};
 use standby_e2e::cluster::control_plane::Program;
 use standby_e2e::cluster::standalone::ControlPlane;
@@ -27,19 +22,8 @@ use standby_e2e::operator::{OPERATOR_NAMESPACE, RELEASE};
 use standby_e2e::paths::repository;
 use standby_e2e::progress::{Progress, Step};
 
-/// Nodes per cluster.
-pub const INSTANCES: usize = 3;
-/// Clusters per namespace.
-const CLUSTERS_PER_NAMESPACE: usize = 50;
-/// The number of clusters created concurrently.
-const CONCURRENCY: usize = 16;
-/// The timeout for all clusters to become Ready is this much per cluster, plus a base.
-const READY_TIMEOUT_EACH: Duration = Duration::from_secs(3);
-const READY_TIMEOUT_BASE: Duration = Duration::from_mins(2);
 /// Timeout for the operator to start listening.
 const START_TIMEOUT: Duration = Duration::from_mins(1);
-/// The poll interval for readiness. Long, because listing a thousand clusters is expensive.
-const READY_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The operator's metrics address.
 const LISTEN: &str = "127.0.0.1:18098";
 
@@ -47,10 +31,8 @@ const LISTEN: &str = "127.0.0.1:18098";
 pub struct Environment {
     /// The control plane.
     pub control: ControlPlane,
-    /// The simulated nodes.
-    pub fleet: Arc<Fleet>,
-    /// The simulated kubelet that starts the nodes.
-    pub kubelet: Arc<Kubelet>,
+    /// The simulated hosts and nodes.
+    pub simulation: Simulation,
     /// The operator's Kubernetes user name.
     pub user: String,
     operator: Child,
@@ -89,7 +71,9 @@ impl Environment {
         let control = ControlPlane::up(number, progress).await?;
         let step = progress.step("installing the chart's RBAC and starting the operator");
         install(&control).await?;
-        hosts(&control).await?;
+        let fleet = Profile::Release.binary("standby-fleet");
+        let simulation =
+            Simulation::start(control.api.client.clone(), control.layout, &fleet).await?;
         let account = operator_account(&control).await?;
         let kubeconfig = control.kubeconfig_of(OPERATOR_NAMESPACE, &account).await?;
         let log = control.layout.control().join("operator.log");
@@ -98,13 +82,10 @@ impl Environment {
             &kubeconfig,
             &log,
         )?;
-        let fleet = Arc::new(Fleet::start(&Profile::Release.binary("standby-fleet"))?);
-        let kubelet = Kubelet::new(control.api.client.clone(), control.layout, fleet.clone());
         let environment = Self {
             user: format!("system:serviceaccount:{OPERATOR_NAMESPACE}:{account}"),
-            kubelet: Arc::new(kubelet),
             control,
-            fleet,
+            simulation,
             operator,
             log,
         };
@@ -140,7 +121,7 @@ impl Environment {
             etcd: Program::Etcd
                 .process(layout)
                 .ok_or_else(|| exited("etcd"))?,
-            simulated_nodes: self.fleet.process()?,
+            simulated_nodes: self.simulation.fleet.process()?,
         })
     }
 
@@ -161,75 +142,9 @@ impl Environment {
 
     /// Creates `count` clusters and waits until all are Ready.
     pub async fn create(&self, count: usize, heartbeat_ms: u32, step: &Step) -> Result<()> {
-        step.set_length(count as u64);
-        for number in 0..count.div_ceil(CLUSTERS_PER_NAMESPACE) {
-            let name = namespace(number);
-            create_namespace(&self.control, &name).await?;
-        }
-        stream::iter(0..count)
-            .map(|number| async move {
-                let object = serde_yaml::from_str(&manifest_with_heartbeat(
-                    &format!("db-{number}"),
-                    heartbeat_ms,
-                ))?;
-                let clusters: Api<StandbyCluster> = self
-                    .control
-                    .api
-                    .objects(&namespace(number / CLUSTERS_PER_NAMESPACE));
-                clusters
-                    .create(&PostParams::default(), &object)
-                    .await
-                    .map(drop)
-                    .map_err(Error::from)
-            })
-            .buffer_unordered(CONCURRENCY)
-            .try_collect::<()>()
-            .await?;
-        self.all_ready(count, step).await
+        let manifest = |name: &str| manifest_with_heartbeat(name, heartbeat_ms);
+        self.simulation.create(0..count, manifest, step).await
     }
-
-    async fn all_ready(&self, count: usize, step: &Step) -> Result<()> {
-        let clusters: Api<StandbyCluster> = Api::all(self.client());
-        let each = READY_TIMEOUT_EACH * u32::try_from(count).unwrap_or(u32::MAX);
-        let mut reported = 0;
-        let mut interval = tokio::time::interval(READY_POLL_INTERVAL);
-        let polling = async {
-            loop {
-                interval.tick().await;
-                // Fail early if the operator has exited.
-                tokio::net::TcpStream::connect(LISTEN)
-                    .await
-                    .map_err(|error| {
-                        Error::Unexpected(format!("the operator has exited: {error}"))
-                    })?;
-                let list = clusters.list(&ListParams::default()).await?;
-                let ready = list
-                    .items
-                    .iter()
-                    .filter(|cluster| is_ready(cluster))
-                    .count();
-                step.inc(ready.saturating_sub(reported) as u64);
-                reported = reported.max(ready);
-                if ready == count {
-                    return Ok(());
-                }
-            }
-        };
-        let limit = READY_TIMEOUT_BASE + each;
-        let waited = tokio::time::timeout(limit, polling).await;
-        waited.unwrap_or_else(|_| {
-            Err(Error::Timeout {
-                what: format!("{count} clusters to be Ready"),
-                waited: limit,
-                last: format!("{reported} are Ready"),
-            })
-        })
-    }
-}
-
-fn is_ready(cluster: &StandbyCluster) -> bool {
-    let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
-    conditions.any(|one| one.type_ == "Ready" && one.status == "True")
 }
 
 /// A manifest with the given heartbeat interval and a silence threshold of at least two heartbeats.
@@ -240,18 +155,6 @@ fn manifest_with_heartbeat(name: &str, heartbeat_ms: u32) -> String {
             "  failover:\n    detection:\n      heartbeatIntervalMs: {heartbeat_ms}\n      \
              silenceMinMs: {silence_ms}\n"
         )
-}
-
-fn namespace(number: usize) -> String {
-    format!("simulated-{number}")
-}
-
-/// Creates a namespace and its default service account.
-async fn create_namespace(control: &ControlPlane, name: &str) -> Result<()> {
-    let namespaces: Api<Namespace> = Api::all(control.api.client.clone());
-    let object = serde_json::from_value(json!({"metadata": {"name": name}}))?;
-    namespaces.create(&PostParams::default(), &object).await?;
-    control.account(name, "default").await
 }
 
 /// Installs the chart for its CRDs and RBAC. Its Deployment gets no pods, because no controllers
@@ -281,33 +184,6 @@ async fn operator_account(control: &ControlPlane) -> Result<String> {
     let accounts = accounts.list(&ListParams::default()).await?.items;
     let first = accounts.first().map(ResourceExt::name_any);
     first.ok_or_else(|| Error::Unexpected("the chart created no ServiceAccount".to_owned()))
-}
-
-/// Creates Ready Nodes in three zones.
-async fn hosts(control: &ControlPlane) -> Result<()> {
-    let nodes: Api<Node> = Api::all(control.api.client.clone());
-    for number in 0..HOSTS {
-        let zone = format!("zone-{}", number % 3);
-        let object = serde_json::from_value(json!({"metadata": {
-            "name": host(number),
-            "labels": {
-                "kubernetes.io/hostname": host(number),
-                "topology.kubernetes.io/zone": zone,
-            },
-        }}))?;
-        nodes.create(&PostParams::default(), &object).await?;
-        let ready = json!({"status": {"conditions": [{
-            "type": "Ready", "status": "True", "reason": "KubeletReady", "message": "simulated",
-        }]}});
-        nodes
-            .patch_status(
-                &host(number),
-                &PatchParams::default(),
-                &Patch::Merge(&ready),
-            )
-            .await?;
-    }
-    Ok(())
 }
 
 fn start(program: &Path, kubeconfig: &Path, log: &Path) -> Result<Child> {

@@ -5,8 +5,6 @@
 mod audit_log;
 mod environment;
 mod failovers;
-mod fleet;
-mod kubelet;
 
 use std::path::Path;
 use std::time::Duration;
@@ -22,8 +20,8 @@ use self::audit_log::{AuditLog, Requests};
 use self::environment::{Environment, PerProcess};
 use self::failovers::{Failovers, Times};
 use super::processes::{ProcessMeter, Usage};
-use super::{Case, save};
-use standby_e2e::error::{Error, Result};
+use super::{Case, save, simulation};
+use standby_e2e::error::Result;
 use standby_e2e::progress::Progress;
 
 /// The cluster number of this benchmark's control plane. No other command uses it by default.
@@ -107,14 +105,8 @@ struct FailoverResults {
 pub async fn run(options: &Options, json: Option<&Path>) -> Result<()> {
     let progress = Progress::new();
     let environment = Environment::start(NUMBER, &progress).await?;
-    let kubelet = environment.kubelet.clone();
-    let outcome = tokio::select! {
-        outcome = measure(&environment, options, &progress) => outcome,
-        // The kubelet returns only on error.
-        stopped = kubelet.run() => {
-            stopped.and_then(|()| Err(Error::Unexpected("the kubelet stopped".to_owned())))
-        }
-    };
+    let measurement = measure(&environment, options, &progress);
+    let outcome = Box::pin(environment.simulation.beside(measurement)).await;
     let outcome = outcome.map_err(|error| environment.explain(&error));
     environment.down().await?;
     let results = outcome?;
@@ -149,7 +141,7 @@ async fn measure(
     step.done();
     Ok(Results {
         clusters: options.clusters,
-        nodes: environment::INSTANCES * options.clusters,
+        nodes: simulation::INSTANCES * options.clusters,
         heartbeat_ms: options.heartbeat_ms,
         creation,
         idle,
@@ -176,12 +168,15 @@ async fn fail_over(
         .collect();
     let pods: Vec<_> = primaries
         .iter()
-        .map(|((namespace, cluster), pod)| ((namespace.clone(), pod.clone()), cluster.clone()))
+        .map(|((namespace, _), pod)| (namespace.clone(), pod.clone()))
         .collect();
     let failovers = Failovers::of(primaries);
     let span = meter.begin(environment).await?;
     let times = failovers
-        .follow(&environment.client(), environment.kubelet.crash(&pods))
+        .follow(
+            &environment.client(),
+            environment.simulation.kubelet.crash(&pods),
+        )
         .await?;
     // Include the old primaries' rejoining and the status writes.
     sleep(AFTERMATH).await;
@@ -232,7 +227,7 @@ impl Meter {
         self.audit.take()?;
         Ok(SpanStart {
             processes: environment.processes()?.map(ProcessMeter::begin)?,
-            counters: environment.fleet.count().await?,
+            counters: environment.simulation.fleet.count().await?,
             at: Instant::now(),
         })
     }
@@ -240,7 +235,7 @@ impl Meter {
     async fn end(&mut self, environment: &Environment, started: SpanStart) -> Result<Span> {
         let seconds = started.at.elapsed().as_secs_f64();
         let usage = started.processes.map(|meter| meter.end(seconds))?;
-        let now = environment.fleet.count().await?;
+        let now = environment.simulation.fleet.count().await?;
         let requests = self.audit.take()?;
         let all: u32 = requests.values().sum();
         let lease = requests

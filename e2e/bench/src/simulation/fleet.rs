@@ -60,7 +60,7 @@ impl Fleet {
     pub async fn execute(&self, command: &Command) -> Result<()> {
         match self.request(command).await? {
             Answer::Failed(why) => Err(Error::Unexpected(format!("simulated nodes: {why}"))),
-            Answer::Done | Answer::Counted(_) => Ok(()),
+            Answer::Done | Answer::Counted(_) | Answer::WritableSince(_) => Ok(()),
         }
     }
 
@@ -68,6 +68,14 @@ impl Fleet {
     pub async fn count(&self) -> Result<Counters> {
         match self.request(&Command::Count).await? {
             Answer::Counted(counters) => Ok(counters),
+            other => Err(Error::Unexpected(format!("simulated nodes: {other:?}"))),
+        }
+    }
+
+    /// Since when each cluster has accepted writes, or `None` if it accepts none.
+    pub async fn writable_since_us(&self) -> Result<Vec<Option<i64>>> {
+        match self.request(&Command::Writes).await? {
+            Answer::WritableSince(times) => Ok(times),
             other => Err(Error::Unexpected(format!("simulated nodes: {other:?}"))),
         }
     }

@@ -6,8 +6,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::future::try_join_all;
+use futures::{StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret};
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::runtime::watcher::{self, Event, watcher};
@@ -17,8 +16,9 @@ use standby_api::names;
 use standby_fleet::command::{Command, Member, Name};
 use tokio::time::sleep;
 
+use super::NAMESPACE_PREFIX;
 use super::fleet::Fleet;
-use standby_e2e::cluster::layout::Layout;
+use standby_e2e::cluster::layout::{self, HostName, Layout};
 use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::{Error, Result};
 
@@ -46,6 +46,9 @@ pub struct Kubelet {
 #[derive(Clone)]
 struct Running {
     number: usize,
+    host: usize,
+    /// Its name in the fleet.
+    name: Name,
     restarts: u32,
 }
 
@@ -57,7 +60,19 @@ impl Running {
 
 /// The name of a simulated host.
 pub fn host(number: usize) -> String {
-    format!("host-{}", number % HOSTS)
+    format!("host-{number}")
+}
+
+/// The zone of a simulated host.
+pub fn zone(host: usize) -> HostName {
+    layout::HOSTS[host % layout::HOSTS.len()]
+}
+
+/// The host of the pod `db-CLUSTER-SERIAL`. A cluster's pods get consecutive hosts, and so different
+/// zones.
+fn place(pod: &str) -> usize {
+    let numbers = pod.split('-').filter_map(|part| part.parse::<usize>().ok());
+    numbers.sum::<usize>() % HOSTS
 }
 
 impl Kubelet {
@@ -93,18 +108,16 @@ impl Kubelet {
         Err(Error::Unexpected("the pod watch closed".to_owned()))
     }
 
-    /// Admits a pod unless it is already bound or admitted.
+    /// Admits a pod of a simulated cluster unless it is already bound or admitted.
     fn admit(&self, pod: Pod) -> Result<Option<(Pod, Running)>> {
-        if pod
-            .spec
-            .as_ref()
-            .is_some_and(|spec| spec.node_name.is_some())
+        let key = key_of(&pod);
+        let spec = pod.spec.as_ref();
+        if !key.0.starts_with(NAMESPACE_PREFIX) || spec.is_some_and(|spec| spec.node_name.is_some())
         {
             return Ok(None);
         }
         let mut pods = self.pods.lock().unwrap_or_else(PoisonError::into_inner);
         let number = pods.len();
-        let key = key_of(&pod);
         if pods.contains_key(&key) {
             return Ok(None);
         }
@@ -113,6 +126,8 @@ impl Kubelet {
         }
         let running = Running {
             number,
+            host: place(&key.1),
+            name: name_of(&key, pod.labels().get(names::LABEL_CLUSTER)),
             restarts: 0,
         };
         pods.insert(key, running.clone());
@@ -125,7 +140,7 @@ impl Kubelet {
         let binding = json!({
             "apiVersion": "v1", "kind": "Binding",
             "metadata": {"name": name, "namespace": namespace},
-            "target": {"apiVersion": "v1", "kind": "Node", "name": host(running.number)},
+            "target": {"apiVersion": "v1", "kind": "Node", "name": host(running.host)},
         });
         let _: serde_json::Value = pods
             .create_subresource("binding", &name, &PostParams::default(), &binding)
@@ -168,10 +183,7 @@ impl Kubelet {
             .iter()
             .find_map(|argument| argument.strip_prefix("--cluster-id=").map(String::from));
         Ok(Member {
-            name: name_of(
-                &(namespace, name.clone()),
-                pod.labels().get(names::LABEL_CLUSTER),
-            ),
+            name: running.name.clone(),
             cluster_id: cluster_id
                 .ok_or_else(|| Error::Unexpected(format!("the pod {name} has no --cluster-id")))?,
             volume: format!("{:016x}", running.number + 1),
@@ -222,30 +234,50 @@ impl Kubelet {
             .map_err(Error::from)
     }
 
-    /// Kills the containers of all `pods` (each given with its cluster) at once, and restarts them
-    /// a second later.
-    pub async fn crash(&self, pods: &[(PodKey, String)]) -> Result<()> {
-        let names: Vec<Name> = pods
-            .iter()
-            .map(|(pod, cluster)| name_of(pod, Some(cluster)))
-            .collect();
-        self.fleet.execute(&Command::Kill(names.clone())).await?;
+    /// The pods in a zone, with their addresses.
+    pub fn pods_in(&self, wanted: HostName) -> Result<Vec<(PodKey, std::net::Ipv4Addr)>> {
+        let pods = self.pods.lock().unwrap_or_else(PoisonError::into_inner);
+        pods.iter()
+            .filter(|(_, running)| zone(running.host) == wanted)
+            .map(|(key, running)| Ok((key.clone(), self.address(running)?)))
+            .collect()
+    }
+
+    /// Kills the containers of all `pods` at once, and restarts them a second later.
+    pub async fn crash(&self, pods: &[PodKey]) -> Result<()> {
+        self.kill(pods).await?;
         sleep(RESTART).await;
-        let reports = pods.iter().map(|((namespace, name), _)| async move {
-            let running = self.count_restart(namespace, name)?;
-            self.report_running(namespace, name, &running).await
+        self.restart(pods).await
+    }
+
+    /// Kills the containers of all `pods` at once, and reports nothing.
+    pub async fn kill(&self, pods: &[PodKey]) -> Result<()> {
+        let names = pods
+            .iter()
+            .map(|pod| self.change(pod, |running| running.name.clone()));
+        self.fleet
+            .execute(&Command::Kill(names.collect::<Result<_>>()?))
+            .await
+    }
+
+    /// Restarts the killed containers of `pods`.
+    pub async fn restart(&self, pods: &[PodKey]) -> Result<()> {
+        let reports = stream::iter(pods).map(async |pod| {
+            let running = self.change(pod, |running| {
+                running.restarts += 1;
+                running.clone()
+            })?;
+            self.report_running(&pod.0, &pod.1, &running).await?;
+            Ok::<_, Error>(running.name)
         });
-        try_join_all(reports).await?;
+        let names = reports.buffer_unordered(CONCURRENCY).try_collect().await?;
         self.fleet.execute(&Command::Start(names)).await
     }
 
-    fn count_restart(&self, namespace: &str, name: &str) -> Result<Running> {
+    fn change<T>(&self, pod: &PodKey, change: impl FnOnce(&mut Running) -> T) -> Result<T> {
         let mut pods = self.pods.lock().unwrap_or_else(PoisonError::into_inner);
-        let running = pods.get_mut(&(namespace.to_owned(), name.to_owned()));
-        let running =
-            running.ok_or_else(|| Error::Unexpected(format!("{name} was never started")))?;
-        running.restarts += 1;
-        Ok(running.clone())
+        let changed = pods.get_mut(pod).map(change);
+        changed.ok_or_else(|| Error::Unexpected(format!("{} was never started", pod.1)))
     }
 }
 

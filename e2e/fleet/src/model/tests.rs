@@ -94,3 +94,16 @@ fn a_restarted_primary_holds_no_role_in_its_old_epoch() {
     cluster.push("a", view, BTreeSet::new());
     assert_eq!(report(&cluster, "a").role(), v1::Role::Restarted);
 }
+
+#[test]
+fn writes_need_the_primary_and_the_standby_but_not_the_replica() {
+    let is_writable_without = |name| {
+        let (mut cluster, _) = serving();
+        cluster.set_alive(name, false);
+        cluster.is_writable()
+    };
+    assert_eq!(
+        ["a", "b", "c"].map(is_writable_without),
+        [false, false, true]
+    );
+}
