@@ -37,6 +37,9 @@ kamaji:
   # Kamaji before edge-26.2.5 refuses a DataStore whose Secrets do not exist yet. For it, install with
   # false, and upgrade with true once cert-manager has issued them.
   createDataStore: true
+  # Replaces the default memory of spec.resources. A node takes 8,192 connections for each Gi, and a
+  # tenant with two API servers opens at least 122.
+  memory: 2Gi
 
 test:
   # The image of `helm test`. It needs sh, wget and nc.

@@ -97,6 +97,11 @@
 {{- if $isKamaji -}}
 {{- $_ := set $tls "serverSecret" (dict "name" (printf "%s-kamaji-server" $name)) -}}
 {{- $_ := set $tls "clientCASecret" (dict "name" (include "standby-cluster.caSecret" .) "key" "tls.crt") -}}
+{{- $memory := list (dig "resources" "requests" "memory" "" $spec) (dig "resources" "limits" "memory" "" $spec) -}}
+{{- if and .Values.kamaji.memory (eq (toJson $memory) `["1Gi","1Gi"]`) -}}
+{{- $_ := set $spec.resources.requests "memory" .Values.kamaji.memory -}}
+{{- $_ := set $spec.resources.limits "memory" .Values.kamaji.memory -}}
+{{- end -}}
 {{- else if eq .Values.preset "plaintext" -}}
 {{- $_ := set $tls "client" "Disabled" -}}
 {{- end -}}

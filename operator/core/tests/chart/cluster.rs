@@ -98,6 +98,19 @@ fn the_data_store_can_be_left_for_a_second_run() {
 }
 
 #[test]
+fn the_preset_kamaji_replaces_only_the_default_memory() {
+    for (values, request, limit) in [
+        ("name=", "2Gi", "2Gi"),
+        ("kamaji.memory=1Gi", "1Gi", "1Gi"),
+        ("spec.resources.limits.memory=4Gi", "1Gi", "4Gi"),
+    ] {
+        let resources = &spec(&format!("preset=kamaji,{values}"))["resources"];
+        let memory = ["requests", "limits"].map(|bound| &resources[bound]["memory"]);
+        assert_eq!(memory, [request, limit], "{values}");
+    }
+}
+
+#[test]
 fn the_preset_kamaji_matches_its_snapshot() {
     let values = "preset=kamaji,spec.etcd.auth.rootPasswordSecret.name=root,spec.tls.extraNames={db.example.org,192.0.2.1}";
     spec(values);
