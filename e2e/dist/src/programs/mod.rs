@@ -13,8 +13,9 @@ use standby_e2e_base::error::{Error, Result, ensure};
 use standby_e2e_base::progress::Progress;
 
 use self::modules::{
-    BENCHMARK, CERT_MANAGER, CILIUM_TESTS, DEFAULT_CLIENT, ETCD_TESTS, HISTORY_CHECKER,
+    BENCHMARK, CERT_MANAGER, CILIUM_TESTS, DEFAULT_CLIENT, ETCD_TESTS, HISTORY_CHECKER, KAMAJI,
     KUBE_STORAGE_TESTS, KWOK, LOCAL_PATH, MODULES, Module, S3_SERVER, VELERO, VITESS_TESTS,
+    WATCHERS,
 };
 
 /// The locations of programs, by name.
@@ -158,6 +159,18 @@ pub fn build_cert_manager(progress: &Progress) -> Result<(PathBuf, PathBuf)> {
     let crds = upstream_source(&CERT_MANAGER, package)?.join("deploy/crds");
     let (name, _) = CERT_MANAGER.programs[0];
     Ok((directory.join(name), crds))
+}
+
+/// Builds Kamaji unless it is cached, and returns its path and that of its chart.
+pub fn build_kamaji(progress: &Progress) -> Result<(PathBuf, PathBuf)> {
+    let (name, package) = KAMAJI.programs[0];
+    let chart = upstream_source(&KAMAJI, package)?.join("charts/kamaji");
+    Ok((KAMAJI.build(progress)?.join(name), chart))
+}
+
+/// Builds the program with many watching clients unless it is cached, and returns its path.
+pub fn build_watchers(progress: &Progress) -> Result<PathBuf> {
+    Ok(WATCHERS.build(progress)?.join(WATCHERS.programs[0].0))
 }
 
 /// Builds kwok unless it is cached, and returns its path and the directory of its stages.

@@ -255,6 +255,22 @@ pub const CERT_MANAGER: Module = Module {
     ..DEFAULTS
 };
 
+/// Kamaji's controller, which is also the program of its migration jobs.
+pub const KAMAJI: Module = Module {
+    directory: "kamaji",
+    title: "Kamaji 1.0.0",
+    programs: &[("kamaji", "github.com/clastix/kamaji")],
+    ..DEFAULTS
+};
+
+/// Thousands of etcd's clients, each with a watch.
+pub const WATCHERS: Module = Module {
+    directory: "watchers",
+    title: "etcd's watchers",
+    programs: &[("watchers", ".")],
+    ..DEFAULTS
+};
+
 /// Velero, the init container of its restores, and its plugin for S3.
 pub const VELERO: Module = Module {
     directory: "velero",

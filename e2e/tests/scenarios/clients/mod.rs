@@ -13,6 +13,8 @@ pub mod ha_failover;
 pub mod ha_service;
 pub mod host_relay;
 pub mod hosted_api_server;
+pub mod kamaji;
+pub mod kamaji_connections;
 pub mod patroni_failover;
 pub mod relay_connections;
 pub mod relay_evicted;

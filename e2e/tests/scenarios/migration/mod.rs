@@ -2,6 +2,7 @@
 
 pub mod etcd_bootstrap;
 pub mod etcd_cutover;
+pub mod kamaji_cutover;
 pub mod patroni_cutover;
 pub mod patroni_same_names;
 mod source;

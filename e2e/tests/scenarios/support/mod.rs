@@ -6,6 +6,7 @@ pub mod cert_manager;
 pub mod client_pod;
 pub mod forced_promotion;
 pub mod groups;
+pub mod kamaji;
 pub mod local_path;
 pub mod outages;
 pub mod patroni;

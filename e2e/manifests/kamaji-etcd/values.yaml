@@ -1,0 +1,2 @@
+kamaji-etcd:
+  deploy: true
