@@ -236,7 +236,7 @@ async fn import<I: Interface>(
         file = &download;
     }
     let imported = interface.import(machine, file, !options.skip_hash_check);
-    if file == download {
+    if options.store.url.is_some() {
         std::fs::remove_file(file).map_err(volume_error)?;
     }
     imported.map_err(|error| match error {

@@ -58,6 +58,12 @@ pub trait FileSystem: Send + Sync + 'static {
     /// Removes a file, if it exists.
     fn remove(&self, name: FileName) -> io::Result<()>;
 
+    /// Whether all blobs are the store's own. Otherwise another site may need them, and only a pack
+    /// removes any.
+    fn owns_blobs(&self) -> bool {
+        true
+    }
+
     /// Removes all blobs.
     fn remove_blobs(&self) -> io::Result<()>;
 

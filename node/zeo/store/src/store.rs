@@ -283,7 +283,7 @@ impl Store {
                 }
                 Frame::Record(record) => {
                     changes.remove_revision(record.oid, tid);
-                    if record.blob.is_some() {
+                    if record.blob.is_some() && files.owns_blobs() {
                         files.remove(FileName::Blob(record.oid, tid))?;
                     }
                 }
@@ -343,7 +343,10 @@ impl Store {
         for name in self.shared.files.list()? {
             self.shared.files.remove(name)?;
         }
-        Ok(self.shared.files.remove_blobs()?)
+        if self.shared.files.owns_blobs() {
+            self.shared.files.remove_blobs()?;
+        }
+        Ok(())
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests of the whole store, against a model and with injected crashes.
 
 mod damage;
+mod external_blobs;
 mod formats;
 mod import;
 mod model;

@@ -1,11 +1,12 @@
 //! The store's files in a real directory: `records/`, `stages/` and `blobs/`.
 
+mod external;
 mod flat;
 
 use std::collections::BTreeSet;
-use std::fs::{self, OpenOptions, Permissions};
+use std::fs::{self, OpenOptions};
 use std::io;
-use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +22,7 @@ const STAGE_SUFFIX: &str = ".stage";
 /// The file in which ZODB records a blob directory's layout.
 const LAYOUT_MARKER: &str = ".layout";
 const LAYOUT: &str = "bushy";
+const LAWN: &str = "lawn";
 /// Clients that share the blob directory write uncommitted blobs here, and expect it to exist.
 const CLIENT_TEMPORARY_DIR: &str = "tmp";
 
@@ -123,12 +125,17 @@ impl Directory {
     fn check_layout(&self) -> io::Result<()> {
         let marker = self.blobs.join(LAYOUT_MARKER);
         let found = ignore_missing(fs::read(&marker)).map_err(at(&marker))?;
-        let found = String::from_utf8_lossy(found.as_deref().unwrap_or_default());
+        let found = match &found {
+            Some(found) => String::from_utf8_lossy(found),
+            // A new marker would hide these blobs from the site that owns them.
+            None if self.external_blobs && self.has_lawn_objects()? => LAWN.into(),
+            None => "".into(),
+        };
         match found.trim_matches('\0').trim() {
             LAYOUT => Ok(()),
-            other @ "lawn" => Err(io::Error::other(format!(
+            other @ LAWN => Err(io::Error::other(format!(
                 "{}: the blob directory has the layout {other:?}, but only {LAYOUT:?} is supported",
-                marker.display()
+                self.blobs.display()
             ))),
             // ZODB has no third layout, so the marker is missing, torn or damaged.
             _ => {
@@ -139,6 +146,16 @@ impl Directory {
                 sync_path(&marker)
             }
         }
+    }
+
+    /// Whether the blob directory has objects, but not the nesting of the bushy layout.
+    fn has_lawn_objects(&self) -> io::Result<bool> {
+        let mut entries = fs::read_dir(&self.blobs)
+            .map_err(at(&self.blobs))?
+            .flatten();
+        let has_objects =
+            entries.any(|entry| entry.file_name().to_string_lossy().starts_with("0x"));
+        Ok(has_objects && !self.blobs.join("0x00/0x00").is_dir())
     }
 
     fn path(&self, name: FileName) -> PathBuf {
@@ -161,13 +178,12 @@ impl Directory {
 
     fn link_once(&self, from: &Path, to: &Path) -> io::Result<()> {
         to.parent().map_or(Ok(()), fs::create_dir_all)?;
-        ignore_missing(fs::remove_file(to))?;
-        if !self.external_blobs {
-            return fs::hard_link(from, to);
+        if self.external_blobs {
+            return external::install(from, to);
         }
-        // The directory may be on another file system, and clients must not change the file.
-        fs::copy(from, to)?;
-        fs::set_permissions(to, Permissions::from_mode(0o444))
+        // Only a replay finds a file here, and the log or the stage can create it again.
+        ignore_missing(fs::remove_file(to))?;
+        fs::hard_link(from, to)
     }
 }
 
@@ -215,6 +231,10 @@ impl FileSystem for Directory {
             let _ = fs::remove_dir(object);
         }
         self.remove_flat(name)
+    }
+
+    fn owns_blobs(&self) -> bool {
+        !self.external_blobs
     }
 
     fn remove_blobs(&self) -> io::Result<()> {
