@@ -20,7 +20,7 @@ use standby_store::volume::{Committed, MetadataFile, Restore, Volume, VolumeErro
 
 use self::plan::{Findings, Plan};
 use self::state::{State, StoppedVolume, damaged_zeo_files, has_files};
-use crate::advice::{SALVAGE_ADVICE, STATE_LOST, STATE_LOST_ADVICE};
+use crate::advice::{self, LIVE_COPY_ADVICE, SALVAGE_ADVICE, STATE_LOST, STATE_LOST_ADVICE};
 use crate::config::InterfaceName;
 use crate::replication::Capabilities;
 use crate::state::is_corruption;
@@ -295,13 +295,18 @@ fn apply(
     Ok(report)
 }
 
-/// Adds advice to an error that stopped a node's start, if the cause is a damaged volume.
+/// Adds advice to an error that stopped a node's start, if the cause is the directory's content.
 pub(crate) fn advise(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref() {
-        Some(VolumeError::Damaged { .. } | VolumeError::IdentityMissing { .. }) => {
-            anyhow!("{error:#}; {SALVAGE_ADVICE}")
+        Some(VolumeError::IdentityMissing { path, .. }) => {
+            anyhow!("{error:#}; {}", advice::for_missing_identity(path))
         }
-        _ if is_corruption(&error) => anyhow!("{STATE_LOST}: {error:#}; {SALVAGE_ADVICE}"),
+        Some(VolumeError::Damaged { .. }) => {
+            anyhow!("{error:#}; {SALVAGE_ADVICE}. {LIVE_COPY_ADVICE}")
+        }
+        _ if is_corruption(&error) => {
+            anyhow!("{STATE_LOST}: {error:#}; {SALVAGE_ADVICE}. {LIVE_COPY_ADVICE}")
+        }
         _ => error,
     }
 }

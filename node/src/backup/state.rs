@@ -2,12 +2,14 @@
 
 use std::path::Path;
 
+use anyhow::anyhow;
 use standby_archive::{Error, Result};
 use standby_control::archive::VOLUME_ERROR;
 use standby_interface::Interface;
-use standby_store::volume::Volume;
+use standby_store::volume::{Volume, VolumeError};
 use standby_zeo_protocol::Tid;
 
+use crate::advice;
 use crate::interfaces::Zeo;
 
 pub(super) fn volume_error(error: impl Into<anyhow::Error>) -> Error {
@@ -15,7 +17,12 @@ pub(super) fn volume_error(error: impl Into<anyhow::Error>) -> Error {
 }
 
 pub(super) fn open_volume<I: Interface>(dir: &Path, name: &str) -> Result<Volume> {
-    Volume::open_for(dir, name, I::NAME).map_err(volume_error)
+    Volume::open_for(dir, name, I::NAME).map_err(|error| match error {
+        VolumeError::IdentityMissing { .. } => {
+            volume_error(anyhow!("{error}; {}", advice::for_missing_identity(dir)))
+        }
+        error => volume_error(error),
+    })
 }
 
 pub(super) fn open_state<I: Interface>(

@@ -13,7 +13,7 @@ use standby_store::volume::{StoredView, Volume};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 
-use crate::advice::SALVAGE_ADVICE;
+use crate::advice::{LIVE_COPY_ADVICE, SALVAGE_ADVICE};
 use crate::config::{Config, InterfaceName, Reads, STANDALONE_CLUSTER};
 use crate::disk_watch::{self, retry_while_disk_full};
 use crate::limits::{LOG_RETAIN_BYTES, LOG_RETAIN_DISK_DIVISOR};
@@ -67,7 +67,7 @@ pub(super) fn start<I: Interface>(
     let reconciled = reconcile(&volume, state.applied(), &mut log, &recovered)?;
     if let Some(refusal) = reconciled.refusal.as_ref().filter(|_| config.standalone) {
         // No other node will ever resync this one, so its clients would wait without end.
-        anyhow::bail!("{refusal}; {SALVAGE_ADVICE}");
+        anyhow::bail!("{refusal}; {SALVAGE_ADVICE}. {LIVE_COPY_ADVICE}");
     }
     let is_intact = reconciled.refusal.is_none();
     let clock = Clock::start();

@@ -315,6 +315,32 @@ async fn run_matrix<W: Contents>(flags: &'static [&'static str], step: usize) {
     );
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_of_a_running_node_names_that_cause_and_the_advised_copy_starts() {
+    type Etcd = etcd_client::Client;
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let data = dir.path().join("data");
+    let volume = Volume { data, flags: &[] };
+    let mut node = volume.write::<Etcd>(OLDER_KEYS..KEYS - 1).await;
+    node.kill().await.expect("end the node");
+    // `cp` and `tar` may read the log's segment before a write, and its sync mark after it.
+    let torn = volume.copy("torn");
+    let mut node = volume.write::<Etcd>(KEYS - 1..KEYS).await;
+    node.kill().await.expect("end the node");
+    let [from, to] = [&volume, &torn].map(|volume| volume.data.join("log/.synced"));
+    fs::copy(from, to).expect("copy the sync mark");
+    let refusal = torn.start::<Etcd>().await.err().expect("it is refused");
+    assert!(
+        refusal.contains("while the node ran") && refusal.contains("stop the node and copy it"),
+        "{refusal}"
+    );
+
+    let started = volume.copy("whole").start::<Etcd>().await;
+    let (_node, mut client) = started.expect("the copy starts");
+    let last = client.fetch(KEYS - 1).await.expect("readable");
+    assert_eq!(last, Some(value(KEYS - 1)));
+}
+
 macro_rules! matrix {
     ($($name:ident: $client:ty, $flags:expr;)+) => {$(
         mod $name {

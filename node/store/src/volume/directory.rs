@@ -43,6 +43,12 @@ impl Volume {
         files::is_volume_removed(path)
     }
 
+    /// Whether `path` holds a volume, which may be damaged.
+    #[must_use]
+    pub fn exists(path: &Path) -> bool {
+        files::is_volume(path)
+    }
+
     /// Like [`Volume::open_for`], for etcd.
     pub fn open(path: &Path, node_name: &str) -> Result<Self, VolumeError> {
         Self::open_for(path, node_name, DEFAULT_INTERFACE)
@@ -59,7 +65,10 @@ impl Volume {
         create_directory(path).map_err(VolumeError::io("create", path))?;
         let disk = DirectoryDisk::open(path).map_err(VolumeError::io("open", path))?;
         // Refuse a foreign volume before creating even the lock file.
-        Identity::read(Dir { disk: &disk, path }, interface)?;
+        let dir = Dir { disk: &disk, path };
+        if Identity::read(dir, interface)?.is_none() && !path.join(LOCK_FILE).exists() {
+            identity::check_empty(dir)?;
+        }
         let lock = lock(path)?;
         // A killed process may have left names that are visible but not durable.
         disk.sync_dir().map_err(VolumeError::io("sync", path))?;

@@ -11,3 +11,9 @@ pub(super) const STATE_FILE: &str = "state";
 pub(super) fn is_volume_removed(path: &Path) -> bool {
     matches!(path.join(IDENTITY_FILE).try_exists(), Ok(false))
 }
+
+/// Whether `path` has the files by which a salvage recognizes a volume.
+pub(super) fn is_volume(path: &Path) -> bool {
+    let has = |name| path.join(name).exists();
+    has(IDENTITY_FILE) || has(STATE_FILE) || (has("log") && has("engine"))
+}

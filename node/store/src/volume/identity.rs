@@ -50,6 +50,19 @@ pub(super) fn random_volume_id() -> VolumeId {
     VolumeId(format!("{:016x}", high ^ low.rotate_left(32)))
 }
 
+/// Fails if a directory without an identity holds data.
+pub(super) fn check_empty(dir: Dir<'_>) -> Result<(), VolumeError> {
+    let names = dir.disk.list();
+    let names = names.map_err(VolumeError::io("list", dir.path))?;
+    let is_data = |name: &String| {
+        !IGNORED_ENTRIES.contains(&name.as_str()) && !checksummed::is_temp_file(name)
+    };
+    names.into_iter().find(is_data).map_or(Ok(()), |found| {
+        let path = dir.path.to_owned();
+        Err(VolumeError::IdentityMissing { path, found })
+    })
+}
+
 impl Identity {
     /// The interface whose data the volume holds.
     #[must_use]
@@ -96,17 +109,7 @@ impl Identity {
         node_name: &str,
         interface: &str,
     ) -> Result<Self, VolumeError> {
-        let names = dir.disk.list();
-        let names = names.map_err(VolumeError::io("list", dir.path))?;
-        let is_data = |name: &String| {
-            !IGNORED_ENTRIES.contains(&name.as_str()) && !checksummed::is_temp_file(name)
-        };
-        if let Some(found) = names.into_iter().find(is_data) {
-            return Err(VolumeError::IdentityMissing {
-                path: dir.path.to_owned(),
-                found,
-            });
-        }
+        check_empty(dir)?;
         let identity = Self {
             volume: random_volume_id(),
             cluster_id: None,

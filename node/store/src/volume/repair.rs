@@ -55,9 +55,7 @@ impl Volume {
     /// [`VolumeError::NoVolume`], [`VolumeError::InUse`], [`VolumeError::Version`] or
     /// [`VolumeError::Io`].
     pub fn open_for_repair(path: &Path) -> Result<(Self, bool), VolumeError> {
-        let has = |name| path.join(name).exists();
-        let is_used = has(IDENTITY_FILE) || has(STATE_FILE) || (has("log") && has("engine"));
-        if !is_used {
+        if !Self::exists(path) {
             let path = path.to_owned();
             return Err(VolumeError::NoVolume { path });
         }
