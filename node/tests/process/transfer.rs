@@ -2,6 +2,7 @@
 
 mod damaged;
 mod etcd_snapshot;
+mod old_site;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -191,7 +192,7 @@ fn bad_input_creates_nothing() {
         ),
         (
             "import fixtures/history/Data.fs --data-dir data",
-            "is missing",
+            "6 of 6 blobs are missing",
         ),
         ("import cut.fs", "--data-dir"),
         (

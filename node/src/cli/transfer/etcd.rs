@@ -62,6 +62,7 @@ impl SnapshotOptions {
             ("--allow-missing-blobs", files.allow_missing_blobs),
             ("--allow-unreadable-records", files.allow_unreadable_records),
             ("--allow-truncated", files.allow_truncated),
+            ("--allow-renumbering", files.allow_renumbering),
             ("--decompress", files.decompress),
             ("--follow", files.follow),
             ("--keep-open", files.keep_open),

@@ -104,6 +104,16 @@ pub enum FileError {
         /// The record's size.
         bytes: u64,
     },
+    /// A transaction's ID is not later than the one before it. ZODB only warns of that.
+    #[error("out of order at offset {offset}: transaction {tid} is not later than {previous}")]
+    OutOfOrder {
+        /// Where the transaction starts.
+        offset: u64,
+        /// Its ID.
+        tid: Tid,
+        /// The ID before it.
+        previous: Tid,
+    },
     /// A structure is invalid or past a limit.
     #[error("invalid at offset {offset}: {problem}")]
     Invalid {

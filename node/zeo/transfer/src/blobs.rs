@@ -2,9 +2,12 @@
 
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::iter::successors;
+use std::path::{self, Path, PathBuf};
 
 use standby_zeo_protocol::{Oid, Tid};
+
+use crate::limits::{BLOB_SEARCH_DEPTH, BLOB_SEARCH_ENTRIES_MAX};
 
 /// The file that names a directory's layout.
 pub(crate) const LAYOUT_MARKER: &str = ".layout";
@@ -12,6 +15,38 @@ pub(crate) const LAYOUT_MARKER: &str = ".layout";
 /// `FILE.blobs` unless a directory is given.
 pub(crate) fn directory(given: Option<&Path>, file: &Path) -> PathBuf {
     given.map_or_else(|| file.with_added_extension("blobs"), Path::to_owned)
+}
+
+/// Looks for a directory with a blob that `given` lacks: below it, next to it, above it, and where
+/// buildout keeps the blobs of `file`.
+pub(crate) fn find_directory(given: &Path, file: &Path, oid: Oid, tid: Tid) -> Option<PathBuf> {
+    let (given, file) = (path::absolute(given).ok()?, path::absolute(file).ok()?);
+    let levels = successors(Some(vec![given.clone()]), |level| {
+        Some(subdirectories(level))
+    });
+    let below = levels.take(1 + BLOB_SEARCH_DEPTH).skip(1).flatten();
+    let siblings = subdirectories(given.parent().as_slice());
+    let above = given.ancestors().skip(1).map(Path::to_owned);
+    let usual = file.ancestors().skip(1).take(2);
+    let usual = usual.map(|directory| directory.join("blobstorage"));
+    let mut candidates = below.chain(siblings).chain(above).chain(usual);
+    candidates.find(|candidate| {
+        let has_blob = |layout: Layout| candidate.join(layout.path(oid, tid)).is_file();
+        Layout::of(candidate).is_ok_and(has_blob)
+    })
+}
+
+/// The directories in `parents` that belong to no object. Dated backups come newest first.
+fn subdirectories(parents: &[impl AsRef<Path>]) -> Vec<PathBuf> {
+    let entries = parents.iter().flat_map(fs::read_dir).flatten().flatten();
+    let mut found: Vec<_> = entries
+        .take(BLOB_SEARCH_ENTRIES_MAX)
+        .filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"0x"))
+        .map(|entry| entry.path())
+        .filter(|path| path.is_dir())
+        .collect();
+    found.sort_by(|a, b| b.cmp(a));
+    found
 }
 
 /// How blob files are arranged.

@@ -70,10 +70,36 @@ pub enum TransferError {
         /// The failure.
         cause: RecordError,
     },
-    /// The file of a blob record is missing.
+    /// The check of a file has found blob records without a file.
     #[error(
-        "the blob of the record at offset {offset} is missing: {}; check --blob-dir, or pass \
-         --allow-missing-blobs to import the record without it",
+        "{count} of {total} blobs are missing (the first, of the record at offset {offset}: {}); \
+         {remedy}",
+        path.display()
+    )]
+    MissingBlobFiles {
+        /// How many are missing.
+        count: u64,
+        /// How many blobs the file has.
+        total: u64,
+        /// Where the first record without its blob starts.
+        offset: u64,
+        /// The expected file of that record.
+        path: PathBuf,
+        /// How to go on.
+        remedy: String,
+    },
+    /// A renumbered blob would get the name that a later one has in the source.
+    #[error(
+        "cannot renumber the transactions: an earlier revision of the blob {} would get its name, and \
+         replace it on a node that uses this directory. Keep the files; a pack of a copy with 0 days \
+         removes that revision, together with all history",
+        .0.display()
+    )]
+    RenumberedBlobCollides(PathBuf),
+    /// The file of a blob record has disappeared since the check.
+    #[error(
+        "the blob of the record at offset {offset} is missing: {}; it was removed during the \
+         import, so restore it and run the same command to resume",
         path.display()
     )]
     MissingBlobFile {

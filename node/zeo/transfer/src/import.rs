@@ -48,6 +48,10 @@ pub struct ImportOptions {
     #[arg(long)]
     pub allow_truncated: bool,
 
+    /// Import transactions whose IDs are out of order, as after a clock went back, under later IDs.
+    #[arg(long)]
+    pub allow_renumbering: bool,
+
     /// Undo the compression of zc.zlibstorage, for clients that do not use it.
     #[arg(long)]
     pub decompress: bool,
@@ -297,7 +301,7 @@ impl Import {
         );
         self.summary.add_record(record);
         self.manifest.add_record(record, tid);
-        match (self.source.blob(record, tid)?, &record.data) {
+        match (self.source.blob(record)?, &record.data) {
             (Blob::File(path, _), Some(data)) => {
                 let content = File::open(&path).at(&path)?;
                 let size = match client

@@ -29,6 +29,12 @@ pub(crate) const SETTLE_INTERVAL: Duration = Duration::from_millis(250);
 /// The most such intervals. A target that keeps changing has another writer.
 pub(crate) const SETTLE_POLLS_MAX: u32 = 20;
 
+/// How many levels below a wrong blob directory an import looks for the right one.
+pub(crate) const BLOB_SEARCH_DEPTH: usize = 3;
+
+/// The most entries that this search reads on each level.
+pub(crate) const BLOB_SEARCH_ENTRIES_MAX: usize = 1_000;
+
 /// The transactions that an export reads at once, each with an open iterator on the server.
 pub(crate) const EXPORT_TRANSACTIONS: usize = 128;
 

@@ -138,17 +138,17 @@ impl RecordHeader {
     }
 
     /// Reads the data of this record, which is at `offset`, following back pointers. Also returns
-    /// the transaction that the first of them points into.
+    /// the record that the first of them points to.
     pub fn data(
         mut self,
         file: &mut impl ReadAt,
         mut offset: u64,
-    ) -> Result<(Option<Bytes>, Option<Tid>), FileError> {
-        let mut data_txn = None;
+    ) -> Result<(Option<Bytes>, Option<Self>), FileError> {
+        let mut restored = None;
         while self.data_len == 0 {
             let back = file.word_at(offset + Self::LEN)?;
             if back == 0 {
-                return Ok((None, data_txn));
+                return Ok((None, restored));
             }
             // A target must end before its pointer, so a chain cannot loop.
             self = match Self::read(file, back, offset) {
@@ -156,12 +156,12 @@ impl RecordHeader {
                 Err(error @ FileError::Io(_)) => return Err(error),
                 _ => return invalid(offset, format!("no revision of {} is at {back}", self.oid)),
             };
-            data_txn.get_or_insert(self.tid);
+            restored.get_or_insert(self);
             offset = back;
         }
         Ok((
             Some(file.bytes_at(offset + Self::LEN, self.data_len)?),
-            data_txn,
+            restored,
         ))
     }
 }

@@ -1,5 +1,6 @@
 //! Reads a `Data.fs` in order, one record at a time.
 
+use std::collections::HashMap;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
 
 use super::header::{ReadAt, RecordHeader, TransactionHeader, WORD};
@@ -31,15 +32,31 @@ pub struct Reader<F> {
     source: Source<F>,
     magic: Magic,
     size: u64,
-    tid: Tid,
+    ids: Ids,
+    /// The new IDs by the offsets of their transactions, or `None` if renumbering is off.
+    renumbered: Option<HashMap<u64, Tid>>,
     /// The offsets of the current transaction, its next record and the end of its records.
     transaction: u64,
     record: u64,
     records_end: u64,
     next_transaction: u64,
     unfinished: Option<u64>,
-    /// Where a rewind leads, and the ID of the transaction before it.
-    start: (u64, Tid),
+    /// Where a rewind leads, and the IDs of the transaction before it.
+    start: (u64, Ids),
+}
+
+/// The IDs of one transaction. They differ only if it is renumbered.
+#[derive(Clone, Copy)]
+struct Ids {
+    stored: Tid,
+    assigned: Tid,
+}
+
+impl Ids {
+    const NONE: Self = Self {
+        stored: Tid::ZERO,
+        assigned: Tid::ZERO,
+    };
 }
 
 impl<F: Read + Seek> Reader<F> {
@@ -62,14 +79,26 @@ impl<F: Read + Seek> Reader<F> {
             source,
             magic: magic.ok_or(FileError::Magic)?,
             size,
-            tid: Tid::ZERO,
+            ids: Ids::NONE,
+            renumbered: None,
             transaction: 0,
             record: 0,
             records_end: 0,
             next_transaction: Magic::LEN,
             unfinished: None,
-            start: (Magic::LEN, Tid::ZERO),
+            start: (Magic::LEN, Ids::NONE),
         })
+    }
+
+    /// Gives a transaction that is not later than the one before it the next ID after that one, instead
+    /// of failing. The new IDs depend only on the file, so every read gives the same ones.
+    pub fn renumber(&mut self) {
+        self.renumbered.get_or_insert_default();
+    }
+
+    /// The ID that the current transaction has in the file, and in the names of its blobs.
+    pub fn stored_tid(&self) -> Tid {
+        self.ids.stored
     }
 
     /// The magic number.
@@ -92,6 +121,11 @@ impl<F: Read + Seek> Reader<F> {
         self.unfinished
     }
 
+    /// The start of the current transaction.
+    pub fn start_of_transaction(&self) -> u64 {
+        self.transaction
+    }
+
     /// The end of the current transaction.
     pub fn end(&self) -> u64 {
         self.next_transaction
@@ -105,28 +139,29 @@ impl<F: Read + Seek> Reader<F> {
     /// Repeats exactly the transactions that were read since the start or the last refresh.
     pub fn rewind(&mut self) {
         (self.size, self.record, self.records_end) = (self.end(), 0, 0);
-        (self.next_transaction, self.tid) = self.start;
+        (self.next_transaction, self.ids) = self.start;
     }
 
     /// Moves back to the start of the file, without taking in what was appended.
     pub fn restart(&mut self) {
-        self.start = (Magic::LEN, Tid::ZERO);
-        (self.next_transaction, self.tid) = self.start;
+        self.start = (Magic::LEN, Ids::NONE);
+        (self.next_transaction, self.ids) = self.start;
         (self.record, self.records_end) = (0, 0);
     }
 
     /// Moves back to the start of the transaction that was read last.
     pub fn repeat_transaction(&mut self) -> Result<Option<Transaction>, FileError> {
-        (self.next_transaction, self.tid) = (self.transaction.max(Magic::LEN), Tid::ZERO);
+        (self.next_transaction, self.ids) = (self.transaction.max(Magic::LEN), Ids::NONE);
         self.next_transaction()
     }
 
     /// Takes in what was appended. Returns false if the current transaction is no longer in its place.
     pub fn refresh(&mut self) -> io::Result<bool> {
         self.measure()?;
-        (self.start, self.unfinished) = ((self.end(), self.tid), None);
+        (self.start, self.unfinished) = ((self.end(), self.ids), None);
+        let tid = self.ids.stored;
         Ok(self.size >= self.end()
-            && (self.tid == Tid::ZERO || self.source.word_at(self.transaction)? == self.tid.0))
+            && (tid == Tid::ZERO || self.source.word_at(self.transaction)? == tid.0))
     }
 
     /// Moves to the next committed transaction. As in ZODB, those that ZODB 3's non-transactional
@@ -140,7 +175,7 @@ impl<F: Read + Seek> Reader<F> {
                 self.size = offset;
                 break;
             };
-            (self.tid, self.transaction) = (header.tid, offset);
+            (self.ids, self.transaction) = (self.assign(header.tid, offset), offset);
             self.next_transaction = offset + header.length + WORD;
             if header.status == b'u' {
                 continue;
@@ -152,7 +187,7 @@ impl<F: Read + Seek> Reader<F> {
                 .bytes_at(metadata_at, user + description + extension)?;
             (self.record, self.records_end) = (offset + header.size(), offset + header.length);
             return Ok(Some(Transaction {
-                tid: header.tid,
+                tid: self.ids.assigned,
                 packed: header.status == b'p',
                 user: metadata.split_to(user),
                 description: metadata.split_to(description),
@@ -160,6 +195,22 @@ impl<F: Read + Seek> Reader<F> {
             }));
         }
         Ok(None)
+    }
+
+    /// The IDs of the transaction at `offset`, which follows the current one.
+    fn assign(&mut self, stored: Tid, offset: u64) -> Ids {
+        let previous = self.ids.assigned;
+        if let Some(renumbered) = self.renumbered.as_mut().filter(|_| stored <= previous) {
+            renumbered.insert(offset, previous.next());
+        }
+        let assigned = self.assigned_tid(stored, offset);
+        Ids { stored, assigned }
+    }
+
+    /// The ID of a transaction that was read, and that starts at `offset`.
+    fn assigned_tid(&self, stored: Tid, offset: u64) -> Tid {
+        let renumbered = self.renumbered.as_ref().and_then(|all| all.get(&offset));
+        renumbered.copied().unwrap_or(stored)
     }
 
     /// An abort truncates the file and the next vote takes its place, so the known size may be that
@@ -220,16 +271,17 @@ impl<F: Read + Seek> Reader<F> {
             invalid(offset, "more data follows an unfinished transaction")
         } else if size > room {
             Err(FileError::Truncated(offset))
-        } else if header.tid <= self.tid {
-            invalid(
-                offset,
-                format!("transaction {} is not later than {}", header.tid, self.tid),
-            )
         } else if self.source.word_at(offset + header.length)? != header.length {
             invalid(
                 offset,
                 "the lengths at the start and the end of the transaction differ",
             )
+        } else if header.tid <= self.ids.stored && self.renumbered.is_none() {
+            Err(FileError::OutOfOrder {
+                offset,
+                tid: header.tid,
+                previous: self.ids.stored,
+            })
         } else {
             Ok(Some(header))
         }
@@ -242,7 +294,7 @@ impl<F: Read + Seek> Reader<F> {
             return Ok(None);
         }
         let header = RecordHeader::read(&mut self.source, offset, self.records_end)?;
-        if header.tid != self.tid || header.transaction != self.transaction {
+        if header.tid != self.ids.stored || header.transaction != self.transaction {
             return invalid(
                 offset,
                 "the record does not belong to the transaction around it",
@@ -251,12 +303,13 @@ impl<F: Read + Seek> Reader<F> {
         if header.previous >= offset {
             return invalid(offset, "the record's previous revision does not precede it");
         }
-        let (data, data_txn) = header.data(&mut self.source, offset)?;
+        let (data, restored) = header.data(&mut self.source, offset)?;
+        let data_txn = restored.map(|record| self.assigned_tid(record.tid, record.transaction));
         self.record += header.size();
         Ok(Some(Record {
             oid: header.oid,
             data,
-            data_txn: data_txn.filter(|&tid| tid < self.tid),
+            data_txn: data_txn.filter(|&tid| tid < self.ids.assigned),
         }))
     }
 }

@@ -166,6 +166,35 @@ fn damage_is_reported_with_its_offset() {
 }
 
 #[test]
+fn renumbering_keeps_the_order_and_the_undo_hints_in_every_read() {
+    // The IDs become 5, 2, 3 and 9, and the third transaction restores the second.
+    let mut all = history();
+    all[2].1[0].data = all[1].1[0].data.clone();
+    all[2].1[0].data_txn = Some(Tid(2));
+    all[3].0.tid = Tid(9);
+    let mut file = write_all(&all).unwrap();
+    // The last bytes of the first transaction's ID, in its header and in its record.
+    (file[4 + 7], file[30 + 15]) = (5, 5);
+    let error = read_all(&file).unwrap_err();
+    assert!(matches!(error, FileError::OutOfOrder { offset: 85, .. }));
+
+    let mut reader = Reader::new(Cursor::new(file)).unwrap();
+    reader.renumber();
+    for _ in 0..2 {
+        for (stored, assigned, hint) in [(5, 5, None), (2, 6, None), (3, 7, Some(6)), (9, 9, None)]
+        {
+            let transaction = reader.next_transaction().unwrap().unwrap();
+            let record = reader.next_record().unwrap().unwrap();
+            assert_eq!(
+                (reader.stored_tid(), transaction.tid, record.data_txn),
+                (Tid(stored), Tid(assigned), hint.map(Tid))
+            );
+        }
+        reader.rewind();
+    }
+}
+
+#[test]
 fn undone_and_unfinished_transactions_are_skipped() {
     let tids = |file: &[u8]| {
         read_all(file)

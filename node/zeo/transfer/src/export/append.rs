@@ -105,7 +105,11 @@ impl ExistingFile {
         }
         let file = File::options().read(true).write(true).open(path).at(path)?;
         let contents = match Contents::read(&file, blobs, options.quiet) {
-            Err(cause @ (FileError::Truncated(_) | FileError::Invalid { .. })) => {
+            Err(
+                cause @ (FileError::Truncated(_)
+                | FileError::OutOfOrder { .. }
+                | FileError::Invalid { .. }),
+            ) => {
                 // Truncating the file would drop transactions that no later export adds again.
                 return refuse(path, format!("{cause}; export to a new file"));
             }

@@ -43,7 +43,7 @@ pub(super) async fn skip_present(
         while let Some(record) = source.next_record()? {
             manifest.add_record(&record, tid);
             counts.add_record(&record);
-            if let Blob::File(_, size) = source.blob(&record, tid)? {
+            if let Blob::File(_, size) = source.blob(&record)? {
                 present.blob_bytes += size;
                 counts.add_blob(size);
                 manifest.add_blob(record.oid, tid, size);

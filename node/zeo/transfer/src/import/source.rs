@@ -1,5 +1,6 @@
 //! The file and the blob directory of an import, and their check.
 
+use std::collections::HashSet;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
@@ -7,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use standby_zeo_protocol::datafs::{FileError, Magic, Reader, Record, Transaction};
 use standby_zeo_protocol::limits::{OID_MAX, TID_MAX, TRANSACTION_OBJECTS_MAX};
-use standby_zeo_protocol::{RecordError, Tid, record};
+use standby_zeo_protocol::{Oid, RecordError, Tid, record};
 
 use super::ImportOptions;
 use crate::TransferError;
@@ -24,7 +25,14 @@ pub(super) struct Source {
     offset: u64,
     blob_dir: PathBuf,
     layout: Layout,
+    /// The number of checked records that have or need a blob.
+    blobs: u64,
     missing: Tally,
+    /// The object and the stored transaction ID of the first missing blob.
+    first_missing: Option<(Oid, Tid)>,
+    renumbered: Tally,
+    /// The new names of the blobs of renumbered transactions.
+    renamed_blobs: HashSet<(Oid, Tid)>,
     unreadable: Tally,
     opaque: Tally,
     compressed: Tally,
@@ -80,7 +88,10 @@ impl Source {
         let path = &options.file;
         let file = open_file(path).at(path)?.0;
         let identity = identity(&file).at(path)?;
-        let reader = Reader::new(file).map_err(|cause| with_remedy(path, cause))?;
+        let mut reader = Reader::new(file).map_err(|cause| with_remedy(path, cause))?;
+        if options.allow_renumbering {
+            reader.renumber();
+        }
         let blob_dir = blobs::directory(options.blob_dir.as_deref(), path);
         if options.blob_dir.is_some() {
             fs::read_dir(&blob_dir).at(&blob_dir)?;
@@ -93,7 +104,11 @@ impl Source {
             offset: 0,
             blob_dir,
             layout,
+            blobs: 0,
             missing: Tally::default(),
+            first_missing: None,
+            renumbered: Tally::default(),
+            renamed_blobs: HashSet::new(),
             unreadable: Tally::default(),
             opaque: Tally::default(),
             compressed: Tally::default(),
@@ -168,20 +183,25 @@ impl Source {
             .is_ok_and(|(lock, _)| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
     }
 
-    /// Finds the blob of a record. Only its file shows that an encrypted record is a blob.
-    pub fn blob(&self, record: &Record, tid: Tid) -> Result<Blob, TransferError> {
+    /// Finds the blob of a record of the current transaction. Only its file shows that an encrypted
+    /// record is a blob.
+    pub fn blob(&self, record: &Record) -> Result<Blob, TransferError> {
         let data = record.data.as_deref().unwrap_or_default();
         let required = record::is_blob(data);
         if !required && !record::is_opaque(data) {
             return Ok(Blob::None);
         }
-        let path = self.blob_dir.join(self.layout.path(record.oid, tid));
+        let path = self.blob_path(record.oid, self.reader.stored_tid());
         match open_file(&path) {
             Ok((_, size)) => Ok(Blob::File(path, size)),
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error).at(&path),
             Err(_) if required => Ok(Blob::Missing(path)),
             Err(_) => Ok(Blob::None),
         }
+    }
+
+    fn blob_path(&self, oid: Oid, tid: Tid) -> PathBuf {
+        self.blob_dir.join(self.layout.path(oid, tid))
     }
 
     /// Fails unless the record that was read last may lack its blob.
@@ -217,6 +237,9 @@ impl Source {
         while let Some(transaction) = self.next_transaction()? {
             self.offset = self.reader.offset();
             self.within(transaction.tid.0, TID_MAX, "a transaction ID")?;
+            if transaction.tid != self.reader.stored_tid() {
+                self.renumbered.add(self.reader.start_of_transaction());
+            }
             let mut records = 0;
             while let Some(record) = self.next_record()? {
                 records += 1;
@@ -226,22 +249,68 @@ impl Source {
                     "a transaction's record count",
                 )?;
                 self.check_record(&record)?;
-                match self.blob(&record, transaction.tid)? {
-                    Blob::None => {}
-                    Blob::File(_, size) => {
-                        self.has_blob_files = true;
-                        blob_bytes += size;
-                    }
-                    Blob::Missing(path) => {
-                        self.tolerate_missing(path)?;
-                        self.missing.add(self.offset);
-                    }
-                }
+                blob_bytes += self.check_blob(&record, transaction.tid)?;
                 progress.set(self.offset);
             }
         }
+        self.check_missing_blobs()?;
         self.reader.rewind();
         Ok(self.reader.size() + blob_bytes)
+    }
+
+    /// Counts the blob of a record that is imported under `tid`, and returns its size.
+    fn check_blob(&mut self, record: &Record, tid: Tid) -> Result<u64, TransferError> {
+        let stored = (record.oid, self.reader.stored_tid());
+        match self.blob(record)? {
+            Blob::None => Ok(0),
+            Blob::File(path, _) if self.renamed_blobs.contains(&stored) => {
+                Err(TransferError::RenumberedBlobCollides(path))
+            }
+            Blob::File(_, size) => {
+                if tid != stored.1 {
+                    self.renamed_blobs.insert((record.oid, tid));
+                }
+                self.blobs += 1;
+                self.has_blob_files = true;
+                Ok(size)
+            }
+            Blob::Missing(_) => {
+                self.blobs += 1;
+                self.missing.add(self.offset);
+                self.first_missing.get_or_insert(stored);
+                Ok(0)
+            }
+        }
+    }
+
+    /// Fails if blobs are missing that may not be. The flag that allows it cannot be undone, so it is
+    /// not offered if the directory is evidently wrong.
+    fn check_missing_blobs(&self) -> Result<(), TransferError> {
+        let Some((oid, tid)) = self.first_missing else {
+            return Ok(());
+        };
+        // A pack of the source removes blobs.
+        self.check_not_replaced()?;
+        if self.options.allow_missing_blobs {
+            return Ok(());
+        }
+        let found = blobs::find_directory(&self.blob_dir, &self.options.file, oid, tid);
+        let remedy = match found {
+            Some(found) => format!("{} has that one, so try it as --blob-dir", found.display()),
+            None if !self.has_blob_files => {
+                "--blob-dir must name the directory with the 0x... subdirectories".to_owned()
+            }
+            None => "restore them from a backup. Otherwise --allow-missing-blobs imports the \
+                     records without them, and they cannot be added later"
+                .to_owned(),
+        };
+        Err(TransferError::MissingBlobFiles {
+            count: self.missing.count,
+            total: self.blobs,
+            offset: self.missing.first,
+            path: self.blob_path(oid, tid),
+            remedy,
+        })
     }
 
     /// The format has no checksums, so parsing is the only check of the data.
@@ -274,6 +343,12 @@ impl Source {
     pub fn warnings(&self) -> Vec<String> {
         let warnings = [
             self.missing.warning("blob records without a file"),
+            self.renumbered.warning("transactions that got later IDs").map(|found| {
+                format!(
+                    "{found}. Delete the clients' persistent caches; `export --append` cannot \
+                     continue this file"
+                )
+            }),
             self.unreadable.warning("records that are not valid pickles"),
             self.opaque.warning("records that a storage wrapper hides from garbage collection, and that only clients \
                  with that wrapper can read"),
@@ -319,11 +394,17 @@ fn with_remedy(path: &Path, cause: FileError) -> TransferError {
     let remedy = match cause {
         FileError::Truncated(_) => {
             "if this is an incomplete copy, copy it again; otherwise --allow-truncated imports the \
-             transactions before that offset, as runzeo would serve them"
+             transactions before that offset, as runzeo would serve them, and leaves out all that \
+             follows"
+        }
+        FileError::OutOfOrder { .. } => {
+            "the clock probably went back. --allow-renumbering imports every transaction, in the \
+             file's order, and gives such ones later IDs"
         }
         FileError::Invalid { .. } => {
             "if this is a copy, copy it again; otherwise `python -m ZODB.fsrecover` copies the \
-             intact transactions into a new file. Keep this one"
+             intact transactions into a new file. It drops the others, whose changes are then lost, \
+             so keep this one"
         }
         FileError::RecordTooLarge { .. } => {
             "if the object still has that size, delete it or move its data into a blob. Then pack \

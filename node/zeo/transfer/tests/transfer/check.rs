@@ -49,7 +49,9 @@ fn a_missing_blob_is_refused_unless_allowed() {
     fs::remove_dir_all(database.blobs().join("0x02")).unwrap();
     let error = refusal(&options(&database));
     assert!(
-        error.contains("at offset") && error.contains("blobs/0x02/0x"),
+        error.starts_with("5 of 6 blobs are missing")
+            && error.contains("blobs/0x02/0x")
+            && error.contains("--allow-missing-blobs"),
         "{error}"
     );
     Import::check(&ImportOptions {
@@ -57,11 +59,46 @@ fn a_missing_blob_is_refused_unless_allowed() {
         ..options(&database)
     })
     .unwrap();
+    fs::remove_dir_all(database.blobs()).unwrap();
     let error = refusal(&ImportOptions {
         blob_dir: None,
         ..options(&database)
     });
-    assert!(error.contains("--blob-dir"), "{error}");
+    assert!(
+        error.contains("--blob-dir") && !error.contains("--allow"),
+        "{error}"
+    );
+}
+
+#[test]
+fn a_wrong_blob_directory_is_refused_with_the_right_one() {
+    for fixture in ["history", "packed"] {
+        let database = Database::copy(fixture);
+        let root = database.0.path();
+        // This is the layout of collective.recipe.backup.
+        let right = root.join("backups/blobstorage.2026-12-01/blobstorage");
+        fs::create_dir_all(right.parent().unwrap()).unwrap();
+        fs::rename(database.blobs(), &right).unwrap();
+        std::os::unix::fs::symlink("blobstorage.2026-12-01", root.join("backups/latest")).unwrap();
+        fs::create_dir(right.join("tmp")).unwrap();
+        let latest = root.join("backups/latest/blobstorage");
+        for given in [
+            root.join("backups/latest"),
+            root.join("backups"),
+            latest.join("tmp"),
+        ] {
+            let error = refusal(&ImportOptions {
+                blob_dir: Some(given),
+                ..options(&database)
+            });
+            assert!(
+                error.starts_with("6 of 6 blobs are missing")
+                    && error.contains(&format!("; {} has that one", latest.display()))
+                    && !error.contains("--allow"),
+                "{error}"
+            );
+        }
+    }
 }
 
 #[test]

@@ -1,0 +1,119 @@
+//! Mistakes with the files of an old site, and an old site whose clock went back.
+
+use std::fs;
+
+use standby_zeo_protocol::datafs::{Record, Transaction};
+use standby_zeo_protocol::{Oid, Tid};
+use standby_zeo_store::blob_path;
+
+use super::{History, Workspace, blobs};
+
+const BLOB: Oid = Oid(1);
+
+fn tid(number: u64) -> Tid {
+    Tid(Tid::from_unix(1e9).0 + number)
+}
+
+/// One revision of a blob in each transaction.
+fn revisions(numbers: &[u64]) -> History {
+    let transaction = |&number: &u64| {
+        let record = Record {
+            oid: BLOB,
+            data: Some("cZODB.blob\nBlob\n.N.".into()),
+            data_txn: None,
+        };
+        let header = Transaction {
+            tid: tid(number),
+            ..Transaction::default()
+        };
+        (header, [(BLOB, record)].into())
+    };
+    numbers.iter().map(transaction).collect()
+}
+
+/// A site whose transactions have these IDs in this order. Each blob holds its number.
+fn site(numbers: &[u64]) -> Workspace {
+    let workspace = Workspace::new();
+    // The writer refuses IDs that are out of order, so these are replaced afterwards.
+    let placeholders: Vec<_> = (1_000..).take(numbers.len()).collect();
+    workspace.write("Data.fs", &revisions(&placeholders));
+    let mut file = fs::read(workspace.path("Data.fs")).expect("a file");
+    for (&number, placeholder) in numbers.iter().zip(placeholders) {
+        let placeholder = tid(placeholder).to_bytes();
+        while let Some(at) = file.windows(8).position(|word| word == placeholder) {
+            file[at..at + 8].copy_from_slice(&tid(number).to_bytes());
+        }
+        let blob = workspace.path("blobs").join(blob_path(BLOB, tid(number)));
+        fs::create_dir_all(blob.parent().expect("a parent")).expect("a directory");
+        fs::write(blob, number.to_string()).expect("a blob");
+    }
+    fs::write(workspace.path("Data.fs"), file).expect("a file");
+    workspace
+}
+
+const IN_PLACE: &str = "import Data.fs --blob-dir blobs --data-dir data --zeo-blob-dir blobs";
+
+#[test]
+fn transactions_that_are_out_of_order_are_imported_whole_on_request() {
+    let workspace = site(&[50, 10, 11, 90]);
+    let original = blobs(&workspace.path("blobs"));
+    let error = workspace.run(IN_PLACE).unwrap_err();
+    assert!(
+        error.contains("--allow-renumbering") && !error.contains("fsrecover"),
+        "{error}"
+    );
+    let import = format!("{IN_PLACE} --allow-renumbering");
+    let said = workspace.run(&import).unwrap();
+    assert!(said.contains("that got later IDs: 2"), "{said}");
+    let resumed = workspace.run(&import).unwrap();
+    assert!(resumed.contains("4 transactions were already"), "{resumed}");
+
+    let export = "export out.fs --data-dir data --zeo-blob-dir blobs";
+    workspace.run(export).unwrap();
+    assert_eq!(workspace.history("out.fs"), revisions(&[50, 51, 52, 90]));
+    let exported: Vec<_> = blobs(&workspace.path("out.fs.blobs"))
+        .into_values()
+        .collect();
+    assert_eq!(exported, [b"50", b"10", b"11", b"90"]);
+    let now = blobs(&workspace.path("blobs"));
+    assert!(original.iter().all(|(name, blob)| now[name] == *blob));
+}
+
+#[test]
+fn renumbering_never_gives_a_blob_the_name_of_another() {
+    let workspace = site(&[50, 10, 51]);
+    let original = blobs(&workspace.path("blobs"));
+    let refused = workspace.run(&format!("{IN_PLACE} --allow-renumbering"));
+    assert!(refused.unwrap_err().contains("cannot renumber"));
+    assert_eq!(blobs(&workspace.path("blobs")), original);
+}
+
+#[test]
+fn the_directory_of_another_program_is_refused_unchanged_and_with_fitting_advice() {
+    let zeo = "--standalone --interface zeo --client-listen 127.0.0.1:0";
+    let etcd = "--standalone --client-listen 127.0.0.1:0";
+    let restore = concat!(
+        "import ",
+        env!("CARGO_MANIFEST_DIR"),
+        "/etcd/tests/fixtures/etcd-3.6.8.db"
+    );
+    for (command, file, advice) in [
+        (zeo, "Data.fs", "`standby-node import old/Data.fs"),
+        (zeo, "filestorage/Data.fs", "import old/filestorage/Data.fs"),
+        (etcd, "member/snap/db", "`standby-node import URL"),
+        (restore, "member/snap/db", "`standby-node import URL"),
+        (etcd, "notes.txt", "use an empty directory"),
+    ] {
+        let workspace = Workspace::new();
+        let path = workspace.path("old").join(file);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, "data").unwrap();
+        let error = workspace.run(&format!("{command} --data-dir old"));
+        let error = error.unwrap_err();
+        assert!(
+            error.contains(advice) && !error.contains("repair"),
+            "{error}"
+        );
+        assert_eq!(workspace.path("old").read_dir().unwrap().count(), 1);
+    }
+}
