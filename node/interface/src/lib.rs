@@ -3,6 +3,7 @@
 
 pub mod budget;
 mod bypasses;
+mod client_warnings;
 mod connections;
 mod departures;
 mod interface;
@@ -18,6 +19,7 @@ pub mod units;
 mod writer;
 
 pub use bypasses::{Bypasses, KnownRelay};
+pub use client_warnings::ClientWarnings;
 pub use connections::{ConnectionLimits, ConnectionSlots};
 pub use departures::Departures;
 pub use interface::{

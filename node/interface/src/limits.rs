@@ -13,6 +13,12 @@ pub const FILES_RESERVED_DIVISOR: u64 = standby_store::limits::ENGINE_FILES_DIVI
 pub const MEMORY_PER_CONNECTION_BYTES: u64 = 128 << 10;
 /// Minimum interval between warnings that all connection slots are taken.
 pub const CONNECTIONS_WARNING_EVERY_MS: u64 = 60_000;
+/// The period in which a warning about one host's clients is not repeated.
+pub const CLIENT_WARNINGS_WINDOW: Duration = Duration::from_secs(10);
+/// The most warnings about clients in that period.
+pub const CLIENT_WARNINGS_MAX: usize = 16;
+/// Silence at a port with TLS that suggests a client which waits for a plaintext greeting.
+pub const TLS_SILENCE: Duration = Duration::from_secs(2);
 /// How long a change to a Service usually takes to reach every host, with a margin.
 pub const SERVICE_UPDATE: Duration = Duration::from_secs(3);
 /// A request or a hold of the commit lock that takes this long is logged.

@@ -1,6 +1,7 @@
 //! Reads TLS files and verifies client certificates, for the node and for its interfaces.
 
 pub mod certificate;
+mod mismatch;
 mod pem;
 mod provider;
 mod remedy;
@@ -9,6 +10,7 @@ mod trust;
 mod verifier;
 mod version_1;
 
+pub use mismatch::{Expected, TLS_HANDSHAKE, warn_of_mismatch};
 pub use pem::{PemError, PemFile};
 pub use provider::provider;
 pub use remedy::handshake_remedy;

@@ -2,6 +2,7 @@
 //! certificates identify a peer.
 
 mod client_ports;
+mod tls_mismatch;
 
 use std::path::Path;
 use std::time::Duration;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustls::pki_types::CertificateDer;
 use socket2::{SockRef, TcpKeepalive};
 use standby_interface::limits::TLS_BUFFER_BYTES;
-use standby_interface::tls::Trust;
+use standby_interface::tls::{Expected, TLS_HANDSHAKE, Trust};
 use standby_interface::{ClientIdentity, Listener, Stream, TlsSource, limit_unsent};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::{TcpListener, TcpStream};
@@ -17,9 +17,6 @@ use tokio_rustls::TlsAcceptor;
 
 use super::Peer;
 use crate::limits::{CLIENT_KEEPALIVE_INTERVAL_MS, CLIENT_KEEPALIVE_MS, CLIENT_KEEPALIVES_MAX};
-
-/// The first byte of a TLS connection: the type of a handshake record (RFC 8446 §5.1).
-const TLS_HANDSHAKE: u8 = 22;
 
 /// Tells who has a verified certificate chain.
 pub type Identify = Arc<dyn Fn(&[CertificateDer<'_>]) -> ClientIdentity + Send + Sync>;
@@ -68,6 +65,14 @@ impl Endpoint {
             listener: Listener::Tcp(listener),
             tls: None,
             traffic: Traffic::All,
+        }
+    }
+
+    /// How the port's clients must begin, or `None` if it serves them with and without TLS.
+    pub(super) fn expected(&self) -> Option<Expected> {
+        match &self.tls {
+            Some(tls) => (!tls.allows_plaintext).then_some(Expected::Tls),
+            None => Some(Expected::Plaintext),
         }
     }
 

@@ -20,9 +20,10 @@ use hyper_util::server::conn::auto::Builder;
 use parking_lot::Mutex;
 use rustls::CertificateError;
 use standby_diagnosis::top::Top;
-use standby_interface::tls::handshake_remedy;
+use standby_interface::tls::{handshake_remedy, warn_of_mismatch};
 use standby_interface::{
-    Bypasses, ConnectionLimits, ConnectionSlots, Departures, MemberInfo, Slot, Stream,
+    Bypasses, ClientWarnings, ConnectionLimits, ConnectionSlots, Departures, MemberInfo, Slot,
+    Stream,
 };
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
@@ -61,6 +62,7 @@ pub struct ClientServer {
     streams_max: Option<u32>,
     /// When a failed handshake was last logged as a warning.
     warned: Arc<Mutex<Option<Instant>>>,
+    warnings: ClientWarnings,
     /// Asks the clients that named none of these members to reconnect.
     pub(super) rebalance: watch::Sender<Vec<MemberInfo>>,
     pub(super) departures: Departures,
@@ -84,6 +86,7 @@ impl ClientServer {
             memory,
             streams_max: streams_max.into_iter().chain(calls_max).min(),
             warned: Arc::default(),
+            warnings: ClientWarnings::default(),
             departures: Departures::default(),
             bypasses: Bypasses::default(),
             top: Top::default(),
@@ -136,7 +139,10 @@ impl ClientServer {
             tokio::time::sleep(Duration::from_millis(ACCEPT_OVERLOAD_MS)).await;
         }
         match endpoint.accept().await {
-            Ok((stream, address)) => {
+            Ok((mut stream, address)) => {
+                if let Some(expected) = endpoint.expected() {
+                    stream = warn_of_mismatch(stream, expected, address, &self.warnings);
+                }
                 let source = address.as_ref().map(SocketAddr::ip);
                 Some((stream, address, self.slots.acquire(source).await))
             }

@@ -11,9 +11,10 @@ use std::time::Duration;
 
 use rustls::ServerConnection;
 use standby_interface::limits::TLS_BUFFER_BYTES;
-use standby_interface::tls::Trust;
+use standby_interface::tls::{Expected, Trust, warn_of_mismatch};
 use standby_interface::{
-    Bypasses, ConnectionSlots, Listener, Port, Role, RoleInfo, Slot, Stream, TlsSource,
+    Bypasses, ClientWarnings, ConnectionSlots, Listener, Port, Role, RoleInfo, Slot, Stream,
+    TlsSource,
 };
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::watch;
@@ -43,6 +44,7 @@ pub(super) struct Acceptor {
     /// See [`standby_interface::ServeParts::service_delay`].
     pub service_delay: Duration,
     pub bypasses: Bypasses,
+    pub warnings: ClientWarnings,
 }
 
 /// A connection that the server does not count yet.
@@ -169,8 +171,12 @@ impl Acceptor {
             match self.accept_stream(listener, &flags).await {
                 Ok((stream, address)) => {
                     let source = address.as_ref().map(SocketAddr::ip);
+                    let expected = match self.tls {
+                        Some(_) => Expected::TlsBeforeGreeting,
+                        None => Expected::Plaintext,
+                    };
                     let accepted = Accepted {
-                        stream,
+                        stream: warn_of_mismatch(stream, expected, address, &self.warnings),
                         peer: address.map_or("unix".to_owned(), |address| address.to_string()),
                         tls: self.tls.clone(),
                         source,
