@@ -151,7 +151,7 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
     }
 
     /// Reclaims all dead space, however little. Compactions trigger this automatically when it is
-    /// worthwhile.
+    /// worthwhile. It does not wait for listings, which may take minutes.
     async fn defragment(
         &self,
         request: Request<DefragmentRequest>,
@@ -162,6 +162,13 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
             KvService::new(self.node.clone()).sweep().await?;
         }
         while self.node.view().is_sweeping() {
+            if self.node.view().sweep_awaits_listings() {
+                tracing::warn!(
+                    "defragmenting without the versions of the last compaction, because a client is \
+                     still reading a listing; they are deleted when it ends"
+                );
+                break;
+            }
             sleep(Duration::from_millis(LEASE_TICK_MS)).await;
         }
         match self.node.view().reclaim().await? {

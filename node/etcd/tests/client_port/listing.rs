@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use standby_etcd::memory::Memory;
 use standby_etcd::pb::etcdserverpb::lease_client::LeaseClient;
 use standby_etcd::pb::etcdserverpb::{
-    CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, RangeResponse, RequestOp, TxnRequest,
-    request_op, response_op,
+    CompactionRequest, DefragmentRequest, DeleteRangeRequest, LeaseGrantRequest, RangeResponse,
+    RequestOp, TxnRequest, request_op, response_op,
 };
 use standby_etcd::state::{EtcdState, ReadView};
 use standby_interface::limits::MEMORY_MIN_BYTES;
@@ -300,6 +300,21 @@ async fn a_compaction_answers_at_once_and_deletes_after_the_listing() {
     while store.view.is_sweeping() {
         store.kv.put(put("other")).await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_defragmentation_neither_awaits_nor_ends_a_listing() {
+    let mut store = Store::with_keys(100, |_| 50_000).await;
+    let expected = store.view.range(&everything()).unwrap();
+    let stalled = store.start_range(&everything()).await;
+    store.change_keys().await;
+    store.compact().await;
+    let mut maintenance = MaintenanceClient::new(connect(&store.server).await);
+    maintenance.defragment(DefragmentRequest {}).await.unwrap();
+    assert!(store.view.is_sweeping());
+    let bytes = read_to_end(stalled).await.unwrap();
+    let listed = RangeResponse::decode(&bytes[5..]).unwrap();
+    assert_same(&listed, &expected, &everything());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
