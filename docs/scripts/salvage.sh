@@ -6,11 +6,15 @@
 # replaces. After an interruption, run the same command again.
 set -eu
 
+# What the operator gives to a node without spec.resources, unless its chart says otherwise.
+DEFAULT_RESOURCES='{requests: {cpu: 100m, memory: 128Mi}}'
+
 usage() {
   cat <<END
 Usage: sh salvage.sh NODE [FLAGS]
 
 NODE is the name of the node's pod and PVC, such as db-1. Hibernate its cluster first.
+The pod gets the security context and the resources that the cluster's spec gives to the node.
 
   -n, --namespace NAME  Default: the namespace of the current context.
   --context NAME        The kubeconfig context. Default: the current one.
@@ -95,6 +99,40 @@ read_cluster() {
   volume=$(printf '%s\n' "$complete_set" | tr ' ' '\n' | sed -n "s|^$node/||p")
 }
 
+# Prints the JSONPath $2 within the spec's field $1, which the node's replica group may replace.
+setting() {
+  of_group=".spec.replicaGroups[?(@.name==\"$group\")].$1"
+  is_replaced=${group:+$(field "sbc/$cluster" "{$of_group}")} || exit
+  if [ -n "$is_replaced" ]; then field "sbc/$cluster" "{$of_group$2}"; else field "sbc/$cluster" "{.spec.$1$2}"; fi
+}
+
+# Prints the JSON object $1, which may be empty, with each further "KEY: VALUE" whose key it lacks.
+with_defaults() {
+  given=${1#\{}
+  shift
+  printf '{'
+  for default; do
+    case $given in *"\"${default%%:*}\":"*) ;; *) printf '%s, ' "$default" ;; esac
+  done
+  printf '%s' "${given:-"}"}"
+}
+
+# The salvage must run as the user who owns the files, and pass the namespace's admission and quota as the node does.
+read_pod_settings() {
+  group=$(field "pvc/$node" '{.metadata.labels.standby\.dev/group}')
+  pod_security=$(setting podTemplate .spec.securityContext)
+  pod_security=$(with_defaults "$pod_security" 'runAsNonRoot: true' 'runAsUser: 65532' 'runAsGroup: 65532' \
+    'fsGroup: 65532' 'fsGroupChangePolicy: OnRootMismatch' 'seccompProfile: {type: RuntimeDefault}')
+  security=$(setting podTemplate '.spec.containers[?(@.name=="node")].securityContext')
+  case $security in
+    *'"drop":'*) ;;
+    *) security=$(printf '%s' "$security" | sed 's/"capabilities":{/&drop: [ALL], /') ;;
+  esac
+  security=$(with_defaults "$security" 'allowPrivilegeEscalation: false' 'capabilities: {drop: [ALL]}')
+  resources=$(setting resources '')
+  case $resources in '' | '{}') resources=$DEFAULT_RESOURCES ;; esac
+}
+
 manifest() {
   flags="${accept_data_loss:+--accept-data-loss}${accept_auth_off:+, --accept-auth-off}"
   cat <<END
@@ -109,15 +147,25 @@ spec:
   automountServiceAccountToken: false
   imagePullSecrets: [$pull_secrets]
   tolerations: [{operator: Exists}]
-  securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
+  securityContext: $pod_security
   volumes: [{name: data, persistentVolumeClaim: {claimName: $node}}]
   containers:
   - name: salvage
     image: "$image"
     args: [repair, --data-dir=/data, --name=$node, --volume=$volume, $flags]
-    securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+    resources: $resources
+    securityContext: $security
     volumeMounts: [{name: data, mountPath: /data}]
 END
+}
+
+# Like the operator, this leaves out the default requests if a LimitRange refuses them.
+create_pod() {
+  manifest | kube create -f - >/dev/null && return
+  [ "$resources" = "$DEFAULT_RESOURCES" ] || return 1
+  say "Trying again without the default requests"
+  resources='{}'
+  manifest | kube create -f - >/dev/null
 }
 
 # Waits while the pod $1 is in one of the phases $2, and leaves the last one in $phase, which is empty if there is no
@@ -169,6 +217,7 @@ command -v kubectl >/dev/null || fail "kubectl is not installed"
 # A node's name ends in a number, so no node has this one.
 pod=$node-salvage
 read_cluster
+read_pod_settings
 if [ -n "$dry_run" ]; then
   manifest
   exit
@@ -177,7 +226,7 @@ wait_until_gone "$node" "Check that the operator runs, that the cluster is not p
 remove_earlier_pod
 
 say "Salvaging the volume of $node in the pod $pod"
-manifest | kube create -f - >/dev/null || fail "cannot create the pod $pod; --dry-run prints its manifest"
+create_pod || fail "cannot create the pod $pod; --dry-run prints its manifest, and spec.resources sets its resources"
 wait_while "$pod" Pending "${timeout:-300}" \
   "the pod $pod has not started. Fix the cause that \`kubectl describe pod $pod\` shows, and run this command again"
 finish

@@ -12,20 +12,42 @@ kubectl() {
   done
   [ ! -e unreachable ] || return 1
   case "$*" in
+    'get pvc/db-1 '*/group*) cat group ;;
     'get pvc/db-1 '*labels*) printf db ;;
     'get pvc/db-1 '*deletionTimestamp*) cat pvc-deleted-at ;;
     'get pvc/'*) ;;
     'get sbc/db '*hibernated*) cat hibernated ;;
     'get sbc/db '*imagePullSecrets*) printf 'registry mirror' ;;
     'get sbc/db '*lastHealthy*) cat images ;;
+    'get sbc/db '*'.replicaGroups[?(@.name=="eu")]'*) setting eu "$*" ;;
+    'get sbc/db '*) setting spec "$*" ;;
     'get sbv/db '*) printf 'db-11/aaaa db-1/bbbb' ;;
     'get pod/db-1 '*) cat node-phase ;;
     'get pod/db-1-salvage '*) [ ! -e pod ] || describe_pod "$*" ;;
     'logs db-1-salvage') echo "report of the $(cat pod) pod" ;;
-    'create -f -') echo create >>changes; cat >manifest; echo new >pod; cp phases pod-phases ;;
+    'create -f -') create_pod ;;
     'delete pod/db-1-salvage '*) echo delete >>changes; rm pod ;;
     *) echo "unexpected: $*" >>changes; return 1 ;;
   esac
+}
+
+# Answers the query $2 from the files that start with $1, each of which holds JSON.
+setting() {
+  case $2 in
+    *.resources\}) cat "$1-resources" ;;
+    *.podTemplate\}) cat "$1-pod-security" "$1-security" ;;
+    *.podTemplate.spec.securityContext\}) cat "$1-pod-security" ;;
+    *'.podTemplate.spec.containers[?(@.name=="node")].securityContext}') cat "$1-security" ;;
+    *) echo "unexpected: $2" >>changes ;;
+  esac 2>/dev/null || :
+}
+
+create_pod() {
+  cat >manifest
+  if [ -e limit-range ] && grep -q requests manifest; then return 1; fi
+  echo create >>changes
+  echo new >pod
+  cp phases pod-phases
 }
 
 describe_pod() {

@@ -16,7 +16,7 @@ impl Cluster {
     /// A hibernated cluster, on which a salvage succeeds.
     fn new() -> Self {
         let cluster = Self(tempfile::tempdir().expect("create a directory"));
-        for name in ["changes", "pvc-deleted-at", "node-phase"] {
+        for name in ["changes", "pvc-deleted-at", "node-phase", "group"] {
             cluster.set(name, "");
         }
         cluster.set("hibernated", "true");
@@ -83,6 +83,70 @@ fn the_pod_gets_the_clusters_image_and_the_volume_id_from_the_view() {
         spec["containers"][0]["args"],
         json!(["repair", "--data-dir=/data", "--name=db-1", "--volume=bbbb"])
     );
+}
+
+#[test]
+fn the_pod_gets_the_nodes_user_and_resources() {
+    let cluster = Cluster::new();
+    let created = || {
+        cluster.run("db-1", 0);
+        let spec = &cluster.created_pod()["spec"];
+        let container = &spec["containers"][0];
+        [
+            &spec["securityContext"],
+            &container["securityContext"],
+            &container["resources"],
+        ]
+        .map(Value::clone)
+    };
+    let pod_security = |user: u32, group: u32| {
+        json!({
+            "runAsNonRoot": true, "runAsUser": user, "runAsGroup": group, "fsGroup": group,
+            "fsGroupChangePolicy": "OnRootMismatch", "seccompProfile": {"type": "RuntimeDefault"},
+        })
+    };
+    let security = json!({"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}});
+    let requests = json!({"requests": {"cpu": "100m", "memory": "128Mi"}});
+    assert_eq!(
+        created(),
+        [pod_security(65532, 65532), security.clone(), requests]
+    );
+
+    cluster.set(
+        "spec-pod-security",
+        r#"{"fsGroup":1000,"runAsGroup":1000,"runAsUser":1000}"#,
+    );
+    cluster.set(
+        "spec-security",
+        r#"{"capabilities":{"add":["CHOWN"]},"runAsUser":7}"#,
+    );
+    let limits = json!({"limits": {"cpu": 2, "memory": "1Gi"}});
+    cluster.set("spec-resources", &limits.to_string());
+    let merged = json!({
+        "allowPrivilegeEscalation": false, "capabilities": {"add": ["CHOWN"], "drop": ["ALL"]},
+        "runAsUser": 7,
+    });
+    let of_cluster = [pod_security(1000, 1000), merged, limits];
+    assert_eq!(created(), of_cluster);
+
+    // A replica group inherits each field, unless it has its own.
+    cluster.set("group", "eu");
+    assert_eq!(created(), of_cluster);
+    let limits = json!({"limits": {"memory": "2Gi"}});
+    cluster.set("eu-resources", &limits.to_string());
+    cluster.set("eu-pod-security", r#"{"runAsUser":2000}"#);
+    assert_eq!(created(), [pod_security(2000, 65532), security, limits]);
+}
+
+#[test]
+fn only_the_default_requests_yield_to_a_limit_range() {
+    let cluster = Cluster::new();
+    cluster.set("limit-range", "");
+    cluster.run("db-1", 0);
+    let container = &cluster.created_pod()["spec"]["containers"][0];
+    assert_eq!(container["resources"], json!({}));
+    cluster.set("spec-resources", r#"{"requests":{"cpu":"1"}}"#);
+    cluster.assert_fails("db-1", "cannot create the pod");
 }
 
 #[test]
