@@ -100,6 +100,17 @@ impl Call {
         self.shared.connection.refusal(&self.shared.open)
     }
 
+    /// Whether this watch stream must end, because the keys need its memory.
+    pub(crate) fn is_excess_watch_stream(&self) -> bool {
+        self.shared.connection.has_excess_watch_streams()
+    }
+
+    /// Resolves when the connection ends its watch streams.
+    pub(crate) fn watch_streams_closing(&self) -> impl Future<Output = ()> + use<> {
+        let closing = self.shared.connection.watch_streams_closing.clone();
+        closing.cancelled_owned()
+    }
+
     /// Notes that the service's messages are converted, as to JSON, before the client gets them.
     pub(crate) fn set_converted(&self) {
         self.shared.is_direct.store(false, Ordering::Relaxed);

@@ -501,7 +501,7 @@ pub const MEMORY_CONNECTION_BYTES: u64 = 32 << 10;
 pub const MEMORY_CALL_BYTES: u64 = 8 << 10;
 /// Memory charged for an open watch stream with one watcher.
 pub const MEMORY_WATCH_STREAM_BYTES: u64 = 10 << 10;
-/// Minimum interval between warnings that watch streams are refused.
+/// Minimum interval between warnings that watch streams are refused, or that one connection loses some.
 pub const WATCH_STREAMS_WARNING_EVERY: Duration = Duration::from_mins(1);
 /// Unwritten frames get the limit divided by this.
 pub const MEMORY_FRAMES_DIVISOR: u64 = 32;

@@ -3,12 +3,13 @@
 //! The limit is divided into [shares](shares). The keys have the largest share, and most stores
 //! leave much of it unused. The unused part is lent to responses, requests and watch streams, which
 //! must give it back as the keys grow. Responses and requests do so when they end. Watch streams do
-//! not end by themselves, so the node closes them.
+//! not end by themselves, so the node closes those of the connections that [hold the most](watch_streams).
 
 mod allowance;
 mod counted;
 mod footprint;
 mod shares;
+mod watch_streams;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -33,6 +34,7 @@ pub(crate) use counted::Counted;
 pub use counted::RequestMemory;
 pub(crate) use footprint::Footprint;
 use shares::EtcdShares;
+use watch_streams::StreamCounts;
 
 /// The process's memory limit and its use. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -63,6 +65,7 @@ struct Used {
     calls: Arc<AtomicU64>,
     watch_streams: Arc<AtomicU64>,
     peak_watch_streams: AtomicU64,
+    watch_streams_by_connection: Mutex<StreamCounts>,
     /// When refused watch streams were last logged.
     warned_at: Mutex<Option<Instant>>,
     /// The slots of all connections; see [`Memory::add_slot`].
@@ -315,13 +318,27 @@ impl Memory {
         true
     }
 
-    /// Whether the keys have grown into the memory that open watch streams borrowed from them.
-    /// Connections are not counted here, so that streams at the limit survive a few new ones.
-    pub(crate) fn must_close_watch_stream(&self) -> bool {
+    /// Changes a connection's number of watch `streams` by `change`.
+    pub(crate) fn add_watch_streams(&self, streams: &AtomicU64, change: i64) {
+        let mut counts = self.used.watch_streams_by_connection.lock();
+        let before = load(streams);
+        let after = before.saturating_add_signed(change);
+        streams.store(after, Ordering::Relaxed);
+        counts.update(before, after);
+    }
+
+    /// The most watch streams that a connection may keep, if the keys have grown into the memory that
+    /// streams borrowed from them. Connections are not counted here, so that streams at the limit
+    /// survive a few new ones.
+    pub(crate) fn watch_streams_cap(&self) -> Option<u64> {
         let max = self.share(|shares| self.used.watch_streams_max(shares, 0));
         // Every connection may have a few streams beyond the limit.
         let exempt = load(&self.used.connections) * CALLS_PER_CONNECTION_MIN;
-        load(&self.used.watch_streams) > max.saturating_add(exempt)
+        let total = max.saturating_add(exempt);
+        if load(&self.used.watch_streams) <= total {
+            return None;
+        }
+        self.used.watch_streams_by_connection.lock().cap(total)
     }
 
     pub(crate) fn count_slots(&self) -> Counted {

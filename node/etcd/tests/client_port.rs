@@ -7,6 +7,7 @@ mod gateway;
 mod gzip;
 mod listing;
 mod real_clients;
+mod watch_streams;
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -141,10 +142,13 @@ async fn unknown_method_is_unimplemented_and_named_in_the_error() {
     );
 }
 
-/// A self-signed certificate for localhost, and a server configuration that uses it.
+/// The name of a relay's Service.
+const RELAY: &str = "db-relay";
+
+/// A self-signed certificate for localhost and [`RELAY`], and a server configuration that uses it.
 fn certificate() -> (CertificateDer<'static>, Arc<ServerConfig>) {
     let CertifiedKey { cert, signing_key } =
-        generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        generate_simple_self_signed(["localhost".to_owned(), RELAY.to_owned()]).unwrap();
     let key = PrivatePkcs8KeyDer::from(signing_key.serialize_der());
     let mut config = ServerConfig::builder()
         .with_no_client_auth()
@@ -160,13 +164,23 @@ async fn tls(
     trusted: &CertificateDer<'static>,
     protocol: &[u8],
 ) -> std::io::Result<tokio_rustls::client::TlsStream<TcpStream>> {
+    tls_to("localhost", url, trusted, protocol).await
+}
+
+/// Like [`tls`], and asks for the server `name`.
+async fn tls_to(
+    name: &'static str,
+    url: &str,
+    trusted: &CertificateDer<'static>,
+    protocol: &[u8],
+) -> std::io::Result<tokio_rustls::client::TlsStream<TcpStream>> {
     let mut roots = RootCertStore::empty();
     roots.add(trusted.clone()).unwrap();
     let mut config = ClientConfig::builder()
         .with_root_certificates(roots)
         .with_no_client_auth();
     config.alpn_protocols = vec![protocol.to_vec()];
-    let name = ServerName::try_from("localhost").unwrap();
+    let name = ServerName::try_from(name).unwrap();
     TlsConnector::from(Arc::new(config))
         .connect(name, tcp(url).await)
         .await

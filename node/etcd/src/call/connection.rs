@@ -9,13 +9,16 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use parking_lot::Mutex;
 use standby_diagnosis::top::Source;
 use standby_interface::budget::Client;
 use tokio_util::sync::CancellationToken;
 
-use crate::limits::{CALLS_PER_CONNECTION_MIN, SLOTS_PER_CONNECTION_MIN};
+use crate::limits::{
+    CALLS_PER_CONNECTION_MIN, SLOTS_PER_CONNECTION_MIN, WATCH_STREAMS_WARNING_EVERY,
+};
 use crate::memory::{Counted, Memory};
 
 /// The limit that a call counts toward.
@@ -34,8 +37,12 @@ pub(crate) struct Connection {
     pub(super) aborted: CancellationToken,
     /// Identifies the client in traces. It is unset for the node's own calls.
     pub(crate) source: OnceLock<Arc<Source>>,
-    watch_streams: Arc<AtomicU64>,
-    other_calls: Arc<AtomicU64>,
+    /// Canceled to end the watch streams, including later ones.
+    pub(super) watch_streams_closing: CancellationToken,
+    watch_streams: AtomicU64,
+    /// When the loss of watch streams was last logged.
+    warned_at: Mutex<Option<Instant>>,
+    other_calls: AtomicU64,
     /// The most calls, including watch streams, that were open at once.
     peak_calls: AtomicU64,
     waiting_reads: Arc<AtomicU64>,
@@ -47,8 +54,18 @@ pub(crate) struct Connection {
 /// Counts an open call until this is dropped.
 pub(super) struct OpenCall {
     kind: CallKind,
-    _on_connection: Counted,
+    connection: Arc<Connection>,
     _on_node: Counted,
+}
+
+impl Drop for OpenCall {
+    fn drop(&mut self) {
+        let connection = &self.connection;
+        match self.kind {
+            CallKind::WatchStream => connection.add_watch_streams(-1),
+            CallKind::Other => _ = connection.other_calls.fetch_sub(1, Ordering::Relaxed),
+        }
+    }
 }
 
 impl Connection {
@@ -58,8 +75,10 @@ impl Connection {
             client: memory.budget().client(),
             aborted: CancellationToken::new(),
             source: OnceLock::new(),
-            watch_streams: Arc::default(),
-            other_calls: Arc::default(),
+            watch_streams_closing: CancellationToken::new(),
+            watch_streams: AtomicU64::new(0),
+            warned_at: Mutex::default(),
+            other_calls: AtomicU64::new(0),
             peak_calls: AtomicU64::new(0),
             waiting_reads: Arc::default(),
             slots: Mutex::new(memory.count_slots()),
@@ -71,6 +90,35 @@ impl Connection {
     /// the connection has too many slots.
     pub(crate) async fn aborted(&self) {
         self.aborted.cancelled().await;
+    }
+
+    /// Ends the watch streams with a status after which clients resume them.
+    pub(crate) fn close_watch_streams(&self) {
+        self.watch_streams_closing.cancel();
+    }
+
+    /// Whether the connection has more watch streams than it may keep now. That is logged at a limited
+    /// rate.
+    pub(super) fn has_excess_watch_streams(&self) -> bool {
+        let streams = self.watch_streams.load(Ordering::Relaxed);
+        let Some(keeps) = self.memory.watch_streams_cap().filter(|cap| streams > *cap) else {
+            return false;
+        };
+        let mut warned_at = self.warned_at.lock();
+        if warned_at.is_none_or(|at| at.elapsed() >= WATCH_STREAMS_WARNING_EVERY) {
+            *warned_at = Some(Instant::now());
+            tracing::warn!(
+                peer = self.source.get().map(|source| source.peer()),
+                streams,
+                keeps,
+                "memory is short; closing watch streams of a connection that holds the most"
+            );
+        }
+        true
+    }
+
+    fn add_watch_streams(&self, change: i64) {
+        self.memory.add_watch_streams(&self.watch_streams, change);
     }
 
     /// Whether the connection must stop reading until the node has answered its refused calls. A
@@ -85,14 +133,20 @@ impl Connection {
         self.watch_streams.load(Ordering::Relaxed) + self.other_calls.load(Ordering::Relaxed)
     }
 
-    pub(super) fn count_call(&self, kind: CallKind) -> OpenCall {
-        let (of_kind, on_node) = match kind {
-            CallKind::WatchStream => (&self.watch_streams, self.memory.count_watch_stream()),
-            CallKind::Other => (&self.other_calls, self.memory.count_call()),
+    pub(super) fn count_call(self: &Arc<Self>, kind: CallKind) -> OpenCall {
+        let on_node = match kind {
+            CallKind::WatchStream => {
+                self.add_watch_streams(1);
+                self.memory.count_watch_stream()
+            }
+            CallKind::Other => {
+                self.other_calls.fetch_add(1, Ordering::Relaxed);
+                self.memory.count_call()
+            }
         };
         let call = OpenCall {
             kind,
-            _on_connection: Counted::new(of_kind, 1),
+            connection: Arc::clone(self),
             _on_node: on_node,
         };
         let calls = self.open_calls();

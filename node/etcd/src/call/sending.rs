@@ -4,6 +4,7 @@
 //! builds it. Once it is encoded, it takes over that memory and is cut into frames. The frames are
 //! copies, so that evicting the message frees all of it.
 
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 
 use bytes::{Buf as _, Bytes};
@@ -15,7 +16,7 @@ use super::{Pieces, Reload, Shared};
 use crate::limits::{FRAMES_IN_FLIGHT, RELOAD_WINDOW_BYTES};
 
 /// The size that a watch stream reports for its backlog, whose real size is unknown here. The budget
-/// evicts the largest holders first, so backlogs come after all responses of a known size.
+/// evicts the largest holders first, so a connection's backlogs come after its other responses.
 const NOMINAL_BACKLOG_BYTES: u64 = 1;
 
 #[derive(Default)]
@@ -261,6 +262,10 @@ impl Holder for Shared {
                 messages + sending.large_frames.as_ref().map_or(0, Reservation::bytes)
             }
         }
+    }
+
+    fn connection(&self) -> usize {
+        Arc::as_ptr(&self.connection).addr()
     }
 
     fn evict(&self, eviction: Eviction) {

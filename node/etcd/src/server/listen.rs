@@ -52,6 +52,8 @@ use crate::memory::Memory;
 /// The ALPN protocols that the TLS configuration must offer for gRPC and HTTP/1.1 clients.
 pub const ALPN_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
+const ABORTED: &str = "closed the connection of a client that reads too slowly or has too many calls; memory is short";
+
 /// Manages the client port's connections. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct ClientServer {
@@ -195,7 +197,8 @@ enum Close {
     AtOnce,
     /// With a GOAWAY, after which the requests in flight may finish.
     Gracefully,
-    /// Like `Gracefully`, but streams end after the grace period, so that watches move too.
+    /// Like `Gracefully`, but watch streams end at once, because clients resume them. All other calls
+    /// end after the grace period.
     WithStreams,
 }
 
@@ -275,7 +278,7 @@ impl<S: Handler> Connection<S> {
             tokio::select! {
                 biased;
                 () = shared.aborted() => {
-                    tracing::debug!(peer = ?self.address, "closed a connection whose client did not read");
+                    self.server.warnings.warn(self.address, ABORTED);
                     Close::AtOnce
                 }
                 () = eviction.cancelled() => Close::AtOnce,
@@ -301,6 +304,9 @@ impl<S: Handler> Connection<S> {
         // A forced close is always preceded by a graceful one.
         let result = if result.is_none() {
             connection.as_mut().graceful_shutdown();
+            if ends_streams {
+                shared.close_watch_streams();
+            }
             tokio::select! {
                 end = connection.as_mut() => Some(end),
                 () = shared.aborted() => None,

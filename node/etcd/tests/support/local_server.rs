@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use standby_etcd::auth::AuthOptions;
-use standby_etcd::server::{Endpoint, EtcdServer, ServerOptions};
+use standby_etcd::server::{Endpoint, EndpointTls, EtcdServer, ServerOptions};
 use standby_etcd::services::node::{MonotonicClock, Node, NodeParts, RequestLimits};
 use standby_etcd::state::{EtcdState, Outcome};
 use standby_etcd::watch::WatchHub;
@@ -40,15 +40,27 @@ impl LocalServer {
     pub async fn start_limited(options: ServerOptions, limits: RequestLimits) -> Self {
         let state =
             EtcdState::open(Arc::new(MemoryEngine::default())).expect("open an empty state");
-        Self::serve(state, options, limits).await
+        Self::serve(state, options, limits, None).await
     }
 
     /// Starts a server with the given state.
     pub async fn start_on(state: EtcdState) -> Self {
-        Self::serve(state, ServerOptions::default(), RequestLimits::default()).await
+        Self::serve(
+            state,
+            ServerOptions::default(),
+            RequestLimits::default(),
+            None,
+        )
+        .await
     }
 
-    async fn serve(mut state: EtcdState, options: ServerOptions, limits: RequestLimits) -> Self {
+    /// Starts a server with the given state and settings.
+    pub async fn serve(
+        mut state: EtcdState,
+        options: ServerOptions,
+        limits: RequestLimits,
+        tls: Option<EndpointTls>,
+    ) -> Self {
         let view = state.view();
         let hub = WatchHub::new(view.current_revision());
         hub.limit(view.memory());
@@ -73,9 +85,13 @@ impl LocalServer {
         let shutdown = CancellationToken::new();
         let serving = server.clone();
         let until = shutdown.clone();
+        let endpoint = Endpoint {
+            tls,
+            ..Endpoint::plaintext(listener)
+        };
         tokio::spawn(async move {
             serving
-                .serve(vec![Endpoint::plaintext(listener)], until)
+                .serve(vec![endpoint], until)
                 .await
                 .expect("metrics are registered once");
         });

@@ -27,6 +27,11 @@ pub trait Holder: Send + Sync {
     /// [`Pace::allows`] the eviction.
     fn evictable(&self, eviction: Eviction, now: Instant) -> u64;
 
+    /// A number that the holders of one connection share. By default, a connection has one holder.
+    fn connection(&self) -> usize {
+        std::ptr::from_ref(self).addr()
+    }
+
     /// Carries out `eviction`. The memory must be free when this returns.
     fn evict(&self, eviction: Eviction);
 }
@@ -104,7 +109,8 @@ impl Budget {
         self.shared.evictions.with_label_values(&[eviction.label()])
     }
 
-    /// Evicts the holders whose clients are behind, the largest first, until no turn lacks memory.
+    /// Evicts the holders whose clients are behind, until no turn lacks memory. The connections that
+    /// hold the most go first, each with its largest holder first.
     pub(super) fn evict(&self) {
         let holders: Vec<Arc<dyn Holder>> = {
             let holders = self.shared.holders.lock();
@@ -116,7 +122,14 @@ impl Budget {
                 .iter()
                 .map(|holder| (holder.evictable(eviction, now), holder));
             let mut behind: Vec<_> = sized.filter(|(bytes, _)| *bytes > 0).collect();
-            behind.sort_by_key(|(bytes, _)| Reverse(*bytes));
+            let mut by_connection: HashMap<usize, u64> = HashMap::new();
+            for (bytes, holder) in &behind {
+                *by_connection.entry(holder.connection()).or_default() += bytes;
+            }
+            behind.sort_by_cached_key(|(bytes, holder)| {
+                let connection = holder.connection();
+                Reverse((by_connection[&connection], connection, *bytes))
+            });
             for (_, holder) in behind {
                 // Releasing harms no client, so it continues while any read waits. Aborting stops as soon as
                 // the next turn has its memory.

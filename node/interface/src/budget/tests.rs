@@ -24,6 +24,7 @@ struct Stalled {
     memory: Mutex<Reservation>,
     needs: Eviction,
     pace: Pace,
+    connection: usize,
 }
 
 impl Holder for Stalled {
@@ -32,12 +33,26 @@ impl Holder for Stalled {
         u64::from(is_due) * self.memory.lock().bytes()
     }
 
+    fn connection(&self) -> usize {
+        self.connection
+    }
+
     fn evict(&self, _: Eviction) {
         self.memory.lock().resize(0);
     }
 }
 
 async fn stall(budget: &Budget, bytes: u64, needs: Eviction) -> (Arc<Stalled>, Registration) {
+    // The holders of one test differ in size, so each gets a connection of its own.
+    stall_on(budget, usize::try_from(bytes).unwrap(), bytes, needs).await
+}
+
+async fn stall_on(
+    budget: &Budget,
+    connection: usize,
+    bytes: u64,
+    needs: Eviction,
+) -> (Arc<Stalled>, Registration) {
     let mut pace = Pace::default();
     pace.advance(1, Instant::now());
     let memory = Mutex::new(reserve(budget, bytes).await.unwrap());
@@ -45,6 +60,7 @@ async fn stall(budget: &Budget, bytes: u64, needs: Eviction) -> (Arc<Stalled>, R
         memory,
         needs,
         pace,
+        connection,
     });
     let registration = budget.register(Arc::downgrade(&holder) as Weak<Stalled>);
     (holder, registration)
@@ -117,6 +133,18 @@ async fn stalled_responses_are_evicted_only_for_a_waiting_read_and_harmlessly_fi
     assert_eq!(evictions(), [1, 0]);
     let _second = reserve(&budget, 100).await.unwrap();
     assert_eq!((evictions(), small.memory.lock().bytes()), ([1, 1], 150));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_connection_that_holds_the_most_is_evicted_first() {
+    let budget = budget();
+    let mut holders = Vec::new();
+    for (connection, bytes) in [(1, 250), (2, 200), (2, 150), (2, 150)] {
+        holders.push(stall_on(&budget, connection, bytes, Eviction::Abort).await);
+    }
+    let _read = reserve(&budget, 100).await.unwrap();
+    let held = holders.iter().map(|(held, _)| held.memory.lock().bytes());
+    assert_eq!(held.collect::<Vec<_>>(), [250, 0, 150, 150]);
 }
 
 #[test]

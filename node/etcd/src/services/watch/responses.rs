@@ -60,6 +60,13 @@ impl Responses {
         let mut ticker = tokio::time::interval(parts.progress_interval + jitter);
         ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ticker.reset();
+        let closing = call.watch_streams_closing();
+        let end = async move {
+            tokio::select! {
+                status = end => status,
+                () = closing => EtcdError::Stopped.into(),
+            }
+        };
         Self {
             parts,
             call,
@@ -100,7 +107,7 @@ impl Responses {
                 status = &mut self.end => return Err(status),
                 read = self.catch_up.finish() => read?,
                 _ = self.ticker.tick() => {
-                    if self.parts.view.memory().must_close_watch_stream() {
+                    if self.call.is_excess_watch_stream() {
                         return Err(EtcdError::TooManyRequests.into());
                     }
                     self.stream.tick();

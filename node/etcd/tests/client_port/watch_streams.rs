@@ -1,0 +1,138 @@
+//! Which watch streams the server ends by itself, and when.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::{join_all, select_all};
+use h2::client::{ResponseFuture, SendRequest};
+use prost::Message;
+use standby_etcd::memory::Memory;
+use standby_etcd::server::ServerOptions;
+use standby_etcd::services::node::RequestLimits;
+use standby_etcd::state::EtcdState;
+use standby_interface::Bypasses;
+use standby_interface::limits::{MEMORY_MIN_BYTES, SERVICE_UPDATE};
+use standby_store::engine::MemoryEngine;
+use tokio::time::timeout;
+use tonic::Status;
+
+use super::*;
+
+const TIMEOUT: Duration = Duration::from_mins(2);
+
+async fn start(memory: Memory, options: ServerOptions, tls: Option<EndpointTls>) -> LocalServer {
+    let state = EtcdState::open_within(Arc::new(MemoryEngine::default()), memory).unwrap();
+    LocalServer::serve(state, options, RequestLimits::default(), tls).await
+}
+
+/// Opens `count` streams on a new connection.
+async fn open_streams(server: &LocalServer, count: usize) -> Vec<Streaming<WatchResponse>> {
+    let channel = connect(server).await;
+    let mut streams = Vec::new();
+    for _ in 0..count {
+        let mut stream = watch(channel.clone(), None).await.unwrap();
+        assert!(stream.message().await.unwrap().unwrap().created);
+        streams.push(stream);
+    }
+    streams
+}
+
+/// Stops the clock, and moves it ahead by `duration`.
+async fn skip(duration: Duration) {
+    tokio::time::pause();
+    tokio::time::sleep(duration).await;
+}
+
+#[tokio::test]
+async fn growing_keys_take_watch_streams_only_from_the_connections_that_hold_the_most() {
+    let memory = Memory::new(Some(MEMORY_MIN_BYTES));
+    let server = start(memory.clone(), ServerOptions::default(), None).await;
+    // These are opened first, so that they are the first to find that memory is short.
+    let mut modest = open_streams(&server, 1).await;
+    modest.extend(open_streams(&server, 100).await);
+    // Once the keys have their whole share, about 2,500 streams fit.
+    let mut leaked = open_streams(&server, 1_400).await;
+    leaked.extend(open_streams(&server, 1_400).await);
+    let mut kv = KvClient::new(connect(&server).await);
+    let mut long_keys = (0..).map(|number| put(&format!("{number}{}", "x".repeat(1 << 20))));
+    while memory.state_bytes() < 31 << 20 {
+        kv.put(long_keys.next().unwrap()).await.unwrap();
+    }
+    // Each stream checks the memory once in this time.
+    skip(Duration::from_secs(6)).await;
+    tokio::time::resume();
+    let ends = leaked.iter_mut().map(|stream| Box::pin(stream.message()));
+    let (first, ..) = timeout(TIMEOUT, select_all(ends)).await.unwrap();
+    assert_eq!(
+        first.unwrap_err().message(),
+        "etcdserver: too many requests"
+    );
+
+    kv.put(put("a")).await.unwrap();
+    for next in join_all(modest.iter_mut().map(Streaming::message)).await {
+        assert_eq!(next.unwrap().unwrap().events.len(), 1);
+    }
+}
+
+async fn begin_call(
+    calls: &SendRequest<Bytes>,
+    method: &str,
+) -> (ResponseFuture, h2::SendStream<Bytes>) {
+    let head = http::Request::post(format!("https://{RELAY}/etcdserverpb.{method}"));
+    let head = head.header("content-type", "application/grpc").body(());
+    let mut calls = calls.clone().ready().await.unwrap();
+    calls.send_request(head.unwrap(), false).unwrap()
+}
+
+fn frame(message: &impl Message) -> Bytes {
+    let length = u32::try_from(message.encoded_len()).unwrap().to_be_bytes();
+    [&[0][..], &length, &message.encode_to_vec()]
+        .concat()
+        .into()
+}
+
+async fn final_status(mut body: h2::RecvStream) -> Status {
+    while body.data().await.transpose().unwrap().is_some() {}
+    Status::from_header_map(&body.trailers().await.unwrap().unwrap()).unwrap()
+}
+
+#[tokio::test]
+async fn a_client_that_is_sent_back_to_its_relay_loses_its_watches_at_once_but_no_request() {
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let (trusted, config) = certificate();
+    let tls = EndpointTls {
+        config: Arc::new(move || Arc::clone(&config)),
+        identify: Arc::new(|_| ClientIdentity::default()),
+        trust: standby_interface::tls::Trust::default(),
+        allows_plaintext: false,
+    };
+    let bypasses = Bypasses::default();
+    tokio::spawn(bypasses.clone().run(Duration::ZERO));
+    bypasses.set_hosts(["host".to_owned()].into());
+    let options = ServerOptions {
+        bypasses: bypasses.clone(),
+        ..ServerOptions::default()
+    };
+    let server = start(Memory::default(), options, Some(tls)).await;
+    let stream = tls_to(RELAY, &server.url, &trusted, b"h2").await.unwrap();
+    let (calls, connection) = h2::client::handshake(stream).await.unwrap();
+    tokio::spawn(connection);
+    let (put_response, mut put_body) = begin_call(&calls, "KV/Put").await;
+    let (watch_response, _watch_body) = begin_call(&calls, "Watch/Watch").await;
+    let events = watch_response.await.unwrap().into_body();
+
+    bypasses.set_hosts([].into());
+    skip(SERVICE_UPDATE + Duration::from_millis(10)).await;
+    // A running blocking task keeps the clock stopped, so the grace period cannot end.
+    let (_running, finished) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || finished.recv_timeout(TIMEOUT));
+    let status = final_status(events).await;
+    assert_eq!(
+        (status.code(), status.message()),
+        (Code::Unavailable, "etcdserver: server stopped")
+    );
+    assert!(calls.ready().await.unwrap_err().is_go_away());
+    put_body.send_data(frame(&put("a")), true).unwrap();
+    let response = put_response.await.unwrap().into_body();
+    assert_eq!(final_status(response).await.code(), Code::Ok);
+}
