@@ -28,8 +28,9 @@ const (
 	// The keepalive settings are those of kube-apiserver.
 	keepaliveTime    = 30 * time.Second
 	keepaliveTimeout = 10 * time.Second
-	writeDeadline    = 2 * time.Second
-	retryPause       = 100 * time.Millisecond
+	// Each write goes to every client, so repeating it early would only add load.
+	writeDeadline = time.Minute
+	retryPause    = 100 * time.Millisecond
 )
 
 var (
