@@ -212,8 +212,14 @@ pub const NO_LEADER_TIMEOUT_MS: u64 = 3_000;
 
 /// Maximum number of client connections. Others wait in the kernel's accept queue.
 pub const CLIENT_CONNECTIONS_MAX: usize = 20_000;
-/// Timeout of a TLS handshake.
+/// Timeout for a client's first TLS message, and again for the rest of its handshake.
 pub const CLIENT_HANDSHAKE_MS: u64 = 10_000;
+/// Maximum number of TLS handshakes in progress.
+pub const HANDSHAKES_MAX: usize = 64;
+/// How long a handshake counts as in progress at most.
+pub const HANDSHAKE_TURN_MS: u64 = 1_000;
+/// How long a handshake waits for its turn. gRPC clients give up after 20 s.
+pub const HANDSHAKE_WAIT_MS: u64 = 15_000;
 /// Timeout for a client's first bytes, so that a silent client cannot hold a connection slot
 /// forever.
 pub const CLIENT_FIRST_BYTES_MS: u64 = 10_000;

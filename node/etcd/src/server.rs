@@ -16,6 +16,7 @@ mod frame_cursor;
 mod front;
 mod gzip;
 mod ha;
+mod handshakes;
 mod listen;
 pub(crate) mod messages;
 pub(crate) mod not_primary;

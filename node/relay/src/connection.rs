@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use standby_slots::Slot;
-use tokio::io::Interest;
+use tokio::io::{Interest, Ready};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
@@ -108,10 +108,14 @@ async fn hold(state: &State, client: &TcpStream, route: Route) -> Option<Upstrea
     let _held = Held::new(state);
     pipe::configure(client).ok()?;
     let mut failure = None;
+    let began = Instant::now();
     tokio::select! {
         biased;
         () = abandoned(client) => return None,
-        upstream = connect_to_node(state, route, &mut failure) => return upstream,
+        upstream = connect_to_node(state, route, &mut failure) => {
+            let is_abandoned = began.elapsed() >= ABANDONED_AFTER && has_closed(client).await;
+            return upstream.filter(|_| !is_abandoned);
+        }
         () = sleep(route.hold_timeout) => {}
     }
     if state.count_rejection(Reason::HoldTimeout) {
@@ -132,9 +136,15 @@ async fn hold(state: &State, client: &TcpStream, route: Route) -> Option<Upstrea
 async fn abandoned(client: &TcpStream) {
     sleep(ABANDONED_AFTER).await;
     // Unread data keeps the socket readable, so a close cannot be awaited.
-    while (client.ready(Interest::READABLE).await).is_ok_and(|ready| !ready.is_read_closed()) {
+    while !has_closed(client).await {
         sleep(ABANDONED_CHECK_INTERVAL).await;
     }
+}
+
+async fn has_closed(client: &TcpStream) -> bool {
+    // A socket to which nothing was written is writable, so this does not wait for a client that has sent nothing.
+    let ready = client.ready(Interest::READABLE | Interest::WRITABLE).await;
+    ready.is_err() || ready.is_ok_and(Ready::is_read_closed)
 }
 
 /// Starts over after a failed attempt, and whenever the destinations change. The client notices
@@ -189,7 +199,9 @@ fn choose(destinations: &[Destination], rotation: usize) -> Option<Destination> 
 }
 
 async fn connect(destination: &Destination) -> io::Result<TcpStream> {
+    let turn = destination.link.connecting.acquire().await;
     let server = timeout(CONNECT_TIMEOUT, TcpStream::connect(destination.address)).await??;
+    drop(turn);
     pipe::configure(&server)?;
     // The kernel also accepts connections for a process that is stopped or exiting. A client whose
     // handshake fails there backs off for a second or more.

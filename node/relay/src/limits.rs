@@ -84,6 +84,9 @@ pub const DNS_STALE: Duration = Duration::from_mins(1);
 
 /// Timeout for one attempt to connect to the primary's client port.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Such attempts in progress for each node. Thousands at once would overflow its listen queue, and
+/// then time out and start over together.
+pub const CONNECTING_MAX: usize = 64;
 /// First pause between such attempts. A ZEO node opens its port just after its promotion.
 pub const CONNECT_PAUSE_MIN: Duration = Duration::from_millis(2);
 /// Longest pause between such attempts.
@@ -91,8 +94,8 @@ pub const CONNECT_PAUSE_MAX: Duration = Duration::from_millis(200);
 /// After this long, a held connection that the client has closed is dropped. Earlier, the close may
 /// be a half-close that follows a request.
 pub const ABANDONED_AFTER: Duration = Duration::from_secs(1);
-/// Interval between checks for that.
-pub const ABANDONED_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Interval between checks for that. Thousands of connections may be held at once.
+pub const ABANDONED_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long data that a peer sent before it vanished may take to reach the other side.
 pub const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Idle time before TCP keepalives, and the interval between them. They free the slot of a vanished

@@ -8,13 +8,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;
 
 use parking_lot::Mutex;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::address::NodeAddress;
 use crate::backlog::Backlogs;
 use crate::cluster::{Access, Cluster, Event, Reset};
-use crate::limits::WARNING_INTERVAL;
+use crate::limits::{CONNECTING_MAX, WARNING_INTERVAL};
 use crate::metrics::{Metrics, Reason};
 
 /// Connects a node's watcher with the client connections to that node.
@@ -25,6 +25,8 @@ pub struct Link {
     pub removed: CancellationToken,
     /// Asks the watcher to ping now.
     pub ping_wanted: Notify,
+    /// Limits the connection attempts in progress.
+    pub connecting: Semaphore,
     /// The number of the latest ping.
     pinged: AtomicU64,
     /// The number of the latest ping that was answered.
@@ -65,6 +67,7 @@ impl Link {
         Self {
             address,
             removed: CancellationToken::new(),
+            connecting: Semaphore::new(CONNECTING_MAX),
             ping_wanted: Notify::new(),
             pinged: AtomicU64::new(0),
             answered: watch::Sender::new(0),

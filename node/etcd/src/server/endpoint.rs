@@ -7,16 +7,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::pki_types::CertificateDer;
+use rustls::server::Acceptor;
 use socket2::{SockRef, TcpKeepalive};
 use standby_interface::limits::TLS_BUFFER_BYTES;
 use standby_interface::tls::{Expected, TLS_HANDSHAKE, Trust};
 use standby_interface::{ClientIdentity, Listener, Stream, TlsSource, limit_unsent};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::{TcpListener, TcpStream};
-use tokio_rustls::TlsAcceptor;
+use tokio::time::{Instant, timeout, timeout_at};
+use tokio_rustls::LazyConfigAcceptor;
 
 use super::Peer;
-use crate::limits::{CLIENT_KEEPALIVE_INTERVAL_MS, CLIENT_KEEPALIVE_MS, CLIENT_KEEPALIVES_MAX};
+use super::handshakes::Handshakes;
+use crate::limits::{
+    CLIENT_HANDSHAKE_MS, CLIENT_KEEPALIVE_INTERVAL_MS, CLIENT_KEEPALIVE_MS, CLIENT_KEEPALIVES_MAX,
+    HANDSHAKE_WAIT_MS,
+};
 
 /// Tells who has a verified certificate chain.
 pub type Identify = Arc<dyn Fn(&[CertificateDer<'_>]) -> ClientIdentity + Send + Sync>;
@@ -90,10 +96,16 @@ impl Endpoint {
 }
 
 impl EndpointTls {
-    /// Performs the handshake. The caller applies the timeout.
-    pub(super) async fn handshake(&self, mut stream: Box<dyn Stream>) -> io::Result<Established> {
+    /// Performs the handshake in its turn among `handshakes`.
+    pub(super) async fn handshake(
+        &self,
+        mut stream: Box<dyn Stream>,
+        handshakes: &Handshakes,
+    ) -> io::Result<Established> {
+        let patience = Duration::from_millis(CLIENT_HANDSHAKE_MS);
+        let deadline = Instant::now() + patience;
         if self.allows_plaintext {
-            let first = stream.read_u8().await?;
+            let first = timeout_at(deadline, stream.read_u8()).await??;
             let (reader, writer) = tokio::io::split(stream);
             stream = Box::new(tokio::io::join(Cursor::new([first]).chain(reader), writer));
             if first != TLS_HANDSHAKE {
@@ -102,9 +114,12 @@ impl EndpointTls {
         }
         let limit =
             |tls: &mut rustls::ServerConnection| tls.set_buffer_limit(Some(TLS_BUFFER_BYTES));
-        let stream = TlsAcceptor::from((self.config)())
-            .accept_with(stream, limit)
-            .await?;
+        // A connection that sends nothing takes no turn.
+        let hello = LazyConfigAcceptor::new(Acceptor::default(), stream);
+        let hello = timeout_at(deadline, hello).await??;
+        let turn = timeout(Duration::from_millis(HANDSHAKE_WAIT_MS), handshakes.turn()).await?;
+        let accept = hello.into_stream_with((self.config)(), limit);
+        let stream = timeout(patience, turn.run(accept)).await??;
         let (_, session) = stream.get_ref();
         let server_name = session.server_name().map(str::to_owned);
         let chain = session.peer_certificates().map(<[_]>::to_vec);

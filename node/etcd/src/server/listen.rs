@@ -34,6 +34,7 @@ use super::authority::LenientAuthority;
 use super::connections::{CloseSignals, Generation};
 use super::dispatch::is_grpc;
 use super::endpoint::Established;
+use super::handshakes::Handshakes;
 use super::ping_acks::DelayedPingAcks;
 use super::preface::PrefaceTimeout;
 use super::{Endpoint, EndpointTls, Handler, not_primary, rebalance};
@@ -41,10 +42,9 @@ use crate::call::{self, Call, CallKind, Outbound};
 use crate::error::EtcdError;
 use crate::gateway::Gateway;
 use crate::limits::{
-    ACCEPT_OVERLOAD_MS, ACCEPT_RETRY_MS, BYPASS_GRACE_MS, CLIENT_CONNECTIONS_MAX,
-    CLIENT_HANDSHAKE_MS, CLOSE_GRACE_MS, H2_CONNECTION_WINDOW_BYTES, H2_KEEPALIVE_INTERVAL_MS,
-    H2_KEEPALIVE_TIMEOUT_MS, H2_RESETS_PENDING_MAX, H2_STREAM_WINDOW_BYTES,
-    HANDSHAKE_WARNING_EVERY_MS,
+    ACCEPT_OVERLOAD_MS, ACCEPT_RETRY_MS, BYPASS_GRACE_MS, CLIENT_CONNECTIONS_MAX, CLOSE_GRACE_MS,
+    H2_CONNECTION_WINDOW_BYTES, H2_KEEPALIVE_INTERVAL_MS, H2_KEEPALIVE_TIMEOUT_MS,
+    H2_RESETS_PENDING_MAX, H2_STREAM_WINDOW_BYTES, HANDSHAKE_WARNING_EVERY_MS,
 };
 use crate::listing::ListingBody;
 use crate::memory::Memory;
@@ -59,6 +59,7 @@ const ABORTED: &str = "closed the connection of a client that reads too slowly o
 pub struct ClientServer {
     close_signals: CloseSignals,
     slots: ConnectionSlots,
+    handshakes: Handshakes,
     memory: Memory,
     /// The limit on the concurrent streams of an HTTP/2 connection.
     streams_max: Option<u32>,
@@ -85,6 +86,7 @@ impl ClientServer {
         Self {
             close_signals,
             slots,
+            handshakes: Handshakes::default(),
             memory,
             streams_max: streams_max.into_iter().chain(calls_max).min(),
             warned: Arc::default(),
@@ -217,17 +219,16 @@ impl<S: Handler> Connection<S> {
                 .serve_http(Established::plaintext(stream), generation)
                 .await;
         };
-        let limit = Duration::from_millis(CLIENT_HANDSHAKE_MS);
         let eviction = self.slot.eviction();
         let handshake = tokio::select! {
             () = eviction.cancelled() => return,
             () = generation.closing.cancelled() => return,
-            handshake = tokio::time::timeout(limit, tls.handshake(stream)) => handshake,
+            // Boxed, so that an established connection does not keep the memory for its handshake.
+            handshake = Box::pin(tls.handshake(stream, &self.server.handshakes)) => handshake,
         };
         match handshake {
-            Ok(Ok(established)) => self.serve_http(established, generation).await,
-            Ok(Err(error)) => self.server.log_failed_handshake(self.address, &error),
-            Err(_) => tracing::debug!("a client's TLS handshake timed out"),
+            Ok(established) => self.serve_http(established, generation).await,
+            Err(error) => self.server.log_failed_handshake(self.address, &error),
         }
     }
 
