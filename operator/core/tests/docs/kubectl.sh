@@ -19,20 +19,20 @@ kubectl() {
     'get sbc/db '*hibernated*) cat hibernated ;;
     'get sbc/db '*imagePullSecrets*) printf 'registry mirror' ;;
     'get sbc/db '*lastHealthy*) cat images ;;
-    'get sbc/db '*'.replicaGroups[?(@.name=="eu")]'*) setting eu "$*" ;;
-    'get sbc/db '*) setting spec "$*" ;;
+    'get sbc/db '*'.replicaGroups[?(@.name=="eu")]'*) read_spec eu "$*" ;;
+    'get sbc/db '*) read_spec spec "$*" ;;
     'get sbv/db '*) printf 'db-11/aaaa db-1/bbbb' ;;
     'get pod/db-1 '*) cat node-phase ;;
     'get pod/db-1-salvage '*) [ ! -e pod ] || describe_pod "$*" ;;
     'logs db-1-salvage') echo "report of the $(cat pod) pod" ;;
-    'create -f -') create_pod ;;
+    'create -f -') admit_pod ;;
     'delete pod/db-1-salvage '*) echo delete >>changes; rm pod ;;
     *) echo "unexpected: $*" >>changes; return 1 ;;
   esac
 }
 
 # Answers the query $2 from the files that start with $1, each of which holds JSON.
-setting() {
+read_spec() {
   case $2 in
     *.resources\}) cat "$1-resources" ;;
     *.podTemplate\}) cat "$1-pod-security" "$1-security" ;;
@@ -42,7 +42,7 @@ setting() {
   esac 2>/dev/null || :
 }
 
-create_pod() {
+admit_pod() {
   cat >manifest
   if [ -e limit-range ] && grep -q requests manifest; then return 1; fi
   echo create >>changes
