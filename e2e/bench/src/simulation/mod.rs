@@ -4,6 +4,7 @@
 mod fleet;
 mod kubelet;
 
+use std::collections::HashMap;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
@@ -11,10 +12,10 @@ use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::core::v1::{Namespace, Node, ServiceAccount};
-use kube::Client;
 use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
+use kube::{Client, ResourceExt};
 use serde_json::json;
-use standby_api::v1alpha1::StandbyCluster;
+use standby_api::v1alpha1::{StandbyCluster, StandbyView};
 
 use self::fleet::Fleet;
 use self::kubelet::Kubelet;
@@ -101,13 +102,22 @@ impl Simulation {
     /// suits `count` clusters.
     pub async fn wait_until_healthy(&self, count: usize, step: &Step) -> Result<()> {
         let clusters: Api<StandbyCluster> = Api::all(self.client.clone());
+        let views: Api<StandbyView> = Api::all(self.client.clone());
         let each = READY_TIMEOUT_EACH * u32::try_from(count).unwrap_or(u32::MAX);
         step.set_length(count as u64);
         let mut reported = 0;
         let polling = async {
             loop {
                 let all = clusters.list(&ListParams::default()).await?.items;
-                let healthy = all.iter().filter(|cluster| is_healthy(cluster)).count();
+                let views = views.list(&ListParams::default()).await?.items;
+                let epochs: HashMap<_, _> = views
+                    .iter()
+                    .map(|view| (view.name_any(), view.spec.epoch))
+                    .collect();
+                let is_settled = |cluster: &&StandbyCluster| {
+                    is_healthy(cluster, epochs.get(&cluster.name_any()))
+                };
+                let healthy = all.iter().filter(is_settled).count();
                 step.inc(healthy.saturating_sub(reported) as u64);
                 reported = reported.max(healthy);
                 if healthy == all.len() {
@@ -139,10 +149,12 @@ impl Simulation {
     }
 }
 
-fn is_healthy(cluster: &StandbyCluster) -> bool {
+/// Whether a cluster is healthy in the `epoch` of its view. A busy operator writes the status late.
+fn is_healthy(cluster: &StandbyCluster, epoch: Option<&i64>) -> bool {
     cluster.status.as_ref().is_some_and(|status| {
         let mut conditions = status.conditions.iter();
         conditions.any(|one| one.type_ == "Ready" && one.status == "True")
+            && status.epoch.as_ref() == epoch
             && status.nodes.iter().all(|node| node.healthy)
     })
 }
