@@ -50,8 +50,9 @@ impl ControlPlane {
         let audit = [
             format!("--audit-policy-file={}", policy.display()),
             format!("--audit-log-path={}", audit_log(layout).display()),
-            // The log is read by offset, so it must not be rotated.
-            "--audit-log-maxsize=0".to_owned(),
+            // The log is read by offset, so it must not be rotated. Kubernetes 1.34 takes a size of
+            // 0 to mean 100 MB.
+            "--audit-log-maxsize=1000000".to_owned(),
         ];
         Program::ApiServer.start_with(layout, &programs, &audit)?;
         let api = api_ready(layout, &programs).await?;
