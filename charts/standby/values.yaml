@@ -93,8 +93,8 @@ rbac:
   # Aggregate StandbyCluster permissions into the built-in view, edit and admin roles.
   aggregate: true
 
-# CPU and memory of each operator replica. The memory limit suits up to 500 clusters. For 1,000, use
-# 512Mi to avoid an OOM kill. `cargo xtask bench operator` measures it.
+# CPU and memory of each operator replica. The requests suit up to 50 clusters, and the memory limit
+# up to 500. docs/sizing.md has the values for more.
 resources:
   requests:
     cpu: 50m
