@@ -99,7 +99,7 @@ fn client(
     Ok(sanitize::client(builder))
 }
 
-/// Opens a TCP connection. A Service or load balancer picks an API server for each attempt anew.
+/// Opens a TCP connection. A Service or load balancer picks an API server for each attempt.
 async fn connect(address: Uri) -> io::Result<TokioIo<TcpStream>> {
     let mut connector = HttpConnector::new();
     connector.enforce_http(false);

@@ -102,8 +102,8 @@ impl EndpointTls {
         mut stream: Box<dyn Stream>,
         handshakes: &Handshakes,
     ) -> io::Result<Established> {
-        let patience = Duration::from_millis(CLIENT_HANDSHAKE_MS);
-        let deadline = Instant::now() + patience;
+        let time_limit = Duration::from_millis(CLIENT_HANDSHAKE_MS);
+        let deadline = Instant::now() + time_limit;
         if self.allows_plaintext {
             let first = timeout_at(deadline, stream.read_u8()).await??;
             let (reader, writer) = tokio::io::split(stream);
@@ -119,7 +119,7 @@ impl EndpointTls {
         let hello = timeout_at(deadline, hello).await??;
         let turn = timeout(Duration::from_millis(HANDSHAKE_WAIT_MS), handshakes.turn()).await?;
         let accept = hello.into_stream_with((self.config)(), limit);
-        let stream = timeout(patience, turn.run(accept)).await??;
+        let stream = timeout(time_limit, turn.run(accept)).await??;
         let (_, session) = stream.get_ref();
         let server_name = session.server_name().map(str::to_owned);
         let chain = session.peer_certificates().map(<[_]>::to_vec);
