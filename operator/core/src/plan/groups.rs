@@ -46,7 +46,7 @@ impl GroupPlan {
 }
 
 impl Planner<'_> {
-    /// Plans every group. It runs last, so that the cluster's own actions come first.
+    /// Plans every group.
     pub(super) fn plan_groups(&mut self) {
         let observation = self.ctx.observation;
         if self.situation.phase == Phase::Deleting {

@@ -93,9 +93,10 @@ impl Planner<'_> {
                 format!("which is gone; it is kept because {why}")
             }
         } else {
-            let holders = match self.situation.phase {
-                Phase::Healthy => "other nodes have",
-                _ => "the primary has",
+            let holders = if self.situation.phase == Phase::Healthy {
+                "other nodes have"
+            } else {
+                "the primary has"
             };
             let why = format!(
                 "its volume was on host {host}, which is gone; {holders} every acknowledged write"

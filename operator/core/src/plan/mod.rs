@@ -52,22 +52,33 @@ pub fn plan(observation: &Observation, tracker: &mut Tracker, now: Micros) -> Pl
     timers::update(tracker, observation, &situation, now);
 
     let mut planner = Planner::new(Context::new(observation, tracker, now), &situation);
-    // The failover path comes first, because actions are applied in order.
+    // Actions are applied in order, and writes may be waiting for a view, so that comes first.
     planner.plan_view();
+    // These three add no action, so their place does not matter.
     planner.assess_slow_nodes();
     planner.warn_about_primary();
     planner.warn_about_compatibility();
+    // This withdraws the view that `plan_view` has planned.
     planner.defer_view_changes_after_takeover();
+
+    // A step that would delete a working pod waits if the plan already deletes one. So the order
+    // of the next steps is their priority, and the nodes that may take over have the highest.
     planner.plan_pods_and_volumes();
-    // This step filters the actions planned above.
+    // This filters the deletions above. The later steps check for themselves.
     planner.protect_pods_holding_deleted_pvcs();
+    // A rebuild waits for the resyncs that this lists.
     planner.report_resyncs();
     planner.plan_groups();
+    // A replica cluster's own nodes are one of the groups, whose disruption budget it takes over.
     planner.plan_sites();
+    // A rebuild gives up a working copy, so it waits for every other deletion.
     planner.plan_rebuilds();
     planner.watch_forwarders();
+
+    // No step may add an action after this one, or a paused cluster would be changed.
     planner.withhold_actions_if_paused();
-    // The remaining steps only report.
+    // Pausing drops most Events, so those that a paused cluster needs too come after it. Only the
+    // actions that are left get an Event.
     planner.emit_action_events();
     planner.warn_about_slow_nodes();
     planner.report_requests();

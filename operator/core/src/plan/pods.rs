@@ -17,13 +17,49 @@ const OTHER_INTERFACE: &str = "the volume holds data of another interface";
 impl Planner<'_> {
     pub(super) fn plan_pods_and_volumes(&mut self) {
         let observation = self.ctx.observation;
+        let is_replica_cluster = observation.cluster.sites.is_replica();
         match self.situation.phase {
-            Phase::Deleting => return self.release_cluster(),
-            Phase::Hibernating | Phase::Hibernated => return self.hibernate_pods(),
-            Phase::ViewUnknown if observation.cluster.sites.is_replica() => return,
-            _ if observation.cluster.sites.is_replica() => return self.retire_candidates(),
-            _ => {}
+            Phase::Deleting => self.release_cluster(),
+            Phase::Hibernating | Phase::Hibernated => self.hibernate_pods(),
+            // Without the recorded view, the site's role may be out of date.
+            Phase::ViewUnknown if is_replica_cluster => {}
+            Phase::ViewUnknown
+            | Phase::AwaitingNodes
+            | Phase::FirstView
+            | Phase::Recovering
+            | Phase::RecoveryBlocked
+            | Phase::Adopting
+            | Phase::Establishing
+            | Phase::Healthy
+            | Phase::Alone
+            | Phase::ReplacingSynchronous
+            | Phase::DroppingPendingStandby
+            | Phase::PreparingSwitchover
+            | Phase::SwitchingOver
+            | Phase::PrimaryFenced
+            | Phase::Suspected
+            | Phase::Confirming
+            | Phase::FailoverThrottled
+            | Phase::FailingOver
+            | Phase::FailoverBlocked
+            | Phase::Starting
+            | Phase::AwaitingManualFailover
+            | Phase::Replica
+            | Phase::Demoting
+            | Phase::PromotingSite
+            | Phase::Superseded => {
+                if is_replica_cluster {
+                    self.retire_candidates();
+                } else {
+                    self.plan_candidates();
+                }
+            }
         }
+    }
+
+    /// Plans the pods and PVCs of the nodes that may take over.
+    fn plan_candidates(&mut self) {
+        let observation = self.ctx.observation;
         if self.plan_restore() {
             return;
         }
@@ -178,11 +214,36 @@ impl Planner<'_> {
             }
             // Without a current view, it is unknown which nodes are needed.
             Phase::ViewUnknown | Phase::FirstView | Phase::Recovering => {}
-            _ if self.ctx.observation.view_needs(name) => {
-                self.keep_surplus_node_running(name, facts);
-                self.replace_broken_surplus_pod(name, facts);
+            Phase::Adopting
+            | Phase::Establishing
+            | Phase::Healthy
+            | Phase::Alone
+            | Phase::ReplacingSynchronous
+            | Phase::DroppingPendingStandby
+            | Phase::PreparingSwitchover
+            | Phase::SwitchingOver
+            | Phase::PrimaryFenced
+            | Phase::Suspected
+            | Phase::Confirming
+            | Phase::FailoverThrottled
+            | Phase::FailingOver
+            | Phase::FailoverBlocked
+            | Phase::Starting
+            | Phase::AwaitingManualFailover
+            | Phase::Hibernating
+            | Phase::Hibernated
+            | Phase::Deleting
+            | Phase::Replica
+            | Phase::Demoting
+            | Phase::PromotingSite
+            | Phase::Superseded => {
+                if self.ctx.observation.view_needs(name) {
+                    self.keep_surplus_node_running(name, facts);
+                    self.replace_broken_surplus_pod(name, facts);
+                } else {
+                    self.remove_surplus_node(name, facts);
+                }
             }
-            _ => self.remove_surplus_node(name, facts),
         }
     }
 

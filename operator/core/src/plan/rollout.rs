@@ -75,7 +75,24 @@ impl Planner<'_> {
             | Phase::Deleting
             | Phase::Hibernating
             | Phase::Hibernated => false,
-            _ => is_dead,
+            // No working pod can be spared, but replacing a dead one may end the trouble.
+            Phase::AwaitingNodes
+            | Phase::RecoveryBlocked
+            | Phase::Establishing
+            | Phase::ReplacingSynchronous
+            | Phase::DroppingPendingStandby
+            | Phase::PreparingSwitchover
+            | Phase::PrimaryFenced
+            | Phase::Suspected
+            | Phase::Confirming
+            | Phase::FailoverThrottled
+            | Phase::FailoverBlocked
+            | Phase::Starting
+            | Phase::AwaitingManualFailover
+            | Phase::Replica
+            | Phase::Demoting
+            | Phase::PromotingSite
+            | Phase::Superseded => is_dead,
         }
     }
 

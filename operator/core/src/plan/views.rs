@@ -53,7 +53,19 @@ impl<'a> Planner<'a> {
                     .emit(EventReason::FailoverThrottled, &situation.why);
                 self.requeue_after_delay(timers.primary_failed);
             }
-            _ => {}
+            // The recorded view stays as it is.
+            Phase::ViewUnknown
+            | Phase::AwaitingNodes
+            | Phase::FirstView
+            | Phase::Healthy
+            | Phase::PrimaryFenced
+            | Phase::Suspected
+            | Phase::FailoverBlocked
+            | Phase::AwaitingManualFailover
+            | Phase::Replica
+            | Phase::Demoting
+            | Phase::PromotingSite
+            | Phase::Superseded => {}
         }
         if matches!(situation.phase, Phase::Healthy | Phase::Alone) {
             self.raise_level(view);

@@ -236,13 +236,13 @@ pub(super) fn diverged_replica_options(
     observation: &Observation,
     situation: &Situation,
 ) -> Vec<ManualOption> {
-    let view = match situation.phase {
-        Phase::FailoverBlocked => observation.view(),
-        Phase::RecoveryBlocked => situation
-            .view_recovery
-            .as_ref()
-            .map(|recovery| &recovery.highest),
-        _ => None,
+    let view = if situation.phase == Phase::RecoveryBlocked {
+        let recovery = situation.view_recovery.as_ref();
+        recovery.map(|recovery| &recovery.highest)
+    } else {
+        observation
+            .view()
+            .filter(|_| situation.phase == Phase::FailoverBlocked)
     };
     // A primary that refuses its own volume is running but will never serve.
     let primary_is_lost = |view: &&View| {

@@ -28,9 +28,10 @@ pub(super) fn verdict(
         _ => return None,
     };
     // Without the recorded view, the role may be out of date, and a final verdict would stick.
-    Some(match situation.phase {
-        Phase::ViewUnknown => waiting(situation),
-        _ => decide,
+    Some(if situation.phase == Phase::ViewUnknown {
+        waiting(situation)
+    } else {
+        decide
     })
 }
 
