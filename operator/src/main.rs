@@ -10,6 +10,7 @@ mod key;
 mod leader;
 mod limits;
 mod metrics;
+mod mutant;
 #[cfg(test)]
 mod test_support;
 

@@ -337,7 +337,7 @@ pub(super) fn can_reissue(secret: &Secret, now: Timestamp) -> bool {
 }
 
 /// The times at which the API server wrote the fields of `secret`, by its own clock.
-pub(super) fn write_times(secret: &Secret) -> impl Iterator<Item = Timestamp> {
+pub fn write_times(secret: &Secret) -> impl Iterator<Item = Timestamp> {
     let fields = secret.metadata.managed_fields.iter().flatten();
     fields.filter_map(|fields| Some(fields.time.as_ref()?.0))
 }

@@ -15,9 +15,11 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
 use super::StepError;
+use super::objects::delete_own;
 use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, call_api};
 use crate::key::Key;
+use crate::mutant::Mutant;
 
 /// One of a cluster's CAs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,7 +119,12 @@ pub(super) async fn load(
             }
             // Another operator replica may have created it in the meantime.
             Err(error) if error.is_conflict() => found = read().await?,
-            Err(error) => return Err(error.into()),
+            Err(error) => {
+                if Mutant::FailedCreationUndone.is_on() {
+                    Box::pin(delete_own::<Secret>(context, cluster, &name)).await?;
+                }
+                return Err(error.into());
+            }
         }
     }
     let Some(found) = found else {

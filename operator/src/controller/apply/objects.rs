@@ -18,6 +18,7 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use super::StepError;
 use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, CallPolicy, MANAGER, OnConflict, apply, call_api};
+use crate::mutant::Mutant;
 
 /// A kind whose objects live in the cluster's namespace.
 pub trait Object:
@@ -54,6 +55,9 @@ pub(super) async fn create<K: Object>(
     };
     let what = format!("create {} {node}", K::kind(&()));
     match call_api(BACKGROUND, what, api.create(&params, object)).await {
+        Err(error) if error.is_conflict() && Mutant::ExistingObjectReplaced.is_on() => {
+            Box::pin(delete_own::<K>(context, cluster, node)).await?;
+        }
         Err(error) if error.is_conflict() => {}
         other => return Ok(other.map(|_| ())?),
     }

@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::api::Api;
 use standby_api::site::site_secret_name;
 use standby_operator_core::resources::pki::{
-    Authority, Issued, PkiError, Renewal, Subject, extra_names,
+    Authority, Issued, PkiError, Renewal, Subject, extra_names, write_times,
 };
 use standby_operator_core::resources::{backup, ca_rotation, secret};
 use standby_operator_core::spec::validate::ValidatedCluster;
@@ -22,6 +22,7 @@ use super::{StepError, adopt, pods};
 use crate::context::Context;
 use crate::k8s::call::{BACKGROUND, TAKEOVER, call_hedged};
 use crate::key::Key;
+use crate::mutant::Mutant;
 use crate::nodes::tls::OperatorTls;
 
 /// The outcome of applying several objects. A rejection may persist, so it does not block the other
@@ -38,11 +39,19 @@ pub struct ApplyOutcome {
     pub revocation: Revocation,
     /// A certificate was issued.
     issued_any: bool,
+    /// When the API server last wrote one of the certificates.
+    written_at: Option<Timestamp>,
     /// One of the requested pods has no certificate.
     pod_without_certificate: bool,
 }
 
 impl ApplyOutcome {
+    /// Records a certificate that is now current, and whether it had to be issued.
+    fn record(&mut self, secret: &Secret, is_issued: bool) {
+        self.issued_any |= is_issued;
+        self.written_at = write_times(secret).chain(self.written_at).max();
+    }
+
     /// Returns the value of one result, keeping its error if it is the first.
     pub fn check<T>(&mut self, result: Result<T, impl Into<StepError>>) -> Option<T> {
         self.check_needed(Impact::Indirect, result)
@@ -127,10 +136,14 @@ pub async fn ensure_all(
     let usable_feed = feed.as_ref().ok().and_then(Option::as_ref);
     let mut outcome = leaves(context, cluster, &authority, usable_feed, pods).await;
     outcome.check(feed_revoked);
-    let all_current = !outcome.issued_any && outcome.failed.is_none();
+    let mut all_current = !outcome.issued_any && outcome.failed.is_none();
     if let Some(stored) = &stored {
-        if outcome.issued_any && ca_rotation::last_revocation(stored).is_some() {
-            pods::refresh_secret_files(context, cluster).await;
+        if let Some(written_at) = outcome.written_at
+            && ca_rotation::last_revocation(stored).is_some()
+            && outcome.failed.is_none()
+        {
+            // The next step of a revocation comes sooner than a kubelet updates the files by itself.
+            all_current &= pods::refresh_secret_files(context, cluster, written_at).await;
         }
         let rotated = authority::rotate(context, cluster, stored, all_current).await;
         outcome.revocation = outcome.check(rotated).unwrap_or_default();
@@ -204,12 +217,15 @@ async fn leaves(
     let name = secret::client_name(&cluster.name);
     let client = |issued: &Issued| secret::client(cluster, issued);
     let client = leaf(context, cluster, authority, &name, &Subject::Client, client).await;
-    if let Some((_, issued)) = outcome.check_needed(Impact::Clients, client) {
-        outcome.issued_any |= issued;
+    if let Some((secret, issued)) = outcome.check_needed(Impact::Clients, client) {
+        outcome.record(&secret, issued);
     }
-    for pod in pods {
+    let skips_nodes = Mutant::FirstCertificateStandsForAll.is_on()
+        && cluster.certificates.revocation.is_some()
+        && !outcome.issued_any;
+    for pod in pods.iter().filter(|_| !skips_nodes) {
         match outcome.check(node_leaf(context, cluster, authority, feed, pod).await) {
-            Some((_, issued)) => outcome.issued_any |= issued,
+            Some((secret, issued)) => outcome.record(&secret, issued),
             None => outcome.pod_without_certificate = true,
         }
     }
@@ -225,7 +241,9 @@ async fn leaves(
             build,
         )
         .await;
-        outcome.issued_any |= outcome.check(own).is_some_and(|(_, issued)| issued);
+        if let Some((secret, issued)) = outcome.check(own) {
+            outcome.record(&secret, issued);
+        }
         if let Some(feed) = feed {
             outcome.check(site_leaf(context, cluster, feed, backup::SITE).await);
         }
@@ -234,14 +252,16 @@ async fn leaves(
         let name = secret::mirror_name(&cluster.name);
         let build = |issued: &Issued| secret::mirror(cluster, issued);
         let own = leaf(context, cluster, authority, &name, &Subject::Mirror, build).await;
-        outcome.issued_any |= outcome.check(own).is_some_and(|(_, issued)| issued);
+        if let Some((secret, issued)) = outcome.check(own) {
+            outcome.record(&secret, issued);
+        }
     }
     let name = secret::operator_name(&cluster.name);
     let operator = |issued: &Issued| secret::operator(cluster, issued);
     let subject = Subject::Operator;
     let operator = leaf(context, cluster, authority, &name, &subject, operator).await;
     if let Some((own, issued)) = outcome.check(operator) {
-        outcome.issued_any |= issued;
+        outcome.record(&own, issued);
         outcome.tls = OperatorTls::from_secret(&own).map(Arc::new);
     }
     outcome

@@ -246,17 +246,29 @@ async fn mark(context: &Context, cluster: &ValidatedCluster, pod: &Pod) -> Resul
     annotate(context, cluster, pod, ANNOTATION_SAFE_TO_EVICT, value).await
 }
 
-/// Annotates the pods, which makes the kubelets update the files of their Secrets at once. A failure
-/// is only logged, because the kubelets do that within 90 s anyway.
-pub(super) async fn refresh_secret_files(context: &Context, cluster: &ValidatedCluster) {
+/// Annotates the pods with the time at which their certificates were last written, which makes the
+/// kubelets update the files of their Secrets at once. The annotation shows which pods are left, so a
+/// new leader can continue.
+///
+/// Returns false if a call must be repeated. A refusal is only logged: it must not stop a revocation,
+/// and the kubelets update the files within 90 s anyway.
+pub(super) async fn refresh_secret_files(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    written_at: jiff::Timestamp,
+) -> bool {
+    const KEY: &str = ANNOTATION_CERTIFICATES_CHANGED;
+    let value = Some(written_at.to_string());
+    let mut is_complete = true;
     for pod in context.caches.pods(&key_of(cluster)) {
-        let now = Some(jiff::Timestamp::now().to_string());
-        let annotated =
-            annotate(context, cluster, &pod, ANNOTATION_CERTIFICATES_CHANGED, now).await;
-        if let Err(error) = annotated {
-            warn!(%error, "cannot set {ANNOTATION_CERTIFICATES_CHANGED}");
+        if pod.annotations().get(KEY) != value.as_ref()
+            && let Err(error) = annotate(context, cluster, &pod, KEY, value.clone()).await
+        {
+            warn!(%error, "cannot set {KEY}");
+            is_complete &= is_refusal(&error.into());
         }
     }
+    is_complete
 }
 
 async fn annotate(
