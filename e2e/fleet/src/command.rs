@@ -9,8 +9,10 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Command {
-    /// Starts a new node with an empty volume.
+    /// Starts a node. It keeps the state of an earlier node with its name and volume.
     Add(Box<Member>),
+    /// Makes a running node use these certificates for new connections.
+    Reload(Box<Member>),
     /// Kills nodes as if by SIGKILL: open connections break, and new ones are refused.
     Kill(Vec<Name>),
     /// Restarts killed nodes with their stored state.

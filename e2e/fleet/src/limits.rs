@@ -6,4 +6,4 @@ pub const HANDSHAKE_MS: u64 = 10_000;
 /// The delay after a failed `accept`, in milliseconds.
 pub const ACCEPT_PAUSE_MS: u64 = 50;
 /// Size of the volume that every node reports, in bytes.
-pub const DISK_BYTES: u64 = 10 << 30;
+pub const DISK_BYTES: u64 = 1 << 30;

@@ -74,8 +74,13 @@ impl Node {
 pub struct Cluster(BTreeMap<String, Node>);
 
 impl Cluster {
-    /// Adds a node, replacing any node of the same name.
+    /// Adds a node. One of the same name is restarted if it has the same volume, and replaced if not.
     pub fn add(&mut self, node: Node) {
+        let known = self.0.get(&node.id.name);
+        if known.is_some_and(|known| known.id == node.id) {
+            self.set_alive(&node.id.name, false);
+            return self.set_alive(&node.id.name, true);
+        }
         self.0.insert(node.id.name.clone(), node);
         self.replicate();
     }

@@ -64,7 +64,7 @@ impl Shared {
 /// What is needed to restart a node's listener.
 struct Endpoint {
     address: SocketAddr,
-    tls: TlsAcceptor,
+    tls: watch::Sender<TlsAcceptor>,
     killed: CancellationToken,
 }
 
@@ -87,6 +87,7 @@ impl Fleet {
     pub async fn execute(&mut self, command: Command) -> Answer {
         let done = match command {
             Command::Add(member) => self.add(*member).await,
+            Command::Reload(member) => self.reload(&member),
             Command::Kill(names) => names.iter().try_for_each(|name| self.kill(name)),
             Command::Start(names) => self.start_all(&names).await,
             Command::Count => return Answer::Counted(self.counts.now()),
@@ -103,7 +104,7 @@ impl Fleet {
     }
 
     async fn add(&mut self, member: Member) -> Result<()> {
-        let tls = TlsAcceptor::from(Arc::new(identity(&member)?));
+        let tls = watch::Sender::new(identity(&member)?);
         let key = (member.name.cluster.clone(), member.name.pod.clone());
         let falsifier = self.falsifiers.remove(&member.name.cluster);
         let shared = self.clusters.entry(member.name.cluster).or_insert_with(|| {
@@ -125,6 +126,13 @@ impl Fleet {
             before.killed.cancel();
         }
         self.listen(&key).await
+    }
+
+    fn reload(&self, member: &Member) -> Result<()> {
+        let key = (member.name.cluster.clone(), member.name.pod.clone());
+        let endpoint = self.endpoints.get(&key).context("no such node")?;
+        endpoint.tls.send_replace(identity(member)?);
+        Ok(())
     }
 
     fn kill(&mut self, name: &Name) -> Result<()> {
@@ -160,7 +168,7 @@ impl Fleet {
         let cluster = self.clusters.get(&key.0).context("no such cluster")?;
         let acceptor = Acceptor {
             listener,
-            tls: endpoint.tls.clone(),
+            tls: endpoint.tls.subscribe(),
             node: Arc::new(ControlPort {
                 pod: key.1.clone(),
                 shared: cluster.clone(),
@@ -179,9 +187,11 @@ impl Fleet {
     }
 }
 
-fn identity(member: &Member) -> Result<ServerConfig> {
+fn identity(member: &Member) -> Result<TlsAcceptor> {
     let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_slice(member.authority.as_bytes())?)?;
+    for authority in CertificateDer::pem_slice_iter(member.authority.as_bytes()) {
+        roots.add(authority?)?;
+    }
     let chain = CertificateDer::pem_slice_iter(member.certificate.as_bytes());
     let chain = chain.collect::<Result<Vec<_>, _>>()?;
     let key = PrivateKeyDer::from_pem_slice(member.key.as_bytes())?;
@@ -190,12 +200,12 @@ fn identity(member: &Member) -> Result<ServerConfig> {
         .with_client_cert_verifier(verifier)
         .with_single_cert(chain, key)?;
     config.alpn_protocols = vec![PROTOCOL.to_vec()];
-    Ok(config)
+    Ok(Arc::new(config).into())
 }
 
 struct Acceptor {
     listener: TcpListener,
-    tls: TlsAcceptor,
+    tls: watch::Receiver<TlsAcceptor>,
     node: Arc<ControlPort>,
 }
 
@@ -206,7 +216,7 @@ impl Acceptor {
                 tokio::time::sleep(Duration::from_millis(ACCEPT_PAUSE_MS)).await;
                 continue;
             };
-            let tls = self.tls.clone();
+            let tls = self.tls.borrow().clone();
             let node = self.node.clone();
             let wire = node.wire(stream);
             tokio::spawn(async move {

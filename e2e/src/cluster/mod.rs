@@ -12,6 +12,7 @@ pub mod network;
 mod pid_file;
 mod pki;
 mod process;
+pub mod simulated;
 pub mod standalone;
 pub mod zonal;
 

@@ -1,11 +1,12 @@
-//! A control plane without hosts, for benchmarks that simulate hosts and pods. It runs only etcd
-//! and the API server, so no controller or scheduler interferes.
+//! A control plane without hosts, for benchmarks and tests that simulate hosts and pods. It runs
+//! only etcd and the API server, so no controller or scheduler interferes.
 
 use std::path::PathBuf;
 
 use k8s_openapi::api::authentication::v1::{TokenRequest, TokenRequestSpec};
 use k8s_openapi::api::core::v1::ServiceAccount;
-use kube::api::{Api, PostParams};
+use kube::ResourceExt;
+use kube::api::{Api, ListParams, PostParams};
 use serde_json::json;
 
 use super::control_plane::Program;
@@ -13,6 +14,8 @@ use super::layout::Layout;
 use super::{api_ready, network, pki, remove};
 use crate::error::{Error, Result};
 use crate::kubernetes::Kubernetes;
+use crate::operator::{OPERATOR_NAMESPACE, RELEASE};
+use crate::paths::repository;
 use crate::programs::{self, Programs};
 use crate::progress::Progress;
 
@@ -67,6 +70,40 @@ impl ControlPlane {
     /// Stops and removes the control plane.
     pub async fn down(self) -> Result<()> {
         remove(self.layout).await
+    }
+
+    /// Installs the chart for its CRDs and RBAC, and returns the operator's service account. The
+    /// chart's Deployment gets no pods, because its controller does not run.
+    pub async fn install_chart(&self) -> Result<String> {
+        let chart = repository().join("charts/standby");
+        let chart = chart.to_string_lossy();
+        let arguments = [
+            "install",
+            RELEASE,
+            chart.as_ref(),
+            "--namespace",
+            OPERATOR_NAMESPACE,
+            "--create-namespace",
+            "--set",
+            "image.repository=standby-operator,nodeImage.repository=standby-node",
+        ];
+        self.api.helm(&arguments).await?;
+        let established = "--for=condition=Established";
+        let all = ["wait", established, "crd", "--all", "--timeout=60s"];
+        self.api.kubectl(&all).await?;
+        let accounts: Api<ServiceAccount> = self.api.objects(OPERATOR_NAMESPACE);
+        let accounts = accounts.list(&ListParams::default()).await?.items;
+        let first = accounts.first().map(ResourceExt::name_any);
+        first.ok_or_else(|| Error::Unexpected("the chart created no ServiceAccount".to_owned()))
+    }
+
+    /// Starts the two controllers that finish deletions: the garbage collector, and the one that
+    /// releases unused PVCs. The garbage collector takes 30 s to notice a CRD that is created later.
+    pub fn start_deletion_controllers(&self) -> Result<()> {
+        let controllers = "--controllers=garbage-collector-controller,\
+                           persistentvolumeclaim-protection-controller";
+        let flags = [controllers, "--leader-elect=false"].map(String::from);
+        Program::Controllers.start_with(self.layout, &self.programs, &flags)
     }
 
     /// The path of the API server's audit log.

@@ -5,6 +5,7 @@ mod clients;
 mod failover;
 mod groups;
 mod harness;
+mod interruptions;
 mod lifecycle;
 mod migration;
 mod runner;
@@ -32,6 +33,10 @@ scenarios! {
     harness::workload_checker: Core.without_operator().etcd_only(),
     harness::history_checker: Core.without_operator().etcd_only(),
     harness::local_kubernetes: Core.without_operator().etcd_only(),
+
+    interruptions::interruptions_sample: Core.without_operator().etcd_only(),
+    interruptions::interruptions_all: Full.without_operator().etcd_only().timeout(interruptions::interruptions_all::TIMEOUT),
+    interruptions::interruptions_planted_bugs: Full.without_operator().etcd_only().timeout(interruptions::interruptions_planted_bugs::TIMEOUT),
 
     // From the least to the most disruptive.
     lifecycle::install: Core,

@@ -6,6 +6,8 @@
 //! The crate contains the types, their schemas and their CEL validation rules, and no Kubernetes
 //! client. [`crds()`] generates the manifests in `crds/`, and [`reference`](mod@reference) the API
 //! reference.
+//!
+//! `examples/create_cluster.rs` creates a cluster with `kube`, and waits until it is Ready.
 
 #![forbid(unsafe_code)]
 

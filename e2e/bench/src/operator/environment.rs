@@ -4,9 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use k8s_openapi::api::core::v1::ServiceAccount;
-use kube::api::{Api, ListParams};
-use kube::{Client, ResourceExt};
+use kube::Client;
 use tokio::process::{Child, Command};
 use tokio::time::Duration;
 
@@ -18,8 +16,7 @@ use standby_e2e::command::poll_until;
 use standby_e2e::database::manifest;
 use standby_e2e::error::{Error, Result};
 use standby_e2e::kubernetes::tail;
-use standby_e2e::operator::{OPERATOR_NAMESPACE, RELEASE};
-use standby_e2e::paths::repository;
+use standby_e2e::operator::OPERATOR_NAMESPACE;
 use standby_e2e::progress::{Progress, Step};
 
 /// Timeout for the operator to start listening.
@@ -70,11 +67,10 @@ impl Environment {
         cargo::compile(Profile::Release, &binaries, &binaries, progress).await?;
         let control = ControlPlane::up(number, progress).await?;
         let step = progress.step("installing the chart's RBAC and starting the operator");
-        install(&control).await?;
+        let account = control.install_chart().await?;
         let fleet = Profile::Release.binary("standby-fleet");
         let simulation =
             Simulation::start(control.api.client.clone(), control.layout, &fleet).await?;
-        let account = operator_account(&control).await?;
         let kubeconfig = control.kubeconfig_of(OPERATOR_NAMESPACE, &account).await?;
         let log = control.layout.control().join("operator.log");
         let operator = start(
@@ -155,35 +151,6 @@ fn manifest_with_heartbeat(name: &str, heartbeat_ms: u32) -> String {
             "  failover:\n    detection:\n      heartbeatIntervalMs: {heartbeat_ms}\n      \
              silenceMinMs: {silence_ms}\n"
         )
-}
-
-/// Installs the chart for its CRDs and RBAC. Its Deployment gets no pods, because no controllers
-/// run.
-async fn install(control: &ControlPlane) -> Result<()> {
-    let chart = repository().join("charts/standby");
-    let chart = chart.to_string_lossy();
-    let arguments = [
-        "install",
-        RELEASE,
-        chart.as_ref(),
-        "--namespace",
-        OPERATOR_NAMESPACE,
-        "--create-namespace",
-        "--set",
-        "image.repository=standby-operator,nodeImage.repository=standby-node",
-    ];
-    control.api.helm(&arguments).await?;
-    let established = "--for=condition=Established";
-    let all = ["wait", established, "crd", "--all", "--timeout=60s"];
-    control.api.kubectl(&all).await.map(drop)
-}
-
-/// The service account that the chart created for the operator.
-async fn operator_account(control: &ControlPlane) -> Result<String> {
-    let accounts: Api<ServiceAccount> = control.api.objects(OPERATOR_NAMESPACE);
-    let accounts = accounts.list(&ListParams::default()).await?.items;
-    let first = accounts.first().map(ResourceExt::name_any);
-    first.ok_or_else(|| Error::Unexpected("the chart created no ServiceAccount".to_owned()))
 }
 
 fn start(program: &Path, kubeconfig: &Path, log: &Path) -> Result<Child> {

@@ -2,34 +2,28 @@
 //! container states, and starts the simulated nodes.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret};
-use kube::api::{Api, Patch, PatchParams, PostParams};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::Api;
 use kube::runtime::watcher::{self, Event, watcher};
 use kube::{Client, ResourceExt};
-use serde_json::json;
 use standby_api::names;
-use standby_fleet::command::{Command, Member, Name};
+use standby_fleet::command::{Command, Name};
 use tokio::time::sleep;
 
 use super::NAMESPACE_PREFIX;
 use super::fleet::Fleet;
-use standby_e2e::cluster::layout::{self, HostName, Layout};
-use standby_e2e::database::NODE_CONTAINER;
+use standby_e2e::cluster::layout::{HostName, Layout};
+use standby_e2e::cluster::simulated;
 use standby_e2e::error::{Error, Result};
 
-/// The number of simulated hosts.
-pub const HOSTS: usize = 12;
 /// The number of pods started concurrently.
 const CONCURRENCY: usize = 8;
 /// The restart delay of a container, like that of a kubelet without backoff.
 const RESTART: Duration = Duration::from_secs(1);
-/// The port on which a node serves the operator.
-const CONTROL_PORT: u16 = 2381;
 
 /// The namespace and name of a pod.
 pub type PodKey = (String, String);
@@ -50,29 +44,6 @@ struct Running {
     /// Its name in the fleet.
     name: Name,
     restarts: u32,
-}
-
-impl Running {
-    fn container(&self, restarts: u32) -> String {
-        format!("containerd://{:060x}{restarts:04x}", self.number)
-    }
-}
-
-/// The name of a simulated host.
-pub fn host(number: usize) -> String {
-    format!("host-{number}")
-}
-
-/// The zone of a simulated host.
-pub fn zone(host: usize) -> HostName {
-    layout::HOSTS[host % layout::HOSTS.len()]
-}
-
-/// The host of the pod `db-CLUSTER-SERIAL`. A cluster's pods get consecutive hosts, and so different
-/// zones.
-fn place(pod: &str) -> usize {
-    let numbers = pod.split('-').filter_map(|part| part.parse::<usize>().ok());
-    numbers.sum::<usize>() % HOSTS
 }
 
 impl Kubelet {
@@ -126,8 +97,8 @@ impl Kubelet {
         }
         let running = Running {
             number,
-            host: place(&key.1),
-            name: name_of(&key, pod.labels().get(names::LABEL_CLUSTER)),
+            host: simulated::host_of(&key.1),
+            name: simulated::name_in_fleet(&pod),
             restarts: 0,
         };
         pods.insert(key, running.clone());
@@ -136,62 +107,11 @@ impl Kubelet {
 
     async fn start(&self, pod: &Pod, running: &Running) -> Result<()> {
         let (namespace, name) = key_of(pod);
-        let pods: Api<Pod> = Api::namespaced(self.client.clone(), &namespace);
-        let binding = json!({
-            "apiVersion": "v1", "kind": "Binding",
-            "metadata": {"name": name, "namespace": namespace},
-            "target": {"apiVersion": "v1", "kind": "Node", "name": host(running.host)},
-        });
-        let _: serde_json::Value = pods
-            .create_subresource("binding", &name, &PostParams::default(), &binding)
-            .await?;
-        self.bind_pvc(&namespace, &name).await?;
-        self.fleet
-            .execute(&Command::Add(Box::new(self.member(pod, running).await?)))
-            .await?;
+        simulated::bind(&self.client, &namespace, &name).await?;
+        let volume = format!("{:016x}", running.number + 1);
+        let member = simulated::member(&self.client, pod, volume, self.address(running)?).await?;
+        self.fleet.execute(&Command::Add(Box::new(member))).await?;
         self.report_running(&namespace, &name, running).await
-    }
-
-    async fn bind_pvc(&self, namespace: &str, name: &str) -> Result<()> {
-        let pvcs: Api<PersistentVolumeClaim> = Api::namespaced(self.client.clone(), namespace);
-        let volume = json!({"spec": {"volumeName": format!("volume-{namespace}-{name}")}});
-        let merge = PatchParams::default();
-        pvcs.patch(name, &merge, &Patch::Merge(&volume)).await?;
-        let bound = json!({"status": {
-            "phase": "Bound", "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"},
-        }});
-        pvcs.patch_status(name, &merge, &Patch::Merge(&bound))
-            .await?;
-        Ok(())
-    }
-
-    async fn member(&self, pod: &Pod, running: &Running) -> Result<Member> {
-        let (namespace, name) = key_of(pod);
-        let secrets: Api<Secret> = Api::namespaced(self.client.clone(), &namespace);
-        let secret = secrets.get(&format!("{name}-tls")).await?;
-        let data = secret.data.unwrap_or_default();
-        let text = |key: &str| {
-            let bytes = data.get(key);
-            bytes
-                .map(|bytes| String::from_utf8_lossy(&bytes.0).into_owned())
-                .ok_or_else(|| Error::Unexpected(format!("the Secret of {name} has no {key}")))
-        };
-        let containers = pod.spec.as_ref().map(|spec| spec.containers.as_slice());
-        let arguments = containers.and_then(|all| all.first()?.args.clone());
-        let cluster_id = arguments
-            .unwrap_or_default()
-            .iter()
-            .find_map(|argument| argument.strip_prefix("--cluster-id=").map(String::from));
-        Ok(Member {
-            name: running.name.clone(),
-            cluster_id: cluster_id
-                .ok_or_else(|| Error::Unexpected(format!("the pod {name} has no --cluster-id")))?,
-            volume: format!("{:016x}", running.number + 1),
-            address: SocketAddr::new(self.address(running)?.into(), CONTROL_PORT),
-            certificate: text("tls.crt")?,
-            key: text("tls.key")?,
-            authority: text("ca.crt")?,
-        })
     }
 
     fn address(&self, running: &Running) -> Result<std::net::Ipv4Addr> {
@@ -199,46 +119,17 @@ impl Kubelet {
         address.ok_or_else(|| Error::Unexpected("out of pod addresses".to_owned()))
     }
 
-    /// Reports the pod's container as running, and the previous one as killed.
     async fn report_running(&self, namespace: &str, name: &str, running: &Running) -> Result<()> {
         let address = self.address(running)?;
-        let now = jiff::Timestamp::now().round(jiff::Unit::Second);
-        let now = now.map_err(|error| Error::Unexpected(error.to_string()))?;
-        let last = running.restarts.checked_sub(1).map_or(json!({}), |before| {
-            json!({"terminated": {
-                "exitCode": 137, "reason": "Error", "finishedAt": now,
-                "containerID": running.container(before),
-            }})
-        });
-        let conditions = ["PodScheduled", "Initialized", "ContainersReady", "Ready"]
-            .map(|kind| json!({"type": kind, "status": "True", "lastTransitionTime": now}));
-        let status = json!({"status": {
-            "phase": "Running",
-            "hostIP": "10.0.0.1",
-            "podIP": address,
-            "podIPs": [{"ip": address}],
-            "startTime": now,
-            "conditions": conditions,
-            "containerStatuses": [{
-                "name": NODE_CONTAINER, "image": "simulated", "imageID": "simulated",
-                "ready": true, "started": true, "restartCount": running.restarts,
-                "containerID": running.container(running.restarts),
-                "state": {"running": {"startedAt": now}},
-                "lastState": last,
-            }],
-        }});
-        let pods: Api<Pod> = Api::namespaced(self.client.clone(), namespace);
-        pods.patch_status(name, &PatchParams::default(), &Patch::Merge(&status))
-            .await
-            .map(drop)
-            .map_err(Error::from)
+        let pods = Api::namespaced(self.client.clone(), namespace);
+        Ok(simulated::report_running(&pods, name, address, running.restarts).await?)
     }
 
     /// The pods in a zone, with their addresses.
     pub fn pods_in(&self, wanted: HostName) -> Result<Vec<(PodKey, std::net::Ipv4Addr)>> {
         let pods = self.pods.lock().unwrap_or_else(PoisonError::into_inner);
         pods.iter()
-            .filter(|(_, running)| zone(running.host) == wanted)
+            .filter(|(_, running)| simulated::zone(running.host) == wanted)
             .map(|(key, running)| Ok((key.clone(), self.address(running)?)))
             .collect()
     }
@@ -283,11 +174,4 @@ impl Kubelet {
 
 fn key_of(pod: &Pod) -> PodKey {
     (pod.namespace().unwrap_or_default(), pod.name_any())
-}
-
-fn name_of((namespace, pod): &PodKey, cluster: Option<&String>) -> Name {
-    Name {
-        cluster: format!("{namespace}/{}", cluster.map_or("", String::as_str)),
-        pod: pod.clone(),
-    }
 }

@@ -11,16 +11,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use k8s_openapi::api::core::v1::{Namespace, Node, ServiceAccount};
-use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
+use kube::api::{Api, ListParams, PostParams};
 use kube::{Client, ResourceExt};
-use serde_json::json;
 use standby_api::v1alpha1::{StandbyCluster, StandbyView};
 
 use self::fleet::Fleet;
 use self::kubelet::Kubelet;
 pub use self::kubelet::PodKey;
 use standby_e2e::cluster::layout::Layout;
+use standby_e2e::cluster::simulated;
 use standby_e2e::error::{Error, Result};
 use standby_e2e::progress::Step;
 
@@ -50,7 +49,7 @@ pub struct Simulation {
 impl Simulation {
     /// Creates the hosts, and starts the `standby-fleet` at `program` without any nodes.
     pub async fn start(client: Client, layout: Layout, program: &Path) -> Result<Self> {
-        create_hosts(&client).await?;
+        simulated::create_hosts(&client).await?;
         let fleet = Arc::new(Fleet::start(program)?);
         Ok(Self {
             kubelet: Kubelet::new(client.clone(), layout, fleet.clone()),
@@ -81,7 +80,7 @@ impl Simulation {
         let count = numbers.end;
         let namespaces = |clusters: usize| clusters.div_ceil(CLUSTERS_PER_NAMESPACE);
         for number in namespaces(numbers.start)..namespaces(count) {
-            self.create_namespace(&namespace(number)).await?;
+            simulated::create_namespace(&self.client, &namespace(number)).await?;
         }
         stream::iter(numbers)
             .map(async |number| {
@@ -136,17 +135,6 @@ impl Simulation {
             })
         })
     }
-
-    /// Creates a namespace, and the default service account that no controller is running to create.
-    async fn create_namespace(&self, name: &str) -> Result<()> {
-        let namespaces: Api<Namespace> = Api::all(self.client.clone());
-        let object = serde_json::from_value(json!({"metadata": {"name": name}}))?;
-        namespaces.create(&PostParams::default(), &object).await?;
-        let accounts: Api<ServiceAccount> = Api::namespaced(self.client.clone(), name);
-        let account = serde_json::from_value(json!({"metadata": {"name": "default"}}))?;
-        accounts.create(&PostParams::default(), &account).await?;
-        Ok(())
-    }
 }
 
 /// Whether a cluster is healthy in the `epoch` of its view. A busy operator writes the status late.
@@ -161,27 +149,4 @@ fn is_healthy(cluster: &StandbyCluster, epoch: Option<&i64>) -> bool {
 
 fn namespace(number: usize) -> String {
     format!("{NAMESPACE_PREFIX}{number}")
-}
-
-/// Creates Ready Nodes in three zones.
-async fn create_hosts(client: &Client) -> Result<()> {
-    let nodes: Api<Node> = Api::all(client.clone());
-    for number in 0..kubelet::HOSTS {
-        let name = kubelet::host(number);
-        let object = serde_json::from_value(json!({"metadata": {
-            "name": name,
-            "labels": {
-                "kubernetes.io/hostname": name,
-                "topology.kubernetes.io/zone": kubelet::zone(number).to_string(),
-            },
-        }}))?;
-        nodes.create(&PostParams::default(), &object).await?;
-        let ready = json!({"status": {"conditions": [{
-            "type": "Ready", "status": "True", "reason": "KubeletReady", "message": "simulated",
-        }]}});
-        nodes
-            .patch_status(&name, &PatchParams::default(), &Patch::Merge(&ready))
-            .await?;
-    }
-    Ok(())
 }
