@@ -5,6 +5,7 @@ mod client;
 mod reader;
 
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use tokio::time::sleep;
 
@@ -23,6 +24,8 @@ pub struct Records {
     /// The last number that was attempted. A write in doubt is never repeated.
     last_number: u64,
     acknowledged: BTreeMap<u64, Vec<u8>>,
+    /// When the last record was acknowledged.
+    pub acknowledged_at: Instant,
 }
 
 impl Records {
@@ -32,6 +35,7 @@ impl Records {
             record_bytes,
             last_number: 0,
             acknowledged: BTreeMap::new(),
+            acknowledged_at: Instant::now(),
         }
     }
 
@@ -93,6 +97,7 @@ impl Records {
         let data = standby_zeo_load::record(std::iter::empty(), self.record_bytes);
         client.put(self.last_number, &data).await?;
         self.acknowledged.insert(self.last_number, data);
+        self.acknowledged_at = Instant::now();
         *connection = Some(client);
         Ok(self.last_number)
     }

@@ -1,7 +1,7 @@
 //! A replica cluster in a second Kubernetes, behind a slow link: it replicates, serves through a
 //! partition, takes over and hands back without loss, and is finally promoted by force.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use standby_api::reasons::SiteReason;
@@ -110,22 +110,32 @@ impl Pair {
     async fn switch(&mut self, from: &Database<'_>, to: &Database<'_>, site: &str) -> Result<()> {
         let meter = self.link.meter().await?;
         let before = volumes(from).await?;
-        let switch = async {
+        let commands = async {
             plugin(from, "demote", &["--to", site, "--wait"]).await?;
+            let demoted_at = Instant::now();
             let demoted = wait_for_site(from, "a token", |site| site.token.is_some()).await?;
             let token = demoted.token.unwrap_or_default();
             plugin(to, "promote-site", &["--token", &token, "--wait"]).await?;
-            wait_until_home(to).await
+            Ok(demoted_at)
         };
         let old_primary = from.target().await?;
-        let began = std::time::Instant::now();
-        self.records.write_during(&old_primary, switch).await?;
-        let seconds = began.elapsed().as_secs_f64();
+        let new_primary = to.target().await?;
+        self.records.write(&old_primary, 1).await?;
+        let demoted_at = self.records.write_during(&old_primary, commands).await?;
+        let stopped_at = self.records.acknowledged_at;
+        let promotion = demoted_at.elapsed();
+        self.records.write(&new_primary, 1).await?;
+        eprintln!(
+            "       switched to {site}: writes paused for {:.1?}, of which the demotion took {:.1?} \
+             and the promotion {promotion:.1?}",
+            stopped_at.elapsed(),
+            demoted_at.duration_since(stopped_at),
+        );
+        wait_until_home(to).await?;
         self.expect_replication(to, from).await?;
 
         let bytes = meter.bytes().await?;
         let after = volumes(from).await?;
-        eprintln!("       switched to {site} in {seconds:.1} s; the link carried {bytes} bytes");
         ensure(bytes < SWITCHOVER_BYTES_MAX && after == before, || {
             format!("the old home was resynced: {bytes} bytes; PVCs {before:?}, then {after:?}")
         })?;
