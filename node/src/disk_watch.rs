@@ -90,13 +90,13 @@ pub fn start(
             loop {
                 std::thread::sleep(Duration::from_millis(DISK_CHECK_MS));
                 exit_if_volume_deleted(&data_dir);
-                let before = shared.disk_full.load(Ordering::Relaxed);
+                let before = shared.disk.is_full.load(Ordering::Relaxed);
                 let seen = poll(&data_dir, &shared);
                 if let (true, Err(error)) = (known, &seen) {
                     tracing::warn!(%error, "cannot determine the free disk space");
                 }
                 known = seen.is_ok();
-                if shared.disk_full.load(Ordering::Relaxed) != before || shared.needs_space() {
+                if shared.disk.is_full.load(Ordering::Relaxed) != before || shared.needs_space() {
                     // The driver stops only when the process exits.
                     let _ = driver.send(Command::Notification(Notification::ReportNow));
                 }
@@ -122,18 +122,22 @@ fn exit_if_volume_deleted(data_dir: &Path) {
 /// Updates the free space and the disk-full flag.
 pub fn poll(data_dir: &Path, shared: &Shared) -> io::Result<DiskSpace> {
     let space = disk_space(data_dir)?;
-    shared.disk_free.store(space.free_bytes, Ordering::Relaxed);
     shared
-        .disk_total
+        .disk
+        .free_bytes
+        .store(space.free_bytes, Ordering::Relaxed);
+    shared
+        .disk
+        .total_bytes
         .store(space.total_bytes, Ordering::Relaxed);
     let inodes = space.inodes;
     let free_inodes = space.inodes.free;
-    let before = std::mem::replace(&mut *shared.inodes.lock(), inodes);
+    let before = std::mem::replace(&mut *shared.disk.inodes.lock(), inodes);
     if inodes.are_low() && !before.are_low() {
         tracing::warn!(free_inodes, "the volume is running out of inodes");
     }
-    let full = is_short(&space) || shared.log_awaits_space.load(Ordering::Relaxed);
-    if shared.disk_full.swap(full, Ordering::Relaxed) != full {
+    let full = is_short(&space) || shared.log.awaits_space.load(Ordering::Relaxed);
+    if shared.disk.is_full.swap(full, Ordering::Relaxed) != full {
         let free_bytes = space.free_bytes;
         if full {
             tracing::warn!(
@@ -153,21 +157,24 @@ pub fn poll(data_dir: &Path, shared: &Shared) -> io::Result<DiskSpace> {
 
 /// Updates the free space, but not the disk-full flag, which the polling thread maintains.
 pub fn refresh_free_space(shared: &Shared) {
-    if let Some(Ok(space)) = shared.disk.as_deref().map(disk_space) {
-        shared.disk_free.store(space.free_bytes, Ordering::Relaxed);
+    if let Some(Ok(space)) = shared.setup.disk.as_deref().map(disk_space) {
+        shared
+            .disk
+            .free_bytes
+            .store(space.free_bytes, Ordering::Relaxed);
     }
 }
 
 /// Whether there was enough space to apply entries at the last poll.
 #[must_use]
 pub fn may_apply(shared: &Shared) -> bool {
-    shared.disk_free.load(Ordering::Relaxed) >= APPLY_MIN_FREE_BYTES
+    shared.disk.free_bytes.load(Ordering::Relaxed) >= APPLY_MIN_FREE_BYTES
 }
 
 /// Whether there was enough space for a checkpoint at the last poll.
 #[must_use]
 pub fn may_checkpoint(shared: &Shared) -> bool {
-    shared.disk_free.load(Ordering::Relaxed) >= CHECKPOINT_MIN_FREE_BYTES
+    shared.disk.free_bytes.load(Ordering::Relaxed) >= CHECKPOINT_MIN_FREE_BYTES
 }
 
 /// Retries `act` while the disk is full. Exiting would only cause a crash loop until space is

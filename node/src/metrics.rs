@@ -47,7 +47,7 @@ pub(crate) fn register(
     )?))?;
     let shared = Arc::clone(shared);
     #[expect(clippy::cast_precision_loss, reason = "Prometheus samples are floats")]
-    let disk_size = move || shared.disk_total.load(Ordering::Relaxed) as f64;
+    let disk_size = move || shared.disk.total_bytes.load(Ordering::Relaxed) as f64;
     registry.register(Box::new(PullingGauge::new(
         "standby_node_disk_size_bytes",
         "Size of the volume.",

@@ -155,7 +155,11 @@ async fn serve<I: Interface>(
         "--client-listen",
         clients.map_err(|error| anyhow!("{error}"))?,
     ));
-    engine.shared.serves_clients.store(true, Ordering::Relaxed);
+    engine
+        .shared
+        .process
+        .serves_clients
+        .store(true, Ordering::Relaxed);
     if config.standalone {
         engine.lead_alone();
         engine.feed_archivers(config, &tasks, &shutdown)?;
@@ -414,7 +418,10 @@ impl<I: Interface> Engine<I> {
         let leads = role.borrow().role.is_primary();
         if !config.standalone && leads {
             tracing::info!("termination requested; waiting for a switchover");
-            self.shared.terminating.store(true, Ordering::Relaxed);
+            self.shared
+                .process
+                .terminating
+                .store(true, Ordering::Relaxed);
             self.send(Command::Notification(Notification::ReportNow));
             let replaced = role.wait_for(|info| !info.role.is_primary());
             let limit = Duration::from_millis(SHUTDOWN_SWITCHOVER_MS);

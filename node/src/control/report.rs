@@ -16,7 +16,7 @@ use crate::limits::STALL_REPORT_MS;
 impl Session {
     /// The target of a client's switchover request, if it was made in the current epoch.
     fn wants_switchover_to(&self, status: &CoreStatus) -> String {
-        let request = self.shared.wants_switchover.lock().clone();
+        let request = self.shared.clients.wants_switchover.lock().clone();
         let is_current = |(epoch, _): &(Epoch, String)| {
             status.view.as_ref().map(|view| view.epoch) == Some(*epoch)
         };
@@ -30,8 +30,8 @@ impl Session {
         let if_long = |ms: u64| if ms >= STALL_REPORT_MS { ms } else { 0 };
         let memory = &self.shared.memory;
         let memory_full = memory.full.load(Ordering::Relaxed);
-        let inodes = *self.shared.inodes.lock();
-        let conversion = *self.shared.conversion.lock();
+        let inodes = *self.shared.disk.inodes.lock();
+        let conversion = *self.shared.state.conversion.lock();
         let refusal = status.refusal.as_ref();
         let peers = status.peers.iter();
         v1::Report {
@@ -49,7 +49,7 @@ impl Session {
             applied_index: self.shared.applied().0,
             serving: status.serving,
             drained: status.drained,
-            wants_handover: self.shared.terminating.load(Ordering::Relaxed),
+            wants_handover: self.shared.process.terminating.load(Ordering::Relaxed),
             peers: peers.map(|peer| peer_report(peer, &self.log)).collect(),
             primary_link: status.primary_link.as_ref().map(primary_link),
             write_stall: status.write_stall.as_ref().map(|stall| v1::WriteStall {
@@ -60,45 +60,51 @@ impl Session {
             sync_latency: status.sync_latency.map(Into::into),
             pressure: self.shared.pressure.report(),
             doubt: refusal.map(ToString::to_string).unwrap_or_default(),
-            disk_total_bytes: number(&self.shared.disk_total),
-            disk_free_bytes: number(&self.shared.disk_free),
-            disk_full: self.shared.disk_full.load(Ordering::Relaxed),
+            disk_total_bytes: number(&self.shared.disk.total_bytes),
+            disk_free_bytes: number(&self.shared.disk.free_bytes),
+            disk_full: self.shared.disk.is_full.load(Ordering::Relaxed),
             disk_total_inodes: inodes.total,
             disk_free_inodes: inodes.free,
             inodes_low: inodes.are_low(),
-            zeo: self.shared.zeo.lock().clone().map(zeo_report),
+            zeo: self.shared.interface.zeo.lock().clone().map(zeo_report),
             version: env!("CARGO_PKG_VERSION").into(),
             view_stored_ago_ms: status.view_stored_for.as_millis(),
             serving_ago_ms: status.serving_for.as_millis(),
             doubts_view: refusal.is_some_and(RefusalReason::is_about_view),
             wants_switchover_to: self.wants_switchover_to(status),
-            quota_reached: memory_full || self.shared.quota_reached.load(Ordering::Relaxed),
+            quota_reached: memory_full
+                || self.shared.interface.quota_reached.load(Ordering::Relaxed),
             memory_full,
             memory_limit_bytes: memory.limit.unwrap_or(0),
             memory_needed_bytes: number(&memory.needed_limit_bytes),
             memory_state_bytes: number(&memory.state_bytes),
             log_unconfirmed: status.log_unconfirmed,
-            applying_ms: if_long(self.shared.applying.running_ms()),
-            syncing_ms: if_long(self.shared.syncing.running_ms()),
-            features: self.shared.capabilities.features.clone(),
-            level_max: self.shared.capabilities.level_max,
+            applying_ms: if_long(self.shared.state.applying.running_ms()),
+            syncing_ms: if_long(self.shared.log.syncing.running_ms()),
+            features: self.shared.setup.capabilities.features.clone(),
+            level_max: self.shared.setup.capabilities.level_max,
             level: self.shared.level(),
             wants_level: self.shared.wanted_level(),
             archive: None,
             mirror: None,
             mirroring: (self.mirror.is_mirroring)(),
             scrub: Some(self.shared.scrub.report.lock().clone()),
-            quota_used_percent: self.shared.quota_used_percent.load(Ordering::Relaxed),
-            data_bytes: number(&self.shared.state_disk_bytes),
-            blob_bytes: *self.shared.blob_bytes.lock(),
+            quota_used_percent: self
+                .shared
+                .interface
+                .quota_used_percent
+                .load(Ordering::Relaxed),
+            data_bytes: number(&self.shared.state.disk_bytes),
+            blob_bytes: *self.shared.disk.blob_bytes.lock(),
             awaits_conversion: conversion == Conversion::Waiting,
             converting: conversion == Conversion::Running,
-            has_holes: self.shared.has_holes.load(Ordering::Relaxed),
+            has_holes: self.shared.state.has_holes.load(Ordering::Relaxed),
             refused: String::new(),
             feed: super::feed::report(&self.shared),
-            received_bytes: number(&self.shared.from_primary_bytes),
-            committed_bytes: number(&self.shared.applied_bytes),
-            forwards: self.shared.forwards.load(Ordering::Relaxed) && self.shared.is_readable(),
+            received_bytes: number(&self.shared.peers.from_primary_bytes),
+            committed_bytes: number(&self.shared.state.applied_bytes),
+            forwards: self.shared.interface.forwards.load(Ordering::Relaxed)
+                && self.shared.is_readable(),
         }
     }
 }

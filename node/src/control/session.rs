@@ -137,7 +137,7 @@ impl Session {
         match order.order {
             Some(v1::order::Order::PushView(push)) => {
                 let raised = self.raise_level(push.level);
-                let may_convert = &self.shared.may_convert;
+                let may_convert = &self.shared.control.may_convert;
                 may_convert.store(push.may_convert, std::sync::atomic::Ordering::Relaxed);
                 let taken = raised.and(self.configure_feed(&push));
                 let taken = taken.and(self.configure_scrub(&push));
@@ -158,7 +158,7 @@ impl Session {
     }
 
     fn raise_level(&self, level: u32) -> Result<(), Refusal> {
-        self.shared.capabilities.check_level(level)?;
+        self.shared.setup.capabilities.check_level(level)?;
         if level > self.shared.level() {
             self.send(Command::Notification(Notification::RaiseLevel(level)));
         }

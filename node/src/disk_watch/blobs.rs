@@ -21,7 +21,7 @@ pub fn start(dir: PathBuf, shared: Arc<Shared>) -> io::Result<()> {
             let measured = disk_usage(&dir);
             let measured =
                 measured.inspect_err(|error| tracing::warn!(%error, "cannot measure the blobs"));
-            *shared.blob_bytes.lock() = measured.ok();
+            *shared.disk.blob_bytes.lock() = measured.ok();
             let rest = started.elapsed() * BLOB_MEASURE_REST_FACTOR;
             thread::sleep(rest.max(Duration::from_millis(BLOB_MEASURE_MIN_MS)));
         }

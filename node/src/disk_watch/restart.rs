@@ -18,7 +18,7 @@ use std::{env, iter};
 
 use parking_lot::Mutex;
 use standby_store::disk::DiskSpace;
-use standby_store::engine::{EngineError, FjallEngine};
+use standby_store::engine::{EngineError, EngineErrorKind, FjallEngine};
 
 use super::{is_disk_full, is_short};
 use crate::limits::{APPLY_MIN_FREE_BYTES, DISK_CHECK_MS, DISK_RESTART_PAUSE_MS};
@@ -47,8 +47,9 @@ pub(crate) fn watch(engine: &Arc<impl AsRef<FjallEngine> + Send + Sync + 'static
 /// Requests a restart if a full disk caused `error`, and returns whether it did.
 pub(crate) fn request(error: &(dyn Error + 'static)) -> bool {
     let mut causes = iter::successors(Some(error), |&error| error.source());
-    let is_poisoned =
-        causes.any(|cause| cause.downcast_ref().is_some_and(EngineError::is_poisoned));
+    let is_poisoned = causes.any(|cause| {
+        cause.downcast_ref().map(EngineError::kind) == Some(EngineErrorKind::Poisoned)
+    });
     let applies = ALLOWED.load(SeqCst)
         && MONITORED.load(SeqCst)
         && (is_disk_full(error) || (is_poisoned && WAS_FULL.load(SeqCst)));

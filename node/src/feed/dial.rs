@@ -27,7 +27,7 @@ impl<O: Send + 'static> FeedContext<O> {
     pub(super) fn build(&self) -> Build {
         Build {
             interface: self.interface.to_owned(),
-            capabilities: self.node.shared.capabilities.clone(),
+            capabilities: self.node.shared.setup.capabilities.clone(),
         }
     }
 

@@ -145,7 +145,7 @@ impl<O: Send + 'static> Connection<O> {
                     let appends = matches!(reply, Reply::Entries { .. });
                     self.input(feed::Input::Reply(self.session, reply));
                     if appends {
-                        let backlog = &node.shared.backlog;
+                        let backlog = &node.shared.log.backlog;
                         let max_bytes = node.shared.memory.log_backlog_bytes();
                         self.pause_for(backlog.below(max_bytes)).await;
                     }

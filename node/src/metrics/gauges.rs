@@ -106,16 +106,16 @@ impl NodeMetrics {
         self.commit.set(to_i64(shared.commit().0));
         self.applied.set(to_i64(shared.applied().0));
         self.waiting
-            .set(to_i64(shared.waiting.load(Ordering::Relaxed) as u64));
+            .set(to_i64(shared.clients.waiting.load(Ordering::Relaxed) as u64));
         self.disk_free
-            .set(to_i64(shared.disk_free.load(Ordering::Relaxed)));
-        let inodes = *shared.inodes.lock();
+            .set(to_i64(shared.disk.free_bytes.load(Ordering::Relaxed)));
+        let inodes = *shared.disk.inodes.lock();
         self.inodes.set(to_i64(inodes.total));
         self.free_inodes.set(to_i64(inodes.free));
         self.inodes_low.set(i64::from(inodes.are_low()));
         let full = [
-            &shared.disk_full,
-            &shared.quota_reached,
+            &shared.disk.is_full,
+            &shared.interface.quota_reached,
             &shared.memory.full,
         ];
         let full = full.iter().any(|flag| flag.load(Ordering::Relaxed));

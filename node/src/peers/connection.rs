@@ -96,7 +96,7 @@ impl<O> Drop for NotifyOnDrop<'_, O> {
 /// fix it.
 fn warn(shared: &Shared, error: impl Into<CloseReason>) -> CloseReason {
     let error = error.into();
-    if shared.peer_warning.restart_after(PEER_WARNING_EVERY_MS) {
+    if shared.peers.warning.restart_after(PEER_WARNING_EVERY_MS) {
         tracing::warn!(%error, "closing a peer connection");
     }
     error

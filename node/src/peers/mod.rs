@@ -50,7 +50,7 @@ impl<O> PeerContext<O> {
     }
 
     fn backlog(&self) -> &LogBacklog {
-        &self.shared.backlog
+        &self.shared.log.backlog
     }
 
     /// Reads a batch of entries for another node, as [`Tail::frames`] does.

@@ -114,7 +114,7 @@ impl Querier {
         };
         let own = status.view.as_ref().map_or(Epoch(0), |view| view.epoch);
         let stream = connect(network, &peer.peer).await?;
-        let supports = Extension::Supports(context.shared.capabilities.clone());
+        let supports = Extension::Supports(context.shared.setup.capabilities.clone());
         let hello = wire::encode_extended(&Message::Hello(self.hello(status)), supports);
         let limit = Duration::from_millis(HANDSHAKE_MS);
         let view = match &context.tls {

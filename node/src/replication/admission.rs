@@ -12,7 +12,7 @@ pub(super) fn check_entry_size(
     shared: &Shared,
     given_bytes: usize,
 ) -> Result<(), ReplicationError> {
-    let most_bytes = shared.payload_max_bytes;
+    let most_bytes = shared.setup.payload_max_bytes;
     if given_bytes > most_bytes {
         return Err(ReplicationError::TooLarge {
             given_bytes,
@@ -27,10 +27,10 @@ pub(super) fn check_disk_space(
     shared: &Shared,
     planned_bytes: Option<u64>,
 ) -> Result<(), ReplicationError> {
-    let free_bytes = shared.disk_free.load(Ordering::Relaxed);
-    let needed_bytes = reserve_bytes(shared.disk_total.load(Ordering::Relaxed));
+    let free_bytes = shared.disk.free_bytes.load(Ordering::Relaxed);
+    let needed_bytes = reserve_bytes(shared.disk.total_bytes.load(Ordering::Relaxed));
     let too_large = |bytes| free_bytes.saturating_sub(bytes) < needed_bytes;
-    if shared.disk_full.load(Ordering::Relaxed) || planned_bytes.is_some_and(too_large) {
+    if shared.disk.is_full.load(Ordering::Relaxed) || planned_bytes.is_some_and(too_large) {
         return Err(ReplicationError::DiskFull {
             free_bytes,
             needed_bytes,

@@ -218,9 +218,9 @@ impl<M: StateMachine> ApplyThread<M> {
         // converting, and the operator can let another node convert.
         self.convert();
         if !snapshots.is_restoring() && may_apply(&self.shared) {
-            self.shared.applying.start();
+            self.shared.state.applying.start();
             let worked = self.machine.clean_up();
-            self.shared.applying.stop();
+            self.shared.state.applying.stop();
             if worked.unwrap_or_else(|error| self.fail("cleaning up the state", &error)) {
                 pause_ms = CLEANUP_STEP_MS;
             }
@@ -234,9 +234,10 @@ impl<M: StateMachine> ApplyThread<M> {
         if shared.level() < LEVEL_5 {
             return;
         }
-        let may_start = shared.standalone || shared.may_convert.load(Ordering::Relaxed);
+        let may_start =
+            shared.setup.standalone || shared.control.may_convert.load(Ordering::Relaxed);
         let conversion = self.machine.convert(may_start);
-        if std::mem::replace(&mut *shared.conversion.lock(), conversion) != conversion {
+        if std::mem::replace(&mut *shared.state.conversion.lock(), conversion) != conversion {
             self.notify(Notification::ReportNow);
         }
     }
@@ -252,7 +253,7 @@ impl<M: StateMachine> ApplyThread<M> {
         let mut bytes = 0;
         while self.machine.applied().index < through {
             let from = self.machine.applied().index.next();
-            self.shared.applying.start();
+            self.shared.state.applying.start();
             let read = self.log.read(from, APPLY_BATCH_BYTES);
             let mut entries = read.unwrap_or_else(|error| fatal("reading the log", &error));
             entries.retain(|entry| entry.position.index <= through);
@@ -264,7 +265,7 @@ impl<M: StateMachine> ApplyThread<M> {
                 "the log contains the committed, unapplied index {from}"
             );
             // Another writer may have filled the disk since the last poll.
-            if self.shared.disk_free.load(Ordering::Relaxed) < DISK_AMPLE_BYTES {
+            if self.shared.disk.free_bytes.load(Ordering::Relaxed) < DISK_AMPLE_BYTES {
                 refresh_free_space(&self.shared);
             }
             if !may_apply(&self.shared) {
@@ -286,7 +287,7 @@ impl<M: StateMachine> ApplyThread<M> {
             };
             timer.observe_duration();
             let done = done.inspect_err(|error| restart::await_if_disk_full(error));
-            self.shared.applying.stop();
+            self.shared.state.applying.stop();
             let (count, outcomes) = done.unwrap_or_else(|error| self.fail("applying", &error));
             assert!(
                 count <= entries.len(),
@@ -309,6 +310,7 @@ impl<M: StateMachine> ApplyThread<M> {
             }
         }
         self.shared
+            .state
             .applied_bytes
             .fetch_add(bytes, Ordering::Relaxed);
         bytes
@@ -399,7 +401,7 @@ impl<M: StateMachine> ApplyThread<M> {
     fn publish_size(&self) {
         // To the operator, zero means unknown.
         let bytes = self.machine.disk_bytes().max(1);
-        self.shared.state_disk_bytes.store(bytes, Ordering::Relaxed);
+        self.shared.state.disk_bytes.store(bytes, Ordering::Relaxed);
     }
 
     fn publish_checkpoint(&self, position: Position) {
@@ -411,14 +413,20 @@ impl<M: StateMachine> ApplyThread<M> {
     /// Publishes what the state lacks. A new loss starts a scrub, which reports the node as damaged.
     fn publish_gaps(&self) {
         let losses = self.machine.losses();
-        if self.shared.losses.swap(losses, Ordering::SeqCst) < losses {
+        if self.shared.state.losses.swap(losses, Ordering::SeqCst) < losses {
             self.shared
                 .scrub
                 .has_new_loss
                 .store(true, Ordering::Relaxed);
         }
         let has_holes = self.machine.has_holes();
-        if self.shared.has_holes.swap(has_holes, Ordering::Relaxed) != has_holes {
+        if self
+            .shared
+            .state
+            .has_holes
+            .swap(has_holes, Ordering::Relaxed)
+            != has_holes
+        {
             self.notify(Notification::ReportNow);
         }
     }

@@ -77,6 +77,27 @@ pub struct DriverParts<O> {
 /// The driver's timer fired.
 struct Elapsed;
 
+/// The rate limit on publishing the replica's status.
+#[derive(Default)]
+struct Publishing {
+    /// The significant part of the last status.
+    digest: Option<Digest>,
+    /// The earliest time of the next publish.
+    due: Micros,
+    /// A publish was skipped by rate limiting and is still due.
+    is_pending: bool,
+}
+
+/// When the driver spins instead of sleeping.
+struct Spinning {
+    /// For disk and peer responses.
+    response: SpinWait,
+    /// For the next command of a client that writes sequentially.
+    command: SpinWait,
+    /// The driver does not spin before this time.
+    paused_until: Micros,
+}
+
 /// Runs a [`Replica`] against the log, the state machine and the peer connections.
 pub struct Driver<O> {
     parts: DriverParts<O>,
@@ -105,16 +126,8 @@ pub struct Driver<O> {
     in_flight: VecDeque<Index>,
     /// Moving average of the entries per write batch, times 16.
     average_batch: usize,
-    digest: Option<Digest>,
-    digest_due: Micros,
-    /// A publish was skipped by rate limiting and is still due.
-    publish_pending: bool,
-    /// Spinning for disk and peer responses.
-    response_spin: SpinWait,
-    /// Spinning for the next command of a client that writes sequentially.
-    command_spin: SpinWait,
-    /// The driver does not spin before this time.
-    spins_from: Micros,
+    publishing: Publishing,
+    spinning: Spinning,
     /// The queue of the task that runs this node's feed connections, once it has started.
     feed_outputs: Option<mpsc::UnboundedSender<standby_core::feed::Output>>,
 }
@@ -140,12 +153,12 @@ impl<O: Send + 'static> Driver<O> {
             answered_at: Micros(0),
             in_flight: VecDeque::new(),
             average_batch: 0,
-            digest: None,
-            digest_due: Micros(0),
-            publish_pending: false,
-            response_spin: SpinWait::within_quota(SPIN_FOR_RESPONSE_US),
-            command_spin: SpinWait::within_quota(SPIN_FOR_COMMAND_US),
-            spins_from: Micros(0),
+            publishing: Publishing::default(),
+            spinning: Spinning {
+                response: SpinWait::within_quota(SPIN_FOR_RESPONSE_US),
+                command: SpinWait::within_quota(SPIN_FOR_COMMAND_US),
+                paused_until: Micros(0),
+            },
             feed_outputs: None,
         }
     }
@@ -153,7 +166,7 @@ impl<O: Send + 'static> Driver<O> {
     /// Disables spinning, because simulated time does not advance during a spin.
     #[cfg(test)]
     pub(crate) fn without_spinning(mut self) -> Self {
-        (self.response_spin, self.command_spin) = (SpinWait::new(0), SpinWait::new(0));
+        (self.spinning.response, self.spinning.command) = (SpinWait::new(0), SpinWait::new(0));
         self
     }
 
@@ -167,8 +180,8 @@ impl<O: Send + 'static> Driver<O> {
         let mut set_for = None;
         loop {
             let mut due = self.parts.replica.next_deadline();
-            if self.publish_pending {
-                due = due.min(self.digest_due);
+            if self.publishing.is_pending {
+                due = due.min(self.publishing.due);
             }
             if set_for != Some(due) {
                 let wait = self.parts.clock.until(due);
@@ -187,7 +200,7 @@ impl<O: Send + 'static> Driver<O> {
                     }
                 }
             };
-            let backlog = &self.parts.shared.backlog;
+            let backlog = &self.parts.shared.log.backlog;
             let reading_paused = backlog.exceeds(self.parts.shared.memory.log_backlog_bytes());
             self.parts.replica.set_reading_paused(reading_paused);
             self.record_partial_messages();
@@ -218,7 +231,7 @@ impl<O: Send + 'static> Driver<O> {
 
     /// Reports partial progress to the replica while a large message from the primary is arriving.
     fn record_partial_messages(&mut self) {
-        let bytes = &self.parts.shared.from_primary_bytes;
+        let bytes = &self.parts.shared.peers.from_primary_bytes;
         let bytes = bytes.load(Ordering::Relaxed);
         if bytes != self.from_primary_bytes {
             self.from_primary_bytes = bytes;
@@ -245,15 +258,18 @@ impl<O: Send + 'static> Driver<O> {
         let now = self.parts.clock.now();
         // Under load the log is often briefly idle too, but a spinning thread yields to every other
         // one, and would see the command later than if it had slept.
-        let low_load = now >= self.spins_from && self.average_batch <= 16 * SPIN_BATCH_ENTRIES_MAX;
+        let low_load =
+            now >= self.spinning.paused_until && self.average_batch <= 16 * SPIN_BATCH_ENTRIES_MAX;
         let few = in_flight > 0 && in_flight <= SPIN_IN_FLIGHT_MAX;
-        self.response_spin.record(low_load && few, now);
-        self.command_spin
+        self.spinning.response.record(low_load && few, now);
+        self.spinning
+            .command
             .record(low_load && leads && in_flight == 0, now);
         let until = self
-            .response_spin
+            .spinning
+            .response
             .spin_until()
-            .or(self.command_spin.spin_until())?;
+            .or(self.spinning.command.spin_until())?;
         while self.parts.clock.now() < until {
             if let Ok(command) = self.parts.inbox.try_recv() {
                 return Some(command);
@@ -387,7 +403,11 @@ impl<O: Send + 'static> Driver<O> {
             Output::StoreView(view) => self.log_job(LogJob::StoreView(self.stored(view))),
             Output::Append(entries) => {
                 self.average_batch = (7 * self.average_batch + 16 * entries.len()) / 8;
-                self.parts.shared.backlog.grow(log_thread_bytes(&entries));
+                self.parts
+                    .shared
+                    .log
+                    .backlog
+                    .grow(log_thread_bytes(&entries));
                 self.parts.tail.push(&entries);
                 self.log_job(LogJob::Append(entries));
             }
@@ -454,7 +474,7 @@ impl<O: Send + 'static> Driver<O> {
     fn role_changed(&mut self, kind: RoleKind) {
         tracing::info!(role = ?kind, "role changed");
         // Publish the new role to clients immediately.
-        self.digest_due = Micros(0);
+        self.publishing.due = Micros(0);
         self.in_flight.clear();
         if !matches!(kind, RoleKind::Primary | RoleKind::SteppedDown) {
             self.pending.refuse_all(&ReplicationError::RoleLost);

@@ -56,8 +56,11 @@ struct Waiting<'a> {
 
 impl<'a> Waiting<'a> {
     fn enter(shared: &'a Shared, bytes: usize) -> Result<Self, ReplicationError> {
-        let count = shared.waiting.fetch_add(1, Ordering::Relaxed);
-        let total = shared.waiting_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let count = shared.clients.waiting.fetch_add(1, Ordering::Relaxed);
+        let total = shared
+            .clients
+            .waiting_bytes
+            .fetch_add(bytes, Ordering::Relaxed);
         let entered = Self { shared, bytes };
         if count >= PROPOSALS_IN_FLIGHT_MAX || total >= PROPOSALS_IN_FLIGHT_BYTES {
             return Err(ReplicationError::Overloaded);
@@ -68,8 +71,9 @@ impl<'a> Waiting<'a> {
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        self.shared.waiting.fetch_sub(1, Ordering::Relaxed);
+        self.shared.clients.waiting.fetch_sub(1, Ordering::Relaxed);
         self.shared
+            .clients
             .waiting_bytes
             .fetch_sub(self.bytes, Ordering::Relaxed);
     }
@@ -84,14 +88,14 @@ struct SwitchoverRequest<'a> {
 impl<'a> SwitchoverRequest<'a> {
     fn make(shared: &'a Shared, epoch: Epoch, name: String) -> Self {
         let request = (epoch, name);
-        *shared.wants_switchover.lock() = Some(request.clone());
+        *shared.clients.wants_switchover.lock() = Some(request.clone());
         Self { shared, request }
     }
 }
 
 impl Drop for SwitchoverRequest<'_> {
     fn drop(&mut self) {
-        let mut current = self.shared.wants_switchover.lock();
+        let mut current = self.shared.clients.wants_switchover.lock();
         // A later request may have replaced this one.
         if current.as_ref() == Some(&self.request) {
             *current = None;
@@ -154,6 +158,7 @@ impl<O: Send + 'static> NodeReplication<O> {
         }
         let until = self.clock.now().plus(Micros::from_millis(APPLY_EAGERLY_MS));
         self.shared
+            .clients
             .applies_eagerly_until
             .store(until.0, Ordering::Relaxed);
         let mut applied = self.shared.watch_applied();
@@ -304,7 +309,7 @@ impl<O: Send + 'static> Replication<O> for NodeReplication<O> {
             last: self.log.last(),
             commit: commit.unwrap_or_else(|| self.log.base()),
             members: self.members(),
-            disk_full: self.shared.disk_full.load(Ordering::Relaxed),
+            disk_full: self.shared.disk.is_full.load(Ordering::Relaxed),
         }
     }
 }

@@ -14,7 +14,7 @@ struct Wanted<'a>(&'a Shared, u32);
 
 impl Drop for Wanted<'_> {
     fn drop(&mut self) {
-        let mut levels = self.0.wanted_levels.lock();
+        let mut levels = self.0.clients.wanted_levels.lock();
         if let Some(at) = levels.iter().position(|level| *level == self.1) {
             levels.swap_remove(at);
         }
@@ -25,7 +25,13 @@ impl Shared {
     /// The highest format level that a client's call is waiting for; zero if there is none.
     #[must_use]
     pub fn wanted_level(&self) -> u32 {
-        self.wanted_levels.lock().iter().copied().max().unwrap_or(0)
+        self.clients
+            .wanted_levels
+            .lock()
+            .iter()
+            .copied()
+            .max()
+            .unwrap_or(0)
     }
 }
 
@@ -38,13 +44,14 @@ pub(super) async fn require(
     if shared.level() >= level {
         return Ok(());
     }
-    shared.wanted_levels.lock().push(level);
+    shared.clients.wanted_levels.lock().push(level);
     let _wanted = Wanted(shared, level);
-    let notification = if shared.standalone && shared.capabilities.check_level(level).is_ok() {
-        Notification::RaiseLevel(level)
-    } else {
-        Notification::ReportNow
-    };
+    let notification =
+        if shared.setup.standalone && shared.setup.capabilities.check_level(level).is_ok() {
+            Notification::RaiseLevel(level)
+        } else {
+            Notification::ReportNow
+        };
     // The driver stops only when the process exits.
     let _ = driver.send(Command::Notification(notification));
     let after_ms = LEVEL_TIMEOUT_MS;

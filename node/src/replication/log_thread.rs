@@ -86,12 +86,12 @@ impl LogThread {
     pub fn run(mut self) {
         let quiet = Duration::from_millis(LOG_MARK_AFTER_MS);
         while let Ok(next) = self.jobs.next_within(quiet) {
-            self.shared.syncing.start();
+            self.shared.log.syncing.start();
             match next {
                 Some(job) => self.take(job),
                 None => self.mark(),
             }
-            self.shared.syncing.stop();
+            self.shared.log.syncing.stop();
         }
     }
 
@@ -119,7 +119,7 @@ impl LogThread {
             }
         }
         self.sync();
-        self.shared.backlog.shrink(bytes);
+        self.shared.log.backlog.shrink(bytes);
         following
     }
 
@@ -194,8 +194,8 @@ impl LogThread {
     fn begin_waiting(&self, doing: &'static str, error: &dyn std::error::Error) {
         tracing::error!(doing, %error, "the log is waiting for disk space");
         let shared = &self.shared;
-        shared.log_awaits_space.store(true, Ordering::Relaxed);
-        shared.disk_full.store(true, Ordering::Relaxed);
+        shared.log.awaits_space.store(true, Ordering::Relaxed);
+        shared.disk.is_full.store(true, Ordering::Relaxed);
         self.report_now();
     }
 
@@ -209,7 +209,7 @@ impl LogThread {
     fn end_waiting(&self, doing: &'static str, waited_ms: u64) {
         if waited_ms > 0 {
             tracing::info!(doing, waited_ms, "the log has disk space again");
-            self.shared.log_awaits_space.store(false, Ordering::Relaxed);
+            self.shared.log.awaits_space.store(false, Ordering::Relaxed);
         }
     }
 
@@ -240,6 +240,7 @@ impl LogThread {
                 self.retry_while_disk_full("resetting the log", |log| log.reset(position));
                 self.update_rebuildable();
                 self.shared
+                    .log
                     .snapshot_installed
                     .store(true, Ordering::Relaxed);
                 self.notify(Input::SnapshotInstalled(position));
@@ -314,19 +315,20 @@ impl LogThread {
         let needs_space = self.shared.needs_space();
         let keep_bytes = if needs_space { 0 } else { retain_bytes };
         let log_bytes = self.log.disk_bytes();
-        self.shared.log_space.hold(log_bytes);
+        self.shared.log.space.hold(log_bytes);
         if log_bytes <= keep_bytes {
             return;
         }
         // Make lagging followers resync only as a last resort. A resync also needs the entries
         // written meanwhile, and needs another snapshot if they are released.
-        let free = self.shared.disk_free.load(Ordering::Relaxed);
-        let total = self.shared.disk_total.load(Ordering::Relaxed);
+        let free = self.shared.disk.free_bytes.load(Ordering::Relaxed);
+        let total = self.shared.disk.total_bytes.load(Ordering::Relaxed);
         let min_free = (total / 4)
             .min(LAG_FREE_BYTES)
             .max(total / LAG_FREE_MIN_DIVISOR);
         // A follower that is resyncing would have to start over, unless it can resume.
-        let starts_over = peers == Index(0) && !self.shared.resyncs_resume.load(Ordering::Relaxed);
+        let starts_over =
+            peers == Index(0) && !self.shared.state.resyncs_resume.load(Ordering::Relaxed);
         let has_space = free > min_free && (starts_over || log_bytes <= LAG_LOG_MAX_BYTES);
         let is_small = log_bytes
             <= retain_bytes
@@ -387,7 +389,7 @@ impl LogThread {
     /// Quarantines the state, unless it is empty or the next start needs its space.
     fn remove_state(&self) -> Result<(), EngineError> {
         let applied = self.shared.applied();
-        if applied == Index(0) || self.shared.disk_full.load(Ordering::Relaxed) {
+        if applied == Index(0) || self.shared.disk.is_full.load(Ordering::Relaxed) {
             return FjallEngine::destroy(&self.volume.engine_dir());
         }
         let quarantine = Quarantine::of(&self.volume);

@@ -32,7 +32,7 @@ impl NodeWriter {
         driver: &mpsc::UnboundedSender<Command>,
     ) -> Result<Self, ReplicationError> {
         Ok(Self {
-            term: shared.ordered.open()?,
+            term: shared.clients.ordered.open()?,
             shared: Arc::clone(shared),
             driver: driver.clone(),
         })
@@ -45,7 +45,7 @@ impl NodeWriter {
 
     /// Closes the writer because of `error`, so that no later command leaves a gap.
     fn close(&self, error: ReplicationError) -> ReplicationError {
-        self.shared.ordered.close(&self.term);
+        self.shared.clients.ordered.close(&self.term);
         error
     }
 
@@ -56,21 +56,21 @@ impl NodeWriter {
         let mut applied = self.shared.watch_applied();
         applied.wait_for(|now| *now >= index).await.ok()?;
         // After the writer closes, another primary's entry may take that index.
-        self.shared.ordered.check_open(&self.term).ok()
+        self.shared.clients.ordered.check_open(&self.term).ok()
     }
 }
 
 impl Writer for NodeWriter {
     fn submit(&self, payload: Bytes) -> Result<(), ReplicationError> {
         check_entry_size(&self.shared, payload.len()).map_err(|error| self.close(error))?;
-        if self.shared.ordered.submit(&self.term, payload)? {
+        if self.shared.clients.ordered.submit(&self.term, payload)? {
             self.wake_driver()?;
         }
         Ok(())
     }
 
     fn reserve(&self, bytes: u64) -> Result<(), ReplicationError> {
-        let uncommitted = self.shared.ordered.check_capacity(&self.term)?;
+        let uncommitted = self.shared.clients.ordered.check_capacity(&self.term)?;
         check_disk_space(&self.shared, Some(bytes.saturating_add(uncommitted)))
     }
 
@@ -79,7 +79,7 @@ impl Writer for NodeWriter {
         Box::pin(async move {
             tokio::select! {
                 biased;
-                granted = self.shared.ordered.grant_bulk(&self.term, bytes) => granted,
+                granted = self.shared.clients.ordered.grant_bulk(&self.term, bytes) => granted,
                 () = self.term.closed() => Err(ReplicationError::NotPrimary),
             }
         })
@@ -88,7 +88,7 @@ impl Writer for NodeWriter {
     fn flush(&self) -> ReplicationFuture<'_, ()> {
         // Queued now rather than when first polled, so that it does not wait for later batches.
         let (reply, appended) = oneshot::channel();
-        let requested = self.shared.ordered.request_flush(&self.term, reply);
+        let requested = self.shared.clients.ordered.request_flush(&self.term, reply);
         let requested = requested.map_err(|_| ReplicationError::RoleLost);
         let requested = requested.and_then(|wake| if wake { self.wake_driver() } else { Ok(()) });
         Box::pin(async move {

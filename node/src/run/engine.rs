@@ -87,7 +87,7 @@ pub(super) fn start<I: Interface>(
     // fatal.
     flags.rebuildable.set_from_log(log.is_complete());
     let mut shared = shared(config, &replica, &state, &volume, flags)?;
-    shared.payload_max_bytes = log.payload_max_bytes();
+    shared.setup.payload_max_bytes = log.payload_max_bytes();
     let shared = Arc::new(shared);
     shared.set_level(level);
     disk_watch::poll(&config.data_dir, &shared)
@@ -178,18 +178,18 @@ fn shared(
     flags: EngineFlags,
 ) -> anyhow::Result<Shared> {
     let mut shared = Shared::new(state.applied().index);
-    shared.disk = Some(volume.log_dir());
+    shared.setup.disk = Some(volume.log_dir());
     // The quarantine and the scrub read the losses as soon as they start.
-    shared.losses = state.losses().into();
+    shared.state.losses = state.losses().into();
     let has_losses = state.losses() > 0;
     flags
         .scrub
         .has_new_loss
         .store(has_losses, Ordering::Relaxed);
-    shared.log_space = flags.log_space;
+    shared.log.space = flags.log_space;
     shared.rebuildable = flags.rebuildable;
     shared.memory.limit = config.memory_limit;
-    shared.standalone = config.standalone;
+    shared.setup.standalone = config.standalone;
     shared.scrub = flags.scrub;
     shared.feed.never_promoted = replica.is_never_promoted();
     shared.feed.subscription = replica.subscription(Micros(0)).into();
@@ -234,7 +234,7 @@ fn open_log(config: &Config, volume: &Volume) -> anyhow::Result<(LogWriter, LogR
 
 /// Bytes of log to retain for returning nodes: the configured value, or what the disk can spare.
 fn retain_bytes(config: &Config, shared: &Shared) -> u64 {
-    let total = shared.disk_total.load(Ordering::Relaxed);
+    let total = shared.disk.total_bytes.load(Ordering::Relaxed);
     let affordable = LOG_RETAIN_BYTES.min(total / LOG_RETAIN_DISK_DIVISOR);
     config.log_retain_bytes.unwrap_or(affordable)
 }

@@ -26,15 +26,18 @@ pub(super) struct NodeHost {
 
 impl Host for NodeHost {
     fn disk_bytes(&self) -> u64 {
-        self.shared.disk_total.load(Ordering::Relaxed)
+        self.shared.disk.total_bytes.load(Ordering::Relaxed)
     }
 
     fn set_quota_reached(&self, reached: bool) -> bool {
-        self.shared.quota_reached.swap(reached, Ordering::Relaxed)
+        self.shared
+            .interface
+            .quota_reached
+            .swap(reached, Ordering::Relaxed)
     }
 
     fn set_quota_used(&self, percent: u32) {
-        let used = &self.shared.quota_used_percent;
+        let used = &self.shared.interface.quota_used_percent;
         used.store(percent, Ordering::Relaxed);
     }
 
@@ -48,11 +51,14 @@ impl Host for NodeHost {
     }
 
     fn set_zeo_status(&self, status: ZeoStatus) {
-        *self.shared.zeo.lock() = Some(status);
+        *self.shared.interface.zeo.lock() = Some(status);
     }
 
     fn set_forwarding(&self) {
-        self.shared.forwards.store(true, Ordering::Relaxed);
+        self.shared
+            .interface
+            .forwards
+            .store(true, Ordering::Relaxed);
     }
 
     fn identify(&self, chain: &[CertificateDer<'_>]) -> ClientIdentity {

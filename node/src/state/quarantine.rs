@@ -47,15 +47,15 @@ struct Replacement {
 impl Replacement {
     fn of(shared: &Shared, log: &LogReader, recovered: Index) -> Self {
         let has_begun = log.last().index > Index(0)
-            || shared.backlog.exceeds(0)
-            || shared.restore_backlog.exceeds(0);
-        let is_full = shared.disk_full.load(Ordering::Relaxed) || !may_apply(shared);
+            || shared.log.backlog.exceeds(0)
+            || shared.state.restore_backlog.exceeds(0);
+        let is_full = shared.disk.is_full.load(Ordering::Relaxed) || !may_apply(shared);
         Self {
             durable: recovered.max(shared.checkpoint()),
-            snapshot_installed: shared.snapshot_installed.load(Ordering::Relaxed),
+            snapshot_installed: shared.log.snapshot_installed.load(Ordering::Relaxed),
             needs_space: has_begun && is_full,
             // A resync publishes its losses before its completion, so they are read last.
-            has_losses: shared.losses.load(Ordering::SeqCst) > 0,
+            has_losses: shared.state.losses.load(Ordering::SeqCst) > 0,
         }
     }
 

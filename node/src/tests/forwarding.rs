@@ -152,7 +152,7 @@ fn read_through_a_replaced_primary_waits_for_the_new_one() {
 fn primary_with_a_full_disk_refuses_forwarded_writes() {
     let mut cluster = Cluster::of_three(605, 5);
     let shared = cluster.live(0).expect("the node is running").shared;
-    shared.disk_full.store(true, Ordering::Relaxed);
+    shared.disk.is_full.store(true, Ordering::Relaxed);
     forward_on(&mut cluster, &[2], 1);
     await_answers(&mut cluster);
     let failures = &cluster.failures;

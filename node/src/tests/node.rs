@@ -192,8 +192,8 @@ fn open(slot: &NodeSlot) -> turmoil::Result<Recovered> {
     };
     let replica = Replica::new(start, clock.now());
     let mut shared = Shared::new(machine.applied().index);
-    shared.capabilities = slot.capabilities.lock().clone();
-    shared.set_level(recovery::load_level(&volume, &shared.capabilities)?);
+    shared.setup.capabilities = slot.capabilities.lock().clone();
+    shared.set_level(recovery::load_level(&volume, &shared.setup.capabilities)?);
     Ok(Recovered {
         volume,
         stored,

@@ -60,7 +60,7 @@ fn broken_connection_resumes_without_an_exit_or_a_repeated_chunk() {
     wait_for_restores(&mut cluster, 1);
     assert_eq!(cluster.store(2).lock().chunks, RELEASED_AFTER);
     assert_eq!(cluster.exits(2), 0);
-    assert!(live.shared.has_holes.load(Ordering::Relaxed));
+    assert!(live.shared.state.has_holes.load(Ordering::Relaxed));
     cluster.pair(1, 2);
     cluster.start(0);
     cluster.write_all(1, 10);
@@ -107,9 +107,9 @@ fn log_released_during_a_resync_costs_only_a_second_round() {
     cluster.hold(0, 2);
     // A primary that needs space keeps no log for the follower.
     let primary = cluster.live(0).expect("the node is running");
-    primary.shared.log_space.want(true);
+    primary.shared.log.space.want(true);
     cluster.write_all(0, 200);
-    primary.shared.log_space.want(false);
+    primary.shared.log.space.want(false);
     cluster.release(0, 2);
     wait_for_restores(&mut cluster, 2);
     assert_eq!(cluster.store(2).lock().chunks, RELEASED_AFTER + 200);

@@ -60,7 +60,7 @@ async fn execute_all(
     };
     writer.append(&[entry(1), entry(2)]).expect("append");
     let mut shared = Shared::new(Index(0));
-    shared.capabilities.level_max = 2;
+    shared.setup.capabilities.level_max = 2;
     let (driver, mut inbox) = mpsc::unbounded_channel();
     let (_changes, changed) = watch::channel(0);
     let session = Session {

@@ -73,7 +73,7 @@ impl<'a, O: Send + 'static> Reader<'a, O> {
         timeout: Option<Duration>,
     ) -> Result<(), CloseReason> {
         let shared = &*self.context.shared;
-        let received = &shared.from_primary_bytes;
+        let received = &shared.peers.from_primary_bytes;
         let read = InspectReader::new(read, |bytes: &[u8]| {
             if timeout.is_some() {
                 received.fetch_add(bytes.len() as u64, Ordering::Relaxed);
@@ -191,7 +191,7 @@ impl<'a, O: Send + 'static> Reader<'a, O> {
         } else if self.snapshot.is_none() {
             return Err("received a snapshot chunk before the first one".into());
         }
-        let backlog = &self.context.shared.restore_backlog;
+        let backlog = &self.context.shared.state.restore_backlog;
         backlog.grow(chunk.len() as u64);
         self.apply_job(ApplyJob::Restore { first, chunk })?;
         let max_bytes = self.context.shared.memory.restore_backlog_bytes();
@@ -219,7 +219,7 @@ impl<'a, O: Send + 'static> Reader<'a, O> {
     /// Stores the peer's format level before reading anything that may use it.
     async fn store_level(&self, level: u32) -> Result<(), CloseReason> {
         let shared = &self.context.shared;
-        let supported = shared.capabilities.check_level(level);
+        let supported = shared.setup.capabilities.check_level(level);
         supported.map_err(|error| warn(shared, error))?;
         self.command(Command::Notification(Notification::RaiseLevel(level)))?;
         shared.level_stored(level).await;

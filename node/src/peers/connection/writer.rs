@@ -168,14 +168,14 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
         let shared = &self.context.shared;
         self.heartbeats.sent(message);
         let extension = match message {
-            Message::Hello(_) => Some(Extension::Supports(shared.capabilities.clone())),
+            Message::Hello(_) => Some(Extension::Supports(shared.setup.capabilities.clone())),
             Message::HeartbeatReply { .. } => Some(Extension::Applied(shared.applied())),
             Message::SnapshotFollows { attempt, .. } => {
                 self.announced = *attempt;
                 let resumes = self.follower_has(features::RESUMABLE_SNAPSHOT);
                 resumes.then_some(Extension::WantsCursor)
             }
-            Message::Welcome { .. } if shared.capabilities.has(features::FORWARD) => {
+            Message::Welcome { .. } if shared.setup.capabilities.has(features::FORWARD) => {
                 Some(Extension::Forwarding)
             }
             Message::Forward(forward::Message::Commands { .. }) => {

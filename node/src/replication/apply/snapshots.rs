@@ -57,7 +57,10 @@ impl<M: StateMachine> ApplyThread<M> {
             let opened = if cursor.is_empty() {
                 self.machine.snapshot()
             } else {
-                self.shared.resyncs_resume.store(true, Ordering::Relaxed);
+                self.shared
+                    .state
+                    .resyncs_resume
+                    .store(true, Ordering::Relaxed);
                 self.machine.snapshot_after(&cursor)
             };
             let source = match opened {
@@ -92,7 +95,12 @@ impl<M: StateMachine> ApplyThread<M> {
         let restore = snapshots.restore.as_mut();
         let restore = restore.expect("a connection passes on chunks only after the first");
         let bytes = chunk.len() as u64;
-        let interrupted = || self.shared.restore_interrupted.load(Ordering::Relaxed);
+        let interrupted = || {
+            self.shared
+                .state
+                .restore_interrupted
+                .load(Ordering::Relaxed)
+        };
         // A state that cannot resume has no use for the backlog, which would delay the exit.
         restore.truncated |= !restore.readable && interrupted();
         restore.truncated = restore.truncated || !self.wait_for_space(interrupted);
@@ -103,7 +111,7 @@ impl<M: StateMachine> ApplyThread<M> {
         if restore.readable {
             self.shared.set_applied(self.machine.applied().index);
         }
-        self.shared.restore_backlog.shrink(bytes);
+        self.shared.state.restore_backlog.shrink(bytes);
     }
 
     fn begin_restore(&mut self) -> Restore {
@@ -157,7 +165,7 @@ impl<M: StateMachine> ApplyThread<M> {
             self.shared.set_applied(restore.began_at.index);
         }
         self.shared.scrub.restoring.store(false, Ordering::Relaxed);
-        let interrupted = &self.shared.restore_interrupted;
+        let interrupted = &self.shared.state.restore_interrupted;
         interrupted.store(false, Ordering::Relaxed);
         self.notify(Notification::RestoreSuspended);
     }

@@ -158,7 +158,7 @@ fn flushed_position_replaces_a_checkpoint_if_it_is_new() {
 fn no_checkpoint_is_attempted_on_a_completely_full_disk() {
     let running = start(Store::default());
     assert_eq!(running.read().blocking_recv(), Ok(Ok(())));
-    running.shared.disk_free.store(0, Ordering::Relaxed);
+    running.shared.disk.free_bytes.store(0, Ordering::Relaxed);
     let (done, closed) = crossbeam_channel::bounded(1);
     running.send(ApplyJob::Close(done));
     assert_eq!(closed.recv_timeout(TIMEOUT), Ok(()));
@@ -185,7 +185,7 @@ fn snapshot_that_cannot_be_opened_fails_only_its_request() {
 fn conversion_is_reported_on_a_full_disk_too() {
     let running = start(Store::default());
     assert_eq!(running.read().blocking_recv(), Ok(Ok(())));
-    running.shared.disk_free.store(0, Ordering::Relaxed);
+    running.shared.disk.free_bytes.store(0, Ordering::Relaxed);
     running.shared.set_level(LEVEL_5);
     let deadline = Instant::now() + TIMEOUT;
     while running.store.lock().conversions == 0 {

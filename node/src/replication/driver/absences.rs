@@ -78,7 +78,7 @@ impl<O: Send + 'static> Driver<O> {
         let now = Moment {
             time: self.parts.clock.now(),
             first: status.first,
-            state_bytes: self.parts.shared.state_disk_bytes.load(Ordering::Relaxed),
+            state_bytes: self.parts.shared.state.disk_bytes.load(Ordering::Relaxed),
         };
         self.absences.update(&listed, is_absent, now);
         self.absences

@@ -50,7 +50,7 @@ impl<O: Send + 'static> Driver<O> {
     pub(super) fn commit(&mut self, index: Index) {
         self.parts.shared.set_commit(index);
         // A linearizable read on the primary waits for forwarded commands too.
-        let until = &self.parts.shared.applies_eagerly_until;
+        let until = &self.parts.shared.clients.applies_eagerly_until;
         let delays_reads = self.pending.starts_by(index)
             && self.parts.clock.now().0 < until.load(Ordering::Relaxed);
         let mut waiters = self.pending.through(index);
@@ -73,7 +73,7 @@ impl<O: Send + 'static> Driver<O> {
         if self.parts.replica.is_being_replaced() {
             return refuse(proposals, &ReplicationError::NotPrimary);
         }
-        let disk_bytes = self.parts.shared.disk_total.load(Ordering::Relaxed);
+        let disk_bytes = self.parts.shared.disk.total_bytes.load(Ordering::Relaxed);
         if !self.pending.has_capacity(disk_bytes) {
             return refuse(proposals, &ReplicationError::Overloaded);
         }
@@ -139,7 +139,7 @@ impl<O: Send + 'static> Driver<O> {
         self.forwarded_reads.retain(|_, reply| !reply.is_closed());
         self.prune_forwarded();
         self.parts.proposals.prune_abandoned();
-        self.parts.shared.ordered.prune_abandoned();
+        self.parts.shared.clients.ordered.prune_abandoned();
     }
 }
 

@@ -70,7 +70,7 @@ impl<O: Send + 'static> Driver<O> {
     /// does not count, and resyncs from a snapshot.
     pub(super) fn needed_by_subscribers(&self) -> Option<Index> {
         let shared = &self.parts.shared;
-        let affordable = shared.disk_total.load(Ordering::Relaxed) / LOG_RETAIN_DISK_DIVISOR;
+        let affordable = shared.disk.total_bytes.load(Ordering::Relaxed) / LOG_RETAIN_DISK_DIVISOR;
         let bound = self.parts.retain_bytes.saturating_mul(FEED_RETAIN_FACTOR);
         let within = |index: &Index| self.parts.tail.bytes_after(*index) <= bound.min(affordable);
         let subscribers = shared.feed.subscribers().into_iter();

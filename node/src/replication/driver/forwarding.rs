@@ -110,7 +110,7 @@ impl<O: Send + 'static> Driver<O> {
 
     /// Forwarding involves all nodes, so spinning would cost far more CPU time than it saves latency.
     fn pause_spinning(&mut self) {
-        self.spins_from = self
+        self.spinning.paused_until = self
             .parts
             .clock
             .now()
@@ -125,7 +125,7 @@ impl<O: Send + 'static> Driver<O> {
         }
         self.pause_spinning();
         let shared = &self.parts.shared;
-        let disk_bytes = shared.disk_total.load(Ordering::Relaxed);
+        let disk_bytes = shared.disk.total_bytes.load(Ordering::Relaxed);
         let has_capacity = self.pending.has_capacity(disk_bytes);
         let space = check_disk_space(shared, None);
         let mut sizes = Vec::new();

@@ -25,7 +25,7 @@ impl<O: Send + 'static> Driver<O> {
                     .take_if(|from| *from == session)
                     .is_some()
                 {
-                    let interrupted = &self.parts.shared.restore_interrupted;
+                    let interrupted = &self.parts.shared.state.restore_interrupted;
                     interrupted.store(true, Ordering::Relaxed);
                     self.apply_job(ApplyJob::SuspendRestore);
                 }

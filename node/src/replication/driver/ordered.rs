@@ -36,7 +36,7 @@ impl<O: Send + 'static> Driver<O> {
         }
         if accepts && !self.ordered.accepting {
             (self.ordered.accepting, self.ordered.loss) = (true, loss);
-            self.parts.shared.ordered.start_accepting();
+            self.parts.shared.clients.ordered.start_accepting();
         }
     }
 
@@ -44,7 +44,7 @@ impl<O: Send + 'static> Driver<O> {
     fn close_writer(&mut self) -> Vec<Bytes> {
         self.ordered.accepting = false;
         self.ordered.batches.clear();
-        self.parts.shared.ordered.stop_accepting()
+        self.parts.shared.clients.ordered.stop_accepting()
     }
 
     /// Appends the queued commands as one batch.
@@ -53,7 +53,7 @@ impl<O: Send + 'static> Driver<O> {
         if !self.ordered.accepting {
             return;
         }
-        let batch = self.parts.shared.ordered.take();
+        let batch = self.parts.shared.clients.ordered.take();
         if let Some(last) = self.append(batch.commands) {
             self.ordered.batches.push_back((last, batch.usage));
         }
@@ -88,7 +88,7 @@ impl<O: Send + 'static> Driver<O> {
         let batches = &mut self.ordered.batches;
         let awaited = !batches.is_empty();
         while let Some((_, usage)) = batches.pop_front_if(|(last, _)| *last <= commit) {
-            self.parts.shared.ordered.committed(usage);
+            self.parts.shared.clients.ordered.committed(usage);
         }
         awaited
     }
@@ -97,7 +97,7 @@ impl<O: Send + 'static> Driver<O> {
     /// serves only after it has applied its whole log.
     pub(super) fn pace_bulk_data(&self, status: &Status) {
         let shared = &self.parts.shared;
-        if !shared.ordered.has_writer() {
+        if !shared.clients.ordered.has_writer() {
             return;
         }
         let awaited = status.peers.iter().filter(|peer| peer.awaited);
@@ -105,6 +105,7 @@ impl<O: Send + 'static> Driver<O> {
         let slowest = applied.copied().fold(shared.applied(), Index::min);
         let lag_bytes = self.parts.tail.bytes_after(slowest);
         shared
+            .clients
             .ordered
             .set_apply_lags(lag_bytes > BULK_APPLY_LAG_BYTES);
     }

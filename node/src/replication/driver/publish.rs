@@ -21,11 +21,11 @@ impl<O: Send + 'static> Driver<O> {
             || replica.role_kind() == RoleKind::SteppedDown
             // Held requests check the role when they resume.
             || (replica.serves() && self.parts.role.borrow().role == Role::PrimaryWaiting);
-        self.publish_pending = now < self.digest_due && !awaited;
-        if self.publish_pending {
+        self.publishing.is_pending = now < self.publishing.due && !awaited;
+        if self.publishing.is_pending {
             return;
         }
-        self.digest_due = now.plus(Micros::from_millis(REPORT_PACE_MS));
+        self.publishing.due = now.plus(Micros::from_millis(REPORT_PACE_MS));
         let status = replica.status(now);
         self.update_answered_at(&status, now);
         self.pace_bulk_data(&status);
@@ -35,10 +35,10 @@ impl<O: Send + 'static> Driver<O> {
         let another = attached || has_reachable_complete_peer(&status);
         self.parts.shared.rebuildable.set_from_peer(another);
         self.publish_role(&status, attached, now);
-        let full = self.parts.shared.disk_full.load(Ordering::Relaxed);
+        let full = self.parts.shared.disk.is_full.load(Ordering::Relaxed);
         let digest = Digest::of(&status, full);
-        if self.digest.as_ref() != Some(&digest) {
-            self.digest = Some(digest);
+        if self.publishing.digest.as_ref() != Some(&digest) {
+            self.publishing.digest = Some(digest);
             self.parts.changed.send_modify(|count| *count += 1);
         }
     }

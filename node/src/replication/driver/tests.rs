@@ -163,7 +163,7 @@ fn bulk_data_waits_while_the_primary_or_its_standby_has_much_to_apply() {
     for (own, theirs, granted) in [(last, 0, false), (0, last, false), (last, 2, true)] {
         driver.parts.shared.set_applied(Index(own));
         driver.notification(Notification::PeerApplied(session, Index(theirs)));
-        driver.digest_due = Micros(0);
+        driver.publishing.due = Micros(0);
         driver.process_outputs();
         let capacity = writer.bulk_capacity(1).now_or_never();
         assert_eq!(capacity.is_some(), granted, "{own} and {theirs} applied");

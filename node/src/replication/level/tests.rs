@@ -21,7 +21,7 @@ async fn a_cluster_node_reports_the_level_only_while_the_call_waits() {
 #[tokio::test]
 async fn a_standalone_node_raises_the_level_by_itself() {
     let (mut shared, (driver, mut inbox)) = (Shared::new(Index(0)), unbounded_channel());
-    shared.standalone = true;
+    shared.setup.standalone = true;
     let (result, ()) = tokio::join!(require(&shared, &driver, 2), async {
         let sent = inbox.recv().await;
         assert!(matches!(

@@ -173,12 +173,12 @@ fn append_waits_for_disk_space_and_reports_a_full_disk() {
         Some(Command::Notification(Notification::ReportNow))
     ));
     assert_eq!(durable(&mut inbox), Index(1));
-    assert!(shared.log_awaits_space.load(Ordering::Relaxed));
-    assert!(shared.disk_full.load(Ordering::Relaxed));
+    assert!(shared.log.awaits_space.load(Ordering::Relaxed));
+    assert!(shared.disk.is_full.load(Ordering::Relaxed));
     full.store(false, Ordering::Relaxed);
     assert_eq!(durable(&mut inbox), Index(2));
     drop(working.join().expect("the thread resumes"));
-    assert!(!shared.log_awaits_space.load(Ordering::Relaxed));
+    assert!(!shared.log.awaits_space.load(Ordering::Relaxed));
     drop(dir);
 }
 
@@ -225,7 +225,7 @@ fn no_log_is_retained_while_the_disk_is_full() {
     let plenty = 1 << 30;
     thread.release(Index(3), Index(3), plenty);
     assert_eq!(thread.log.base().index, Index(0));
-    thread.shared.disk_full.store(true, Ordering::Relaxed);
+    thread.shared.disk.is_full.store(true, Ordering::Relaxed);
     thread.release(Index(3), Index(3), plenty);
     assert_eq!(thread.log.base().index, Index(2));
     drop(dir);
@@ -249,11 +249,11 @@ fn log_is_kept_for_a_lagging_follower_while_space_allows() {
     let Fixture {
         mut thread, dir, ..
     } = checkpointed();
-    thread.shared.disk_free.store(100, Ordering::Relaxed);
-    thread.shared.disk_total.store(200, Ordering::Relaxed);
+    thread.shared.disk.free_bytes.store(100, Ordering::Relaxed);
+    thread.shared.disk.total_bytes.store(200, Ordering::Relaxed);
     thread.release(Index(3), Index(0), 0);
     assert_eq!(thread.log.base().index, Index(0));
-    thread.shared.disk_free.store(50, Ordering::Relaxed);
+    thread.shared.disk.free_bytes.store(50, Ordering::Relaxed);
     thread.release(Index(3), Index(0), 0);
     assert_eq!(thread.log.base().index, Index(2));
     drop(dir);

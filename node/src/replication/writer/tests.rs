@@ -12,7 +12,7 @@ const HALF: u64 = BULK_UNCOMMITTED_BYTES as u64 / 2;
 
 fn open() -> (NodeWriter, mpsc::UnboundedReceiver<Command>) {
     let shared = Arc::new(Shared::new(Index(0)));
-    shared.ordered.start_accepting();
+    shared.clients.ordered.start_accepting();
     let (driver, inbox) = mpsc::unbounded_channel();
     let writer = NodeWriter::open(&shared, &driver).expect("the queue accepts writers");
     (writer, inbox)
@@ -24,7 +24,7 @@ fn submit(writer: &NodeWriter, bytes: u64) {
 }
 
 fn commit_all(writer: &NodeWriter) {
-    let queue = &writer.shared.ordered;
+    let queue = &writer.shared.clients.ordered;
     queue.committed(queue.take().usage);
 }
 
@@ -53,7 +53,7 @@ fn refused_command_closes_the_writer() {
         writer.submit(Bytes::new()),
         Err(ReplicationError::NotPrimary)
     );
-    assert_eq!(writer.shared.ordered.take().commands.len(), 1);
+    assert_eq!(writer.shared.clients.ordered.take().commands.len(), 1);
 }
 
 #[test]
@@ -68,13 +68,13 @@ fn new_writer_closes_the_previous_one_and_follows_its_commands() {
         Some(Err(ReplicationError::RoleLost))
     );
     new.submit("new".into()).expect("the writer is open");
-    assert_eq!(new.shared.ordered.take().commands, ["old", "new"]);
+    assert_eq!(new.shared.clients.ordered.take().commands, ["old", "new"]);
 }
 
 #[test]
 fn failed_reservation_leaves_the_writer_open() {
     let (writer, _inbox) = open();
-    let free = &writer.shared.disk_free;
+    let free = &writer.shared.disk.free_bytes;
     free.store(DISK_RESERVE_BYTES + 1_000, Ordering::Relaxed);
     submit(&writer, 400);
     assert_eq!(writer.reserve(600), Ok(()));
@@ -104,7 +104,7 @@ fn bulk_capacity_is_bounded_and_granted_in_order() {
     assert!(is_granted(&mut small));
     let mut third = writer.bulk_capacity(HALF);
     assert!(!is_granted(&mut third), "grants count before they are used");
-    writer.shared.ordered.prune_abandoned();
+    writer.shared.clients.ordered.prune_abandoned();
     assert!(is_granted(&mut third));
 }
 
@@ -118,7 +118,7 @@ fn small_commands_and_oversized_requests_do_not_block_bulk_data() {
 #[test]
 fn closing_fails_every_waiter() {
     let (writer, _inbox) = open();
-    writer.shared.ordered.set_apply_lags(true);
+    writer.shared.clients.ordered.set_apply_lags(true);
     let mut waiters = [
         writer.bulk_capacity(1),
         writer.bulk_capacity(1),
@@ -127,7 +127,7 @@ fn closing_fails_every_waiter() {
     for waiter in &mut waiters {
         assert_eq!(waiter.now_or_never(), None);
     }
-    writer.shared.ordered.stop_accepting();
+    writer.shared.clients.ordered.stop_accepting();
     for waiter in &mut waiters {
         assert!(matches!(waiter.now_or_never(), Some(Err(_))));
     }

@@ -68,20 +68,22 @@ fn a_state_is_kept_until_its_replacement_is_durable_or_needs_the_space() {
     assert!(!is_removed(|shared| shared.set_checkpoint(Index(69))));
     assert!(is_removed(|shared| shared.set_checkpoint(Index(70))));
     assert!(is_removed(|shared| shared
+        .log
         .snapshot_installed
         .store(true, Ordering::Relaxed)));
     assert!(!is_removed(|shared| {
-        shared.losses.store(1, Ordering::Relaxed);
+        shared.state.losses.store(1, Ordering::Relaxed);
         shared.set_checkpoint(Index(70));
-        shared.restore_backlog.grow(1);
-        shared.disk_full.store(true, Ordering::Relaxed);
+        shared.state.restore_backlog.grow(1);
+        shared.disk.is_full.store(true, Ordering::Relaxed);
     }));
-    assert!(!is_removed(|shared| shared.restore_backlog.grow(1)));
+    assert!(!is_removed(|shared| shared.state.restore_backlog.grow(1)));
     assert!(!is_removed(|shared| shared
-        .disk_full
+        .disk
+        .is_full
         .store(true, Ordering::Relaxed)));
     assert!(is_removed(|shared| {
-        shared.restore_backlog.grow(1);
-        shared.disk_full.store(true, Ordering::Relaxed);
+        shared.state.restore_backlog.grow(1);
+        shared.disk.is_full.store(true, Ordering::Relaxed);
     }));
 }

@@ -13,38 +13,70 @@ pub(super) const CORRUPT_KINDS: [io::ErrorKind; 4] = [
     io::ErrorKind::InvalidInput,
 ];
 
+/// What a caller can do about an [`EngineError`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EngineErrorKind {
+    /// Stored data is corrupt. Retrying will not help; the engine must be rebuilt.
+    Corruption,
+    /// An earlier write failed, perhaps in the background, for a reason other than known damage.
+    /// The engine takes no write until it is opened again.
+    Poisoned,
+    /// The operating system failed, which may be transient or fixable from outside.
+    Io(io::ErrorKind),
+    /// Anything else, such as files that a newer version wrote.
+    Other,
+}
+
 /// An engine failure. The caller must restart the process or rebuild the engine.
 #[derive(Debug, thiserror::Error)]
-#[error("engine: {}{}", if self.is_corruption() { "damaged data: " } else { "" }, .0)]
-pub struct EngineError(#[source] pub Box<dyn std::error::Error + Send + Sync>);
+#[error("engine: {}{cause}", if self.is_corruption() { "damaged data: " } else { "" })]
+pub struct EngineError {
+    kind: EngineErrorKind,
+    #[source]
+    cause: Box<dyn std::error::Error + Send + Sync>,
+}
 
 impl EngineError {
-    /// Whether stored data is corrupt. Retrying will not help; the engine must be rebuilt.
-    #[must_use]
-    pub fn is_corruption(&self) -> bool {
-        let Self(cause) = self;
-        cause.is::<Damaged>()
-            || cause.downcast_ref().is_some_and(is_fjall_corruption)
-            || cause
-                .downcast_ref()
-                .is_some_and(WorkerFailure::is_corruption)
+    /// Creates an error. The kind is decided here, where the cause's type is still known.
+    pub fn new(
+        kind: EngineErrorKind,
+        cause: impl Into<Box<dyn std::error::Error + Send + Sync>>,
+    ) -> Self {
+        let cause = cause.into();
+        Self { kind, cause }
     }
 
-    /// Whether an earlier write failed, perhaps in the background, for a reason other than known damage.
+    /// The error's kind.
     #[must_use]
-    pub fn is_poisoned(&self) -> bool {
-        let Self(cause) = self;
-        matches!(cause.downcast_ref(), Some(fjall::Error::Poisoned))
-            || (cause.is::<WorkerFailure>() && !self.is_corruption())
+    pub const fn kind(&self) -> EngineErrorKind {
+        self.kind
+    }
+
+    /// Whether the kind is [`EngineErrorKind::Corruption`].
+    #[must_use]
+    pub const fn is_corruption(&self) -> bool {
+        matches!(self.kind, EngineErrorKind::Corruption)
+    }
+
+    /// The message of the cause alone.
+    pub(super) fn cause_message(&self) -> String {
+        self.cause.to_string()
     }
 }
 
 pub(super) fn engine_error(error: fjall::Error) -> EngineError {
-    EngineError(Box::new(error))
+    use fjall::Error;
+    let kind = match &error {
+        _ if is_fjall_corruption(&error) => EngineErrorKind::Corruption,
+        Error::Poisoned => EngineErrorKind::Poisoned,
+        Error::Io(cause) | Error::Storage(LsmError::Io(cause)) => EngineErrorKind::Io(cause.kind()),
+        _ => EngineErrorKind::Other,
+    };
+    EngineError::new(kind, error)
 }
 
 pub(super) fn io_error(error: io::Error) -> EngineError {
-    EngineError(Box::new(error))
+    EngineError::new(EngineErrorKind::Io(error.kind()), error)
 }
 
 /// Whether fjall failed on corrupt data. Excludes files written by a newer version and errors from
@@ -72,7 +104,7 @@ pub(super) struct Damaged(pub String);
 
 impl From<Damaged> for EngineError {
     fn from(damaged: Damaged) -> Self {
-        Self(Box::new(damaged))
+        Self::new(EngineErrorKind::Corruption, damaged)
     }
 }
 
@@ -80,6 +112,17 @@ impl From<Damaged> for EngineError {
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("a flush or merge failed: {0}")]
 pub(super) struct WorkerFailure(pub String);
+
+impl From<WorkerFailure> for EngineError {
+    fn from(failure: WorkerFailure) -> Self {
+        let kind = if failure.is_corruption() {
+            EngineErrorKind::Corruption
+        } else {
+            EngineErrorKind::Poisoned
+        };
+        Self::new(kind, failure)
+    }
+}
 
 impl WorkerFailure {
     /// Classifies the text as [`is_fjall_corruption`] would classify the original error.

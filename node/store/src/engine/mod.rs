@@ -28,7 +28,7 @@ mod segments;
 mod tables;
 
 pub use self::damage::Gap;
-pub use self::error::EngineError;
+pub use self::error::{EngineError, EngineErrorKind};
 pub use self::fjall::AfterBreak;
 pub use self::fjall_engine::FjallEngine;
 pub use self::interface::{Batch, Engine, EngineSnapshot, Layout, Pair, PairIter, Reclaimed};

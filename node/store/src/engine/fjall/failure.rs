@@ -10,6 +10,7 @@ use fjall::{Keyspace, PersistMode};
 use parking_lot::Mutex;
 
 use super::store::Store;
+use crate::engine::EngineErrorKind;
 use crate::engine::error::{EngineError, WorkerFailure, io_error};
 use crate::limits::ENGINE_FLUSH_FREE_BYTES;
 
@@ -51,7 +52,7 @@ impl Store {
     /// Returns the error to report for a failed write. If fjall only says that the database is
     /// poisoned, this replaces that with the cause, where it is known.
     pub fn write_failed(&self, error: EngineError) -> EngineError {
-        if !error.is_poisoned() {
+        if error.kind() != EngineErrorKind::Poisoned {
             return error;
         }
         let is_full = self.disk().is_ok_and(|disk| {
@@ -62,7 +63,7 @@ impl Store {
             return io_error(io::Error::new(io::ErrorKind::StorageFull, message));
         }
         let failure = FAILURE_LOG.latest.lock().clone();
-        failure.map_or(error, |failure| EngineError(Box::new(failure)))
+        failure.map_or(error, EngineError::from)
     }
 
     /// Whether fjall refuses writes until the store is opened again. This writes out the journal's
@@ -113,7 +114,7 @@ mod tests {
             std::thread::sleep(Duration::from_millis(10));
         }
         let error = write().unwrap_err();
-        assert!(error.is_corruption() && !error.is_poisoned(), "{error}");
+        assert!(error.is_corruption(), "{error}");
         assert!(error.to_string().contains("No such file"), "{error}");
     }
 }

@@ -17,6 +17,7 @@ use super::list::List;
 use super::read;
 use super::retired::RetiredFiles;
 use super::state::{Checkpoints, State};
+use crate::engine::EngineErrorKind;
 use crate::engine::error::{Damaged, EngineError, io_error};
 use crate::engine::fjall::Store;
 use crate::engine::interface::Batch;
@@ -35,15 +36,14 @@ pub(super) enum Failure {
 
 impl Failure {
     pub fn of(error: &EngineError) -> Self {
-        let EngineError(inner) = error;
-        let message = inner.to_string();
-        if error.is_corruption() {
-            return Self::Damaged(message);
+        let message = error.cause_message();
+        match error.kind() {
+            EngineErrorKind::Corruption => Self::Damaged(message),
+            EngineErrorKind::Io(kind) => Self::Io(kind, message),
+            EngineErrorKind::Poisoned | EngineErrorKind::Other => {
+                Self::Io(io::ErrorKind::Other, message)
+            }
         }
-        let first: &(dyn std::error::Error + 'static) = &**inner;
-        let mut causes = std::iter::successors(Some(first), |&cause| cause.source());
-        let kind = causes.find_map(|cause| cause.downcast_ref().map(io::Error::kind));
-        Self::Io(kind.unwrap_or(io::ErrorKind::Other), message)
     }
 
     pub fn error(&self) -> EngineError {

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use standby_interface::{MachineError, StateMachine};
 use standby_store::engine::{
-    Batch, Content, Engine, EngineError, EngineSnapshot, MemoryEngine, Pair, PairIter, Reclaimed,
+    Batch, Content, Engine, EngineError, EngineErrorKind, EngineSnapshot, MemoryEngine, Pair,
+    PairIter, Reclaimed,
 };
 
 use super::model::Model;
@@ -43,7 +44,8 @@ impl Disk {
     }
 
     fn engine_operation(&self) -> Result<(), EngineError> {
-        self.operation().map_err(|error| EngineError(error.into()))
+        self.operation()
+            .map_err(|error| EngineError::new(EngineErrorKind::Other, error))
     }
 }
 
