@@ -157,13 +157,9 @@ impl Call {
         self.register();
     }
 
-    /// Like [`Call::send`], for bytes that were built in `memory`.
-    pub(crate) fn send_reserved(&self, bytes: Pieces, memory: Reservation, reload: Reload) {
-        let mut sending = self.sending();
-        sending.prepare(memory, None);
-        sending.enqueue(bytes, Some(reload));
-        drop(sending);
-        self.register();
+    /// Holds `memory` until the next [`Call::send`] takes it over.
+    pub(crate) fn hold_for_next_message(&self, memory: Reservation) {
+        self.sending().prepare(memory, None);
     }
 
     /// Sets the function that drops the call's backlog when its client is behind and memory is

@@ -437,6 +437,10 @@ pub const FRAME_BYTES: [usize; 3] = [64 << 10, 8 << 10, 1 << 10];
 pub const FRAME_SLACK_BYTES: usize = 256;
 /// Maximum number of a call's frames that the connection has taken but not written.
 pub const FRAMES_IN_FLIGHT: usize = 2;
+/// The largest HTTP/2 frame that gRPC clients take.
+pub const FULL_FRAME_BYTES: usize = 16 << 10;
+/// Full frames are joined into writes of this size, which is as much as rustls takes at once.
+pub const COALESCED_WRITE_BYTES: usize = 64 << 10;
 /// The share of unwritten frames, without a memory limit.
 pub const FRAMES_DEFAULT_BYTES: u64 = 64 << 20;
 /// At least this much of a reloaded response is kept.

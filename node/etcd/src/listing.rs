@@ -7,7 +7,8 @@
 //!
 //! The body is encoded in *windows* of a fixed size. Each window is read in a turn of its own, once
 //! the client has taken the previous one. So a client holds one window, however large its response
-//! is and however slowly it reads.
+//! is and however slowly it reads. Most listings are pages that fit one window, so the first window is
+//! read in the turn that measures the listing.
 
 mod grpc;
 
@@ -19,9 +20,10 @@ use futures::{StreamExt as _, stream};
 use http::HeaderMap;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
+use standby_interface::budget::{Priority, Reservation};
 use tokio_util::task::AbortOnDropHandle;
-use tonic::Status;
 use tonic::body::Body;
+use tonic::{Response, Status};
 
 use crate::blocking::run_blocking;
 use crate::call::{Call, Pieces, Reload};
@@ -57,27 +59,74 @@ pub(crate) trait Encoding: Send + Sync {
 pub(crate) struct ListingBody {
     pub listing: Arc<Listing>,
     pub encoding: Arc<dyn Encoding>,
+    /// The first window and its end, if it has been read. The call holds its memory.
+    pub first_window: Option<(Bytes, Cursor)>,
 }
 
-/// Measures `listing`, in as many turns of `call` as it takes.
-pub(crate) async fn measure(call: &Call, listing: &mut Listing) -> Result<(), EtcdError> {
+/// How far the first turn of a listing got.
+enum Progress<M, C> {
+    Answered(Response<M>),
+    Measuring(C, Listing),
+}
+
+/// Answers `call` with the listing that `begin` starts. `respond` builds the response once the listing
+/// is measured, and also gets the context that `begin` returned.
+pub(crate) async fn serve<M, C>(
+    call: &Call,
+    begin: impl FnOnce() -> Result<(C, Listing), EtcdError>,
+    respond: impl Fn(C, Listing) -> Result<Response<M>, EtcdError>,
+) -> Result<Response<M>, EtcdError> {
+    let (turn, memory) = call.first_turn(0).await?;
+    let progress = run_blocking(|| {
+        let (context, mut listing) = begin()?;
+        measure_in_turn(&mut listing)?;
+        if !listing.is_measured() {
+            return Ok(Progress::Measuring(context, listing));
+        }
+        let mut response = respond(context, listing)?;
+        if let Some(body) = response.extensions_mut().get_mut::<ListingBody>() {
+            body.read_first_window(call, memory)?;
+        }
+        Ok::<_, EtcdError>(Progress::Answered(response))
+    });
+    drop(turn);
+    let (context, mut listing) = match progress? {
+        Progress::Answered(response) => return Ok(response),
+        Progress::Measuring(context, listing) => (context, listing),
+    };
     while !listing.is_measured() {
         let _turn = call.turn(0).await?;
-        run_blocking(|| measure_in_turn(listing))?;
+        run_blocking(|| measure_in_turn(&mut listing))?;
     }
-    Ok(())
+    respond(context, listing)
 }
 
 /// Measures as much of `listing` as one turn allows.
-pub(crate) fn measure_in_turn(listing: &mut Listing) -> Result<(), EtcdError> {
+fn measure_in_turn(listing: &mut Listing) -> Result<(), EtcdError> {
     (0..LISTING_BATCHES_PER_TURN).try_for_each(|_| listing.measure_batch())
 }
 
 impl ListingBody {
+    /// Reads the first window, unless that has to wait for memory or for the final encoding.
+    fn read_first_window(&mut self, call: &Call, mut memory: Reservation) -> Result<(), EtcdError> {
+        if call.is_direct() && memory.try_grow_to(WINDOW_RESERVATION_BYTES, Priority::Low) {
+            let mut end = Cursor::default();
+            let window = self.read_window(&mut end)?;
+            memory.resize(window.len() as u64);
+            call.hold_for_next_message(memory);
+            self.first_window = Some((window, end));
+        }
+        Ok(())
+    }
+
     /// The response body for `call`.
-    pub(crate) fn into_body(self, call: Call) -> Body {
+    pub(crate) fn into_body(mut self, call: Call) -> Body {
+        let start = self.first_window.take().map(|(window, end)| {
+            self.clone().send(&call, window, Cursor::default());
+            end
+        });
         let trailers = self.encoding.trailers().map(Frame::trailers);
-        let windows = stream::try_unfold(Cursor::default(), move |cursor| {
+        let windows = stream::try_unfold(start.unwrap_or_default(), move |cursor| {
             let body = self.clone();
             let call = call.clone();
             async move {
@@ -106,13 +155,19 @@ impl ListingBody {
         let mut end = start.clone();
         let window = run_blocking(|| self.read_window(&mut end))?;
         if !window.is_empty() {
-            let reload = Reload {
-                bytes: 2 * window.len() as u64,
-                read: Arc::new(move || self.read_window(&mut start.clone()).ok().map(Pieces::from)),
-            };
-            call.send_reserved(window.into(), memory, reload);
+            call.hold_for_next_message(memory);
+            self.send(&call, window, start);
         }
         Ok(end)
+    }
+
+    /// Queues the `window` that begins at `start`. It is read again if it has to be evicted.
+    fn send(self, call: &Call, window: Bytes, start: Cursor) {
+        let reload = Reload {
+            bytes: 2 * window.len() as u64,
+            read: Arc::new(move || self.read_window(&mut start.clone()).ok().map(Pieces::from)),
+        };
+        call.send(window.into(), Some(reload));
     }
 
     /// Encodes one window, and advances `cursor` past it. It is empty if filters left out every key
@@ -120,7 +175,8 @@ impl ListingBody {
     fn read_window(&self, cursor: &mut Cursor) -> Result<Bytes, EtcdError> {
         // The last record overshoots the window's size. The margin saves a reallocation for a
         // record of ordinary size.
-        let mut window = Vec::with_capacity(LISTING_WINDOW_BYTES + LISTING_WINDOW_BYTES / 8);
+        let bytes = self.listing.kvs_bytes().min(LISTING_WINDOW_BYTES);
+        let mut window = Vec::with_capacity(bytes + bytes / 8);
         for _ in 0..LISTING_BATCHES_PER_TURN {
             if cursor.is_at_section_start() {
                 window.extend_from_slice(self.encoding.joint(cursor.section));

@@ -404,6 +404,11 @@ impl Memory {
             .get_or_init(|| Semaphore::new(INLINE_READS_MAX))
     }
 
+    /// Whether unwritten frames take so little of their share that new ones have the largest size.
+    pub(crate) fn has_large_frames(&self) -> bool {
+        self.frame_bytes() == FRAME_BYTES[0]
+    }
+
     /// The size of the next frame of a response. It shrinks as unwritten frames fill their share.
     pub(crate) fn frame_bytes(&self) -> usize {
         let shares = self.used.shares.as_ref();

@@ -2,7 +2,7 @@
 //!
 //! A read is first tried inline, which means without a turn and with a small allowance. If it
 //! outgrows that, it either becomes a [listing](crate::listing), or starts again in a turn, with
-//! more memory at each attempt.
+//! more memory at each attempt. A range that is likely to be large becomes a listing at once.
 
 use std::time::Duration;
 
@@ -37,6 +37,11 @@ impl Effort {
 }
 
 impl Call {
+    /// The size of the largest message that is read inline.
+    pub(crate) fn inline_bytes_max(&self) -> usize {
+        self.memory().frame_bytes().max(INLINE_READ_BYTES_MIN)
+    }
+
     /// Runs `work`, which builds the next message, without a turn. The attempt succeeds only if the
     /// message takes about one frame or less.
     pub(crate) async fn read_inline<T>(
@@ -46,7 +51,7 @@ impl Call {
     ) -> Attempt<T> {
         let frame_bytes = self.memory().frame_bytes();
         // An allowance counts every byte twice: as data, and in its encoding.
-        let max_bytes = 2 * frame_bytes.max(INLINE_READ_BYTES_MIN) as u64;
+        let max_bytes = 2 * self.inline_bytes_max() as u64;
         let mut allowance = Allowance::up_to(max_bytes)
             .within(self.client().budget().reservation(), frame_bytes as u64)
             .visiting(INLINE_READ_KEYS);

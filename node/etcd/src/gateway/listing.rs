@@ -33,6 +33,7 @@ pub(super) fn to_json(body: ListingBody, outline: &[u8], record: MessageDescript
     joints.push(rest.to_vec());
     ListingBody {
         encoding: Arc::new(Json { joints, record }),
+        first_window: None,
         ..body
     }
 }

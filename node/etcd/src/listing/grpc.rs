@@ -110,11 +110,7 @@ fn respond<M>(
     mut joints: Vec<Vec<u8>>,
 ) -> Result<Response<M>, EtcdError> {
     let mut response = Response::new(outline);
-    let kvs_bytes: usize = listing
-        .sections()
-        .iter()
-        .map(|section| section.kvs_bytes)
-        .sum();
+    let kvs_bytes = listing.kvs_bytes();
     if kvs_bytes == 0 {
         return Ok(response);
     }
@@ -130,6 +126,7 @@ fn respond<M>(
     response.extensions_mut().insert(ListingBody {
         listing: Arc::new(listing),
         encoding: Arc::new(Grpc { joints }),
+        first_window: None,
     });
     Ok(response)
 }

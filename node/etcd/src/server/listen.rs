@@ -31,6 +31,7 @@ use tonic::Status;
 use tonic::body::Body;
 
 use super::authority::LenientAuthority;
+use super::coalesce::Coalescing;
 use super::connections::{CloseSignals, Generation};
 use super::dispatch::is_grpc;
 use super::endpoint::Established;
@@ -267,6 +268,7 @@ impl<S: Handler> Connection<S> {
         let (reader, writer) = tokio::io::split(crate::metrics::count_traffic(io));
         let reader = call::Throttled::new(reader, &shared);
         let reader = LenientAuthority::new(PrefaceTimeout::new(reader));
+        let writer = Coalescing::new(writer, self.server.memory.clone());
         let io = DelayedPingAcks::new(tokio::io::join(reader, writer));
         let builder = http_settings(self.server.streams_max);
         let connection = builder.serve_connection(TokioIo::new(io), handler);

@@ -99,17 +99,18 @@ struct Batch {
 }
 
 /// What the in-memory state knows about a version.
-#[derive(Clone, Copy)]
 struct Version {
     located: Located,
     /// The version's lease, if the response can be built without reading the record.
     lease: Option<i64>,
+    /// The version's record, if it is in the cache of recent writes.
+    cached: Option<Bytes>,
 }
 
 impl Batch {
-    fn iter(&self) -> impl DoubleEndedIterator<Item = (&[u8], Version)> {
+    fn iter(&self) -> impl DoubleEndedIterator<Item = (&[u8], &Version)> {
         let versions = self.versions.iter();
-        versions.map(|(key, version)| (&self.key_bytes[key.clone()], *version))
+        versions.map(|(key, version)| (&self.key_bytes[key.clone()], version))
     }
 }
 
@@ -119,6 +120,39 @@ fn field_bytes(record_bytes: usize) -> usize {
 }
 
 impl ReadView {
+    /// Guesses the size of a range's response from its first record and its first batch of keys. The
+    /// guess is 0 for a single key, and if the response leaves out values or keys.
+    pub(crate) fn estimate_bytes(&self, request: &RangeRequest) -> usize {
+        let is_partial =
+            request.keys_only || request.count_only || range::has_revision_filters(request);
+        if request.range_end.is_empty() || is_partial {
+            return 0;
+        }
+        let keys_max = range::limit(request).min(LISTING_BATCH_KEYS);
+        let mut keys = 0;
+        let mut first = None;
+        if let Ok(core) = self.readable() {
+            let range = KeyRange::new(&request.key, &request.range_end);
+            let _ = core.index.visit(range, core.readable, |_, located| {
+                first.get_or_insert(located.modified);
+                keys += 1;
+                if keys < keys_max {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                }
+            });
+        }
+        // The read itself reports any error.
+        let size_of = |rev| {
+            self.shared
+                .engine
+                .value_bytes(&records::lookup_key(rev))
+                .ok()?
+        };
+        keys * first.and_then(size_of).unwrap_or(0)
+    }
+
     /// Begins the listing of one range, which must be [listable](is_listable).
     pub(crate) fn list(&self, request: &RangeRequest) -> Result<Listing, EtcdError> {
         let core = self.readable()?;
@@ -168,6 +202,11 @@ impl Listing {
         &self.sections
     }
 
+    /// The encoded size of the `kvs` of all sections.
+    pub fn kvs_bytes(&self) -> usize {
+        self.sections.iter().map(|section| section.kvs_bytes).sum()
+    }
+
     pub const fn is_measured(&self) -> bool {
         self.measured.section == self.sections.len()
     }
@@ -178,8 +217,10 @@ impl Listing {
             return Ok(());
         }
         let index = self.measured.section;
-        let batch = self.batch(&self.measured)?;
         let section = &self.sections[index];
+        // One extra key shows whether to set `more`.
+        let keys_left = (range::limit(&section.request) - section.keys).saturating_add(1);
+        let batch = self.batch(&self.measured, keys_left)?;
         let wanted = batch
             .iter()
             .filter(|(_, version)| range::passes_filters(&section.request, version.located));
@@ -219,7 +260,7 @@ impl Listing {
         mut take: impl FnMut(&[u8]) -> Result<ControlFlow<()>, EtcdError>,
     ) -> Result<(), EtcdError> {
         let section = &self.sections[cursor.section];
-        let batch = self.batch(cursor)?;
+        let batch = self.batch(cursor, section.keys - cursor.keys)?;
         let mut records = ReadAhead::new(&*self.view.shared.engine);
         let mut last_key = None;
         for (key, version) in batch.iter() {
@@ -260,13 +301,17 @@ impl Listing {
         &self,
         request: &RangeRequest,
         key: &[u8],
-        Version { located, lease }: Version,
+        version: &Version,
         records: &mut ReadAhead<'_>,
     ) -> Result<Bytes, EtcdError> {
-        let lease = if let Some(lease) = lease {
+        let located = version.located;
+        let lease = if let Some(lease) = version.lease {
             lease
         } else {
-            let record = records.fetch_encoded(located.modified)?;
+            let record = match &version.cached {
+                Some(cached) => Some(cached.clone()),
+                None => records.fetch_encoded(located.modified)?,
+            };
             let record = record.ok_or_else(|| self.explain_missing(located))?;
             if !request.keys_only {
                 return Ok(record);
@@ -282,7 +327,7 @@ impl Listing {
         &self,
         request: &RangeRequest,
         key: &[u8],
-        version: Version,
+        version: &Version,
     ) -> Result<usize, EtcdError> {
         let engine = &*self.view.shared.engine;
         if request.keys_only {
@@ -290,26 +335,35 @@ impl Listing {
                 .record(request, key, version, &mut ReadAhead::new(engine))?
                 .len());
         }
+        if let Some(cached) = &version.cached {
+            return Ok(cached.len());
+        }
         let bytes = engine.value_bytes(&records::lookup_key(version.located.modified))?;
         bytes.ok_or_else(|| self.explain_missing(version.located))
     }
 
-    fn batch(&self, cursor: &Cursor) -> Result<Batch, EtcdError> {
+    /// The batch at `cursor`, of a section that returns at most `keys_left` more keys.
+    fn batch(&self, cursor: &Cursor, keys_left: usize) -> Result<Batch, EtcdError> {
         let request = &self.sections[cursor.section].request;
+        let keys_max = if range::has_revision_filters(request) {
+            LISTING_BATCH_KEYS
+        } else {
+            keys_left.min(LISTING_BATCH_KEYS)
+        };
         let from = cursor.from.as_ref().unwrap_or(&request.key);
         let mut batch = Batch::default();
-        let mut collect = |core: &Core, key: &[u8], located, is_newest| {
-            if batch.versions.len() == LISTING_BATCH_KEYS
-                || batch.key_bytes.len() >= LISTING_BATCH_BYTES
-            {
+        let mut collect = |core: &Core, key: &[u8], located: Located, is_newest| {
+            if batch.versions.len() == keys_max || batch.key_bytes.len() >= LISTING_BATCH_BYTES {
                 return ControlFlow::Break(());
             }
             let start = batch.key_bytes.len();
-            let lease = range::lease_without_record(core, request, key, is_newest);
+            let version = Version {
+                located,
+                lease: range::lease_without_record(core, request, key, is_newest),
+                cached: core.cache.get(located.modified),
+            };
             batch.key_bytes.extend_from_slice(key);
-            batch
-                .versions
-                .push((start..start + key.len(), Version { located, lease }));
+            batch.versions.push((start..start + key.len(), version));
             ControlFlow::Continue(())
         };
         let range = KeyRange::new(from, &request.range_end);

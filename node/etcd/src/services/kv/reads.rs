@@ -2,7 +2,6 @@
 
 use tonic::Response;
 
-use crate::blocking::run_blocking;
 use crate::call::{Call, Effort};
 use crate::error::EtcdError;
 use crate::limits::POINT_READS_MAX;
@@ -12,7 +11,7 @@ use crate::pb::etcdserverpb::request_op::Request;
 use crate::pb::etcdserverpb::{
     RangeRequest, RangeResponse, ResponseHeader, TxnRequest, TxnResponse,
 };
-use crate::state::{ReadView, is_listable, ranges_of};
+use crate::state::{Listing, ReadView, is_listable, ranges_of};
 
 /// Serves a range: inline if it is small, and otherwise as a listing if it can be one. `header` gives
 /// the response's header for a revision.
@@ -31,16 +30,17 @@ pub(super) async fn range(
     if !call.is_from_client() || !is_listable(request) {
         return call.read(effort, view.memory().response_max(), read).await;
     }
-    if let Attempt::Finished(response) = call.read_inline(effort, read).await {
+    if view.estimate_bytes(request) <= call.inline_bytes_max()
+        && let Attempt::Finished(response) = call.read_inline(effort, read).await
+    {
         return response;
     }
-    let turn = call.first_turn(0).await?;
-    let mut listing = view.list(request)?;
-    run_blocking(|| listing::measure_in_turn(&mut listing))?;
-    drop(turn);
-    listing::measure(call, &mut listing).await?;
-    let header = header(listing.revision());
-    listing::range_response(listing, header)
+    let begin = || Ok(((), view.list(request)?));
+    let respond = |(), listing: Listing| {
+        let header = header(listing.revision());
+        listing::range_response(listing, header)
+    };
+    listing::serve(call, begin, respond).await
 }
 
 /// Like [`range`], for a transaction that only reads.
@@ -60,15 +60,19 @@ pub(super) async fn txn(
     if !call.is_from_client() || !ranges.all(is_listable) {
         return call.read(effort, view.memory().response_max(), read).await;
     }
-    if let Attempt::Finished(response) = call.read_inline(effort, read).await {
+    // With comparisons, it is unknown which ranges will be read.
+    let first_range = ranges_of(&request.success).next();
+    let certain = first_range.filter(|_| request.compare.is_empty());
+    if certain.is_none_or(|range| view.estimate_bytes(range) <= call.inline_bytes_max())
+        && let Attempt::Finished(response) = call.read_inline(effort, read).await
+    {
         return response;
     }
-    let turn = call.first_turn(0).await?;
-    let (succeeded, mut listing) = run_blocking(|| view.list_txn(request))?;
-    drop(turn);
-    listing::measure(call, &mut listing).await?;
-    let header = header(listing.revision());
-    listing::txn_response(listing, header, succeeded)
+    let respond = |succeeded, listing: Listing| {
+        let header = header(listing.revision());
+        listing::txn_response(listing, header, succeeded)
+    };
+    listing::serve(call, || view.list_txn(request), respond).await
 }
 
 /// Reserves the memory for the values that a write will return, by reading them with `read`. Any
