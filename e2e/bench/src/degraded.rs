@@ -5,6 +5,7 @@ mod etcd_pods;
 mod figure;
 mod recovery;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -32,6 +33,9 @@ pub struct Options {
     /// How long each fault lasts.
     #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u32).range(10..=600))]
     seconds: u32,
+    /// How many times to run each case. The round with the median of slow seconds is reported.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    rounds: u32,
     /// Use the quickly compiling images of the e2e tests instead of release builds.
     #[arg(long)]
     fast: bool,
@@ -109,9 +113,12 @@ const FAULTS: [Fault; 7] = [
     },
 ];
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
+#[serde(rename_all = "camelCase")]
 struct Results {
     cases: Vec<Recovery>,
+    /// The slow seconds of each case's rounds, in ascending order.
+    slow_seconds: BTreeMap<&'static str, Vec<usize>>,
 }
 
 /// A cluster of either system.
@@ -131,26 +138,20 @@ pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<(
     let cluster = Cluster::attach_or_up(number, &progress).await?;
     operator::install(&cluster, 2, profile(options.fast), &progress).await?;
     etcd_pods::load_image(&cluster, &progress).await?;
-    let mut results = Results { cases: Vec::new() };
+    let mut results = Results::default();
     for fault in &faults {
         for (name, is_etcd) in fault.names.into_iter().zip([false, true]) {
-            let namespace = cluster.api.namespace(&format!("bench-{name}")).await?;
-            let outcome = async {
-                if !is_etcd {
-                    let run = measure_standby(&cluster, &namespace.name, fault, options.seconds);
-                    return Box::pin(run).await;
-                }
-                let subject = etcd_pods::start(&cluster, &namespace.name).await?;
-                let rates = Box::pin(measure(&cluster, subject, fault, options.seconds)).await?;
-                Ok((rates, None))
+            let mut rounds = Vec::new();
+            for _ in 0..options.rounds {
+                let round = run_case(&cluster, fault, (name, is_etcd), options.seconds);
+                let round = Box::pin(round).await?;
+                progress.println(&round.to_string());
+                rounds.push(round);
             }
-            .await;
-            namespace.remove().await?;
-            let (rates, primary_changes) = outcome?;
-            let mut case = Recovery::of(name, rates);
-            case.primary_changes = primary_changes;
-            progress.println(&case.to_string());
-            results.cases.push(case);
+            rounds.sort_by_key(|round| round.slow_seconds);
+            let slow_seconds = rounds.iter().map(|round| round.slow_seconds).collect();
+            results.slow_seconds.insert(name, slow_seconds);
+            results.cases.push(rounds.swap_remove(rounds.len() / 2));
             save(&results, json)?;
         }
     }
@@ -167,6 +168,29 @@ pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<(
         .map_err(Error::file("write", file))?;
     }
     Ok(())
+}
+
+async fn run_case(
+    cluster: &Cluster,
+    fault: &Fault,
+    (name, is_etcd): (&'static str, bool),
+    seconds: u32,
+) -> Result<Recovery> {
+    let namespace = cluster.api.namespace(&format!("bench-{name}")).await?;
+    let outcome = async {
+        if !is_etcd {
+            return Box::pin(measure_standby(cluster, &namespace.name, fault, seconds)).await;
+        }
+        let subject = etcd_pods::start(cluster, &namespace.name).await?;
+        let rates = Box::pin(measure(cluster, subject, fault, seconds)).await?;
+        Ok((rates, None))
+    }
+    .await;
+    namespace.remove().await?;
+    let (rates, primary_changes) = outcome?;
+    let mut case = Recovery::of(name, rates);
+    case.primary_changes = primary_changes;
+    Ok(case)
 }
 
 /// Returns the rates, and how often the primary has changed.

@@ -6,6 +6,7 @@ mod auth;
 pub mod deployed;
 mod json;
 pub(crate) mod scale;
+mod standard;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -98,7 +99,7 @@ pub async fn run(
     json: Option<&Path>,
 ) -> Result<()> {
     let names = LOADS.iter().map(|(name, _)| *name);
-    let names = names.chain(deployed::LOADS.iter().map(|load| load.name));
+    let names = names.chain(deployed::loads().map(|load| load.name));
     let names: Vec<&str> = names
         .chain(scale::LOADS.iter().map(|load| load.name))
         .collect();
@@ -139,11 +140,8 @@ pub async fn run(
             directory: &directory,
             progress: &progress,
         };
-        for load in deployed::LOADS
-            .iter()
-            .filter(|load| names.contains(&&load.name))
-        {
-            let measured = Box::pin(bench.measure(load, rounds)).await;
+        for load in deployed::loads().filter(|load| names.contains(&&load.name)) {
+            let measured = Box::pin(bench.measure(&load, rounds)).await;
             let measured = measured.map_err(failed("measure the default deployment"))?;
             results.ratios.extend(load.ratios(&measured));
             results.deployed.insert(load.name, measured);
@@ -279,8 +277,24 @@ async fn generate(mut command: Command, load: &str) -> Result<Report> {
     })
 }
 
-/// Parses the load generator's output. Watch workloads print two reports; the last one is used.
+/// Parses the load generator's output. A mix prints a report each for reads and writes. Their rates
+/// are added, and the percentiles are those of the more frequent kind.
 fn parse(text: &str) -> Option<Report> {
+    let Some((reads, writes)) = text.split_once("Total Write Ops") else {
+        return parse_last(text);
+    };
+    let reports: Vec<Report> = [reads, writes].into_iter().filter_map(parse_last).collect();
+    let most = reports
+        .iter()
+        .max_by(|a, b| a.per_second.total_cmp(&b.per_second))?;
+    Some(Report {
+        per_second: reports.iter().map(|report| report.per_second).sum(),
+        ..*most
+    })
+}
+
+/// Parses the last report. Watch workloads print one for the setup first.
+fn parse_last(text: &str) -> Option<Report> {
     let find = |start: &str, end: &str| {
         let lines = text
             .lines()

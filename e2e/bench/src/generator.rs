@@ -14,7 +14,8 @@ use crate::rounds::Report;
 use standby_e2e::limits::BENCH_STEP_TIMEOUT;
 use standby_e2e::programs::Programs;
 
-const WARM_UP: Duration = Duration::from_secs(1);
+/// How long a generator runs before the measurement.
+pub const WARM_UP: Duration = Duration::from_secs(1);
 const EXITED: &str = "the load generator exited; see its output above";
 
 /// A running generator, which is killed on drop.

@@ -7,6 +7,7 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 use crate::chart::{Row, RowStyle, dot_plot_in};
+use crate::etcd::deployed;
 use crate::rounds::{Round, Rounds, STANDBY};
 use crate::{existing_file, parse_output_path};
 use standby_e2e::error::{Error, Result, ensure};
@@ -54,6 +55,10 @@ const LOADS: [(&str, &str, &str); 8] = [
         "runzeo",
     ),
 ];
+const TITLE: &str =
+    "Throughput of each round relative to etcd or runzeo, and server CPU time per operation";
+const ALL_LOADS_TITLE: &str = "Throughput relative to etcd, and the busiest server's CPU time per \
+                               operation. Orange: etcd is ahead in one of them.";
 const SYSTEMS: [(&str, &str); 4] = [
     (STANDBY, "Standby"),
     ("etcd", "etcd"),
@@ -70,22 +75,53 @@ pub struct Options {
     /// Write the chart to this file as SVG.
     #[arg(long, value_name = "FILE", value_parser = parse_output_path)]
     figure: PathBuf,
+    /// Draw one line for every load of `bench etcd` that goes through the relay.
+    #[arg(long)]
+    all_loads: bool,
 }
 
 /// Draws the chart.
 pub fn run(options: &Options) -> Result<()> {
+    let (rows_of, title): (fn(&[u8]) -> _, _) = if options.all_loads {
+        (relay_rows, ALL_LOADS_TITLE)
+    } else {
+        (rows, TITLE)
+    };
     let mut all = Vec::new();
     for file in &options.from {
         let json = std::fs::read(file).map_err(Error::file("read", file))?;
         let named = |error| Error::Unexpected(format!("--from {}: {error}", file.display()));
-        all.extend(rows(&json).map_err(named)?);
+        all.extend(rows_of(&json).map_err(named)?);
     }
-    let chart = dot_plot_in(
-        "%",
-        "Throughput of each round relative to etcd or runzeo, and server CPU time per operation",
-        &all,
-    );
+    let chart = dot_plot_in("%", title, &all);
     std::fs::write(&options.figure, chart).map_err(Error::file("write", &options.figure))
+}
+
+/// One row for each load through the relay.
+fn relay_rows(json: &[u8]) -> Result<Vec<Row>> {
+    let results = serde_json::from_slice::<Value>(json)?;
+    let row = |load: deployed::Load| {
+        let rounds = Rounds::deserialize(&results["deployed"][load.name]).ok()?;
+        let medians = |of| rounds.median(STANDBY, of).zip(rounds.median("etcd", of));
+        let (rate, etcd_rate) = medians(|round| round.report.per_second)?;
+        let (cpu_us, etcd_cpu_us) = medians(|round| round.busiest_server_cpu_us)?;
+        let samples = rounds.0[STANDBY].iter();
+        let samples = samples.map(|round| 100.0 * round.report.per_second / etcd_rate);
+        Some(Row {
+            note: format!("{rate:.0} per s; {cpu_us:.0} µs, etcd {etcd_cpu_us:.0}"),
+            style: if rate < etcd_rate || cpu_us > etcd_cpu_us {
+                RowStyle::Baseline
+            } else {
+                RowStyle::Plain
+            },
+            ..Row::new(load.title?.to_owned(), samples.collect())
+        })
+    };
+    let rows: Vec<Row> = deployed::loads().filter_map(row).collect();
+    ensure(!rows.is_empty(), || {
+        "it compares no load through the relay".to_owned()
+    })?;
+    Ok(rows)
 }
 
 fn rows(json: &[u8]) -> Result<Vec<Row>> {

@@ -64,6 +64,8 @@ pub struct GroupUsage {
     pub user: Duration,
     /// The total time in the kernel.
     pub system: Duration,
+    /// The time of the busiest process.
+    pub busiest_process: Duration,
     /// The time of the busiest thread, and its name.
     pub busiest: (Duration, String),
     /// The duration of the measurement.
@@ -77,6 +79,8 @@ pub struct GroupMeter {
     began: Instant,
     /// In user mode and in the kernel.
     ticks: [u64; 2],
+    /// The CPU time of each process, by its ID.
+    times: BTreeMap<i32, Duration>,
     threads: BTreeMap<i32, Stat>,
 }
 
@@ -91,12 +95,14 @@ impl GroupMeter {
             members.extend(all.filter(|process| process.stat().is_ok_and(is_child)));
         }
         let mut ticks = [0; 2];
+        let mut times = BTreeMap::new();
         let mut threads = BTreeMap::new();
         for member in members {
             // A child that has exited counts in its parent.
             let (Ok(stat), Ok(tasks)) = (member.stat(), member.tasks()) else {
                 continue;
             };
+            times.insert(stat.pid, cpu_time(&stat));
             ticks[0] += stat.utime + stat.cutime.unsigned_abs();
             ticks[1] += stat.stime + stat.cstime.unsigned_abs();
             threads.extend(
@@ -110,6 +116,7 @@ impl GroupMeter {
             with_children,
             began: Instant::now(),
             ticks,
+            times,
             threads,
         })
     }
@@ -124,7 +131,13 @@ impl GroupMeter {
             let before = self.threads.get(&id).map(cpu_time).unwrap_or_default();
             (cpu_time(&stat).saturating_sub(before), stat.comm)
         });
+        let before = |id| self.times.get(id).copied().unwrap_or_default();
+        let processes = now
+            .times
+            .iter()
+            .map(|(id, time)| time.saturating_sub(before(id)));
         Ok(GroupUsage {
+            busiest_process: processes.max().unwrap_or_default(),
             user,
             system,
             busiest: threads.max().unwrap_or_default(),

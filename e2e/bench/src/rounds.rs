@@ -29,6 +29,9 @@ pub struct Round {
     user_cpu_us: f64,
     system_cpu_us: f64,
     generator_cpu_us: f64,
+    /// Of the busiest server alone. Its inverse bounds the rate with a machine for each server.
+    #[serde(default)]
+    pub busiest_server_cpu_us: f64,
     busiest_thread: String,
     /// Of one CPU.
     busiest_thread_percent: f64,
@@ -45,6 +48,7 @@ impl Round {
             report,
             user_cpu_us: each_us(servers.user),
             system_cpu_us: each_us(servers.system),
+            busiest_server_cpu_us: each_us(servers.busiest_process),
             generator_cpu_us: each_us(generator),
             busiest_thread,
             busiest_thread_percent: rounded(100.0 * busiest.div_duration_f64(servers.elapsed)),
@@ -87,12 +91,15 @@ impl Rounds {
                     .map(|(ours, theirs)| rounded(ours / theirs)),
             ),
             ("-cpu", ratio(Round::cpu_us)),
+            ("-busiest", ratio(|round| round.busiest_server_cpu_us)),
             ("-p50", ratio(|round| round.report.p50_ms)),
             ("-p99", ratio(|round| round.report.p99_ms)),
         ];
         ratios
             .into_iter()
             .filter_map(|(suffix, ratio)| Some((suffix, ratio?)))
+            // A figure that the load generator does not report is 0 for both.
+            .filter(|(_, ratio)| ratio.is_finite())
             .collect()
     }
 }

@@ -46,6 +46,16 @@ impl Venv {
         Self::get("relstorage", requirements)
     }
 
+    /// [`Venv::relstorage`] with uvloop, which ZEO's client then uses as its event loop.
+    pub fn relstorage_with_uvloop() -> io::Result<Self> {
+        let requirements = concat!(
+            include_str!("../requirements/zeo-6.2.txt"),
+            include_str!("../requirements/relstorage.txt"),
+            include_str!("../requirements/uvloop.txt")
+        );
+        Self::get("relstorage-uvloop", requirements)
+    }
+
     fn get_in(cache: &Path, name: &str, requirements: &str) -> io::Result<Self> {
         check_pinned(requirements)?;
         let interpreter =

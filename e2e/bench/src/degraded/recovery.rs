@@ -8,6 +8,9 @@ use serde::Serialize;
 pub const BASELINE_SECONDS: u32 = 10;
 /// The share of the baseline rate that counts as recovered.
 const RECOVERED: f64 = 0.8;
+/// A second with less than this share of the baseline rate counts as slow. The noise of a shared
+/// machine rarely goes that low.
+const SLOW: f64 = 0.5;
 /// A single second on a shared machine is too noisy to count as a relapse.
 const WINDOW_SECONDS: usize = 5;
 
@@ -17,6 +20,8 @@ pub struct Recovery {
     name: &'static str,
     /// The start of the first recovered second after which every window is recovered too.
     recovered_ms: Option<usize>,
+    /// The number of slow seconds during the fault. A late dip adds only its own length.
+    pub slow_seconds: usize,
     /// The final rate over the baseline.
     ratio: f64,
     baseline: f64,
@@ -38,6 +43,10 @@ impl Recovery {
         Self {
             name,
             recovered_ms: first.map(|second| second * 1_000),
+            slow_seconds: after
+                .iter()
+                .filter(|rate| f64::from(**rate) < SLOW * baseline)
+                .count(),
             ratio: mean(&after[after.len() - before.len()..]) / baseline,
             baseline,
             primary_changes: None,
@@ -56,11 +65,12 @@ impl fmt::Display for Recovery {
             name,
             baseline,
             ratio,
+            slow_seconds,
             ..
         } = self;
         write!(
             f,
-            "{name:<28} {baseline:>5.0} puts/s, finally {ratio:.2} of that; "
+            "{name:<28} {baseline:>5.0} puts/s, finally {ratio:.2} of that; slow for {slow_seconds} s; "
         )?;
         if let Some(changes) = self.primary_changes {
             write!(f, "changes of primary: {changes}; ")?;

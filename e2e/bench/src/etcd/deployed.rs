@@ -4,21 +4,27 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use standby_testkit::{ClusterSpec, LoopbackCluster};
 use tokio::process::Command;
 
-use crate::generator::Generator;
+use super::standard::{self, Generated};
+use crate::generator::{Generator, WARM_UP};
 use crate::processes::{GroupMeter, children_cpu_time};
-use crate::rounds::{Round, Rounds, STANDBY, rotating};
+use crate::rounds::{Report, Round, Rounds, STANDBY, rotating};
 use standby_e2e::etcd::{self, Member};
+use standby_e2e::limits::BENCH_STEP_TIMEOUT;
 use standby_e2e::programs::Programs;
 use standby_e2e::progress::Progress;
 
 const ETCD: &str = "etcd";
 const SYNC_DELAY: &str = "1ms";
+/// Each server's disk stalls for 100 ms at random times, on average every 2 s.
+const STALLS: &str = "100ms/2s";
+const CHECK_PERF_SECONDS: u32 = 60;
 const OBJECTS: u64 = 10_000;
 /// The rate at which the load generators do not pause.
 const UNLIMITED: u32 = 0;
@@ -28,13 +34,13 @@ const RATE_MIN_SHARE: f64 = 0.9;
 /// The options of the loads on the default deployment.
 #[derive(Debug, clap::Args)]
 pub struct Options {
-    /// The approximate duration of one round of the loads default-*, slow-sync* and kubernetes.
+    /// The approximate duration of one round of the loads on the default deployment.
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..=120))]
     seconds: u32,
     /// The puts per second of default-cpu, slow-sync and kubernetes-rate.
     #[arg(long, default_value_t = 1_500, value_parser = clap::value_parser!(u32).range(100..=1_000_000))]
     rate: u32,
-    /// Run the loads default-*, slow-sync* and kubernetes without etcd, for profiling.
+    /// Run the loads on the default deployment without etcd, for profiling.
     #[arg(long)]
     standby_only: bool,
     /// Let etcd's three members serve gRPC and HTTP on one port, its slower default, instead of
@@ -52,6 +58,9 @@ enum Kind {
     Kubernetes,
     /// The Kubernetes mix at `--rate`. Its main result is the ratio of the 99th percentiles.
     KubernetesRate,
+    Generated(Generated),
+    /// `etcdctl check perf --load=l`, which attempts 8,000 writes per second for a minute.
+    CheckPerf,
 }
 
 #[derive(Clone, Copy)]
@@ -70,30 +79,33 @@ const fn puts(connections: u32, clients: u32, count: u32) -> Kind {
     })
 }
 
-pub(super) struct Load {
+#[derive(Clone, Copy)]
+pub(crate) struct Load {
     pub name: &'static str,
+    /// Its title in the chart of all loads, if it goes through the relay.
+    pub title: Option<&'static str>,
     kind: Kind,
-    delays_syncs: bool,
-    uses_relay: bool,
+    /// The argument of `slowsync`, if the servers' syncs are delayed.
+    sync_delay: Option<&'static str>,
 }
 
 const fn load(name: &'static str, kind: Kind, delays_syncs: bool) -> Load {
     Load {
         name,
+        title: None,
         kind,
-        delays_syncs,
-        uses_relay: false,
+        sync_delay: if delays_syncs { Some(SYNC_DELAY) } else { None },
     }
 }
 
-const fn relayed(name: &'static str, kind: Kind) -> Load {
+const fn relayed(name: &'static str, title: &'static str, kind: Kind) -> Load {
     Load {
-        uses_relay: true,
+        title: Some(title),
         ..load(name, kind, false)
     }
 }
 
-pub(super) const LOADS: &[Load] = &[
+const LOADS: &[Load] = &[
     load("default-put-1", puts(1, 1, 500), false),
     load("default-put-100", puts(100, 100, 6_000), false),
     load("default-put-shared", puts(6, 100, 6_000), false),
@@ -102,9 +114,30 @@ pub(super) const LOADS: &[Load] = &[
     load("slow-sync-put-100", puts(100, 100, 6_000), true),
     load("kubernetes", Kind::Kubernetes, false),
     load("kubernetes-rate", Kind::KubernetesRate, false),
-    relayed("relay-put-100", puts(100, 100, 6_000)),
-    relayed("relay-kubernetes", Kind::Kubernetes),
+    relayed("relay-kubernetes", "Kubernetes mix", Kind::Kubernetes),
+    relayed(
+        "relay-check-perf",
+        "etcdctl check perf, large",
+        Kind::CheckPerf,
+    ),
+    relayed("relay-put-100", "Puts", puts(100, 100, 6_000)),
+    Load {
+        sync_delay: Some(STALLS),
+        ..relayed(
+            "relay-stalls",
+            "Puts with disk stalls",
+            puts(100, 100, 6_000),
+        )
+    },
 ];
+
+/// All loads on the default deployment.
+pub(crate) fn loads() -> impl Iterator<Item = Load> {
+    let standard = standard::LOADS.iter();
+    let standard =
+        standard.map(|&(name, title, command)| relayed(name, title, Kind::Generated(command)));
+    LOADS.iter().copied().chain(standard)
+}
 
 impl Load {
     pub fn ratios(&self, rounds: &Rounds) -> impl Iterator<Item = (String, f64)> {
@@ -112,7 +145,7 @@ impl Load {
         let suffix = match self.kind {
             Kind::FixedRate(suffix) => suffix,
             Kind::KubernetesRate => "-p99",
-            Kind::Puts(..) | Kind::Kubernetes => "",
+            Kind::Puts(..) | Kind::Kubernetes | Kind::Generated(_) | Kind::CheckPerf => "",
         };
         // The load's main result has no suffix.
         if let Some(&main) = ratios.get(suffix) {
@@ -166,7 +199,7 @@ impl Bench<'_> {
             pids: (0..3).filter_map(|at| cluster.node(at).pid()).collect(),
         }];
         let relay;
-        if load.uses_relay {
+        if load.title.is_some() {
             relay = cluster.start_relay(&[]).await?;
             systems[0].urls = vec![format!("https://{}", relay.address())];
             systems[0].pids.push(relay.pid()?);
@@ -194,6 +227,15 @@ impl Bench<'_> {
                 pids: members.iter().filter_map(Member::pid).collect(),
             });
         }
+        for system in &systems {
+            self.preload(load.kind, system, &tls).await?;
+        }
+        // One round of this load is as long as all rounds of another.
+        let rounds = if matches!(load.kind, Kind::CheckPerf) {
+            1
+        } else {
+            rounds
+        };
         let mut results = Rounds::default();
         for system in rotating(&systems, rounds) {
             let round = Box::pin(self.round(load.kind, system, &tls)).await;
@@ -223,14 +265,120 @@ impl Bench<'_> {
             }
             Kind::Kubernetes => self.kubernetes(system, tls, UNLIMITED).await,
             Kind::KubernetesRate => self.kubernetes(system, tls, rate).await,
+            Kind::Generated(command) => self.generated(system, tls, command).await,
+            Kind::CheckPerf => self.check_perf(system, tls).await,
         }
+    }
+
+    /// One of etcd's programs, as a client of `system`.
+    fn client(&self, program: &str, system: &System, tls: &Path) -> Command {
+        let mut command = Command::new(self.programs.path(program));
+        command
+            .args(["--endpoints", &system.urls.join(",")])
+            .args(etcd::client_flags(tls))
+            // The nodes' certificates do not name the loopback address.
+            .arg("--insecure-skip-tls-verify");
+        command
+    }
+
+    /// Writes the keys that a load reads.
+    async fn preload(&self, kind: Kind, system: &System, tls: &Path) -> Result<()> {
+        if let Kind::Generated(command) = kind
+            && let Some((keys, value_bytes)) = command.preload
+        {
+            let key_bytes = command.key_bytes();
+            let load = format!(
+                "--conns=10 --clients=100 put --sequential-keys --key-size={key_bytes} \
+                 --key-space-size={keys} --total={keys} --val-size={value_bytes}"
+            );
+            super::generate(self.client("benchmark", system, tls), &load).await?;
+        }
+        Ok(())
+    }
+
+    async fn generated(&self, system: &System, tls: &Path, command: Generated) -> Result<Round> {
+        let mut beside = None;
+        if let Some(arguments) = command.beside {
+            let mut generator = self.client("benchmark", system, tls);
+            generator.args(arguments.split_whitespace());
+            generator.stdout(Stdio::null()).stderr(Stdio::null());
+            beside = Some(generator.kill_on_drop(true).spawn()?);
+            tokio::time::sleep(WARM_UP).await;
+        }
+        let requests = command.requests * self.options.seconds;
+        let load = format!("{}={requests}", command.arguments);
+        let operations = requests * command.operations;
+        let round = self.generate(system, tls, &load, operations).await?;
+        if let Some(mut generator) = beside {
+            ensure!(
+                generator.try_wait()?.is_none(),
+                "the second generator has exited"
+            );
+            generator.kill().await?;
+        }
+        Ok(round)
+    }
+
+    /// Runs the load generator with the arguments in `load`, which cause that many `operations`.
+    async fn generate(
+        &self,
+        system: &System,
+        tls: &Path,
+        load: &str,
+        operations: u32,
+    ) -> Result<Round> {
+        let mut command = self.client("benchmark", system, tls);
+        command.arg("--precise");
+        let servers = GroupMeter::begin(&system.pids, false)?;
+        let before = children_cpu_time()?;
+        let report = super::generate(command, load).await?;
+        let generator = children_cpu_time()?.saturating_sub(before);
+        Ok(Round::new(report, operations, servers.end()?, generator))
+    }
+
+    /// The report has no percentiles. The check's own verdicts are printed.
+    async fn check_perf(&self, system: &System, tls: &Path) -> Result<Round> {
+        let mut command = self.client("etcdctl", system, tls);
+        command
+            .args(["check", "perf", "--load=l"])
+            .kill_on_drop(true);
+        let servers = GroupMeter::begin(&system.pids, false)?;
+        let before = children_cpu_time()?;
+        // Its exit code only repeats the verdicts.
+        let output = tokio::time::timeout(BENCH_STEP_TIMEOUT, command.output()).await??;
+        let text = String::from_utf8_lossy(&output.stdout);
+        let verdicts: Vec<&str> = text.lines().filter(|line| line.ends_with('s')).collect();
+        self.progress
+            .println(&format!("  {:<8}{}", system.name, verdicts.join("; ")));
+        let rate = |line: &&str| {
+            line.strip_suffix(" writes/s")?
+                .rsplit(' ')
+                .next()?
+                .parse()
+                .ok()
+        };
+        let rate: Option<u32> = verdicts.iter().find_map(rate);
+        let rate = rate.filter(|_| !text.contains("ERROR"));
+        let rate = rate.with_context(|| format!("the check failed: {text}"))?;
+        let report = Report {
+            per_second: rate.into(),
+            p50_ms: 0.0,
+            p99_ms: 0.0,
+        };
+        let generator = children_cpu_time()?.saturating_sub(before);
+        Ok(Round::new(
+            report,
+            rate * CHECK_PERF_SECONDS,
+            servers.end()?,
+            generator,
+        ))
     }
 
     /// The program, or a script that executes it with delayed syncs.
     fn launcher(&self, load: &Load, program: &Path) -> Result<PathBuf> {
-        if !load.delays_syncs {
+        let Some(delay) = load.sync_delay else {
             return Ok(program.to_owned());
-        }
+        };
         let script = self
             .directory
             .join(program.file_name().context("no file name")?);
@@ -238,7 +386,7 @@ impl Bench<'_> {
             .map(|path| path.to_string_lossy().replace('\'', r"'\''"));
         std::fs::write(
             &script,
-            format!("#!/bin/sh\nexec '{wrapper}' {SYNC_DELAY} '{program}' \"$@\"\n"),
+            format!("#!/bin/sh\nexec '{wrapper}' {delay} '{program}' \"$@\"\n"),
         )?;
         std::fs::set_permissions(&script, std::fs::Permissions::from_mode(0o755))?;
         Ok(script)
@@ -251,25 +399,13 @@ impl Bench<'_> {
             count,
         } = puts;
         let total = count * self.options.seconds;
-        let mut command = Command::new(self.programs.path("benchmark"));
-        command
-            .args(["--endpoints", &system.urls.join(",")])
-            .args(etcd::client_flags(tls));
-        // The nodes' certificates do not name the loopback address.
         let load = format!(
-            "--insecure-skip-tls-verify --precise --conns={connections} --clients={clients} put \
-             --total={total} --rate={rate} --key-size=8 --val-size=256 --key-space-size=100000"
+            "--conns={connections} --clients={clients} put --rate={rate} --key-size=8 --val-size=256 \
+             --key-space-size=100000 --total={total}"
         );
-        let servers = GroupMeter::begin(&system.pids, false)?;
-        let before = children_cpu_time()?;
-        let report = super::generate(command, &load).await?;
-        check_rate(report.per_second, rate)?;
-        Ok(Round::new(
-            report,
-            total,
-            servers.end()?,
-            children_cpu_time()?.saturating_sub(before),
-        ))
+        let round = self.generate(system, tls, &load, total).await?;
+        check_rate(round.report.per_second, rate)?;
+        Ok(round)
     }
 
     async fn kubernetes(&self, system: &System, tls: &Path, rate: u32) -> Result<Round> {

@@ -15,3 +15,15 @@ fn parses_the_load_generator_output() {
     );
     assert_eq!(parse("panic: no"), None);
 }
+
+#[test]
+fn a_mix_has_the_sum_of_the_rates_and_the_percentiles_of_the_more_frequent_kind() {
+    let text = "Total Read Ops: 9\nRequests/sec:\t90\n50% in 0.5 secs.\n99% in 1 secs.\n\
+                Total Write Ops: 1\nRequests/sec:\t10\n50% in 2 secs.\n99% in 3 secs.\n";
+    let expected = Report {
+        per_second: 100.0,
+        p50_ms: 500.0,
+        p99_ms: 1000.0,
+    };
+    assert_eq!(parse(text), Some(expected));
+}

@@ -13,6 +13,7 @@ pub fn example() -> Rounds {
         let usage = GroupUsage {
             user: time,
             system: time,
+            busiest_process: time,
             busiest: (time, "apply".to_owned()),
             elapsed: time,
         };

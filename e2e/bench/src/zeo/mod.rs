@@ -41,10 +41,11 @@ const RATIOS: [&str; 5] = [
     "catalog-rebuild",
 ];
 
-const PARTS: [(&str, Part); 18] = [
+const PARTS: [(&str, Part); 19] = [
     ("python-add", Part::Shootout("add")),
     ("python-update", Part::Shootout("update")),
     ("python-cold", Part::Shootout("cold")),
+    ("python-prefetch", Part::Shootout("prefetch")),
     ("load-8", Part::Throughput(Mix::Loads { in_flight: 32 })),
     (
         "load-8-serial",
@@ -114,6 +115,9 @@ pub struct Options {
     /// The objects in each transaction of python-add and python-update.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     objects: u32,
+    /// Install uvloop for the clients of the parts python-*. ZEO uses it if it is installed.
+    #[arg(long)]
+    uvloop: bool,
     /// Run the parts python-* without the other servers, for profiling.
     #[arg(long)]
     standby_only: bool,

@@ -1,4 +1,4 @@
-"""Usage: shootout.py TARGET add|update|cold CLIENTS OBJECTS SECONDS
+"""Usage: shootout.py TARGET add|update|cold|prefetch CLIENTS OBJECTS SECONDS
 
 Runs one of zodbshootout's kinds of load on zeo://HOST:PORT or on a PostgreSQL DSN.
 A path after the port is the directory of the certificates for mutual TLS.
@@ -13,6 +13,7 @@ import os
 import ssl
 import sys
 import time
+from collections.abc import Callable
 from contextlib import closing
 from multiprocessing.connection import Connection
 from typing import Any
@@ -33,6 +34,7 @@ PAYLOAD_BYTES = 300
 PRIMARY = "node-0"
 # The objects of a reading transaction: enough to hide the cost of emptying the caches.
 COLD_OBJECTS = 200
+READING_LOADS = ("cold", "prefetch")
 
 
 class Item(Persistent):
@@ -53,6 +55,7 @@ def open_database(target: str, load: str) -> ZODB.DB:
             (parts.hostname, parts.port), ssl=context, ssl_server_hostname=name
         )
     options = Options(keep_history=True)
+    # RelStorage needs this cache to prefetch, so `prefetch` empties it instead.
     if load == "cold":
         options.cache_local_mb = 0
     adapter = PostgreSQLAdapter(dsn=target, options=options)
@@ -68,18 +71,31 @@ def update(items: PersistentList) -> None:
         item.updates += 1
 
 
-def cold(items: PersistentList) -> None:
+def cold(items: PersistentList, prefetches: bool = False) -> None:
     connection = items._p_jar
     connection.cacheMinimize()
     storage = connection.db().storage
     if not isinstance(storage, RelStorage):
         storage._cache.clear()
+    elif prefetches:
+        storage._cache.clear(load_persistent=False)
+    if prefetches:
+        connection.prefetch(items)
     for item in items:
         if item._p_status != "ghost" or len(item.payload) != PAYLOAD_BYTES:
             raise RuntimeError("an object was cached, or has the wrong content")
 
 
-LOADS = {"add": add, "update": update, "cold": cold}
+def prefetch(items: PersistentList) -> None:
+    cold(items, prefetches=True)
+
+
+LOADS: dict[str, Callable[[PersistentList], None]] = {
+    "add": add,
+    "update": update,
+    "cold": cold,
+    "prefetch": prefetch,
+}
 
 
 def client(target: str, load: str, number: int, parent: Connection) -> None:
@@ -111,7 +127,7 @@ def receive(pipe: Connection, seconds: float = 0) -> Any:
 def main() -> None:
     target, load = sys.argv[1:3]
     clients, seconds = int(sys.argv[3]), float(sys.argv[5])
-    objects = COLD_OBJECTS if load == "cold" else int(sys.argv[4])
+    objects = COLD_OBJECTS if load in READING_LOADS else int(sys.argv[4])
     # The connections of this process are closed while it forks.
     with closing(open_database(target, load)) as db, db.transaction() as connection:
         connection.root.shootout = [

@@ -33,7 +33,11 @@ struct Output {
 
 pub async fn measure(setup: &Setup<'_>, load: &str) -> Result<Figures> {
     let options = setup.options;
-    let venv = Venv::relstorage()?;
+    let venv = if options.uvloop {
+        Venv::relstorage_with_uvloop()?
+    } else {
+        Venv::relstorage()?
+    };
     let spec = ClusterSpec {
         interface: Interface::Zeo,
         nodes: 3,

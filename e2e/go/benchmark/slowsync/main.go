@@ -1,14 +1,19 @@
-// Usage: slowsync DELAY PROGRAM [ARGUMENT...]
+// Usage: slowsync DELAY[/INTERVAL] PROGRAM [ARGUMENT...]
 //
 // Executes PROGRAM with DELAY added to every fsync and fdatasync. It uses seccomp_unotify(2), which
 // also works for static binaries and, unlike ptrace, leaves signals and other system calls alone.
+//
+// With INTERVAL, the disk instead stalls for DELAY at random times, on average that far apart. A sync
+// then waits only for the end of the current stall.
 package main
 
 import (
 	"log"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"runtime"
+	"strings"
 	"syscall"
 	"time"
 	"unsafe"
@@ -37,14 +42,14 @@ func init() { runtime.LockOSThread() }
 
 func main() {
 	if len(os.Args) < 2 {
-		log.Fatal("usage: slowsync DELAY PROGRAM [ARGUMENT...]")
+		log.Fatal("usage: slowsync DELAY[/INTERVAL] PROGRAM [ARGUMENT...]")
 	}
-	delay, err := time.ParseDuration(os.Args[1])
+	due, err := parseSchedule(os.Args[1])
 	if err != nil {
 		log.Fatal(err)
 	}
 	if len(os.Args) == 2 {
-		supervise(delay)
+		supervise(due)
 	}
 	supervisor := exec.Command("/proc/self/exe", os.Args[1])
 	supervisor.ExtraFiles = []*os.File{interceptSyncs()}
@@ -78,14 +83,36 @@ func interceptSyncs() *os.File {
 	return os.NewFile(fd, "listener")
 }
 
-// supervise lets each sync continue after the delay. It never returns.
-func supervise(delay time.Duration) {
+// schedule returns the time at which a sync that begins now may continue.
+type schedule func(now time.Time) time.Time
+
+func parseSchedule(text string) (schedule, error) {
+	delayText, intervalText, hasInterval := strings.Cut(text, "/")
+	delay, err := time.ParseDuration(delayText)
+	if err != nil || !hasInterval {
+		return func(now time.Time) time.Time { return now.Add(delay) }, err
+	}
+	interval, err := time.ParseDuration(intervalText)
+	stallEnd := time.Now()
+	return func(now time.Time) time.Time {
+		for stallEnd.Before(now) {
+			stallEnd = stallEnd.Add(time.Duration(rand.ExpFloat64()*float64(interval-delay)) + delay)
+		}
+		if stallEnd.Sub(now) > delay {
+			return now
+		}
+		return stallEnd
+	}, err
+}
+
+// supervise lets each sync continue when it is due. It never returns.
+func supervise(due schedule) {
 	for {
 		var call notification
 		_, _, errno := unix.Syscall(unix.SYS_IOCTL, listenerFd, unix.SECCOMP_IOCTL_NOTIF_RECV, uintptr(unsafe.Pointer(&call)))
 		switch errno {
 		case 0:
-			go resume(call.id, time.Now().Add(delay))
+			go resume(call.id, due(time.Now()))
 		case unix.EINTR, unix.ENOENT:
 		default:
 			log.Fatalf("cannot receive a sync: %v", errno)
