@@ -1,14 +1,16 @@
 //! `cargo xtask test`: the lints and the tiers of tests. A run consists of jobs, each a lint, a test
 //! binary or an e2e test. Jobs are what shards divide and what an interrupted run remembers.
 
+mod affected;
 mod binaries;
 mod jobs;
 mod journal;
 mod simulations;
 
+use std::collections::BTreeSet;
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 
 use self::binaries::TestBinary;
@@ -39,6 +41,9 @@ const SLOW_PACKAGES: &[&str] = &[
     "standby-zeo-tests",
     "xtask",
 ];
+/// The features that the simulator turns on. With them, `--quick` and the other tiers share a build.
+const SIMULATOR_FEATURES: &str =
+    "standby-core/mutants,standby-zeo/mutants,standby-zeo-store/memory";
 /// The integration tests that `--quick` runs besides the unit tests.
 const QUICK_TESTS: &[&str] = &["api", "demo", "integration", "plugin", "server"];
 
@@ -56,6 +61,11 @@ pub struct Options {
     /// Run the unit tests, the planner's replays and the local demo. Needs no root, Go or Python.
     #[arg(long, conflicts_with_all = ["all_failures", "full", "only"])]
     quick: bool,
+    /// Of the tests of --quick, run only those that the changes since this commit can affect,
+    /// uncommitted ones included.
+    #[arg(long, value_name = "COMMIT", num_args = 0..=1, default_missing_value = "HEAD",
+          conflicts_with_all = ["all_failures", "full", "only"])]
+    changed: Option<String>,
     /// Skip the e2e tests, which need the local Kubernetes.
     #[arg(long)]
     no_cluster: bool,
@@ -99,8 +109,8 @@ pub fn run(options: &Options) -> Result<()> {
         None
     };
     let mut jobs = Jobs::new(options.shard, options.keep_going, journal);
-    if options.quick {
-        quick_tests(&mut jobs)?;
+    if options.quick || options.changed.is_some() {
+        quick_tests(&mut jobs, options.changed.as_deref())?;
         return jobs.finish();
     }
     machine::prepare(if options.no_cluster {
@@ -129,12 +139,22 @@ pub fn run(options: &Options) -> Result<()> {
     jobs.finish()
 }
 
-fn quick_tests(jobs: &mut Jobs) -> Result<()> {
+/// Runs the quick tier, or the part of it that the changes since the commit `base` can affect.
+fn quick_tests(jobs: &mut Jobs, base: Option<&str>) -> Result<()> {
+    let affected = base.map(affected::packages).transpose()?;
+    if affected.as_ref().is_some_and(BTreeSet::is_empty) {
+        bail!("nothing has changed; name an earlier commit after --changed, or use --quick");
+    }
     machine::prepare(Needs::Build)?;
-    let mut selection = vec!["--lib", "--bins"];
+    // Building only the affected packages would change their dependencies' features, and so take longer.
+    let mut selection = vec!["--lib", "--bins", "--features", SIMULATOR_FEATURES];
     selection.extend(SLOW_PACKAGES.iter().flat_map(|name| ["--exclude", name]));
     selection.extend(QUICK_TESTS.iter().flat_map(|name| ["--test", name]));
-    for binary in binaries::build(&selection)? {
+    let mut binaries = binaries::build(&selection)?;
+    if let Some(affected) = affected {
+        binaries.retain(|binary| affected.contains(&binary.package));
+    }
+    for binary in binaries {
         let skips = SLOW_TESTS.iter().flat_map(|name| ["--skip", name]);
         jobs.run(&binary.name, || {
             cargo::run(binary.command().arg("--quiet").args(skips))
@@ -152,6 +172,13 @@ fn lints(jobs: &mut Jobs) -> Result<()> {
             cargo::command("clippy")
                 .args(["--workspace", "--all-targets", "--quiet"])
                 .args(["--", "-D", "warnings"]),
+        )
+    })?;
+    jobs.run("the public crate's documentation", || {
+        cargo::run(
+            cargo::command("doc")
+                .args(["--package=standby-api", "--no-deps", "--quiet"])
+                .env("RUSTDOCFLAGS", "-D warnings"),
         )
     })?;
     jobs.run("Go and Python lints", || lint::run(cargo::root()))

@@ -12,7 +12,8 @@ pub struct TestBinary {
     /// Its main source file, relative to the workspace.
     pub name: String,
     executable: PathBuf,
-    package: PathBuf,
+    /// The directory of its package.
+    pub package: PathBuf,
 }
 
 impl TestBinary {
