@@ -224,6 +224,14 @@ impl EndState {
         })
     }
 
+    /// Names are left out, because runs differ in which node is the replica.
+    fn deleted_kinds(&self) -> Vec<&str> {
+        self.deletions
+            .iter()
+            .filter_map(|deletion| deletion.split(' ').next())
+            .collect()
+    }
+
     fn describe_deletions(&self, expected: &Self) -> String {
         format!(
             "deleted {:?}, expected {:?}",
@@ -245,7 +253,8 @@ impl EndState {
                 (actual != expected).then(|| format!("{path} is {actual}, expected {expected}"))
             })
             .chain(
-                (self.deletions != expected.deletions).then(|| self.describe_deletions(expected)),
+                (self.deleted_kinds() != expected.deleted_kinds())
+                    .then(|| self.describe_deletions(expected)),
             )
             .collect()
     }

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use k8s_openapi::api::core::v1::Service;
+use kube::api::{DeleteParams, ListParams};
 use kube::{Api, Client};
 use serde_json::Value;
 use standby_api::v1alpha1::StandbyCluster;
@@ -90,6 +92,10 @@ pub async fn execute(
         ended = Box::pin(kubelet.run()) => failure(ended),
     };
     kubelet.shut_down().await?;
+    // All runs together would need more addresses than the Services' range has.
+    let services: Api<Service> = Api::namespaced(client.clone(), namespace);
+    let (params, all) = (DeleteParams::default(), ListParams::default());
+    services.delete_collection(&params, &all).await?;
     outcome
 }
 
