@@ -13,6 +13,7 @@
 //! built again when the client continues. Evicting any other message closes the connection.
 
 mod connection;
+mod frames;
 mod inbound;
 mod outbound;
 mod pieces;
@@ -30,6 +31,7 @@ use crate::trace::Trace;
 
 use connection::OpenCall;
 pub(crate) use connection::{CallKind, Connection};
+pub(crate) use frames::Frames;
 pub(crate) use inbound::{Throttled, read_ahead};
 pub(crate) use outbound::Outbound;
 pub use pieces::Pieces;

@@ -439,8 +439,8 @@ pub const FRAME_SLACK_BYTES: usize = 256;
 pub const FRAMES_IN_FLIGHT: usize = 2;
 /// The largest HTTP/2 frame that gRPC clients take.
 pub const FULL_FRAME_BYTES: usize = 16 << 10;
-/// Full frames are joined into writes of this size, which is as much as rustls takes at once.
-pub const COALESCED_WRITE_BYTES: usize = 64 << 10;
+/// Full frames are joined into writes of this size, which is all that a call may have in flight.
+pub const COALESCED_WRITE_BYTES: usize = FRAMES_IN_FLIGHT * FRAME_BYTES[0];
 /// The share of unwritten frames, without a memory limit.
 pub const FRAMES_DEFAULT_BYTES: u64 = 64 << 20;
 /// At least this much of a reloaded response is kept.
@@ -457,7 +457,7 @@ pub const BACKLOG_CHUNK_BYTES: usize = 4 << 10;
 // Listings: large ranges that are encoded as their clients read them.
 
 /// A listing is encoded in windows of this size, each of which ends with a whole record.
-pub const LISTING_WINDOW_BYTES: usize = 256 << 10;
+pub const LISTING_WINDOW_BYTES: usize = 512 << 10;
 /// The maximum number of keys that a listing copies while it holds the index's lock.
 pub const LISTING_BATCH_KEYS: usize = 256;
 /// The maximum total size of the keys that a listing copies while it holds the index's lock.

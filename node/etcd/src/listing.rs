@@ -26,7 +26,7 @@ use tonic::body::Body;
 use tonic::{Response, Status};
 
 use crate::blocking::run_blocking;
-use crate::call::{Call, Pieces, Reload};
+use crate::call::{Call, Frames, Pieces, Reload};
 use crate::error::EtcdError;
 use crate::limits::{LISTING_BATCHES_PER_TURN, LISTING_WINDOW_BYTES};
 use crate::state::{Cursor, Listing};
@@ -47,7 +47,7 @@ pub(crate) trait Encoding: Send + Sync {
         &self,
         record: &[u8],
         is_first: bool,
-        out: &mut Vec<u8>,
+        out: &mut Frames,
     ) -> Result<(), EtcdError>;
 
     /// The trailers of a complete response.
@@ -60,7 +60,7 @@ pub(crate) struct ListingBody {
     pub listing: Arc<Listing>,
     pub encoding: Arc<dyn Encoding>,
     /// The first window and its end, if it has been read. The call holds its memory.
-    pub first_window: Option<(Bytes, Cursor)>,
+    pub first_window: Option<(Frames, Cursor)>,
 }
 
 /// How far the first turn of a listing got.
@@ -162,7 +162,7 @@ impl ListingBody {
     }
 
     /// Queues the `window` that begins at `start`. It is read again if it has to be evicted.
-    fn send(self, call: &Call, window: Bytes, start: Cursor) {
+    fn send(self, call: &Call, window: Frames, start: Cursor) {
         let reload = Reload {
             bytes: 2 * window.len() as u64,
             read: Arc::new(move || self.read_window(&mut start.clone()).ok().map(Pieces::from)),
@@ -172,11 +172,8 @@ impl ListingBody {
 
     /// Encodes one window, and advances `cursor` past it. It is empty if filters left out every key
     /// that was visited.
-    fn read_window(&self, cursor: &mut Cursor) -> Result<Bytes, EtcdError> {
-        // The last record overshoots the window's size. The margin saves a reallocation for a
-        // record of ordinary size.
-        let bytes = self.listing.kvs_bytes().min(LISTING_WINDOW_BYTES);
-        let mut window = Vec::with_capacity(bytes + bytes / 8);
+    fn read_window(&self, cursor: &mut Cursor) -> Result<Frames, EtcdError> {
+        let mut window = Frames::with_capacity(self.listing.kvs_bytes());
         for _ in 0..LISTING_BATCHES_PER_TURN {
             if cursor.is_at_section_start() {
                 window.extend_from_slice(self.encoding.joint(cursor.section));
@@ -198,9 +195,7 @@ impl ListingBody {
                 break;
             }
         }
-        // The budget counts the length, and not the capacity.
-        window.shrink_to_fit();
-        Ok(window.into())
+        Ok(window)
     }
 }
 

@@ -4,6 +4,7 @@
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
+use std::mem::MaybeUninit;
 use std::net::Shutdown;
 use std::pin::pin;
 use std::task::{Context, Poll, ready};
@@ -19,7 +20,12 @@ use tokio::time::timeout;
 use crate::backlog::{Backlog, Backlogs};
 use crate::limits::{COPY_BYTES, FLUSH_TIMEOUT, KEEPALIVE, SOCKET_BUFFER_BYTES};
 
+/// With `MSG_TRUNC`, Linux consumes TCP data without copying it again; see tcp(7).
+const DISCARD_FLAGS: i32 = if cfg!(target_os = "linux") { 0x20 } else { 0 };
+
 thread_local! {
+    /// Linux never writes to this, so it takes no memory there.
+    static DISCARDED: RefCell<Box<[MaybeUninit<u8>]>> = RefCell::new(Box::new_uninit_slice(COPY_BYTES));
     static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; COPY_BYTES]);
 }
 
@@ -117,8 +123,15 @@ fn poll_copy(
             Err(_) => return Poll::Ready(Err(Broken::Destination)),
         };
         // Consume exactly what was written. Any bytes that stayed would be sent again.
-        if from.try_read(&mut buffer[..written]).ok() != Some(written) {
+        if discard(from, written).ok() != Some(written) {
             return Poll::Ready(Err(Broken::Source));
         }
     }
+}
+
+/// Consumes `bytes` that have been peeked.
+fn discard(from: &TcpStream, bytes: usize) -> io::Result<usize> {
+    DISCARDED.with_borrow_mut(|discarded| {
+        SockRef::from(from).recv_with_flags(&mut discarded[..bytes], DISCARD_FLAGS)
+    })
 }

@@ -24,6 +24,8 @@ const ETCD: &str = "etcd";
 const SYNC_DELAY: &str = "1ms";
 /// Each server's disk stalls for 100 ms at random times, on average every 2 s.
 const STALLS: &str = "100ms/2s";
+/// The operator raises this limit too. The binary's default is below the heatmap's clients.
+const RELAY_CONNECTIONS: &str = "--max-connections=4096";
 const CHECK_PERF_SECONDS: u32 = 60;
 const OBJECTS: u64 = 10_000;
 /// The rate at which the load generators do not pause.
@@ -200,7 +202,7 @@ impl Bench<'_> {
         }];
         let relay;
         if load.title.is_some() {
-            relay = cluster.start_relay(&[]).await?;
+            relay = cluster.start_relay(&[RELAY_CONNECTIONS]).await?;
             systems[0].urls = vec![format!("https://{}", relay.address())];
             systems[0].pids.push(relay.pid()?);
         }

@@ -3,7 +3,9 @@
 use bytes::{Buf, BufMut as _, Bytes};
 use prost::Message;
 
+use super::Frames;
 use crate::codec::PREFIX_BYTES;
+use crate::limits::FRAME_BYTES;
 
 /// A sequence of bytes whose parts are produced as they are read.
 #[derive(Default)]
@@ -11,6 +13,8 @@ pub struct Pieces {
     current: Bytes,
     following: Option<Box<dyn Iterator<Item = Bytes> + Send>>,
     remaining: usize,
+    /// The parts are [`Frames`], so a whole one keeps nothing else in memory.
+    are_frames: bool,
 }
 
 impl Pieces {
@@ -23,6 +27,7 @@ impl Pieces {
             current: parts.next().unwrap_or_default(),
             following: Some(Box::new(parts)),
             remaining: bytes,
+            are_frames: false,
         }
     }
 
@@ -45,8 +50,13 @@ impl Pieces {
         Self::frame(message, 0).into()
     }
 
-    /// Takes the next `bytes` as a copy, so that they do not keep the rest in memory.
-    pub(super) fn copy_out(&mut self, bytes: usize) -> Bytes {
+    /// Takes the next `bytes` so that they do not keep the rest in memory, which usually needs a copy.
+    pub(super) fn take_frame(&mut self, bytes: usize) -> Bytes {
+        if self.are_frames && bytes == FRAME_BYTES[0] && self.current.len() == bytes {
+            let frame = self.current.clone();
+            self.advance(bytes);
+            return frame;
+        }
         let mut copy = Vec::with_capacity(bytes.min(self.remaining));
         copy.put(self.take(bytes));
         copy.into()
@@ -59,6 +69,17 @@ impl From<Bytes> for Pieces {
             remaining: current.len(),
             current,
             following: None,
+            are_frames: false,
+        }
+    }
+}
+
+impl From<Frames> for Pieces {
+    fn from(frames: Frames) -> Self {
+        let bytes = frames.len();
+        Self {
+            are_frames: true,
+            ..Self::new(frames.into_parts(), bytes)
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The part of a call's response that the connection has not written yet, and its eviction.
 //!
 //! A message is first *prepared*: the call has its memory, and perhaps a turn, while a service
-//! builds it. Once it is encoded, it takes over that memory and is cut into frames. The frames are
-//! copies, so that evicting the message frees all of it.
+//! builds it. Once it is encoded, it takes over that memory and is cut into frames. No frame shares
+//! its memory with the rest, so that evicting the message frees all of it.
 
 use std::sync::Arc;
 use std::task::{Poll, Waker};
@@ -193,7 +193,7 @@ impl Sending {
             message.memory = None;
             return Step::Reload(reload.clone());
         }
-        let frame = message.loaded.copy_out(frame_bytes);
+        let frame = message.loaded.take_frame(frame_bytes);
         message.sent += frame.len();
         if message.sent == message.bytes {
             self.current = None;
@@ -211,7 +211,7 @@ impl Sending {
         };
         whole.advance(message.sent);
         let window = RELOAD_WINDOW_BYTES.max(2 * (message.sent - message.loaded_at));
-        message.loaded = whole.copy_out(window).into();
+        message.loaded = whole.take_frame(window).into();
         drop(whole);
         memory.resize(message.loaded.remaining() as u64);
         message.memory = Some(memory);

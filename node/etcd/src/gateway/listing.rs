@@ -6,6 +6,7 @@ use http::HeaderMap;
 use prost_reflect::MessageDescriptor;
 
 use super::encode;
+use crate::call::Frames;
 use crate::error::EtcdError;
 use crate::listing::{Encoding, ListingBody};
 
@@ -52,7 +53,7 @@ impl Encoding for Json {
         &self,
         record: &[u8],
         is_first: bool,
-        out: &mut Vec<u8>,
+        out: &mut Frames,
     ) -> Result<(), EtcdError> {
         let separator = if is_first { "" } else { "," };
         let json = encode::to_json(&self.record, record, separator, "");

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use bytes::BufMut as _;
+use bytes::BufMut;
 use http::{HeaderMap, HeaderValue};
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use tonic::{Response, Status};
 
 use super::{Encoding, ListingBody};
+use crate::call::Frames;
 use crate::error::EtcdError;
 use crate::limits::LISTING_BYTES_MAX;
 use crate::pb::etcdserverpb::{
@@ -23,6 +24,9 @@ const KVS_FIELD: u32 = 2;
 const RESPONSES_FIELD: u32 = 3;
 /// The field number of `ResponseOp.response_range`.
 const RESPONSE_RANGE_FIELD: u32 = 1;
+
+/// The size of a one-byte tag and the longest varint.
+const FIELD_START_BYTES_MAX: usize = 11;
 
 /// The response to a range whose `listing` is measured.
 pub(crate) fn range_response(
@@ -132,7 +136,7 @@ fn respond<M>(
 }
 
 /// Appends the tag and the length of a nested message.
-fn begin_field(number: u32, bytes: usize, out: &mut Vec<u8>) {
+fn begin_field(number: u32, bytes: usize, out: &mut impl BufMut) {
     encode_key(number, WireType::LengthDelimited, out);
     encode_varint(bytes as u64, out);
 }
@@ -146,8 +150,12 @@ impl Encoding for Grpc {
         &self.joints[section]
     }
 
-    fn write_record(&self, record: &[u8], _: bool, out: &mut Vec<u8>) -> Result<(), EtcdError> {
-        begin_field(KVS_FIELD, record.len(), out);
+    fn write_record(&self, record: &[u8], _: bool, out: &mut Frames) -> Result<(), EtcdError> {
+        let mut start = [0; FIELD_START_BYTES_MAX];
+        let mut unused = &mut start[..];
+        begin_field(KVS_FIELD, record.len(), &mut unused);
+        let used = FIELD_START_BYTES_MAX - unused.len();
+        out.extend_from_slice(&start[..used]);
         out.extend_from_slice(record);
         Ok(())
     }

@@ -3,7 +3,7 @@
 //!
 //! A revision is split across responses only if the client asked for fragments.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use standby_interface::budget::{Priority, Reservation};
@@ -112,6 +112,10 @@ impl Item {
         }
     }
 
+    const fn has_events(&self) -> bool {
+        matches!(self.kind, ItemKind::Events(..))
+    }
+
     /// Splits off as many leading revisions as fit in `max_bytes`, but at least one. Returns `None`
     /// if that would be the whole item.
     fn split_front(&mut self, max_bytes: usize) -> Option<Self> {
@@ -144,6 +148,11 @@ impl Item {
 #[derive(Debug, Default)]
 pub struct Queue {
     items: VecDeque<Item>,
+    /// The number of items that were removed from the front. It turns a position into an index.
+    popped: usize,
+    /// The position of each watcher's latest item, if only other watchers' events follow it. The last
+    /// item is not listed, so a stream with one watcher never uses this.
+    open_items: HashMap<Serial, usize>,
     bytes: usize,
     events: usize,
     /// The number of items without events, which no eviction frees.
@@ -185,6 +194,7 @@ impl Queue {
     pub fn push(&mut self, item: Item) {
         self.bytes += item.bytes;
         self.replies += 1;
+        self.open_items.clear();
         self.items.push_back(item);
         self.account();
     }
@@ -201,9 +211,9 @@ impl Queue {
         memory.is_none_or(|memory| memory.try_grow_to(own_bytes, Priority::High))
     }
 
-    /// Appends one watcher's events up to and including `revision`. They are merged into the last
-    /// item if it is small and for the same watcher, so a slightly slow client gets fewer, larger
-    /// responses.
+    /// Appends one watcher's events up to and including `revision`. They are merged into that
+    /// watcher's latest item if it is small, so a slightly slow client gets fewer, larger responses.
+    /// They may pass other watchers' events that way, but no progress notification or other reply.
     pub(super) fn push_events(
         &mut self,
         watch_id: i64,
@@ -214,15 +224,18 @@ impl Queue {
         let bytes = size_of_events(&events);
         self.bytes += bytes;
         self.events += events.len();
-        if let Some(last) = self.items.back_mut()
+        if let Some(last) = self.open_item(watcher.serial)
             && let ItemKind::Events(_, queued) = &mut last.kind
-            && last.serial == watcher.serial
             && last.bytes + bytes <= WATCH_RESPONSE_BYTES
         {
             last.revision = revision;
             last.bytes += bytes;
             queued.extend(events);
         } else {
+            if let Some(last) = self.items.back().filter(|last| last.has_events()) {
+                let position = self.popped + self.items.len() - 1;
+                self.open_items.insert(last.serial, position);
+            }
             self.bytes += ITEM_BYTES;
             self.items.push_back(Item {
                 watch_id,
@@ -235,6 +248,16 @@ impl Queue {
         self.account();
     }
 
+    /// The latest item of a watcher, if further events may join it.
+    fn open_item(&mut self, serial: Serial) -> Option<&mut Item> {
+        let last = self.items.back()?;
+        if last.serial == serial && last.has_events() {
+            return self.items.back_mut();
+        }
+        let position = self.open_items.get(&serial)?;
+        self.items.get_mut(position.checked_sub(self.popped)?)
+    }
+
     /// Removes the next item to send. It exceeds `max_bytes` only if it has a single revision.
     pub fn pop(&mut self, max_bytes: usize) -> Option<Item> {
         let first = self.items.front_mut()?;
@@ -245,15 +268,20 @@ impl Queue {
             self.bytes += ITEM_BYTES;
             front
         } else {
+            if self.open_items.get(&first.serial) == Some(&self.popped) {
+                self.open_items.remove(&first.serial);
+            }
+            self.popped += 1;
             self.items.pop_front()?
         };
         self.bytes -= item.bytes;
         self.events -= item.events().len();
-        if !matches!(item.kind, ItemKind::Events(..)) {
+        if !item.has_events() {
             self.replies -= 1;
         }
         if self.items.is_empty() {
             self.items.shrink_to(ITEMS_KEPT);
+            self.open_items.shrink_to(ITEMS_KEPT);
         }
         self.account();
         Some(item)
@@ -275,6 +303,7 @@ impl Queue {
         self.items
             .retain(|item| !matches!(item.kind, ItemKind::Events(..) | ItemKind::Progress));
         self.items.shrink_to_fit();
+        self.open_items = HashMap::new();
         self.replies = self.items.len();
         self.bytes = self.replies * ITEM_BYTES;
         self.events = 0;

@@ -530,3 +530,26 @@ fn watch_from_after_the_jump_gets_later_events() {
     harness.apply("a");
     assert_eq!(harness.drain(), ["0 created @20", "0 a:21 @21"]);
 }
+
+#[test]
+fn queued_events_of_one_watcher_join_across_other_watchers_but_not_across_progress() {
+    let mut harness = Harness::new();
+    harness.create("a", "", 0);
+    harness.create("b", "", 0);
+    harness.drain();
+    for keys in ["a", "b", "a", "b"] {
+        harness.apply(keys);
+    }
+    harness.core.progress(harness.stream);
+    for keys in ["a", "b", "a"] {
+        harness.apply(keys);
+    }
+    let expected = [
+        "0 a:2 a:4 @4",
+        "1 b:3 b:5 @5",
+        "-1 progress @5",
+        "0 a:6 a:8 @8",
+        "1 b:7 @7",
+    ];
+    assert_eq!(harness.drain(), expected);
+}
