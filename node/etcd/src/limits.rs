@@ -171,6 +171,9 @@ pub const QUEUE_RECHECK_MS: u64 = 10_000;
 pub const WATCH_QUEUE_BYTES: usize = 4 << 20;
 /// A stream handles no request while this many responses without events are queued.
 pub const WATCH_REPLIES_MAX: usize = 8;
+/// A stream with fewer queued responses sends all its watchers' events in revision order. Beyond this
+/// many, etcd gives up that order too.
+pub const WATCH_REORDER_ITEMS_MIN: usize = 128;
 /// An unsynced stream reads more history once its queue has drained to this size.
 pub const WATCH_QUEUE_LOW_BYTES: usize = 32 << 10;
 /// Target size of the events returned by one history read.

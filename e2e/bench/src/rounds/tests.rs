@@ -24,7 +24,13 @@ pub fn example() -> Rounds {
 
 #[test]
 fn every_ratio_is_above_one_where_standby_is_better() {
-    let expected = [("", 3.0), ("-cpu", 4.0), ("-p50", 4.0), ("-p99", 4.0)];
+    let expected = [
+        ("", 3.0),
+        ("-busiest", 4.0),
+        ("-cpu", 4.0),
+        ("-p50", 4.0),
+        ("-p99", 4.0),
+    ];
     assert_eq!(example().ratios("etcd"), expected.into());
     assert!(example().ratios("runzeo").is_empty());
 }

@@ -11,7 +11,8 @@ use standby_interface::budget::{Priority, Reservation};
 use super::event::SharedEvent;
 use super::watcher::{EventOptions, Serial, Watcher};
 use crate::limits::{
-    MEMORY_EVENT_BYTES, WATCH_QUEUE_BYTES, WATCH_REPLIES_MAX, WATCH_RESPONSE_BYTES,
+    MEMORY_EVENT_BYTES, WATCH_QUEUE_BYTES, WATCH_REORDER_ITEMS_MIN, WATCH_REPLIES_MAX,
+    WATCH_RESPONSE_BYTES,
 };
 use crate::pb::mvccpb::Event;
 
@@ -213,7 +214,8 @@ impl Queue {
 
     /// Appends one watcher's events up to and including `revision`. They are merged into that
     /// watcher's latest item if it is small, so a slightly slow client gets fewer, larger responses.
-    /// They may pass other watchers' events that way, but no progress notification or other reply.
+    /// In a long queue, they may pass other watchers' events that way, but no progress notification or
+    /// other reply.
     pub(super) fn push_events(
         &mut self,
         watch_id: i64,
@@ -253,6 +255,9 @@ impl Queue {
         let last = self.items.back()?;
         if last.serial == serial && last.has_events() {
             return self.items.back_mut();
+        }
+        if self.items.len() < WATCH_REORDER_ITEMS_MIN {
+            return None;
         }
         let position = self.open_items.get(&serial)?;
         self.items.get_mut(position.checked_sub(self.popped)?)

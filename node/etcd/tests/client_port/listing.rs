@@ -123,7 +123,7 @@ fn everything() -> RangeRequest {
 /// Sizes from nothing to more than a window.
 fn mixed_sizes(number: usize) -> usize {
     if number % 500 == 1 {
-        400_000
+        600_000
     } else {
         number % 300
     }

@@ -2,7 +2,8 @@
 
 use super::harness::{Harness, put, revisions};
 use crate::limits::{
-    WATCH_QUEUE_BYTES, WATCH_QUEUE_LOW_BYTES, WATCH_REPLIES_MAX, WATCHER_KEY_BYTES,
+    WATCH_QUEUE_BYTES, WATCH_QUEUE_LOW_BYTES, WATCH_REORDER_ITEMS_MIN, WATCH_REPLIES_MAX,
+    WATCHER_KEY_BYTES,
 };
 use crate::pb::etcdserverpb::watch_create_request::FilterType;
 use crate::pb::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchResponse};
@@ -532,24 +533,26 @@ fn watch_from_after_the_jump_gets_later_events() {
 }
 
 #[test]
-fn queued_events_of_one_watcher_join_across_other_watchers_but_not_across_progress() {
+fn in_a_long_queue_events_pass_those_of_other_watchers_but_no_progress() {
     let mut harness = Harness::new();
     harness.create("a", "", 0);
     harness.create("b", "", 0);
     harness.drain();
-    for keys in ["a", "b", "a", "b"] {
+    for keys in ["a", "b"].iter().cycle().take(WATCH_REORDER_ITEMS_MIN + 2) {
         harness.apply(keys);
     }
     harness.core.progress(harness.stream);
     for keys in ["a", "b", "a"] {
         harness.apply(keys);
     }
+    let responses = harness.drain();
+    assert_eq!(responses[..3], ["0 a:2 @2", "1 b:3 @3", "0 a:4 @4"]);
     let expected = [
-        "0 a:2 a:4 @4",
-        "1 b:3 b:5 @5",
-        "-1 progress @5",
-        "0 a:6 a:8 @8",
-        "1 b:7 @7",
+        "0 a:128 a:130 @130",
+        "1 b:129 b:131 @131",
+        "-1 progress @131",
+        "0 a:132 a:134 @134",
+        "1 b:133 @133",
     ];
-    assert_eq!(harness.drain(), expected);
+    assert_eq!(responses[WATCH_REORDER_ITEMS_MIN - 2..], expected);
 }
