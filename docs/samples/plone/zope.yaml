@@ -27,6 +27,7 @@ spec:
       containers:
         - name: plone
           # An imported site needs an image with its own Plone version and add-ons.
+          # Add the package uvloop to it, which makes uncached reads cheaper for the ZEO client.
           # Before you change the tag, check that the image still reads etc/zeo.conf, which sets up TLS.
           image: plone/plone-backend:6.2.2
           env:

@@ -80,7 +80,8 @@ def cold(items: PersistentList, prefetches: bool = False) -> None:
     elif prefetches:
         storage._cache.clear(load_persistent=False)
     if prefetches:
-        connection.prefetch(items)
+        # Given the persistent list itself, ZODB would fetch only that.
+        connection.prefetch(*items)
     for item in items:
         if item._p_status != "ghost" or len(item.payload) != PAYLOAD_BYTES:
             raise RuntimeError("an object was cached, or has the wrong content")
