@@ -122,6 +122,10 @@ pub struct Store {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume: Option<StoreVolume>,
     /// URL of the service, such as https://s3.example.org. Defaults to that of the cloud.
+    #[allow(
+        rustdoc::bare_urls,
+        reason = "the text is also the description in the CRD"
+    )]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     #[x_kube(validation = Rule::new("self.matches('^https?://[^/]')").message(Message::Expression(
