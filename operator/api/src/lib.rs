@@ -4,7 +4,7 @@
 //! Import them from [`v1alpha1`]. The other paths keep the types of 0.1.0 as they were released.
 //!
 //! The crate contains the types, their schemas and their CEL validation rules, and no Kubernetes
-//! client. [`crds()`] generates the manifests in `crds/`, and [`reference()`] the API
+//! client. [`crds()`] generates the manifests in `crds/`, which are also the source of the API
 //! reference.
 //!
 //! `examples/create_cluster.rs` creates a cluster with `kube`, and waits until it is Ready.
