@@ -10,15 +10,19 @@ use crate::cargo;
 pub const FLAG: &str = "--local";
 
 pub fn run(arguments: &[String]) -> Result<()> {
-    let binary = cargo::built_binary("../demo/standby-demo")?;
+    // Intermediate files are shared with the other builds. The binaries get their own directory, so
+    // that they do not replace those of the tests.
+    let target = cargo::built_binary("..")?.canonicalize()?;
+    let output = target.join("demo");
+    let binary = output.join("debug/standby-demo");
     cargo::run(
         cargo::command("build")
             .args(binary.exists().then_some("--quiet"))
-            .args([
-                "--profile=demo",
-                "--package=standby-demo",
-                "--package=standby-node",
-            ])
+            .env("CARGO_BUILD_BUILD_DIR", target)
+            .env("CARGO_TARGET_DIR", output)
+            .arg("--config")
+            .arg(cargo::root().join("xtask/demo-profile.toml"))
+            .args(["--package=standby-demo", "--package=standby-node"])
             // Leaves out jemalloc, which needs `make` and is slow to compile.
             .arg("--no-default-features"),
     )?;

@@ -80,7 +80,7 @@ impl Cluster {
                 .collect();
             (is_ready && roles.len() == NODES).then_some(roles)
         });
-        println!("Ready: {}", roles.await?.join(", "));
+        show!("Ready: {}", roles.await?.join(", "));
         Ok(())
     }
 
@@ -91,7 +91,7 @@ impl Cluster {
             load.wait_for_acks(WRITES_AROUND).await?;
             let before = self.status.borrow().clone();
             let from = before.primary.context("the cluster has no primary")?;
-            println!("\nkill {option} of the primary {from}");
+            show!("\nkill {option} of the primary {from}");
             let fault_us = now_us();
             self.kubelet.lock().signal(&from, signal)?;
             let failover = self.wait_for("a failover", |status| {
@@ -114,7 +114,7 @@ impl Cluster {
                 to: failover.to,
             };
             let measurement = measurement.seen_by(fault, load)?;
-            println!("{}", timeline(&measurement));
+            show!("{}", timeline(&measurement));
             if signal == Signal::STOP {
                 self.kubelet
                     .lock()
@@ -123,7 +123,7 @@ impl Cluster {
             self.wait_until_healthy().await?;
             failovers.push(measurement);
         }
-        println!();
+        show!();
         Ok(failovers)
     }
 
@@ -134,7 +134,7 @@ impl Cluster {
         loop {
             let line = self.describe(&status.borrow_and_update());
             if line != printed {
-                println!("{line}");
+                show!("{line}");
                 printed = line;
             }
             status.changed().await?;

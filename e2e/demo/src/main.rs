@@ -1,7 +1,14 @@
 //! `cargo xtask demo --local`: failovers on loopback, without root or Kubernetes. The operator's
 //! reconciler makes every decision; this crate only stands in for the API server and the kubelet.
 
-#![allow(clippy::print_stdout, reason = "the output is the demo")]
+/// Like `println!`, but ignores a closed output, as after `| head`. A panic would abort the demo and
+/// leave its nodes running.
+macro_rules! show {
+    ($($argument:tt)*) => {{
+        use std::io::Write as _;
+        let _ = writeln!(std::io::stdout(), $($argument)*);
+    }};
+}
 
 mod cluster;
 mod kubelet;
@@ -59,7 +66,7 @@ async fn main() -> ExitCode {
 async fn run(arguments: &Arguments) -> Result<()> {
     // Returning, rather than dying from a signal, ends the processes and removes their data.
     let interrupted = interruption()?;
-    println!(
+    show!(
         "Kubernetes is simulated. The reconciler, three nodes and the relay are real, in an unoptimized build."
     );
     let interface = match arguments.interface {
@@ -113,14 +120,14 @@ async fn run_etcd(cluster: &Cluster, arguments: &Arguments) -> Result<()> {
     );
     // The relay, not a short timeout, gets the clients to the new primary.
     plan.long_timeouts = true;
-    println!(
+    show!(
         "{} etcd clients write through the relay, and one watches",
         plan.writers
     );
     let load = Workload::start(plan).await?;
     let failovers = cluster.inject_faults(&load, arguments.rounds).await?;
     let (_, verdict) = load.finish().await?;
-    println!(
+    show!(
         "read back: acknowledged writes {}, lost {}; watch events missed {}, duplicated {}",
         verdict.acknowledged_writes,
         verdict.lost_writes,
@@ -138,16 +145,19 @@ async fn run_etcd(cluster: &Cluster, arguments: &Arguments) -> Result<()> {
 }
 
 async fn run_zeo(cluster: &Cluster, arguments: &Arguments) -> Result<()> {
-    println!(
+    show!(
         "{} ZEO clients commit through the relay, and read each other's objects",
         zeo::CLIENTS
     );
     let load = zeo::Commits::start(cluster.address());
     let failovers = cluster.inject_faults(&load, arguments.rounds).await?;
     let report = load.finish(cluster.address(), failovers).await?;
-    println!(
+    show!(
         "read back: acknowledged commits {}, lost {}; reads {}, stale {}",
-        report.acknowledged_writes, report.lost_writes, report.reads, report.stale_reads
+        report.acknowledged_writes,
+        report.lost_writes,
+        report.reads,
+        report.stale_reads
     );
     save(&report, arguments.json.as_deref())?;
     ensure!(report.violations == 0, "the consistency check failed");
@@ -155,14 +165,14 @@ async fn run_zeo(cluster: &Cluster, arguments: &Arguments) -> Result<()> {
 }
 
 fn print_how_to_connect(address: &str, interface: Interface) {
-    println!("\nThe cluster stays up, without TLS, at {address}\n");
+    show!("\nThe cluster stays up, without TLS, at {address}\n");
     match interface {
-        Interface::Etcd => println!("  etcdctl --endpoints=http://{address} put greeting hello"),
-        Interface::Zeo => println!(
+        Interface::Etcd => show!("  etcdctl --endpoints=http://{address} put greeting hello"),
+        Interface::Zeo => show!(
             "  %import ZEO\n  <clientstorage>\n    server {address}\n    blob-dir blob-cache\n  </clientstorage>"
         ),
     }
-    println!(
+    show!(
         "\nTry `kill -9 PID`, after which the node restarts, or `kill -STOP PID` and later `kill -CONT PID`.\n\
          Ctrl-C ends the demo and deletes its data.\n"
     );

@@ -61,6 +61,15 @@ async fn zeo_loses_no_commit() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_closed_output_does_not_stop_the_demo() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let mut child = demo(directory.path()).stdout(Stdio::piped()).spawn()?;
+    drop(child.stdout.take());
+    assert!(child.wait().await?.success());
+    expect_clean_report(directory.path())
+}
+
+#[tokio::test]
 async fn a_kept_cluster_fails_over_for_its_user_and_ends_cleanly() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let mut child = demo(directory.path())
