@@ -7,10 +7,9 @@ mod jobs;
 mod journal;
 mod simulations;
 
-use std::collections::BTreeSet;
 use std::process::Command;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 
 use self::binaries::TestBinary;
@@ -44,8 +43,9 @@ const SLOW_PACKAGES: &[&str] = &[
 /// The features that the simulator turns on. With them, `--quick` and the other tiers share a build.
 const SIMULATOR_FEATURES: &str =
     "standby-core/mutants,standby-zeo/mutants,standby-zeo-store/memory";
-/// The integration tests that `--quick` runs besides the unit tests.
-const QUICK_TESTS: &[&str] = &["api", "demo", "integration", "plugin", "server"];
+/// The integration tests that `--quick` runs besides the unit tests. For `binary`, cargo builds the
+/// node that `demo` starts.
+const QUICK_TESTS: &[&str] = &["api", "binary", "demo", "integration", "plugin", "server"];
 
 /// The tests among those that are left to the default tier: they need Helm or Python, or take long.
 const SLOW_TESTS: &[&str] = &[
@@ -141,21 +141,26 @@ pub fn run(options: &Options) -> Result<()> {
 
 /// Runs the quick tier, or the part of it that the changes since the commit `base` can affect.
 fn quick_tests(jobs: &mut Jobs, base: Option<&str>) -> Result<()> {
-    let affected = base.map(affected::packages).transpose()?;
-    if affected.as_ref().is_some_and(BTreeSet::is_empty) {
-        bail!("nothing has changed; name an earlier commit after --changed, or use --quick");
-    }
+    let affected = base.map(affected::since).transpose()?;
     machine::prepare(Needs::Build)?;
     // Building only the affected packages would change their dependencies' features, and so take longer.
-    let mut selection = vec!["--lib", "--bins", "--features", SIMULATOR_FEATURES];
+    let mut selection = vec!["--features", SIMULATOR_FEATURES];
     selection.extend(SLOW_PACKAGES.iter().flat_map(|name| ["--exclude", name]));
     selection.extend(QUICK_TESTS.iter().flat_map(|name| ["--test", name]));
+    selection.extend(["--lib", "--bin=standby-operator"]);
     let mut binaries = binaries::build(&selection)?;
-    if let Some(affected) = affected {
-        binaries.retain(|binary| affected.contains(&binary.package));
+    if let Some(affected) = &affected {
+        binaries.retain(|binary| affected.packages.contains(&binary.package));
     }
+    let has_network_tests = affected.is_none_or(|affected| affected.has_network_tests);
     for binary in binaries {
-        let skips = SLOW_TESTS.iter().flat_map(|name| ["--skip", name]);
+        let mut skips: Vec<_> = SLOW_TESTS
+            .iter()
+            .flat_map(|name| ["--skip", name])
+            .collect();
+        if !has_network_tests {
+            skips.extend(simulations::other_tests(&binary).unwrap_or_default());
+        }
         jobs.run(&binary.name, || {
             cargo::run(binary.command().arg("--quiet").args(skips))
         })?;

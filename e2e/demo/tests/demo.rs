@@ -49,23 +49,17 @@ async fn word_after(lines: &mut Lines<BufReader<ChildStdout>>, marker: &str) -> 
 }
 
 #[tokio::test]
-async fn zeo_loses_no_commit() -> Result<()> {
+async fn zeo_loses_no_commit_and_outlives_its_output() -> Result<()> {
     let directory = tempfile::tempdir()?;
-    let output = demo(directory.path())
+    let mut child = demo(directory.path())
         .arg("--interface=zeo")
-        .output()
-        .await?;
-    assert!(output.status.success(), "{output:?}");
-    assert!(output.stdout.starts_with(b"Kubernetes is simulated"));
-    expect_clean_report(directory.path())
-}
-
-#[tokio::test]
-async fn a_closed_output_does_not_stop_the_demo() -> Result<()> {
-    let directory = tempfile::tempdir()?;
-    let mut child = demo(directory.path()).stdout(Stdio::piped()).spawn()?;
-    drop(child.stdout.take());
+        .stdout(Stdio::piped())
+        .spawn()?;
+    let mut lines = BufReader::new(child.stdout.take().context("no output")?).lines();
+    let first_line = lines.next_line().await?.unwrap_or_default();
+    drop(lines);
     assert!(child.wait().await?.success());
+    assert!(first_line.starts_with("Kubernetes is simulated"));
     expect_clean_report(directory.path())
 }
 

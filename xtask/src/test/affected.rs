@@ -4,13 +4,25 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::cargo;
 
 /// Packages that run another's binary, which cargo does not count as a dependency.
 const RUNS_BINARY_OF: &[(&str, &str)] = &[("standby-demo", "standby-node")];
+
+/// The directories of the two interfaces. The node's network tests replicate a state machine of their
+/// own instead.
+const INTERFACES: &[&str] = &["node/bbolt", "node/etcd", "node/mirror", "node/zeo"];
+
+/// The tests that a change can affect.
+pub struct Affected {
+    /// The directories of their packages.
+    pub packages: BTreeSet<PathBuf>,
+    /// Whether the node's network tests are among them, if the node is.
+    pub has_network_tests: bool,
+}
 
 /// A member of the workspace.
 struct Package {
@@ -23,9 +35,8 @@ struct Package {
     tests_use: Vec<String>,
 }
 
-/// The directories of the packages that the changes since the commit `base` can affect, including
-/// uncommitted changes.
-pub fn packages(base: &str) -> Result<BTreeSet<PathBuf>> {
+/// What the changes since the commit `base` can affect, including uncommitted changes.
+pub fn since(base: &str) -> Result<Affected> {
     let git = |arguments: &[&str]| {
         cargo::output(
             Command::new("git")
@@ -49,11 +60,27 @@ pub fn packages(base: &str) -> Result<BTreeSet<PathBuf>> {
         .filter(|file| !file.is_empty())
         .map(Path::new)
         .collect();
+    ensure!(
+        !files.is_empty(),
+        "nothing has changed; name an earlier commit after --changed, or use --quick"
+    );
     let members = members()?;
-    let affected = affected_by(&files, &members);
-    Ok(affected
-        .map(|package| cargo::root().join(&package.directory))
-        .collect())
+    let packages = affected_by(&files, &members);
+    Ok(Affected {
+        packages: packages
+            .map(|package| cargo::root().join(&package.directory))
+            .collect(),
+        has_network_tests: affects_network_tests(&files),
+    })
+}
+
+fn affects_network_tests(files: &[&Path]) -> bool {
+    let is_interface = |file: &&Path| {
+        INTERFACES
+            .iter()
+            .any(|directory| file.starts_with(directory))
+    };
+    !files.iter().all(is_interface)
 }
 
 fn members() -> Result<Vec<Package>> {

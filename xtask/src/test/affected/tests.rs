@@ -26,3 +26,12 @@ fn an_edit_affects_a_package_whose_tests_use_it() {
 fn a_file_outside_every_package_affects_all() {
     assert_eq!(affected("crds/any.yaml").len(), members().unwrap().len());
 }
+
+#[test]
+fn only_edits_to_the_interfaces_spare_the_network_tests() {
+    let etcd = Path::new("node/etcd/src/lib.rs");
+    assert!(!affects_network_tests(&[etcd]));
+    for other in ["node/src/lib.rs", "node/core/src/lib.rs", "Cargo.lock"] {
+        assert!(affects_network_tests(&[etcd, Path::new(other)]));
+    }
+}
