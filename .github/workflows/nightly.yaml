@@ -33,8 +33,10 @@ jobs:
         if: always()
         run: sudo chown -R "$USER" target ~/.cargo ~/.cache
 
+  # This job and the next depend on the day's advisories and compiler, so they block no release.
   advisories:
     runs-on: ubuntu-24.04
+    continue-on-error: ${{ github.ref_type == 'tag' }}
     timeout-minutes: 15
     steps:
       - uses: actions/checkout@v4
@@ -43,6 +45,7 @@ jobs:
       - uses: EmbarkStudios/cargo-deny-action@v2
 
   fuzz:
+    if: github.ref_type != 'tag'
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:

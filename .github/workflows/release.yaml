@@ -14,11 +14,14 @@ jobs:
   # Natively, because jemalloc and ring need a C compiler for the target.
   compile:
     strategy:
+      fail-fast: false
       matrix:
         include:
           - {arch: amd64, runner: ubuntu-24.04, target: x86_64-unknown-linux-gnu}
           - {arch: arm64, runner: ubuntu-24.04-arm, target: aarch64-unknown-linux-gnu}
     runs-on: ${{ matrix.runner }}
+    # No test has run on arm64. If it does not compile, the release has amd64 alone.
+    continue-on-error: ${{ matrix.arch != 'amd64' }}
     timeout-minutes: 90
     env:
       TARGET: ${{ matrix.target }}
@@ -74,7 +77,8 @@ jobs:
         run: |
           registry="ghcr.io/${GITHUB_REPOSITORY_OWNER,,}"
           echo "REGISTRY=$registry" >> "$GITHUB_ENV"
-          cargo xtask dist --binaries binaries/amd64 --binaries binaries/arm64 \
+          directories=(binaries/*)
+          cargo xtask dist "${directories[@]/#/--binaries=}" \
             --registry "$registry" --repository "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
       - name: Push the images
         env:
@@ -84,10 +88,13 @@ jobs:
           version="${GITHUB_REF_NAME#v}"
           for name in standby-operator standby-node; do
             image="$REGISTRY/$name:$version"
-            for arch in amd64 arm64; do
+            variants=()
+            for directory in binaries/*; do
+              arch="${directory#binaries/}"
+              variants+=("$image-$arch")
               skopeo copy "oci-archive:dist/$name-$version-$arch.tar" "docker://$image-$arch"
             done
-            docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
+            docker buildx imagetools create --tag "$image" "${variants[@]}"
           done
       - name: Create the release
         env:
