@@ -207,7 +207,7 @@ async fn every_form_and_encoding_equals_the_whole_response() {
         .iter()
         .map(|request| store.view.range(request).unwrap())
         .collect();
-    assert_eq!(expected[8].kvs[0].value.len(), 400_000);
+    assert_eq!(expected[8].kvs[0].value.len(), 600_000);
     let mut gzip = store
         .kv
         .clone()
