@@ -107,6 +107,24 @@ fn fill(disk: &Tmpfs, leave_bytes: u64) {
     filled.expect("fill the disk");
 }
 
+/// Waits until `node` has preallocated its next log segment, which would otherwise take the space that
+/// [`fill`] leaves.
+async fn wait_for_spare_segment(node: &NodeProcess) {
+    let is_complete = async || {
+        let files = std::fs::read_dir(node.data_dir().join("log")).expect("list the log");
+        let size_and_kind = |file: std::fs::DirEntry| {
+            let is_spare = file.path().extension().is_some_and(|kind| kind == "spare");
+            Some((file.metadata().ok()?.len(), is_spare))
+        };
+        // A finished spare is as large as a segment, and wins the tie.
+        let largest = files.flatten().filter_map(size_and_kind).max();
+        largest.is_some_and(|(_, is_spare)| is_spare)
+    };
+    let polling = Polling::new(Duration::from_millis(NOTICED_MS), 50);
+    let waited = polling.until("a spare segment", is_complete).await;
+    waited.expect("the node preallocates a segment");
+}
+
 /// Repeats a put until its result satisfies `wanted`.
 async fn until(client: &mut Client, what: &str, wanted: impl Fn(Result<(), String>) -> bool) {
     let noticed = Polling::new(Duration::from_millis(NOTICED_MS), 50).until(what, async || {
@@ -127,6 +145,7 @@ async fn nearly_full_disk_refuses_writes_until_space_is_freed() {
         .put("key", "value", None)
         .await
         .expect("acknowledged");
+    wait_for_spare_segment(cluster.node(0)).await;
     fill(&disk, reserve_bytes(SMALL_DISK_MIB << 20) / 2);
     until(&mut client, "NOSPACE", |put| {
         put.is_err_and(|error| error.contains("mvcc: database space exceeded"))
@@ -183,6 +202,7 @@ async fn completely_full_disk_causes_no_exit_and_recovers() {
     }
     let physical = etcd_client::CompactionOptions::new().with_physical();
     first.compact(3, Some(physical)).await.expect("compacted");
+    wait_for_spare_segment(cluster.node(0)).await;
     fill(&disk, 0);
     let reported = cluster.wait(0, "a full disk", |report| report.disk_full);
     reported.await.expect("the node reports a full disk");
