@@ -90,8 +90,9 @@ fn lint_go(root: &Path, files: &[&Path]) -> Result<()> {
 /// `go vet` checks whole packages, so its findings in exempt files are filtered out.
 fn vet(root: &Path, package: &Path) -> Result<()> {
     let output = Command::new("go")
-        .args(["vet", "."])
-        .env("GOWORK", "off")
+        // With the settings of the harness's builds, both share their compiled dependencies.
+        .args(["vet", "-trimpath", "."])
+        .envs([("CGO_ENABLED", "0"), ("GOWORK", "off")])
         .current_dir(root.join(package))
         .output()
         .context("cannot start `go vet`")?;
