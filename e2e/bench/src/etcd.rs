@@ -266,15 +266,31 @@ pub(super) async fn once(programs: &Programs, endpoints: &str, load: &str) -> Re
     generate(command, load).await
 }
 
-async fn generate(mut command: Command, load: &str) -> Result<Report> {
+async fn generate(command: Command, load: &str) -> Result<Report> {
+    let (report, failures) = generate_with_failures(command, load).await?;
+    ensure(failures.is_empty(), || {
+        format!("requests failed: {}", failures.join("; "))
+    })?;
+    Ok(report)
+}
+
+/// Returns the report of the requests that succeeded, and a line for each error of the others.
+async fn generate_with_failures(mut command: Command, load: &str) -> Result<(Report, Vec<String>)> {
     command.args(load.split_whitespace());
     let text = command::output(command, COMMAND_TIMEOUT * 10).await?;
-    ensure(!text.contains("Error distribution"), || {
-        format!("requests failed: {text}")
-    })?;
-    parse(&text).ok_or_else(|| {
+    let report = parse(&text).ok_or_else(|| {
         Error::Unexpected(format!("cannot parse the load generator's output: {text}"))
-    })
+    })?;
+    Ok((report, parse_failures(&text)))
+}
+
+/// The lines of every error distribution, each with a count and an error.
+fn parse_failures(text: &str) -> Vec<String> {
+    let sections = text.split("Error distribution:\n").skip(1);
+    sections
+        .flat_map(|section| section.lines().take_while(|line| !line.is_empty()))
+        .map(|line| line.trim().to_owned())
+        .collect()
 }
 
 /// Parses the load generator's output. A mix prints a report each for reads and writes. Their rates

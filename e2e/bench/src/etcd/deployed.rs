@@ -1,6 +1,6 @@
 //! The loads of `bench etcd` on the default deployment: three nodes with mutual TLS, addressed at the
 //! followers' HA ports or through a relay. etcd has three members with mutual TLS, and clients use
-//! all of them, as they would through a Service.
+//! all of them, as they would through a Service. `--standalone` runs the same loads on one server of each.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -11,6 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use standby_testkit::{ClusterSpec, LoopbackCluster};
 use tokio::process::Command;
 
+use super::scale::server::Launcher;
 use super::standard::{self, Generated};
 use crate::generator::{Generator, WARM_UP};
 use crate::processes::{GroupMeter, children_cpu_time};
@@ -45,6 +46,9 @@ pub struct Options {
     /// Run the loads on the default deployment without etcd, for profiling.
     #[arg(long)]
     standby_only: bool,
+    /// Run those loads on a standalone node and one member of etcd instead, without TLS or a relay.
+    #[arg(long, conflicts_with = "standby_only")]
+    standalone: bool,
     /// Let etcd's three members serve gRPC and HTTP on one port, its slower default, instead of
     /// giving them --listen-client-http-urls.
     #[arg(long)]
@@ -163,6 +167,8 @@ struct System {
     name: &'static str,
     urls: Vec<String>,
     pids: Vec<u32>,
+    /// The directory with the client's certificate, if the system has TLS.
+    tls: Option<PathBuf>,
 }
 
 pub(super) struct Bench<'a> {
@@ -177,6 +183,30 @@ impl Bench<'_> {
     /// Runs one load on new clusters.
     pub async fn measure(&self, load: &Load, rounds: usize) -> Result<Rounds> {
         let step = self.progress.step(load.name);
+        let results = if self.options.standalone {
+            self.measure_standalone(load, rounds).await?
+        } else {
+            self.measure_clusters(load, rounds).await?
+        };
+        step.done();
+        Ok(results)
+    }
+
+    async fn measure_standalone(&self, load: &Load, rounds: usize) -> Result<Rounds> {
+        let node = self.launcher(load, self.node)?;
+        let node = Launcher::standby(&node, self.directory).start().await?;
+        let member = self.launcher(load, &self.programs.path(ETCD))?;
+        let member = Launcher::etcd(&member, self.directory).start().await?;
+        let systems = [(STANDBY, &node), (ETCD, &member)].map(|(name, server)| System {
+            name,
+            urls: vec![server.url.clone()],
+            pids: vec![server.pid()],
+            tls: None,
+        });
+        self.compare(load, &systems, rounds).await
+    }
+
+    async fn measure_clusters(&self, load: &Load, rounds: usize) -> Result<Rounds> {
         let directory = tempfile::tempdir_in(self.directory)?;
         let spec = ClusterSpec {
             nodes: 3,
@@ -199,6 +229,7 @@ impl Bench<'_> {
             name: STANDBY,
             urls: (1..3).map(|at| cluster.node(at).ha_url()).collect(),
             pids: (0..3).filter_map(|at| cluster.node(at).pid()).collect(),
+            tls: Some(tls.clone()),
         }];
         let relay;
         if load.title.is_some() {
@@ -206,10 +237,6 @@ impl Bench<'_> {
             systems[0].urls = vec![format!("https://{}", relay.address())];
             systems[0].pids.push(relay.pid()?);
         }
-        self.progress.println(&format!(
-            "  PIDs, the primary's first: {:?}",
-            systems[0].pids
-        ));
         let members;
         if !self.options.standby_only {
             let program = self.launcher(load, &self.programs.path(ETCD))?;
@@ -227,10 +254,20 @@ impl Bench<'_> {
                 name: ETCD,
                 urls: members.iter().map(|member| member.url.clone()).collect(),
                 pids: members.iter().filter_map(Member::pid).collect(),
+                tls: Some(tls),
             });
         }
-        for system in &systems {
-            self.preload(load.kind, system, &tls).await?;
+        self.compare(load, &systems, rounds).await
+    }
+
+    /// Runs the rounds of a load, alternating between `systems`, of which Standby is the first.
+    async fn compare(&self, load: &Load, systems: &[System], rounds: usize) -> Result<Rounds> {
+        self.progress.println(&format!(
+            "  PIDs, the primary's first: {:?}",
+            systems[0].pids
+        ));
+        for system in systems {
+            self.preload(load.kind, system).await?;
         }
         // One round of this load is as long as all rounds of another.
         let rounds = if matches!(load.kind, Kind::CheckPerf) {
@@ -239,8 +276,8 @@ impl Bench<'_> {
             rounds
         };
         let mut results = Rounds::default();
-        for system in rotating(&systems, rounds) {
-            let round = Box::pin(self.round(load.kind, system, &tls)).await;
+        for system in rotating(systems, rounds) {
+            let round = Box::pin(self.round(load.kind, system)).await;
             let round = round.with_context(|| format!("{} on {}", load.name, system.name))?;
             self.progress.println(&format!(
                 "  {:<8}{}",
@@ -249,42 +286,43 @@ impl Bench<'_> {
             ));
             results.push(system.name, round);
         }
-        step.done();
         Ok(results)
     }
 
-    async fn round(&self, kind: Kind, system: &System, tls: &Path) -> Result<Round> {
+    async fn round(&self, kind: Kind, system: &System) -> Result<Round> {
         let rate = self.options.rate;
         match kind {
-            Kind::Puts(puts) => self.puts(system, tls, puts, UNLIMITED).await,
+            Kind::Puts(puts) => self.puts(system, puts, UNLIMITED).await,
             Kind::FixedRate(_) => {
                 let puts = Puts {
                     connections: 100,
                     clients: 100,
                     count: rate,
                 };
-                self.puts(system, tls, puts, rate).await
+                self.puts(system, puts, rate).await
             }
-            Kind::Kubernetes => self.kubernetes(system, tls, UNLIMITED).await,
-            Kind::KubernetesRate => self.kubernetes(system, tls, rate).await,
-            Kind::Generated(command) => self.generated(system, tls, command).await,
-            Kind::CheckPerf => self.check_perf(system, tls).await,
+            Kind::Kubernetes => self.kubernetes(system, UNLIMITED).await,
+            Kind::KubernetesRate => self.kubernetes(system, rate).await,
+            Kind::Generated(command) => self.generated(system, command).await,
+            Kind::CheckPerf => self.check_perf(system).await,
         }
     }
 
     /// One of etcd's programs, as a client of `system`.
-    fn client(&self, program: &str, system: &System, tls: &Path) -> Command {
+    fn client(&self, program: &str, system: &System) -> Command {
         let mut command = Command::new(self.programs.path(program));
-        command
-            .args(["--endpoints", &system.urls.join(",")])
-            .args(etcd::client_flags(tls))
+        command.args(["--endpoints", &system.urls.join(",")]);
+        if let Some(tls) = &system.tls {
             // The nodes' certificates do not name the loopback address.
-            .arg("--insecure-skip-tls-verify");
+            command
+                .args(etcd::client_flags(tls))
+                .arg("--insecure-skip-tls-verify");
+        }
         command
     }
 
     /// Writes the keys that a load reads.
-    async fn preload(&self, kind: Kind, system: &System, tls: &Path) -> Result<()> {
+    async fn preload(&self, kind: Kind, system: &System) -> Result<()> {
         if let Kind::Generated(command) = kind
             && let Some((keys, value_bytes)) = command.preload
         {
@@ -293,15 +331,15 @@ impl Bench<'_> {
                 "--conns=10 --clients=100 put --sequential-keys --key-size={key_bytes} \
                  --key-space-size={keys} --total={keys} --val-size={value_bytes}"
             );
-            super::generate(self.client("benchmark", system, tls), &load).await?;
+            super::generate(self.client("benchmark", system), &load).await?;
         }
         Ok(())
     }
 
-    async fn generated(&self, system: &System, tls: &Path, command: Generated) -> Result<Round> {
+    async fn generated(&self, system: &System, command: Generated) -> Result<Round> {
         let mut beside = None;
         if let Some(arguments) = command.beside {
-            let mut generator = self.client("benchmark", system, tls);
+            let mut generator = self.client("benchmark", system);
             generator.args(arguments.split_whitespace());
             generator.stdout(Stdio::null()).stderr(Stdio::null());
             beside = Some(generator.kill_on_drop(true).spawn()?);
@@ -310,7 +348,7 @@ impl Bench<'_> {
         let requests = command.requests * self.options.seconds;
         let load = format!("{}={requests}", command.arguments);
         let operations = requests * command.operations;
-        let round = self.generate(system, tls, &load, operations).await?;
+        let round = self.generate(system, &load, operations).await?;
         if let Some(mut generator) = beside {
             ensure!(
                 generator.try_wait()?.is_none(),
@@ -322,25 +360,26 @@ impl Bench<'_> {
     }
 
     /// Runs the load generator with the arguments in `load`, which cause that many `operations`.
-    async fn generate(
-        &self,
-        system: &System,
-        tls: &Path,
-        load: &str,
-        operations: u32,
-    ) -> Result<Round> {
-        let mut command = self.client("benchmark", system, tls);
+    async fn generate(&self, system: &System, load: &str, operations: u32) -> Result<Round> {
+        let mut command = self.client("benchmark", system);
         command.arg("--precise");
         let servers = GroupMeter::begin(&system.pids, false)?;
         let before = children_cpu_time()?;
-        let report = super::generate(command, load).await?;
+        let (report, failures) = super::generate_with_failures(command, load).await?;
+        if !failures.is_empty() {
+            let message = format!("requests failed: {}", failures.join("; "));
+            // The heaviest loads make etcd lose its leader, which must not cost the whole comparison.
+            ensure!(system.name == ETCD, message);
+            self.progress
+                .println(&format!("  {:<8}{message}", system.name));
+        }
         let generator = children_cpu_time()?.saturating_sub(before);
         Ok(Round::new(report, operations, servers.end()?, generator))
     }
 
     /// The report has no percentiles. The check's own verdicts are printed.
-    async fn check_perf(&self, system: &System, tls: &Path) -> Result<Round> {
-        let mut command = self.client("etcdctl", system, tls);
+    async fn check_perf(&self, system: &System) -> Result<Round> {
+        let mut command = self.client("etcdctl", system);
         command
             .args(["check", "perf", "--load=l"])
             .kill_on_drop(true);
@@ -394,7 +433,7 @@ impl Bench<'_> {
         Ok(script)
     }
 
-    async fn puts(&self, system: &System, tls: &Path, puts: Puts, rate: u32) -> Result<Round> {
+    async fn puts(&self, system: &System, puts: Puts, rate: u32) -> Result<Round> {
         let Puts {
             connections,
             clients,
@@ -405,18 +444,23 @@ impl Bench<'_> {
             "--conns={connections} --clients={clients} put --rate={rate} --key-size=8 --val-size=256 \
              --key-space-size=100000 --total={total}"
         );
-        let round = self.generate(system, tls, &load, total).await?;
+        let round = self.generate(system, &load, total).await?;
         check_rate(round.report.per_second, rate)?;
         Ok(round)
     }
 
-    async fn kubernetes(&self, system: &System, tls: &Path, rate: u32) -> Result<Round> {
+    async fn kubernetes(&self, system: &System, rate: u32) -> Result<Round> {
         let duration = Duration::from_secs(self.options.seconds.into());
-        let flags = [
+        let mut flags = vec![
             format!("-rate={rate}"),
-            format!("-tls={}", tls.display()),
             format!("-compact-every={}ms", duration.as_millis() / 3),
         ];
+        flags.extend(
+            system
+                .tls
+                .iter()
+                .map(|tls| format!("-tls={}", tls.display())),
+        );
         let mut mix =
             Generator::kubernetes(self.programs, &system.urls.join(","), OBJECTS, &flags).await?;
         let servers = GroupMeter::begin(&system.pids, false)?;

@@ -1,4 +1,4 @@
-use super::{Report, parse};
+use super::{Report, parse, parse_failures};
 
 #[test]
 fn parses_the_load_generator_output() {
@@ -26,4 +26,18 @@ fn a_mix_has_the_sum_of_the_rates_and_the_percentiles_of_the_more_frequent_kind(
         p99_ms: 1000.0,
     };
     assert_eq!(parse(text), Some(expected));
+}
+
+#[test]
+fn the_failures_of_reads_and_of_writes_are_found() {
+    let text = "  99% in 0.1 secs.\n\nError distribution:\n  [2]\tetcdserver: leader changed\n\n\
+                Total Write Ops: 18\n\nError distribution:\n  [1]\tetcdserver: request timed out\n";
+    assert_eq!(
+        parse_failures(text),
+        [
+            "[2]\tetcdserver: leader changed",
+            "[1]\tetcdserver: request timed out"
+        ]
+    );
+    assert!(parse_failures("  99% in 0.1 secs.\n").is_empty());
 }
