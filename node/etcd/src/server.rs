@@ -28,6 +28,7 @@ mod preface;
 mod rebalance;
 mod request_size;
 mod switchover;
+mod tls_buffer;
 mod watch;
 
 use std::convert::Infallible;

@@ -19,10 +19,12 @@ use tokio_rustls::LazyConfigAcceptor;
 
 use super::Peer;
 use super::handshakes::Handshakes;
+use super::tls_buffer::GrowingTlsBuffer;
 use crate::limits::{
     CLIENT_HANDSHAKE_MS, CLIENT_KEEPALIVE_INTERVAL_MS, CLIENT_KEEPALIVE_MS, CLIENT_KEEPALIVES_MAX,
     HANDSHAKE_WAIT_MS,
 };
+use crate::memory::Memory;
 
 /// Tells who has a verified certificate chain.
 pub type Identify = Arc<dyn Fn(&[CertificateDer<'_>]) -> ClientIdentity + Send + Sync>;
@@ -101,6 +103,7 @@ impl EndpointTls {
         &self,
         mut stream: Box<dyn Stream>,
         handshakes: &Handshakes,
+        memory: &Memory,
     ) -> io::Result<Established> {
         let time_limit = Duration::from_millis(CLIENT_HANDSHAKE_MS);
         let deadline = Instant::now() + time_limit;
@@ -126,6 +129,7 @@ impl EndpointTls {
         let peer = chain
             .as_ref()
             .map(|chain| Peer::from((self.identify)(chain)));
+        let stream = GrowingTlsBuffer::new(stream, memory.clone());
         let stream: Box<dyn Stream> = match chain {
             Some(chain) => Box::new(self.trust.guard(stream, chain)),
             None => Box::new(stream),

@@ -225,7 +225,7 @@ impl<S: Handler> Connection<S> {
             () = eviction.cancelled() => return,
             () = generation.closing.cancelled() => return,
             // Boxed, so that an established connection does not keep the memory for its handshake.
-            handshake = Box::pin(tls.handshake(stream, &self.server.handshakes)) => handshake,
+            handshake = Box::pin(tls.handshake(stream, &self.server.handshakes, &self.server.memory)) => handshake,
         };
         match handshake {
             Ok(established) => self.serve_http(established, generation).await,
