@@ -36,6 +36,9 @@ pub struct Options {
     /// How many times to run each case. The round with the median of slow seconds is reported.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
+    /// How many times to run each of etcd's cases, if that differs from --rounds.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    etcd_rounds: Option<u32>,
     /// Use the quickly compiling images of the e2e tests instead of release builds.
     #[arg(long)]
     fast: bool,
@@ -142,7 +145,8 @@ pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<(
     for fault in &faults {
         for (name, is_etcd) in fault.names.into_iter().zip([false, true]) {
             let mut rounds = Vec::new();
-            for _ in 0..options.rounds {
+            let count = options.etcd_rounds.filter(|_| is_etcd);
+            for _ in 0..count.unwrap_or(options.rounds) {
                 let round = run_case(&cluster, fault, (name, is_etcd), options.seconds);
                 let round = Box::pin(round).await?;
                 progress.println(&round.to_string());
