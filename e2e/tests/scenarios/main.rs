@@ -31,7 +31,7 @@ macro_rules! scenarios {
 scenarios! {
     // Tests of the harness itself, which run before the operator is installed.
     harness::workload_checker: Core.without_operator().etcd_only(),
-    harness::history_checker: Core.without_operator().etcd_only(),
+    harness::history_checker: AllFailures.without_operator().etcd_only(),
     harness::local_kubernetes: Core.without_operator().etcd_only(),
 
     interruptions::interruptions_sample: Core.without_operator().etcd_only(),
@@ -47,7 +47,7 @@ scenarios! {
     failover::primary_killed: Core,
     failover::standby_killed: AllFailures,
     failover::unacknowledged_tail: Core,
-    failover::operator_down: Core,
+    failover::operator_down: AllFailures,
     failover::api_server_down: Core,
     failover::switchover: Core,
     failover::pod_deleted: AllFailures,
@@ -64,11 +64,11 @@ scenarios! {
     clients::relay_evicted: Core.zeo_in(Tier::AllFailures),
     clients::relay_standby_host_gone: Core.etcd_only(),
     failover::leader_and_primary_gone: Core,
-    lifecycle::delete: Core,
+    lifecycle::delete: AllFailures,
     zeo::zeo_failover: Core,
     // The released operator would not understand the previous test's clusters.
     lifecycle::upgrade_with_conversion: Core.etcd_only().after_previous_cleanup().timeout(lifecycle::upgrade_from_release::TIMEOUT),
-    lifecycle::all_features: Core.both_interfaces().timeout(support::backups::TIMEOUT),
+    lifecycle::all_features: Core.zeo_in(Tier::AllFailures).timeout(support::backups::TIMEOUT),
 
     clients::connect: AllFailures.both_interfaces(),
     clients::ha_failover: AllFailures.etcd_only(),
