@@ -4,6 +4,7 @@
 //! failure. A name filter is a comma-separated list and selects from all tiers. Only a filter that
 //! contains `zeo` selects ZEO tests.
 
+use std::collections::VecDeque;
 use std::fs::File;
 use std::io::Write;
 use std::panic::AssertUnwindSafe;
@@ -41,6 +42,9 @@ const JOURNAL_VARIABLE: &str = "STANDBY_E2E_JOURNAL";
 const ZEO: &str = "zeo";
 /// The number of operator replicas at the start of every test.
 pub const OPERATORS: u8 = 2;
+/// The number of earlier tests' namespaces that may still be terminating when a test starts.
+/// Kubernetes removes a namespace long after its pods, which can take as long as several tests.
+const TERMINATING_NAMESPACES_MAX: usize = 3;
 
 /// The environment of one test.
 pub struct TestEnv {
@@ -173,7 +177,7 @@ impl Scenario {
         self
     }
 
-    /// Starts this test only once the previous test's namespace is gone.
+    /// Starts this test only once the namespaces of all earlier tests are gone.
     pub const fn after_previous_cleanup(mut self) -> Self {
         self.after_previous_cleanup = true;
         self
@@ -335,9 +339,8 @@ struct Suite {
     /// The local Kubernetes between two tests. The first test starts it.
     cluster: Option<Cluster>,
     operator_installed: bool,
-    /// The previous test's namespace. Deleting one takes about as long as a test, so the two
-    /// overlap.
-    terminating: Option<TestNamespace>,
+    /// The namespaces of earlier tests that may still exist, oldest first.
+    terminating: VecDeque<TestNamespace>,
     /// Cleanup failures. They belong to no single test, but fail the run.
     harness_errors: Vec<String>,
 }
@@ -352,7 +355,7 @@ impl Suite {
             state: State::NotStarted,
             cluster: None,
             operator_installed: false,
-            terminating: None,
+            terminating: VecDeque::new(),
             harness_errors: Vec::new(),
         }
     }
@@ -388,7 +391,7 @@ impl Suite {
     async fn run_with_cleanup(&mut self, test: &Test) -> Result<std::result::Result<(), Failed>> {
         let Test { name, scenario, .. } = test;
         if scenario.after_previous_cleanup {
-            self.wait_for_previous_namespace().await;
+            self.wait_for_namespaces(0).await;
         }
         let env = self.set_up(test).await?;
         let start = Instant::now();
@@ -464,24 +467,26 @@ impl Suite {
             env.cluster.api.kubectl(&delete).await?;
         }
         namespace.delete().await?;
-        self.wait_for_previous_namespace().await;
-        self.terminating = Some(namespace);
+        self.terminating.push_back(namespace);
+        self.wait_for_namespaces(TERMINATING_NAMESPACES_MAX).await;
         Ok(())
     }
 
-    /// Waits until the previous test's namespace and its volumes are gone.
-    async fn wait_for_previous_namespace(&mut self) {
-        if let Some(namespace) = self.terminating.take()
-            && let Err(error) = namespace.remove().await
+    /// Waits until earlier tests' namespaces and volumes are gone, except for the `newest` ones.
+    async fn wait_for_namespaces(&mut self, newest: usize) {
+        while self.terminating.len() > newest
+            && let Some(namespace) = self.terminating.pop_front()
         {
-            self.record_error(format!("a test left objects behind: {error}"));
+            if let Err(error) = namespace.remove().await {
+                self.record_error(format!("a test left objects behind: {error}"));
+            }
         }
     }
 
     async fn tear_down(&mut self) {
         // After a setup or cleanup failure there is no usable cluster to wait on.
         if self.cluster.is_some() {
-            self.wait_for_previous_namespace().await;
+            self.wait_for_namespaces(0).await;
         }
         if self.state != State::NotStarted
             && !self.keep
