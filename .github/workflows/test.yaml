@@ -56,8 +56,6 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-          # The upgrade test builds a released commit.
-          fetch-depth: 0
       - uses: ./.github/actions/setup
         with:
           cache: test

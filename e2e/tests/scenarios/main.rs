@@ -67,7 +67,7 @@ scenarios! {
     lifecycle::delete: AllFailures,
     zeo::zeo_failover: Core,
     // The released operator would not understand the previous test's clusters.
-    lifecycle::upgrade_with_conversion: Core.etcd_only().after_previous_cleanup().timeout(lifecycle::upgrade_from_release::TIMEOUT),
+    lifecycle::upgrade_with_conversion: AllFailures.etcd_only().after_previous_cleanup().timeout(lifecycle::upgrade_from_release::TIMEOUT),
     lifecycle::all_features: Core.zeo_in(Tier::AllFailures).timeout(support::backups::TIMEOUT),
 
     clients::connect: AllFailures.both_interfaces(),

@@ -31,7 +31,6 @@ use standby_e2e::limits::TEST_TIMEOUT;
 use standby_e2e::load::zeo::{BankLoad, ServerSync};
 use standby_e2e::operator::{self, OPERATOR_NAMESPACE};
 use standby_e2e::progress::Progress;
-use standby_e2e::released;
 use tokio::runtime::Runtime;
 
 const TIER_VARIABLE: &str = "STANDBY_E2E_TIER";
@@ -265,9 +264,7 @@ fn run(options: &Options, scenarios: &'static [Scenario]) -> anyhow::Result<Exit
     let has_filter = options.libtest.filter.is_some();
     let runtime = Runtime::new().context("cannot start the Tokio runtime")?;
     if options.build_images {
-        let progress = Progress::new();
-        runtime.block_on(images::build(Profile::Fast, &progress))?;
-        runtime.block_on(released::build(released::THIRD, &progress))?;
+        runtime.block_on(images::build(Profile::Fast, &Progress::new()))?;
         return Ok(ExitCode::SUCCESS);
     }
     let suite = Arc::new(Mutex::new(Suite::new(options)));
