@@ -8,6 +8,12 @@ use serde_json::Value;
 
 use crate::cargo;
 
+/// The tests of this binary mostly wait for nodes, so one thread for each CPU leaves a small
+/// machine idle.
+const PROCESS_TESTS: &str = "node/tests/process/main.rs";
+const PROCESS_TEST_THREADS_MIN: usize = 4;
+const THREADS_VARIABLE: &str = "RUST_TEST_THREADS";
+
 pub struct TestBinary {
     /// Its main source file, relative to the workspace.
     pub name: String,
@@ -39,6 +45,11 @@ impl TestBinary {
             .current_dir(&self.package)
             .env("CARGO_MANIFEST_DIR", &self.package)
             .env("INSTA_UPDATE", update);
+        if self.name == PROCESS_TESTS && std::env::var_os(THREADS_VARIABLE).is_none() {
+            let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+            let threads = cpus.max(PROCESS_TEST_THREADS_MIN);
+            command.env(THREADS_VARIABLE, threads.to_string());
+        }
         command
     }
 }
