@@ -22,8 +22,9 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let sources = json!([{"podLabels": {"app": "none"}}]);
     let policy = json!({"networkPolicy": {"clientsFrom": sources, "egress": true}});
     db.patch_spec(&policy).await?;
+    // `kubectl wait` fails at once on an index that does not exist yet, so this takes the last item.
     let wait = "kubectl wait networkpolicy/db.relay networkpolicy/db \
-        --for='jsonpath={.spec.policyTypes[1]}=Egress'";
+        --for='jsonpath={.spec.policyTypes[-1]}=Egress'";
     env.cluster.api.shell(&env.namespace, wait).await?;
 
     let primary = db.primary().await?;
