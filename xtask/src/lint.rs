@@ -67,8 +67,10 @@ fn collect_files(root: &Path, relative: &Path, files: &mut Vec<PathBuf>) -> Resu
     Ok(())
 }
 
+/// Compares only the end of the path, because a finding from Go's cache names its file in the clone
+/// that was checked first.
 fn is_exempt(file: &Path) -> bool {
-    UNLINTED_GO.iter().any(|exempt| file == Path::new(exempt))
+    UNLINTED_GO.iter().any(|exempt| file.ends_with(exempt))
 }
 
 fn lint_go(root: &Path, files: &[&Path]) -> Result<()> {
