@@ -3,13 +3,12 @@
 
 use std::time::Duration;
 
-use kube::ResourceExt;
+use futures::future::try_join_all;
 use serde_json::json;
-use standby_e2e::command::poll_until;
+use standby_e2e::cluster::layout::HOSTS;
 use standby_e2e::error::Result;
 use standby_e2e::faults;
 use standby_e2e::interface::Interface;
-use standby_e2e::limits::NODE_READY_TIMEOUT;
 
 use crate::runner::TestEnv;
 use crate::support::relays::{RELAY_CONTAINER, Relayed, restarts};
@@ -19,11 +18,13 @@ const PAUSE_MAX: Duration = Duration::from_secs(3);
 const ZEO_RETRY_SLEEP: Duration = Duration::from_secs(2);
 
 pub async fn run(env: &TestEnv) -> Result<()> {
+    // The kubelets restart before any relay exists, so that the first kill is the only fault.
+    let _kubelets = try_join_all(HOSTS.map(|name| {
+        let backoff = json!({"maxContainerRestartPeriod": "300s"});
+        faults::configure_kubelet(env.cluster.host(name), "crashLoopBackOff", backoff)
+    }))
+    .await?;
     let relayed = Relayed::start(env).await?;
-    let backoff = json!({"maxContainerRestartPeriod": "300s"});
-    let _kubelet = faults::configure_kubelet(relayed.host, "crashLoopBackOff", backoff).await?;
-    wait_until_probed(&relayed).await?;
-    relayed.wait_until_relayed().await?;
     let pause_max = match env.interface {
         Interface::Etcd => PAUSE_MAX,
         Interface::Zeo => PAUSE_MAX + ZEO_RETRY_SLEEP,
@@ -44,26 +45,4 @@ pub async fn run(env: &TestEnv) -> Result<()> {
             .await?;
     }
     relayed.client.finish(&relayed.db).await
-}
-
-/// Waits until the restarted kubelet probes the relay again. Before that it cannot report a kill, so
-/// the pause would include the kubelet's own start.
-async fn wait_until_probed(relayed: &Relayed<'_>) -> Result<()> {
-    let pod = relayed.relay().await?.name_any();
-    let path = format!("/api/v1/nodes/{}/proxy/metrics/probes", relayed.host.node());
-    let api = &relayed.db.cluster.api;
-    poll_until("a probe of the relay", NODE_READY_TIMEOUT, async || {
-        let metrics = api.kubectl(&["get", "--raw", &path]).await;
-        let metrics = metrics.map_err(|error| error.to_string())?;
-        let labels = [
-            pod.as_str(),
-            r#"probe_type="Readiness""#,
-            r#"result="successful""#,
-        ];
-        let is_probed = metrics
-            .lines()
-            .any(|sample| labels.iter().all(|label| sample.contains(label)));
-        is_probed.then_some(()).ok_or(metrics)
-    })
-    .await
 }
