@@ -41,5 +41,15 @@ pub async fn run(env: &TestEnv) -> Result<()> {
             )
         },
     )?;
-    workload.finish_clean(&env.namespace).await.map(drop)
+    workload.finish_clean(&env.namespace).await?;
+
+    // The kubelets' watches back off after the outage, which would use up the next test's timeouts.
+    // A pod disappears only once its kubelet watches again.
+    let delete = "kubectl delete sbc db --wait=false
+        kubectl delete pods --all --timeout=4m";
+    env.cluster
+        .api
+        .shell(&env.namespace, delete)
+        .await
+        .map(drop)
 }
