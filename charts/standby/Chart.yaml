@@ -2,8 +2,8 @@ apiVersion: v2
 name: standby
 description: An operator for etcd v3 and ZEO storage with a primary, a synchronous standby and read replicas.
 type: application
-version: 0.5.0
-appVersion: 0.5.0
+version: 0.6.0
+appVersion: 0.6.0
 kubeVersion: ">=1.30.0-0"
 keywords: [etcd, zeo, zodb, replication, failover, storage, operator]
 # `cargo xtask dist` adds the images and the links, which depend on where a release is published.
@@ -12,16 +12,9 @@ annotations:
   artifacthub.io/license: Apache-2.0
   artifacthub.io/operator: "true"
   artifacthub.io/operatorCapabilities: Deep Insights
-  artifacthub.io/containsSecurityUpdates: "true"
   artifacthub.io/changes: |
-    - kind: added
-      description: A fallback for the clients of a host without a relay
-    - kind: added
-      description: Relays as sidecars, by a pod label
-    - kind: security
-      description: An expired CA still authenticated clients
-    - kind: fixed
-      description: A primary whose host dropped large packets kept its role
+    - kind: changed
+      description: The images compile in less time
   artifacthub.io/crds: |
     - kind: StandbyCluster
       version: v1alpha1
