@@ -1,8 +1,12 @@
 //! Progress output for long steps: progress bars on a terminal, plain lines otherwise.
 
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
+
+/// How often a long step reports when there is no terminal.
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Shows progress on standard error, so that results can be piped.
 pub struct Progress {
@@ -16,6 +20,8 @@ pub struct Step {
     title: String,
     started: Instant,
     terminal: bool,
+    /// Dropping it ends the reports.
+    _reports: Option<mpsc::SyncSender<()>>,
 }
 
 impl Default for Progress {
@@ -72,12 +78,31 @@ impl Progress {
             eprintln!("{title} ...");
         }
         Step {
+            _reports: (!self.terminal).then(|| report_periodically(bar.clone())),
             bar,
             title: title.to_owned(),
             started: Instant::now(),
             terminal: self.terminal,
         }
     }
+}
+
+/// Prints the state of a hidden bar as plain lines, until the returned sender is dropped.
+fn report_periodically(bar: ProgressBar) -> mpsc::SyncSender<()> {
+    let (sender, stop) = mpsc::sync_channel(0);
+    std::thread::spawn(move || {
+        while stop.recv_timeout(REPORT_INTERVAL) == Err(RecvTimeoutError::Timeout)
+            && !bar.is_finished()
+        {
+            let mut state = vec![format!("{} s", bar.elapsed().as_secs())];
+            if let Some(length) = bar.length().filter(|length| *length > 1) {
+                state.push(format!("{} of {length}", bar.position()));
+            }
+            state.extend(Some(bar.message()).filter(|message| !message.is_empty()));
+            eprintln!("  {} ... {}", bar.prefix(), state.join(", "));
+        }
+    });
+    sender
 }
 
 impl Step {
