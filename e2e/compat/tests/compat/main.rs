@@ -1,4 +1,5 @@
 //! Tests that this build is compatible with the releases.
 
 mod api_8fe2bd9;
+mod features;
 mod released;
