@@ -1,5 +1,7 @@
-//! `cargo xtask install`: pushes the images and installs the chart. It runs the user's `kubectl`,
-//! `helm` and `skopeo`, so that their credentials and credential helpers work.
+//! `cargo xtask install`: pushes the images, and installs the chart and the plugin. It runs the
+//! user's `kubectl`, `helm` and `skopeo`, so that their credentials and credential helpers work.
+
+mod plugin;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,12 +14,18 @@ use standby_e2e_base::progress::Progress;
 use standby_e2e_base::{command, paths};
 use tokio::process::Command;
 
-use crate::binaries::{self, NODE, OPERATOR};
+use crate::binaries::{self, NODE, OPERATOR, PLUGIN};
 use crate::cargo::{self, Profile};
 use crate::release::{VERSION, parse_registry, sha256};
 use crate::{OPERATOR_NAMESPACE, RELEASE, images};
 
 const PUSH_TIMEOUT: Duration = Duration::from_mins(15);
+/// This machine's architecture, as Kubernetes spells it.
+const THIS_ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") {
+    "arm64"
+} else {
+    "amd64"
+};
 
 /// The options of `cargo xtask install`.
 #[derive(clap::Args, Debug)]
@@ -44,10 +52,16 @@ pub struct Options {
     /// A Helm value.
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
-    /// Use the static Linux standby-operator and standby-node in this directory instead of
-    /// compiling them.
+    /// Use the static Linux standby-operator, standby-node and, if present, kubectl-standby in this
+    /// directory instead of compiling them.
     #[arg(long, value_name = "DIR", value_parser = existing_file)]
     binaries: Option<PathBuf>,
+    /// Where to install the kubectl plugin [default: ~/.cargo/bin]
+    #[arg(long, value_name = "DIR")]
+    plugin_dir: Option<PathBuf>,
+    /// Do not compile or install the kubectl plugin.
+    #[arg(long, conflicts_with = "plugin_dir")]
+    no_plugin: bool,
     /// How long to wait for the operator to become ready.
     #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..))]
     timeout: u32,
@@ -104,13 +118,9 @@ pub async fn run(options: &Options, progress: &Progress) -> Result<()> {
     options.helm_upgrade(&dry_run).await?;
     step.done();
     if options.binaries.is_none() {
-        cargo::compile(
-            Profile::Release,
-            images::PACKAGES,
-            &[OPERATOR, NODE],
-            progress,
-        )
-        .await?;
+        let mut names = vec![OPERATOR, NODE];
+        names.extend((!options.no_plugin).then_some(PLUGIN));
+        cargo::compile(Profile::Release, images::PACKAGES, &names, progress).await?;
     }
     let directory = options
         .binaries
@@ -134,6 +144,13 @@ pub async fn run(options: &Options, progress: &Progress) -> Result<()> {
         )));
     }
     step.done();
+    if !options.no_plugin {
+        let destination = options
+            .plugin_dir
+            .clone()
+            .or_else(plugin::default_directory);
+        progress.println(&plugin::install(&directory, destination.as_deref()));
+    }
     progress.println(&format!(
         "Standby runs in the namespace {} of the context {}. docs/quickstart.md shows how to create a cluster.",
         options.namespace, options.context
@@ -153,8 +170,7 @@ async fn select_hosts(options: &Options) -> Result<Vec<String>> {
         .await?;
     let architecture = |name| match &options.binaries {
         Some(directory) => binaries::inspect(&directory.join(name)),
-        None if cfg!(target_arch = "aarch64") => Ok("arm64"),
-        None => Ok("amd64"),
+        None => Ok(THIS_ARCHITECTURE),
     };
     selectors(&hosts, architecture(OPERATOR)?, architecture(NODE)?)
 }

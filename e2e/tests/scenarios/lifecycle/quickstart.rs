@@ -10,7 +10,6 @@ use standby_e2e::cargo;
 use standby_e2e::database::Database;
 use standby_e2e::error::{Error, Result, ensure};
 use standby_e2e::paths;
-use standby_e2e::plugin::Plugin;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
@@ -23,12 +22,11 @@ const PAGE: &str = include_str!("../../../../docs/quickstart.md");
 const NAMESPACE: &str = "tutorial";
 const BOTH_KEYS: &str = "/shop/apples\n12\n/shop/pears\n7\n";
 /// The only departure from the page: the registry has no TLS, and the tests' binaries take the place
-/// of two release builds.
+/// of a release build.
 const PRELUDE: &str = r#"set -euo pipefail
 cargo() {
   case "$*" in
     "xtask install "*) command cargo "$@" --insecure-registry --binaries "$BINARIES" ;;
-    "install --locked --path operator/kubectl") ln -s "$PLUGIN" "$TMPDIR" ;;
     *) echo "unexpected: cargo $*" >&2; return 1 ;;
   esac
 }
@@ -122,7 +120,11 @@ impl Shell {
         let layout = env.cluster.layout;
         let tools = layout.bin();
         let inherited = std::env::var("PATH")?;
-        let path = format!("{}:{}:{inherited}", directory.display(), tools.display());
+        let path = format!(
+            "{}/bin:{}:{inherited}",
+            directory.display(),
+            tools.display()
+        );
         let mut command = Command::new("bash");
         // These would make the shell's cargo compile again.
         for (name, _) in cargo::command().get_envs() {
@@ -134,7 +136,7 @@ impl Shell {
             .env("KUBECONFIG", layout.kubeconfig())
             .env("REGISTRY", registry)
             .env("BINARIES", layout.control())
-            .env("PLUGIN", Plugin::of(&env.cluster)?.binary())
+            .env("CARGO_INSTALL_ROOT", directory)
             .env("TMPDIR", directory)
             .env("NO_PROXY", layout.whole_subnet())
             .stdin(Stdio::piped())

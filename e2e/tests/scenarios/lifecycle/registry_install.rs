@@ -33,6 +33,7 @@ async fn install(env: &TestEnv, registry: &str, arguments: &[&str]) -> Result<St
         .args(cargo.get_args())
         .args(["xtask", "install", "--registry", registry, "--binaries"])
         .arg(layout.control())
+        .arg("--no-plugin")
         .args(arguments)
         .current_dir(paths::repository());
     for (name, value) in cargo.get_envs() {

@@ -25,7 +25,7 @@ pub async fn with_registry(
 ) -> Result<()> {
     // An extra byte gives new images, which the hosts must download. The kubelet would also refuse
     // a loaded image once it had pulled the same one under another name.
-    for name in ["standby-operator", "standby-node"] {
+    for name in ["standby-operator", "standby-node", "kubectl-standby"] {
         let mut binary = std::fs::read(Profile::Fast.binary(name))?;
         binary.push(0);
         std::fs::write(env.cluster.layout.control().join(name), binary)?;
