@@ -2,9 +2,13 @@
 
 use std::fs::File;
 use std::io::Seek;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A process of the lowest priority, whose output is held back. It is killed when dropped.
 pub struct Background {
@@ -38,18 +42,32 @@ impl Background {
 
     /// Waits for a build, and ignores its output and exit status. The step that needs the build
     /// repeats it, and reports any error.
-    pub fn wait(mut self) -> Result<()> {
-        let status = self.child.wait();
-        status.map(drop).context("cannot wait for a build")
+    pub fn wait(mut self, name: &str) -> Result<()> {
+        self.wait_with_progress(name).map(drop)
     }
 
     /// Waits for the process, copies its output to `report`, and fails unless it has succeeded.
     pub fn finish(mut self, report: &mut impl std::io::Write) -> Result<()> {
-        let status = self.child.wait().context("cannot wait for a process")?;
+        let status = self.wait_with_progress("the tests")?;
         self.output.rewind()?;
         std::io::copy(&mut self.output, report)?;
         ensure!(status.success(), "the process failed ({status})");
         Ok(())
+    }
+
+    fn wait_with_progress(&mut self, name: &str) -> Result<ExitStatus> {
+        let started = Instant::now();
+        let mut next_report = REPORT_INTERVAL;
+        loop {
+            if let Some(status) = self.child.try_wait().context("cannot wait for a process")? {
+                return Ok(status);
+            }
+            if started.elapsed() >= next_report {
+                eprintln!("waiting for {name}: {} s", next_report.as_secs());
+                next_report += REPORT_INTERVAL;
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
     }
 }
 

@@ -31,6 +31,15 @@ pub fn command(subcommand: &str) -> Command {
     command
 }
 
+/// Like [`command`], with the crates optimized in which the longer tests spend their time.
+pub fn optimized(subcommand: &str) -> Command {
+    let mut command = command(subcommand);
+    command
+        .arg("--config")
+        .arg(root().join("xtask/optimized.toml"));
+    command
+}
+
 /// A command for cargo, or for a program that runs it.
 pub fn tool(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);

@@ -49,7 +49,7 @@ fn zeo(rest: &Forwarded) -> Result<()> {
 }
 
 fn build_node() -> Result<PathBuf> {
-    cargo::run(cargo::command("build").args(["--package", "standby-node"]))?;
+    cargo::run(cargo::optimized("build").args(["--package", "standby-node"]))?;
     cargo::built_binary("standby-node")
 }
 

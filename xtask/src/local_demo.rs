@@ -17,7 +17,6 @@ pub fn run(arguments: &[String]) -> Result<()> {
     let binary = output.join("debug/standby-demo");
     cargo::run(
         cargo::command("build")
-            .args(binary.exists().then_some("--quiet"))
             .env("CARGO_BUILD_BUILD_DIR", target)
             .env("CARGO_TARGET_DIR", output)
             .arg("--config")

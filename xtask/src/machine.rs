@@ -24,6 +24,7 @@ const PROCESS_TEST_PACKAGES: &[(&str, &str)] = &[
     ("fusermount3", "fuse3"),
     ("losetup", "mount"),
     ("ip", "iproute2"),
+    ("setpriv", "util-linux"),
     ("unshare", "util-linux"),
 ];
 

@@ -59,7 +59,7 @@ enum Task {
     },
     /// Write the files of a release: the chart, install.yaml, the images, the plugin and SBOMs.
     Dist(Forwarded),
-    /// Build and push the images, and install the chart: --context NAME --registry REGISTRY.
+    /// Build and push the images, and install the chart and the plugin: --context NAME --registry REGISTRY.
     Install(Forwarded),
     /// Model-check the view protocol, with every message loss and restart.
     Model(Forwarded),
@@ -81,10 +81,9 @@ struct Forwarded {
 }
 
 fn main() -> ExitCode {
-    let result = if protoc::is_invoked() {
-        protoc::run()
-    } else {
-        run(Arguments::parse().task)
+    let result = match protoc::command_line() {
+        Some(command_line) => protoc::run(command_line),
+        None => run(Arguments::parse().task),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -165,7 +164,7 @@ fn forward(package: &str, task: &str, arguments: &[String], needs: machine::Need
     };
     cargo::run(
         cargo::command("build")
-            .args(binary.exists().then_some("--quiet"))
+            .args((task == "crds").then_some("--features=crds"))
             .args(selection.iter().flat_map(|name| ["--package", name]))
             .args(["--bin", package]),
     )?;
@@ -181,8 +180,8 @@ fn asks_for_help(arguments: &[String]) -> bool {
 
 fn run_package(package: &str, profile: &str, arguments: &[String]) -> Result<()> {
     cargo::run(
-        cargo::command("run")
-            .args(["--quiet", "--profile", profile, "--package", package, "--"])
+        cargo::optimized("run")
+            .args(["--profile", profile, "--package", package, "--"])
             .args(arguments),
     )
 }

@@ -1,11 +1,16 @@
 //! `cargo xtask test`: the lints and the tiers of tests. A run consists of jobs, each a lint, a test
 //! binary or an e2e test. Jobs are what shards divide and what an interrupted run remembers.
+//!
+//! A test's own manifest and attributes decide its tier. `--quick` is what a plain `cargo test` runs.
+//! The default tier adds the other packages, the feature `system-tests`, and the ignored tests whose
+//! reason starts with `needs`. `--full` adds the remaining ignored tests.
 
 mod affected;
 mod binaries;
 mod jobs;
 mod journal;
 mod simulations;
+mod unprivileged;
 
 use std::process::Command;
 
@@ -27,38 +32,11 @@ const PROGRAMS: &str = "STANDBY_PROGRAMS";
 /// The binary of the e2e tests.
 const SCENARIOS: &str = "e2e/tests/scenarios/main.rs";
 
-/// Left out of `--quick`: they need Linux, Go or Python, or take minutes to compile.
-const SLOW_PACKAGES: &[&str] = &[
-    "standby-bench",
-    "standby-compat",
-    "standby-dist",
-    "standby-e2e",
-    "standby-fleet",
-    "standby-model",
-    "standby-sim",
-    "standby-venv",
-    "standby-zeo-tests",
-    "xtask",
-];
-/// The features that the simulator turns on. With them, `--quick` and the other tiers share a build.
-const SIMULATOR_FEATURES: &str =
-    "standby-core/mutants,standby-zeo/mutants,standby-zeo-store/memory";
-/// The integration tests that `--quick` runs besides the unit tests. For `binary`, cargo builds the
-/// node that `demo` starts.
-const QUICK_TESTS: &[&str] = &["api", "binary", "demo", "integration", "plugin", "server"];
-
-/// The tests among those that are left to the default tier: they need Helm or Python, or take long.
-const SLOW_TESTS: &[&str] = &[
-    "chart::",
-    "zeo_clients::",
-    "messages_arrive_intact",
-    "random_link_faults",
-];
-
 #[derive(Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub struct Options {
-    /// Run the unit tests, the planner's replays and the local demo. Needs no root, Go or Python.
+    /// Run what a plain `cargo test` runs: the unit tests, the planner's replays and the local demo.
+    /// Needs no root, Go or Python.
     #[arg(long, conflicts_with_all = ["all_failures", "full", "only"])]
     quick: bool,
     /// Of the tests of --quick, run only those that the changes since this commit can affect,
@@ -120,7 +98,7 @@ pub fn run(options: &Options) -> Result<()> {
     })?;
     prometheus::prepare()?;
     lints(&mut jobs)?;
-    let mut binaries = binaries::build(&[])?;
+    let mut binaries = binaries::build(whole_workspace("test"))?;
     let scenarios = binaries
         .extract_if(.., |binary| binary.name == SCENARIOS)
         .next();
@@ -133,7 +111,7 @@ pub fn run(options: &Options) -> Result<()> {
     tests_without_cluster(&mut jobs, &binaries, options.full)?;
     simulations.finish(&mut jobs)?;
     if let Some(images) = images {
-        images.wait()?;
+        images.wait("the images")?;
         e2e_tests(&mut jobs, &scenarios, options)?;
     }
     jobs.finish()
@@ -144,23 +122,14 @@ fn quick_tests(jobs: &mut Jobs, base: Option<&str>) -> Result<()> {
     let affected = base.map(affected::since).transpose()?;
     machine::prepare(Needs::Build)?;
     // Building only the affected packages would change their dependencies' features, and so take longer.
-    let mut selection = vec!["--features", SIMULATOR_FEATURES];
-    selection.extend(SLOW_PACKAGES.iter().flat_map(|name| ["--exclude", name]));
-    selection.extend(QUICK_TESTS.iter().flat_map(|name| ["--test", name]));
-    selection.extend(["--lib", "--bin=standby-operator"]);
-    let mut binaries = binaries::build(&selection)?;
+    let mut binaries = binaries::build(cargo::command("test"))?;
     if let Some(affected) = &affected {
         binaries.retain(|binary| affected.packages.contains(&binary.package));
     }
     let has_network_tests = affected.is_none_or(|affected| affected.has_network_tests);
     for binary in binaries {
-        let mut skips: Vec<_> = SLOW_TESTS
-            .iter()
-            .flat_map(|name| ["--skip", name])
-            .collect();
-        if !has_network_tests {
-            skips.extend(simulations::other_tests(&binary).unwrap_or_default());
-        }
+        let skips = (!has_network_tests).then(|| simulations::other_tests(&binary));
+        let skips = skips.flatten().unwrap_or_default();
         jobs.run(&binary.name, || {
             cargo::run(binary.command().arg("--quiet").args(skips))
         })?;
@@ -168,21 +137,24 @@ fn quick_tests(jobs: &mut Jobs, base: Option<&str>) -> Result<()> {
     Ok(())
 }
 
+/// A cargo subcommand with the selection and the settings of the default tier.
+fn whole_workspace(subcommand: &str) -> Command {
+    let mut command = cargo::optimized(subcommand);
+    command.args(["--workspace", "--all-features"]);
+    command
+}
+
 fn lints(jobs: &mut Jobs) -> Result<()> {
     jobs.run("formatting", || {
         cargo::run(cargo::command("fmt").args(["--all", "--check"]))
     })?;
     jobs.run("Rust lints", || {
-        cargo::run(
-            cargo::command("clippy")
-                .args(["--workspace", "--all-targets", "--quiet"])
-                .args(["--", "-D", "warnings"]),
-        )
+        cargo::run(whole_workspace("clippy").args(["--all-targets", "--", "-D", "warnings"]))
     })?;
     jobs.run("the public crate's documentation", || {
         cargo::run(
             cargo::command("doc")
-                .args(["--package=standby-api", "--no-deps", "--quiet"])
+                .args(["--package=standby-api", "--no-deps"])
                 .env("RUSTDOCFLAGS", "-D warnings"),
         )
     })?;
@@ -195,24 +167,33 @@ fn tests_without_cluster(jobs: &mut Jobs, binaries: &[TestBinary], full: bool) -
         None => cargo::output(Command::new(cargo::built_binary("standby-e2e")?).arg("helm-path"))?
             .into(),
     };
-    let run = |binary: &TestBinary, arguments: &[&str]| {
-        cargo::run(binary.command().env("STANDBY_HELM", &helm).args(arguments))
+    let run_ignored = |binary: &TestBinary, tests: &[String]| {
+        let mut command = binary.command();
+        command.env("STANDBY_HELM", &helm);
+        cargo::run(command.args(["--ignored", "--exact"]).args(tests))
     };
+    let mut long_tests = Vec::new();
     for binary in binaries {
         if let Some(arguments) = simulations::other_tests(binary) {
-            jobs.run(&binary.name, || run(binary, &arguments))?;
+            jobs.run(&binary.name, || {
+                cargo::run(binary.least_privileged_command().args(arguments))
+            })?;
         }
+        let ignored = binary.ignored_tests()?;
+        if !ignored.with_prerequisites.is_empty() {
+            let name = format!("{} with prerequisites", binary.name);
+            jobs.run(&name, || run_ignored(binary, &ignored.with_prerequisites))?;
+        }
+        long_tests.extend(ignored.long.into_iter().map(|test| (binary, test)));
     }
     jobs.run("documentation tests", || {
-        cargo::run(cargo::command("test").args(["--workspace", "--doc", "--quiet"]))
+        cargo::run(whole_workspace("test").args(["--doc", "--quiet"]))
     })?;
     if full {
         machine::prepare_full_tier()?;
-        for binary in binaries {
-            for test in binaries::list(binary.command().arg("--ignored"))? {
-                let name = format!("{} {test}", binary.name);
-                jobs.run(&name, || run(binary, &["--ignored", "--exact", &test]))?;
-            }
+        for (binary, test) in long_tests {
+            let name = format!("{} {test}", binary.name);
+            jobs.run(&name, || run_ignored(binary, &[test]))?;
         }
     }
     Ok(())

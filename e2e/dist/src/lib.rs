@@ -7,6 +7,7 @@ pub mod install;
 pub mod programs;
 pub mod release;
 pub mod released;
+#[cfg(feature = "crds")]
 pub mod values_schema;
 
 /// The namespace of the operator.

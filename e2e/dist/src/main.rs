@@ -2,11 +2,10 @@
 
 use std::process::ExitCode;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 use clap::{Parser, Subcommand};
-use standby_dist::{install, release, values_schema};
+use standby_dist::{install, release};
 use standby_e2e_base::error::exit_code;
-use standby_e2e_base::paths;
 use standby_e2e_base::progress::Progress;
 
 /// Packages and installs Standby.
@@ -25,12 +24,14 @@ enum Task {
     /// Write the files of a release: the chart, install.yaml, the images, the plugin and SBOMs.
     Dist(release::Options),
     /// Generate the custom resource definitions and the API reference from the Rust types.
+    #[cfg(feature = "crds")]
     Crds {
         /// Do not write; fail if the files are out of date.
         #[arg(long)]
         check: bool,
     },
-    /// Build and push the images, and install or upgrade the chart in a Kubernetes context.
+    /// Build and push the images, install or upgrade the chart in a Kubernetes context, and install
+    /// the kubectl plugin.
     Install(install::Options),
 }
 
@@ -42,6 +43,7 @@ async fn main() -> ExitCode {
 async fn run(arguments: Arguments) -> Result<()> {
     let progress = Progress::new();
     match arguments.task {
+        #[cfg(feature = "crds")]
         Task::Crds { check } => crds(check)?,
         Task::Install(options) => install::run(&options, &progress).await?,
         Task::Dist(options) => {
@@ -54,7 +56,12 @@ async fn run(arguments: Arguments) -> Result<()> {
 }
 
 /// Writes the files that are generated from the CRD types, or checks that they are up to date.
+#[cfg(feature = "crds")]
 fn crds(check: bool) -> Result<()> {
+    use anyhow::{Context, ensure};
+    use standby_dist::values_schema;
+    use standby_e2e_base::paths;
+
     let mut files = standby_api::crds::generated_files();
     files.push((values_schema::FILE.to_owned(), values_schema::generate()));
     for (file, text) in files {

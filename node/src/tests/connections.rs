@@ -189,7 +189,7 @@ fn assert_one_open(log: &Log) {
 
 #[test]
 fn messages_arrive_intact_and_in_order_or_the_connection_closes() {
-    for seed in 200..206 {
+    for seed in 200..200 + super::RANDOM_SEEDS {
         let mut rng = Rng::new(seed);
         let mut sim = sim(seed, 1 + rng.below(60));
         let links = Links::default();

@@ -24,6 +24,9 @@ mod resume;
 use standby_core::replica::{Replica, Start, Timing};
 use standby_core::{ClusterId, Index, LogOutline, Micros, NodeId};
 
+/// How many seeds each test with random faults runs.
+const RANDOM_SEEDS: u64 = if cfg!(feature = "system-tests") { 6 } else { 1 };
+
 /// The replica of node `a/1` of cluster `c`, on a new volume, started at time zero.
 pub(crate) fn empty_replica() -> Replica {
     let start = Start {

@@ -144,7 +144,7 @@ fn run_with_link_faults(seed: u64, faults: usize) {
 
 #[test]
 fn random_link_faults_lose_no_acknowledged_write() {
-    for seed in 100..106 {
+    for seed in 100..100 + super::RANDOM_SEEDS {
         run_with_link_faults(seed, 12);
     }
 }

@@ -85,6 +85,7 @@ fn render(values: &str, extra_arguments: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn chart_passes_helm_lint() {
     for values in VALUES_FILES {
         let file = format!("tests/values/{values}.yaml");
@@ -94,6 +95,7 @@ fn chart_passes_helm_lint() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn rendered_manifests_match_the_snapshots() {
     for values in VALUES_FILES {
         // The API crate's tests cover the CRDs.
@@ -105,6 +107,7 @@ fn rendered_manifests_match_the_snapshots() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn crds_are_installed_and_kept_by_default() {
     let default = render("default", &[]);
     for name in ["standbyclusters.standby.dev", "standbyviews.standby.dev"] {
@@ -118,6 +121,7 @@ fn crds_are_installed_and_kept_by_default() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn admission_policies_are_kept_and_skipped_only_for_an_installer_without_cluster_rights() {
     let kept = |values: &str, arguments: &[&str]| {
         let manifests = render(values, arguments);
@@ -140,6 +144,7 @@ fn admission_policies_are_kept_and_skipped_only_for_an_installer_without_cluster
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn sidecars_are_injected_only_where_kubernetes_can_do_it() {
     let policy = |version: &str, more: &[&str]| {
         let api = format!(
@@ -155,6 +160,7 @@ fn sidecars_are_injected_only_where_kubernetes_can_do_it() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn namespaced_operator_can_only_remove_finalizers_cluster_wide() {
     let manifests = render("full", &["--set", "crds.install=false"]);
     let roles: Vec<&str> = manifests
@@ -184,6 +190,7 @@ fn namespaced_operator_can_only_remove_finalizers_cluster_wide() {
 
 /// `helm upgrade --reuse-values` renders the chart without the defaults of new values.
 #[test]
+#[ignore = "needs Helm"]
 fn values_of_the_first_release_suffice() {
     let absent = "flowSchema=null,requireTwoHosts=null,networkPolicy.egress=null,\
                   nodeRequests=null,clusterDomain=null,admissionPolicies=null,rollout=null,\
@@ -195,6 +202,7 @@ fn values_of_the_first_release_suffice() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn the_node_images_architecture_reaches_the_operator() {
     let rendered = render("default", &["--set", "nodeImage.architecture=arm64"]);
     let variable = "name: STANDBY_NODE_ARCHITECTURE\n              value: arm64\n";
@@ -202,6 +210,7 @@ fn the_node_images_architecture_reaches_the_operator() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn invalid_values_are_rejected_by_name() {
     for (value, name) in [
         ("replicaCount=0", "/replicaCount"),
@@ -243,6 +252,7 @@ fn invalid_values_are_rejected_by_name() {
 
 /// An API server logs an error every second for a policy whose parameter's CRD is gone.
 #[test]
+#[ignore = "needs Helm"]
 fn the_manuals_uninstall_deletes_the_policies_before_the_crds() {
     let commands = crate::support::manual_sections(&["Uninstall"]);
     let label = "app.kubernetes.io/instance=standby";

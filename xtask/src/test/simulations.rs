@@ -29,7 +29,8 @@ impl Simulations {
             };
             let name = format!("{} in the background", binary.name);
             if jobs.is_due(&name) {
-                running.push((name, Background::start(binary.command().args(filters))?));
+                let mut command = binary.least_privileged_command();
+                running.push((name, Background::start(command.args(filters))?));
             }
         }
         Ok(Self(running))

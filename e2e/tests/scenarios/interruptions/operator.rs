@@ -41,7 +41,13 @@ impl Build {
     /// The debug build that the operator's own tests run, in the directory above this test's binary.
     pub async fn with_mutants() -> Result<Self> {
         let mut build = cargo::command();
-        build.args(["test", "--workspace", "--no-run", "--test", "tenants"]);
+        build.args([
+            "system-test",
+            "--workspace",
+            "--no-run",
+            "--test",
+            "tenants",
+        ]);
         command::output(build.into(), BUILD_TIMEOUT).await?;
         Ok(Self {
             program: std::env::current_exe()?.with_file_name("../standby-operator"),

@@ -71,7 +71,7 @@ fn compressed_records_move_in_and_back() {
 }
 
 #[test]
-#[ignore = "needs PostgreSQL; runs with --full"]
+#[ignore = "starts PostgreSQL; runs with --full"]
 fn a_live_relstorage_moves_in() {
     cases(
         &other_storages(),

@@ -34,6 +34,7 @@ fn text(value: &Value) -> &str {
 }
 
 #[test]
+#[ignore = "needs Helm and promtool"]
 fn alerts_fire_and_stay_silent_as_their_cases_expect() {
     let rules = rule_file("");
     for alert in alerts(&rules) {
@@ -59,6 +60,7 @@ fn alerts_fire_and_stay_silent_as_their_cases_expect() {
 }
 
 #[test]
+#[ignore = "needs Helm and promtool"]
 fn alerts_name_their_cluster_and_link_to_the_runbook() {
     let url = "https://wiki.example.org/runbook";
     let rules = rule_file(&format!("metrics.prometheusRule.runbookUrl={url}"));
@@ -82,6 +84,7 @@ fn alerts_name_their_cluster_and_link_to_the_runbook() {
 }
 
 #[test]
+#[ignore = "needs Helm and promtool"]
 fn alerts_can_be_labeled_and_disabled() {
     let all = rule_file("");
     let fewer = rule_file(
@@ -97,6 +100,7 @@ fn alerts_can_be_labeled_and_disabled() {
 }
 
 #[test]
+#[ignore = "needs Helm and promtool"]
 fn dashboard_reaches_its_config_map_unchanged() {
     let map = object("dashboard", "metrics.dashboard.enabled=true");
     assert_eq!(map["metadata"]["labels"]["grafana_dashboard"], "1");

@@ -49,6 +49,7 @@ fn spec(values: &str) -> Value {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn values_override_the_production_defaults() {
     let default = spec("name=");
     assert_eq!(default["relay"], json!({"fallback": "Direct"}));
@@ -77,6 +78,7 @@ fn values_override_the_production_defaults() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn false_turns_a_default_off_and_a_null_without_a_default_is_dropped() {
     let own = spec("spec.relay=false,spec.placement=false,spec.resources.limits=false");
     assert!(own["relay"].is_null() && own["placement"].is_null());
@@ -91,6 +93,7 @@ fn false_turns_a_default_off_and_a_null_without_a_default_is_dropped() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn the_data_store_can_be_left_for_a_second_run() {
     let rendered = objects(CHART, "preset=kamaji,kamaji.createDataStore=false");
     let counts = ["DataStore", "Certificate"].map(|kind| of_kind(&rendered, kind).len());
@@ -98,6 +101,7 @@ fn the_data_store_can_be_left_for_a_second_run() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn the_preset_kamaji_replaces_only_the_default_memory() {
     for (values, request, limit) in [
         ("name=", "2Gi", "2Gi"),
@@ -111,6 +115,7 @@ fn the_preset_kamaji_replaces_only_the_default_memory() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn the_preset_kamaji_matches_its_snapshot() {
     let values = "preset=kamaji,spec.etcd.auth.rootPasswordSecret.name=root,spec.tls.extraNames={db.example.org,192.0.2.1}";
     spec(values);
@@ -121,6 +126,7 @@ fn the_preset_kamaji_matches_its_snapshot() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn an_existing_ca_replaces_the_generated_one() {
     let values = "preset=kamaji,kamaji.caSecret=shared";
     let rendered = objects(CHART, values);
@@ -130,6 +136,7 @@ fn an_existing_ca_replaces_the_generated_one() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn as_a_dependency_it_takes_another_name_and_the_parents_values() {
     let parent = tempfile::tempdir().unwrap();
     let metadata = "{apiVersion: v2, name: shop, version: 1.0.0,
@@ -149,6 +156,7 @@ fn as_a_dependency_it_takes_another_name_and_the_parents_values() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn wrong_values_are_refused_by_name() {
     for (values, name) in [
         ("preset=kamagi", "/preset"),

@@ -130,8 +130,14 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
+const CASES: u32 = if cfg!(feature = "system-tests") {
+    400
+} else {
+    20
+};
+
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(CASES))]
 
     #[test]
     fn random_faults_lose_no_write_and_heal(
@@ -177,7 +183,12 @@ fn every_state_within_four_events_of_a_healthy_cluster_heals() {
     healthy.clear_transcript();
     let mut visited = HashSet::from([key(&healthy)]);
     let mut frontier = vec![healthy];
-    for _ in 0..4 {
+    let (depth, states_min) = if cfg!(feature = "system-tests") {
+        (4, 1_000)
+    } else {
+        (2, 50)
+    };
+    for _ in 0..depth {
         let mut next_frontier = Vec::new();
         for sim in frontier {
             for event in all_events() {
@@ -192,5 +203,5 @@ fn every_state_within_four_events_of_a_healthy_cluster_heals() {
         frontier = next_frontier;
     }
     let states = visited.len();
-    assert!(states > 1_000, "only {states} states were visited");
+    assert!(states > states_min, "only {states} states were visited");
 }

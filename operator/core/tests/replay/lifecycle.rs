@@ -321,7 +321,14 @@ fn run_seeds(seeds: Range<u64>) {
 
 #[test]
 fn any_sequence_keeps_the_data_disrupts_one_node_at_a_time_and_converges() {
-    run_seeds(0..400);
+    if cfg!(feature = "system-tests") {
+        run_seeds(0..400);
+    } else {
+        // Too few to reach every cause of a deletion, which `run_seeds` requires.
+        for seed in 0..10 {
+            run_seed(seed);
+        }
+    }
 }
 
 /// The mistake is never corrected, and pods come and go meanwhile.
@@ -342,7 +349,12 @@ fn no_bad_spec_stops_writes_for_good() {
     ];
     let sequences = (1..=3_i32, prop::collection::vec(event, 0..25));
     let mut runner = TestRunner::deterministic();
-    for _ in 0..100 {
+    let cases = if cfg!(feature = "system-tests") {
+        100
+    } else {
+        10
+    };
+    for _ in 0..cases {
         let (instances, events) = sequences.new_tree(&mut runner).expect("a value").current();
         let mut sim = Sim::new(instances);
         sim.broken.insert("bad".into());

@@ -109,7 +109,7 @@ fn run_seeds(interface: Interface, done: impl Fn(u64, &Report) -> bool + Sync) -
     eprintln!("{report:#?}");
     assert!(
         failures.is_empty(),
-        "replay a seed with `SIM_SEED=N cargo test -p standby-sim seeds::random -- --nocapture`: \
+        "replay a seed with `SIM_SEED=N cargo system-test -p standby-sim seeds::random -- --nocapture`: \
          {failures:#?}"
     );
     report

@@ -94,8 +94,14 @@ fn group() -> impl Strategy<Value = (Vec<Command>, bool, Option<usize>)> {
     )
 }
 
+const CASES: u32 = if cfg!(feature = "system-tests") {
+    200
+} else {
+    20
+};
+
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(200))]
+    #![proptest_config(ProptestConfig::with_cases(CASES))]
 
     #[test]
     fn crash_recovery_applies_each_entry_exactly_once(

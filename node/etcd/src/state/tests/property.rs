@@ -203,8 +203,14 @@ fn check_history(m: &Machine, model: &Model) {
     }
 }
 
+const CASES: u32 = if cfg!(feature = "system-tests") {
+    400
+} else {
+    40
+};
+
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(400))]
+    #![proptest_config(ProptestConfig::with_cases(CASES))]
 
     #[test]
     fn state_matches_the_model(

@@ -246,8 +246,14 @@ fn advance(m: &mut Machine, log: &[Command], groups: &[usize]) {
     }
 }
 
+const CASES: u32 = if cfg!(feature = "system-tests") {
+    300
+} else {
+    30
+};
+
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(300))]
+    #![proptest_config(ProptestConfig::with_cases(CASES))]
 
     #[test]
     fn resumed_resync_equals_an_unbroken_one(

@@ -28,8 +28,14 @@ fn a_summary_has_the_bytes_of_version_1() {
     assert_eq!(summarize(b"\xff"), b"\xff");
 }
 
+const CASES: u32 = if cfg!(feature = "system-tests") {
+    50
+} else {
+    5
+};
+
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(50))]
+    #![proptest_config(ProptestConfig::with_cases(CASES))]
 
     #[test]
     fn summaries_give_the_same_index_and_leases(commands in prop::collection::vec(commands(), 1..40)) {

@@ -197,8 +197,14 @@ proptest! {
     }
 }
 
+const CASES: u32 = if cfg!(feature = "system-tests") {
+    12
+} else {
+    2
+};
+
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(12))]
+    #![proptest_config(ProptestConfig::with_cases(CASES))]
 
     #[test]
     fn many_keys_match_the_model(ops in ops(8_000, 2_000, 30)) {

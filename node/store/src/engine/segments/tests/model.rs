@@ -182,8 +182,14 @@ fn run(steps: &[Step]) {
     }
 }
 
+const CASES: u32 = if cfg!(feature = "system-tests") {
+    24
+} else {
+    4
+};
+
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(CASES))]
 
     #[test]
     fn segments_match_the_model(steps in prop::collection::vec(step(), 20..120)) {

@@ -85,7 +85,12 @@ impl Transfer {
 
 #[test]
 fn image_is_unaffected_by_concurrent_writes() {
-    for seed in 0..12_u64 {
+    let seeds: u64 = if cfg!(feature = "system-tests") {
+        12
+    } else {
+        2
+    };
+    for seed in 0..seeds {
         let dir = tempfile::tempdir().expect("create temp dir");
         let engine = open(dir.path(), 32 << 10);
         let mut state = BTreeMap::new();
