@@ -30,7 +30,7 @@ jobs:
         with:
           cache: quick
       - run: cargo xtask demo --local
-      - run: cargo xtask test --quick --keep-going
+      - run: cargo test --no-fail-fast
       - run: cargo check --package standby-sim
 
   policy:

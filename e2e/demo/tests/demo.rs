@@ -1,4 +1,4 @@
-//! Runs the local demo as its user does. `cargo test --workspace` builds the node that it starts.
+//! Runs the local demo as its user does. A plain `cargo test` builds the node that it starts.
 
 use std::path::Path;
 use std::process::Stdio;

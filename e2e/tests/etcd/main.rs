@@ -11,8 +11,8 @@ use tokio::sync::Mutex;
 /// Held by each test, because the clients have short timeouts.
 static CPUS: Mutex<()> = Mutex::const_new(());
 
-/// The node's binary. `cargo test --workspace` builds it; cargo cannot make one package's tests
-/// depend on another package's binary, so otherwise it is built here if it is missing.
+/// The node's binary. `cargo xtask test` builds it; cargo cannot make one package's tests depend on
+/// another package's binary, so otherwise it is built here if it is missing.
 fn node_binary() -> &'static Path {
     static BINARY: LazyLock<PathBuf> = LazyLock::new(|| {
         let binary = Path::new(env!("CARGO_BIN_EXE_standby-e2e")).with_file_name("standby-node");

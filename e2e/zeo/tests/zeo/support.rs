@@ -6,8 +6,8 @@ use std::sync::{LazyLock, PoisonError, RwLock, RwLockReadGuard};
 
 use standby_venv::Venv;
 
-/// The node's binary. `cargo test --workspace` builds it; cargo cannot make one package's tests
-/// depend on another package's binary, so otherwise it is built here if it is missing.
+/// The node's binary. `cargo xtask test` builds it; cargo cannot make one package's tests depend on
+/// another package's binary, so otherwise it is built here if it is missing.
 pub fn node_binary() -> &'static Path {
     static BINARY: LazyLock<PathBuf> = LazyLock::new(|| {
         let test = std::env::current_exe().expect("the path of this test");
