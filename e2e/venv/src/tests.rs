@@ -10,6 +10,7 @@ fn requirements_must_be_pinned() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn concurrent_callers_share_one_installation() {
     let cache = tempfile::tempdir().unwrap();
     let get = || {
