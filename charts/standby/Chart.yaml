@@ -13,8 +13,8 @@ annotations:
   artifacthub.io/operator: "true"
   artifacthub.io/operatorCapabilities: Deep Insights
   artifacthub.io/changes: |
-    - kind: changed
-      description: The images compile in less time
+    - kind: added
+      description: The install command also provides the kubectl plugin
   artifacthub.io/crds: |
     - kind: StandbyCluster
       version: v1alpha1
