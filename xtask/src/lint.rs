@@ -91,9 +91,12 @@ fn lint_go(root: &Path, files: &[&Path]) -> Result<()> {
 
 /// `go vet` checks whole packages, so its findings in exempt files are filtered out.
 fn vet(root: &Path, package: &Path) -> Result<()> {
+    let compiler_flags = std::fs::read_to_string(root.join(package).join("gcflags"));
     let output = Command::new("go")
         // With the settings of the harness's builds, both share their compiled dependencies.
-        .args(["vet", "-trimpath", "."])
+        .args(["vet", "-trimpath"])
+        .args(compiler_flags.map(|flags| format!("-gcflags={}", flags.trim())))
+        .arg(".")
         .envs([("CGO_ENABLED", "0"), ("GOWORK", "off")])
         .current_dir(root.join(package))
         .output()

@@ -134,12 +134,12 @@ fn run(task: Task) -> Result<()> {
         Task::Soak(rest) => forward(BENCH, "soak", &rest.arguments, Cluster),
         Task::Crds(rest) => forward(DIST, "crds", &rest.arguments, Build),
         Task::Plugin { to } => plugin::build(to.as_deref()),
-        Task::Model(rest) => run_package("standby-model", "dev", &rest.arguments),
+        Task::Model(rest) => run_package("standby-model", "test", &rest.arguments),
         Task::Sim(rest) => {
             let profile = if is_long(&rest.arguments) {
                 "long"
             } else {
-                "dev"
+                "test"
             };
             run_package("standby-sim", profile, &rest.arguments)
         }
@@ -164,6 +164,8 @@ fn forward(package: &str, task: &str, arguments: &[String], needs: machine::Need
     };
     cargo::run(
         cargo::command("build")
+            // This profile compiles faster, and shares its crates with the tests.
+            .arg("--profile=test")
             .args((task == "crds").then_some("--features=crds"))
             .args(selection.iter().flat_map(|name| ["--package", name]))
             .args(["--bin", package]),

@@ -122,7 +122,9 @@ fn quick_tests(jobs: &mut Jobs, base: Option<&str>) -> Result<()> {
     let affected = base.map(affected::since).transpose()?;
     machine::prepare(Needs::Build)?;
     // Building only the affected packages would change their dependencies' features, and so take longer.
-    let mut binaries = binaries::build(cargo::command("test"))?;
+    let mut build = cargo::command("test");
+    build.envs(base.map(|_| ("CARGO_PROFILE_TEST_INCREMENTAL", "true")));
+    let mut binaries = binaries::build(build)?;
     if let Some(affected) = &affected {
         binaries.retain(|binary| affected.packages.contains(&binary.package));
     }

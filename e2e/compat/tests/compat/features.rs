@@ -27,6 +27,9 @@ fn a_program_without_default_features_still_has_kubes_runtime() {
         # As in this repository, so that both share their compiled dependencies.
         [profile.dev.package."*"]
         debug = false
+        debug-assertions = false
+        overflow-checks = false
+        codegen-units = 1
 
         [workspace]
         "#,

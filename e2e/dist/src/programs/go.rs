@@ -115,6 +115,10 @@ impl Module {
             command.args(["build", "-v"]);
         }
         command.args(["-trimpath", "-tags", self.tags, "-ldflags", self.ldflags]);
+        // Modules whose speed does not matter turn optimization off in this file.
+        if let Ok(flags) = std::fs::read_to_string(self.source().join("gcflags")) {
+            command.args(["-gcflags", flags.trim()]);
+        }
         command.arg("-o").arg(output).arg(package);
         let mut child = command
             .stdin(Stdio::null())

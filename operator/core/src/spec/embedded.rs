@@ -3,6 +3,7 @@
 //! list entry of three bytes can take kilobytes once it is parsed.
 
 use k8s_openapi::api::core::v1::PodSpec;
+use serde::Deserialize as _;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -86,7 +87,8 @@ pub(super) fn parse<T: DeserializeOwned + Serialize>(
 pub(super) fn parse_pod_spec(field: &str, given: &Value, errors: &mut Vec<Invalid>) -> PodSpec {
     // Serde's errors have no path, so find the malformed field first.
     for (name, value) in members(given) {
-        if let Err(error) = serde_json::from_value::<PodSpec>(json!({ name: value })) {
+        // `from_value` would compile a second parser for all of a pod.
+        if let Err(error) = PodSpec::deserialize(&json!({ name: value })) {
             let problem = format!("is malformed: {error}");
             errors.push(Invalid::field(format!("{field}.{name}"), problem));
             return PodSpec::default();
