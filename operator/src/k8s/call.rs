@@ -6,6 +6,7 @@
 use std::fmt::Debug;
 use std::future::Future;
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use kube::api::{Api, Patch, PatchParams};
@@ -54,8 +55,7 @@ impl ApiError {
     /// Whether another client modified or created the object first.
     #[must_use]
     pub fn is_conflict(&self) -> bool {
-        matches!(self, Self::Kube { source, .. } if matches!(&**source, kube::Error::Api(status)
-            if status.is_conflict() || status.is_already_exists()))
+        matches!(self, Self::Kube { source, .. } if is_conflict(source))
     }
 
     /// Whether the API server rejected the request, in which case nothing was written.
@@ -95,6 +95,12 @@ static TIMEOUT: LazyLock<Mutex<ApiTimeout>> = LazyLock::new(Mutex::default);
 static CLOCK: LazyLock<Clock> = LazyLock::new(Clock::start);
 
 impl CallPolicy {
+    /// Whether a request may be sent more than once.
+    #[must_use]
+    pub const fn is_hedged(self) -> bool {
+        self.attempts > 1
+    }
+
     /// Policy for leader election: the caller sets the timeout, and the call never queues.
     #[must_use]
     pub const fn election(timeout_ms: u64) -> Self {
@@ -193,14 +199,49 @@ where
     F: Future<Output = kube::Result<T>>,
 {
     let interval = ms(policy.timeout_ms) / policy.attempts;
-    let is_final = |result: &kube::Result<T>| match result {
-        Ok(_) => true,
-        // A conflict may come from another attempt, whose success is still on its way.
-        Err(kube::Error::Api(status)) => !status.is_conflict() && !status.is_already_exists(),
-        Err(_) => false,
-    };
+    let is_final = |result: &kube::Result<T>| matches!(result, Ok(_) | Err(kube::Error::Api(_)));
     let response = hedge(call, policy.attempts, interval, is_final);
     call_api(policy, what, response).await
+}
+
+/// Creates or replaces `object` with `write`, like [`call_hedged`].
+///
+/// An attempt can conflict with another one whose response is late or lost. So the object is then read,
+/// and the write has succeeded if that has the same spec and annotations.
+pub async fn write_hedged<K, F>(
+    policy: CallPolicy,
+    what: &str,
+    api: &Api<K>,
+    object: &K,
+    write: impl Fn() -> F,
+) -> Result<K, ApiError>
+where
+    K: Resource + Serialize + DeserializeOwned + Clone + Debug,
+    F: Future<Output = kube::Result<K>>,
+{
+    // In JSON, times have the precision that the API server stores.
+    let spec = |object: &K| serde_json::json!(object)["spec"].take();
+    let is_written = |stored: &K| {
+        object.uid().is_none_or(|uid| stored.uid() == Some(uid))
+            && stored.annotations() == object.annotations()
+            && spec(stored) == spec(object)
+    };
+    let attempts = AtomicU32::new(0);
+    let attempt = || async {
+        attempts.fetch_add(1, Ordering::Relaxed);
+        match write().await {
+            Err(error) if is_conflict(&error) && attempts.load(Ordering::Relaxed) > 1 => {
+                let stored = api.get_opt(&object.name_any()).await;
+                stored.ok().flatten().filter(is_written).ok_or(error)
+            }
+            result => result,
+        }
+    };
+    call_hedged(policy, what, attempt).await
+}
+
+fn is_conflict(error: &kube::Error) -> bool {
+    matches!(error, kube::Error::Api(status) if status.is_conflict() || status.is_already_exists())
 }
 
 /// What an apply does with fields that another client has set.
@@ -235,3 +276,6 @@ where
     let patch = Patch::Apply(object);
     call_hedged(policy, what, || api.patch(&name, &params, &patch)).await
 }
+
+#[cfg(test)]
+mod tests;

@@ -18,7 +18,7 @@ use tracing::{info, warn};
 
 use crate::clock::Clock;
 use crate::http::Readiness;
-use crate::k8s::call::{ApiError, CallPolicy, call_api, call_hedged};
+use crate::k8s::call::{ApiError, CallPolicy, call_api, call_hedged, write_hedged};
 use crate::leader::leadership::{Leadership, Role};
 use crate::limits::ms;
 
@@ -230,10 +230,10 @@ impl Candidate {
         let sent = self.clock.now();
         let written = if lease.is_some() {
             let call = || self.leases.replace(&self.name, &params, &wanted);
-            call_hedged(policy, "write the lease", call).await
+            write_hedged(policy, "write the lease", &self.leases, &wanted, call).await
         } else {
             let call = || self.leases.create(&params, &wanted);
-            call_hedged(policy, "create the lease", call).await
+            write_hedged(policy, "create the lease", &self.leases, &wanted, call).await
         };
         let written = written.inspect_err(|error| self.failed(election, Call::Write, error))?;
         let version = written

@@ -5,7 +5,9 @@ use standby_api::StandbyView;
 use standby_operator_core::reconciler::ViewWrite;
 
 use crate::context::Context;
-use crate::k8s::call::{ApiError, CallPolicy, FAILOVER, MANAGER, call_api, call_hedged};
+use crate::k8s::call::{
+    ApiError, CallPolicy, FAILOVER, MANAGER, call_api, call_hedged, write_hedged,
+};
 use crate::key::Key;
 
 /// Reads the view object, if it exists.
@@ -33,7 +35,7 @@ pub async fn write(
     let stored = match write {
         ViewWrite::Replace(object) => {
             let replace = || views.replace(&key.name, &params, object);
-            call_hedged(FAILOVER, "record the view", replace).await
+            write_hedged(FAILOVER, "record the view", &views, object, replace).await
         }
         ViewWrite::Create(object) => {
             let create = views.create(&params, object);
