@@ -6,7 +6,9 @@ use serde_json::json;
 use standby_api::v1alpha1::reasons::EventReason;
 use standby_core::Micros;
 use standby_operator_core::model::{BackupFacts, Event, cluster_facts};
-use standby_operator_core::reconciler::background::{Batch, Schedule, WriteError, WriteResult};
+use standby_operator_core::reconciler::background::{
+    Batch, Schedule, Urgency, WriteError, WriteResult,
+};
 use standby_operator_core::reconciler::limits::{CACHE_LAG_MS, REAPPLY_DRIFT_MIN_MS, RETRY_MIN_MS};
 use standby_operator_core::reconciler::{Effect, Round};
 
@@ -17,7 +19,11 @@ use crate::support::{GroupExt, ObservationExt, damaged, healthy_view, observed_w
 const ALL: [&str; 5] = ["Forwarding", "NodeNames", "Relay", "Groups", "Backups"];
 
 fn with_every_lane() -> Driver {
-    let spec = json!({"storage": {"size": "1Gi"}, "relay": {}, "replicaGroups": [{"name": "eu"}],
+    with_relay(&json!({}))
+}
+
+fn with_relay(relay: &serde_json::Value) -> Driver {
+    let spec = json!({"storage": {"size": "1Gi"}, "relay": relay, "replicaGroups": [{"name": "eu"}],
         "backup": {"store": {"url": "s3://backups", "credentialsSecret": {"name": "keys"}}}});
     let mut driver = Driver::without_spec();
     let object = resource("c0ffee", &spec);
@@ -76,6 +82,26 @@ fn a_running_batch_blocks_only_its_own_lane() {
         driver.operator.advance(RETRY_MIN_MS);
         assert_eq!(lanes(&schedule(driver, &[])), [lane]);
     }
+}
+
+#[test]
+fn the_fallback_moves_urgently_while_the_objects_of_the_relay_are_still_being_applied() {
+    let driver = &mut with_relay(&json!({"mode": "Sidecar"}));
+    for (address, urgency) in [
+        ("10.0.0.8", Urgency::Takeover),
+        ("10.0.0.9", Urgency::Failover),
+    ] {
+        let primary = driver.world.nodes.get_mut("db-1").unwrap();
+        primary.pod.as_mut().unwrap().ip = Some(address.into());
+        let mut batches = schedule(driver, &[]).batches;
+        batches.retain(|batch| matches!(batch, Batch::Route(batch) if batch.urgency == urgency));
+        let [Batch::Route(batch)] = &batches[..] else {
+            panic!("no single batch has {urgency:?}");
+        };
+        assert!(batch.objects.is_none() && json!(batch.slices).to_string().contains(address));
+        finish(driver, batches, &Ok(()));
+    }
+    assert!(schedule(driver, &[]).batches.is_empty());
 }
 
 #[test]

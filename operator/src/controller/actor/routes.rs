@@ -1,7 +1,7 @@
 //! Performs a batch of writes for `NAME-ha`, `NAME-nodes` or the per-host relay.
 
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use standby_operator_core::reconciler::background::{RouteBatch, RouteDone, RouteObjects};
+use standby_operator_core::reconciler::background::{RouteBatch, RouteDone, RouteObjects, Urgency};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::warn;
 
@@ -11,6 +11,7 @@ use crate::context::Context;
 use crate::controller::apply::objects::{Object, apply_own};
 use crate::controller::apply::services::apply_service;
 use crate::controller::apply::{StepError, endpoints, routes};
+use crate::k8s::call::{BACKGROUND, ENDPOINT, TAKEOVER};
 
 pub(super) async fn run(context: &Context, batch: RouteBatch) -> RouteDone {
     let write_slices = async || {
@@ -47,7 +48,12 @@ async fn publish(
     slices: &[EndpointSlice],
 ) -> Result<(), StepError> {
     let cluster = &batch.cluster;
-    endpoints::write_slices(context, cluster, slices).await?;
+    let policy = match batch.urgency {
+        Urgency::Background => BACKGROUND,
+        Urgency::Takeover => TAKEOVER,
+        Urgency::Failover => ENDPOINT,
+    };
+    endpoints::write_slices(context, cluster, slices, policy).await?;
     let loss = "kube-dns cannot resolve the nodes without Endpoints; CoreDNS can";
     apply_unless_refused(context, cluster, batch.endpoints(), loss).await?;
     let loss = "without their ConfigMap, relays need DNS to start";

@@ -15,6 +15,7 @@ use crate::context::Context;
 use crate::controller::apply::pki::Revocation;
 use crate::controller::apply::{StepError, actions, adopt, endpoints, pki, status, storage};
 use crate::controller::observe::{Orphan, Volumes};
+use crate::k8s::call::BACKGROUND;
 use crate::key::Key;
 use crate::nodes::tls::OperatorTls;
 
@@ -243,7 +244,8 @@ async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
     }
     reload_identity(context, key, work, done).await;
     if let Some(slices) = &work.slices {
-        let written = endpoints::write_slices(context, &work.cluster, &slices.changed).await;
+        let written =
+            endpoints::write_slices(context, &work.cluster, &slices.changed, BACKGROUND).await;
         let written = done.check_write(
             context,
             "slices",

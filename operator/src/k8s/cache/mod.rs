@@ -256,7 +256,13 @@ impl Caches {
     #[must_use]
     pub fn slice_version(&self, key: &Key, family: Family) -> Option<String> {
         let name = endpoint_slice::name(&key.name, Access::ReadWrite, family);
-        let slice = self.slices.get(&key.namespace, &name)?;
+        self.version_of_slice(&key.namespace, &name)
+    }
+
+    /// The `resourceVersion` of any cluster's `EndpointSlice`.
+    #[must_use]
+    pub fn version_of_slice(&self, namespace: &str, name: &str) -> Option<String> {
+        let slice = self.slices.get(namespace, name)?;
         slice.metadata.resource_version.clone()
     }
 

@@ -16,7 +16,7 @@ pub use self::backup::BackupsDone;
 pub use self::groups::{GroupWrite, GroupsBatch, GroupsDone};
 pub use self::inputs::{CachedObjects, WriteError, WriteResult};
 pub(super) use self::lanes::Lanes;
-pub use self::routes::{RouteBatch, RouteDone, RouteObjects};
+pub use self::routes::{RouteBatch, RouteDone, RouteObjects, Urgency};
 pub use self::scheduler::{Batch, BatchDone, Schedule};
 pub use self::slices::{Digest, Slices};
 pub use self::work::BackgroundWork;

@@ -1,5 +1,8 @@
 //! The lanes of `NAME-ha`, `NAME-nodes` and the per-host relay. With one each, a dead node leaves
 //! `NAME-ha` at once, whatever else is slow or refused.
+//!
+//! Clients of the relay's fallback wait for its slices in a failover. So those are written in batches of
+//! their own, which do not wait for the relay's objects.
 
 use std::sync::Arc;
 
@@ -35,6 +38,19 @@ pub struct RouteBatch {
     /// Write the slices first. Otherwise write them only once the objects are applied: the Service
     /// may be a foreign one, whose clients they would take over.
     pub slices_first: bool,
+    /// How soon the slices are needed.
+    pub urgency: Urgency,
+}
+
+/// The priority of a route's slices among the API calls of all clusters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Urgency {
+    /// No client is known to wait for them.
+    Background,
+    /// Clients use them, and it is unknown where they lead.
+    Takeover,
+    /// Clients use them, and they have changed.
+    Failover,
 }
 
 impl RouteBatch {
@@ -81,6 +97,8 @@ pub struct RouteDone {
 #[derive(Clone, Debug, Default)]
 pub(super) struct RouteLane {
     batches: BackgroundWork,
+    /// The spec whose objects are being applied concurrently with `batches`.
+    applying: Option<Arc<ValidatedCluster>>,
     objects: ApplySchedule,
     /// The slices that were last written.
     slices: Option<Vec<Digest>>,
@@ -101,32 +119,60 @@ impl RouteLane {
         route: Route,
         inputs: &Inputs<'_>,
         tracker: &mut Tracker,
-    ) -> Option<RouteBatch> {
+    ) -> Vec<RouteBatch> {
         let Inputs { cluster, now, .. } = *inputs;
-        if !inputs.may_apply {
-            return None;
+        // The objects of another spec may include the removal of the slices.
+        if !inputs.may_apply || self.applying.as_ref().is_some_and(|spec| spec != cluster) {
+            return Vec::new();
         }
         let Some(desired) = desired(route, inputs, tracker) else {
             tracker.refusals.clear(Writer::Route(route));
-            return None;
+            return Vec::new();
         };
         let is_cached = desired.matches.first().is_some_and(Option::is_some);
         if !is_cached && !has_main_services(inputs) {
-            return None;
+            return Vec::new();
         }
         let interval = inputs.reapply_interval;
-        let objects_due = (self.objects).is_due(cluster, &desired.matches, interval, now);
+        let objects_due = self.applying.is_none()
+            && (self.objects).is_due(cluster, &desired.matches, interval, now);
         let is_owned = is_cached || (!objects_due && self.objects.is_applied());
         let slices = (desired.slices)
             .filter(|slices| objects_due || (is_owned && self.slices != Some(digests(slices))));
         let starts = (objects_due || slices.is_some()) && self.batches.try_start(now);
-        starts.then(|| RouteBatch {
+        if !starts {
+            return Vec::new();
+        }
+        let objects = objects_due.then_some(desired.objects);
+        let batch = |objects, slices, urgency| RouteBatch {
             route,
             cluster: cluster.clone(),
-            objects: objects_due.then_some(desired.objects),
+            objects,
             slices,
             slices_first: is_owned,
-        })
+            urgency,
+        };
+        match slices {
+            Some(slices) if route == Route::Relay && is_owned => {
+                let urgency = self.urgency_of_fallback(&slices);
+                let mut batches = vec![batch(None, Some(slices), urgency)];
+                if objects.is_some() {
+                    self.applying = Some(cluster.clone());
+                    batches.push(batch(objects, None, Urgency::Background));
+                }
+                batches
+            }
+            slices => vec![batch(objects, slices, Urgency::Background)],
+        }
+    }
+
+    fn urgency_of_fallback(&self, slices: &[EndpointSlice]) -> Urgency {
+        match &self.slices {
+            _ if slices.iter().all(|slice| slice.endpoints.is_empty()) => Urgency::Background,
+            None => Urgency::Takeover,
+            Some(written) if *written == digests(slices) => Urgency::Background,
+            Some(_) => Urgency::Failover,
+        }
     }
 
     pub fn finish(&mut self, done: RouteDone, refusals: &mut Refusals, now: Micros) -> Vec<Event> {
@@ -134,7 +180,10 @@ impl RouteLane {
         let mut events = Vec::new();
         // Objects have a backoff of their own, so that a refused edit does not delay the slices.
         let slices_failed = matches!(done.slices, Some(Err(_)));
-        self.batches.finish(!slices_failed, Vec::new(), now);
+        let was_concurrent = batch.objects.is_some() && self.applying.take().is_some();
+        if !was_concurrent {
+            self.batches.finish(!slices_failed, Vec::new(), now);
+        }
         if let Some(result) = &done.objects {
             (self.objects).record_apply(batch.cluster, result.is_err(), now);
             events = record(refusals, Writer::Route(batch.route), [result], now);

@@ -96,7 +96,11 @@ impl Reconciler {
         // kube-proxy applies only the first of several Service changes at once, so `-ha` goes first.
         for route in [Route::Forwarding, Route::NodeNames, Route::Relay] {
             let lane = lanes.route(route);
-            batches.extend(lane.start(route, &inputs, tracker).map(Batch::Route));
+            batches.extend(
+                lane.start(route, &inputs, tracker)
+                    .into_iter()
+                    .map(Batch::Route),
+            );
         }
         let groups = lanes
             .groups
