@@ -85,7 +85,40 @@ fn renumbering_never_gives_a_blob_the_name_of_another() {
     let original = blobs(&workspace.path("blobs"));
     let refused = workspace.run(&format!("{IN_PLACE} --allow-renumbering"));
     assert!(refused.unwrap_err().contains("cannot renumber"));
+    let advised = "import Data.fs --blob-dir blobs --data-dir new --allow-renumbering";
+    workspace.run(advised).unwrap();
+    workspace.run("export out.fs --data-dir new").unwrap();
+    let exported = blobs(&workspace.path("out.fs.blobs")).into_values();
+    assert_eq!(exported.collect::<Vec<_>>(), [b"50", b"10", b"51"]);
     assert_eq!(blobs(&workspace.path("blobs")), original);
+}
+
+#[test]
+fn an_id_in_the_future_is_reported_before_the_target_is_opened() {
+    let next_century = Tid::from_unix(5e9).0 - tid(0).0;
+    let workspace = site(&[10, next_century, 11]);
+    let import = "import Data.fs --blob-dir blobs --allow-renumbering --data-dir Data.fs/data";
+    let said = workspace.run(import).unwrap_err();
+    assert!(
+        said.contains("46296 days later") && said.contains("days in the future"),
+        "{said}"
+    );
+}
+
+#[test]
+fn a_lost_blob_is_found_in_an_older_copy_of_its_directory() {
+    let workspace = site(&[10, 11]);
+    let [lost, copy] = ["blobs", "blobs.old"]
+        .map(|directory| workspace.path(directory).join(blob_path(BLOB, tid(10))));
+    fs::create_dir_all(copy.parent().unwrap()).unwrap();
+    fs::rename(&lost, &copy).unwrap();
+    let error = workspace.run(IN_PLACE).unwrap_err();
+    assert!(
+        error.contains(&format!("copy {} to", copy.display())),
+        "{error}"
+    );
+    fs::copy(copy, lost).unwrap();
+    workspace.run(IN_PLACE).unwrap();
 }
 
 #[test]

@@ -91,8 +91,8 @@ pub enum TransferError {
     /// A renumbered blob would get the name that a later one has in the source.
     #[error(
         "cannot renumber the transactions: an earlier revision of the blob {} would get its name, and \
-         replace it on a node that uses this directory. Keep the files; a pack of a copy with 0 days \
-         removes that revision, together with all history",
+         replace it if the server uses this directory. Import into a cluster, or into a new node without \
+         --zeo-blob-dir, of version 0.6.0 or later",
         .0.display()
     )]
     RenumberedBlobCollides(PathBuf),

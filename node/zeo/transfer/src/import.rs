@@ -1,5 +1,6 @@
 //! Copies a `Data.fs` and its blobs to a server, keeping the transaction IDs.
 
+mod dates;
 mod follow;
 mod manifest;
 mod reconnect;
@@ -105,6 +106,10 @@ impl Import {
     pub fn check(options: &ImportOptions) -> Result<Self, TransferError> {
         let mut source = Source::open(options)?;
         let total_bytes = source.check(options.quiet)?;
+        // The summary repeats this, but by then only a new database can undo it.
+        if let Some(warning) = source.date_warning() {
+            follow::report(&format!("warning, before anything is written: {warning}"));
+        }
         Ok(Self {
             source,
             options: options.clone(),
@@ -168,6 +173,7 @@ impl Import {
     async fn copy(&mut self, client: &mut Client, remote: &Remote) -> Result<(), TransferError> {
         self.completed = None;
         // The target is checked before it is marked, so that a refused one can still commit and pack.
+        self.source.set_target(!remote.has_private_blobs)?;
         self.resume(client, remote).await?;
         if remote.is_extended() {
             client.call("set_importing", (true,)).await?;

@@ -20,6 +20,8 @@ pub struct Remote {
     /// The time of the last pack; `None` if the server has only ZEO's own calls.
     pub packed: Option<Tid>,
     pub(crate) has_blobs: bool,
+    /// Whether its blobs are known to be in its own data directory, and so not in an import's source.
+    pub(crate) has_private_blobs: bool,
     pub(crate) has_top: bool,
     /// Whether the server has the call `history_status`.
     pub has_history_status: bool,
@@ -73,6 +75,7 @@ impl Remote {
             importing: info.get("importing").is_some_and(Value::is_true),
             packed: info.get("packed").and_then(Value::as_tid),
             has_blobs: names.any(|name| name == "IBlobStorage"),
+            has_private_blobs: info.get("private_blobs").is_some_and(Value::is_true),
             has_top: info.get("top").is_some_and(Value::is_true),
             has_history_status: info.get("history_status").is_some_and(Value::is_true),
         })

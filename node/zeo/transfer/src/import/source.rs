@@ -5,12 +5,14 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use standby_zeo_protocol::datafs::{FileError, Magic, Reader, Record, Transaction};
 use standby_zeo_protocol::limits::{OID_MAX, TID_MAX, TRANSACTION_OBJECTS_MAX};
 use standby_zeo_protocol::{Oid, RecordError, Tid, record};
 
 use super::ImportOptions;
+use super::dates::Dates;
 use crate::TransferError;
 use crate::blobs::{self, Layout};
 use crate::error::AtPath;
@@ -33,6 +35,11 @@ pub(super) struct Source {
     renumbered: Tally,
     /// The new names of the blobs of renumbered transactions.
     renamed_blobs: HashSet<(Oid, Tid)>,
+    /// The first blob whose name in the source is also the new name of an earlier revision.
+    colliding_blob: Option<PathBuf>,
+    /// Whether the target may write its blobs into `blob_dir`.
+    may_share_blob_dir: bool,
+    dates: Dates,
     unreadable: Tally,
     opaque: Tally,
     compressed: Tally,
@@ -109,6 +116,9 @@ impl Source {
             first_missing: None,
             renumbered: Tally::default(),
             renamed_blobs: HashSet::new(),
+            colliding_blob: None,
+            may_share_blob_dir: false,
+            dates: Dates::default(),
             unreadable: Tally::default(),
             opaque: Tally::default(),
             compressed: Tally::default(),
@@ -237,6 +247,7 @@ impl Source {
         while let Some(transaction) = self.next_transaction()? {
             self.offset = self.reader.offset();
             self.within(transaction.tid.0, TID_MAX, "a transaction ID")?;
+            self.dates.add(self.reader.stored_tid(), transaction.tid);
             if transaction.tid != self.reader.stored_tid() {
                 self.renumbered.add(self.reader.start_of_transaction());
             }
@@ -263,10 +274,11 @@ impl Source {
         let stored = (record.oid, self.reader.stored_tid());
         match self.blob(record)? {
             Blob::None => Ok(0),
-            Blob::File(path, _) if self.renamed_blobs.contains(&stored) => {
-                Err(TransferError::RenumberedBlobCollides(path))
-            }
-            Blob::File(_, size) => {
+            Blob::File(path, size) => {
+                if self.renamed_blobs.contains(&stored) {
+                    self.colliding_blob.get_or_insert(path);
+                    self.check_blob_names()?;
+                }
                 if tid != stored.1 {
                     self.renamed_blobs.insert((record.oid, tid));
                 }
@@ -283,6 +295,26 @@ impl Source {
         }
     }
 
+    /// Notes whether the target may write into the blob directory, and fails if that could replace a blob.
+    pub fn set_target(&mut self, may_share_blob_dir: bool) -> Result<(), TransferError> {
+        self.may_share_blob_dir = may_share_blob_dir;
+        self.check_blob_names()
+    }
+
+    fn check_blob_names(&self) -> Result<(), TransferError> {
+        match &self.colliding_blob {
+            Some(path) if self.may_share_blob_dir => {
+                Err(TransferError::RenumberedBlobCollides(path.clone()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Says how wrong the dates of the imported database will be, if they are.
+    pub fn date_warning(&self) -> Option<String> {
+        self.dates.warning(SystemTime::now())
+    }
+
     /// Fails if blobs are missing that may not be. The flag that allows it cannot be undone, so it is
     /// not offered if the directory is evidently wrong.
     fn check_missing_blobs(&self) -> Result<(), TransferError> {
@@ -296,6 +328,14 @@ impl Source {
         }
         let found = blobs::find_directory(&self.blob_dir, &self.options.file, oid, tid);
         let remedy = match found {
+            Some(found) if self.has_blob_files => format!(
+                "if --blob-dir is the site's current directory, copy {} to that path, and look in {} \
+                 for any others",
+                found
+                    .join(Layout::of(&found).at(&found)?.path(oid, tid))
+                    .display(),
+                found.display()
+            ),
             Some(found) => format!("{} has that one, so try it as --blob-dir", found.display()),
             None if !self.has_blob_files => {
                 "--blob-dir must name the directory with the 0x... subdirectories".to_owned()
@@ -349,6 +389,7 @@ impl Source {
                      continue this file"
                 )
             }),
+            self.date_warning(),
             self.unreadable.warning("records that are not valid pickles"),
             self.opaque.warning("records that a storage wrapper hides from garbage collection, and that only clients \
                  with that wrapper can read"),
