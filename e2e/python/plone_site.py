@@ -4,7 +4,6 @@ import base64
 import hashlib
 import http.client
 import json
-import os
 import re
 import socket
 import subprocess
@@ -15,9 +14,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import plone_image
+
 TIMEOUT_SECONDS = 600
 BIN = Path(sys.executable).parent
-SAMPLE = Path(__file__).resolve().parents[2] / "docs/samples/plone/zeo.conf"
 LOGIN = "admin:only-for-this-test"
 CREATE_SITE = """
 import transaction
@@ -70,7 +70,7 @@ class Site:
             reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         self.port, zeo_port = (it.getsockname()[1] for it in self._reservations)
         run(BIN / "mkwsgiinstance", "-d", ".", "-u", LOGIN)
-        ini, home, tls = Path("etc/zope.ini"), Path.cwd(), target["tls"]
+        ini, tls = Path("etc/zope.ini"), target["tls"]
         ini.write_text(ini.read_text().replace("port = 8080", f"port = {self.port}"))
         Path("runzeo.conf").write_text(
             f"<zeo>\naddress 127.0.0.1:{zeo_port}\n</zeo>\n"
@@ -78,11 +78,7 @@ class Site:
         )
         for file, key in ("ca.crt", "authority"), ("tls.crt", "certificate"), ("tls.key", "key"):
             Path(file).write_text(tls[key])
-        os.environ.update(
-            CLIENT_HOME=f"{home}/var", ZODB_CACHE_SIZE="50000", ZEO_CLIENT_CACHE_SIZE="128MB"
-        )
-        sample = re.sub(r" /(app|data|etc/zeo/tls)\b", f" {home}", SAMPLE.read_text())
-        sample = sample.replace("%include archive.conf", "")
+        sample = plone_image.configuration()
         plain = re.sub("<ssl>.*</ssl>", "", sample, flags=re.DOTALL)
         self.on_runzeo = plain.replace("$(ZEO_ADDRESS)", f"127.0.0.1:{zeo_port}")
         named = sample.replace("<ssl>", f"<ssl>\nserver-hostname {tls['server_name']}")

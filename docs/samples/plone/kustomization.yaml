@@ -12,5 +12,6 @@ resources:
 configMapGenerator:
   - name: plone
     files:
-      - zeo.conf
+      - add-tls.sh
+      - storage.conf
       - archive.conf

@@ -28,8 +28,9 @@ spec:
         - name: plone
           # An imported site needs an image with its own Plone version and add-ons.
           # Add the package uvloop to it, which makes uncached reads cheaper for the ZEO client.
-          # Before you change the tag, check that the image still reads etc/zeo.conf, which sets up TLS.
+          # Before you change the tag, check that the image still has the entrypoint and the etc/zeo.conf used here.
           image: plone/plone-backend:6.2.2
+          command: [sh, -c, "sh /etc/plone/add-tls.sh && exec /app/docker-entrypoint.sh start"]
           env:
             # Also makes the image start with etc/zeo.conf.
             - {name: ZEO_ADDRESS, value: "site-relay:8100"}
@@ -54,8 +55,8 @@ spec:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
           volumeMounts:
-            - {name: config, mountPath: /app/etc/zeo.conf, subPath: zeo.conf}
-            - {name: config, mountPath: /app/etc/archive.conf, subPath: archive.conf}
+            - {name: config, mountPath: /etc/plone}
+            - {name: config, mountPath: /app/etc/zope.conf.d/archive.conf, subPath: archive.conf}
             - {name: site-tls, mountPath: /etc/zeo/tls}
             - {name: archive-tls, mountPath: /etc/zeo/archive-tls}
             - {name: caches, mountPath: /data}

@@ -1,9 +1,10 @@
 //! Situations that users of ZODB servers have reported, scaled to a small machine.
 
-use standby_testkit::Tmpfs;
+use standby_testkit::{Certificates, Tmpfs};
+use standby_venv::Venv;
 
 use crate::driver::Scenario;
-use crate::support::zeo_5_2;
+use crate::support::{run, zeo_5_2};
 
 const SHORT_LOG: &[&str] = &["--log-retain-bytes=1048576"];
 
@@ -95,4 +96,15 @@ fn persistent_caches_are_dropped_after_a_forced_promotion() {
 #[test]
 fn connections_without_a_handshake_are_counted_and_not_logged() {
     Scenario::new("probes.counted_and_not_logged", 2).run();
+}
+
+#[test]
+fn the_plone_sample_keeps_the_settings_of_the_official_image() {
+    let requirements = include_str!("../../../python/zope-requirements.txt");
+    let zope = Venv::get("zope", requirements).expect("install Zope");
+    let home = tempfile::tempdir().unwrap();
+    let certificates = Certificates::make().unwrap();
+    certificates.for_peer("zope", home.path()).unwrap();
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../python/plone_image.py");
+    run(zope.python().arg(script).current_dir(&home));
 }
